@@ -8,11 +8,16 @@ func detached() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGTERM}
 }
 
-// disableRandomization gives code the same address in every process that this thread starts. A container may forbid that, and then
-// a pointer to code crashes on another rank.
+// disableRandomization turns off address space layout randomization, so that code has the same address in every process that this
+// thread starts. A container may forbid that, and then a pointer to code crashes on another rank.
 func disableRandomization() {
-	const query, addrNoRandomize = 0xffffffff, 0x40000
-	if old, _, errno := syscall.RawSyscall(syscall.SYS_PERSONALITY, query, 0, 0); errno == 0 {
-		_, _, _ = syscall.RawSyscall(syscall.SYS_PERSONALITY, old|addrNoRandomize, 0, 0)
+	// Arguments of personality(2).
+	const (
+		query           = 0xffffffff // returns the current flags without changing them
+		addrNoRandomize = 0x40000
+	)
+	flags, _, errno := syscall.RawSyscall(syscall.SYS_PERSONALITY, query, 0, 0)
+	if errno == 0 {
+		_, _, _ = syscall.RawSyscall(syscall.SYS_PERSONALITY, flags|addrNoRandomize, 0, 0)
 	}
 }

@@ -50,12 +50,12 @@ type rank struct {
 	*link
 	number   int
 	node     message.NodeID
-	host     string // empty for this one
-	cmd      *exec.Cmd
-	turn     chan struct{} // closed when it may connect
-	first    bool          // on its host
-	exited   bool
-	finished bool
+	host     string        // empty for this machine
+	cmd      *exec.Cmd     // the supervisor, or the remote shell that runs it
+	turn     chan struct{} // closed when the supervisor may be started
+	first    bool          // it is the first rank on its host
+	exited   bool          // the program has exited
+	finished bool          // the supervisor has finished, or its link is lost
 }
 
 func (r *rank) String() string {
@@ -72,184 +72,265 @@ type event struct {
 	lost error
 }
 
-// coordinator is the state of Run. Only that goroutine uses the fields below events.
+// coordinator is the state of Run. Only Run's goroutine uses the fields below events.
 type coordinator struct {
-	threads     bool
-	ranks       []*rank
-	outputs     [streams]*output
-	orphans     atomic.Bool // a supervisor on this host may have left its processes to the launcher
-	events      chan event
-	waiting     map[string][]*rank // by host: the ranks whose turn has not come
-	counts      map[kind]int       // of the ranks that are ready, have exited and have finished
-	heap        string
-	started     bool
-	ending      bool
-	failure     *Failure       // the first one
-	interrupt   syscall.Signal // the latest signal that asked the job to end
-	interrupted time.Time
+	threads bool // Spec.Threads
+	ranks   []*rank
+	outputs [streams]*output
+	orphans atomic.Bool // a supervisor on this host may have left its processes to the launcher
+	events  chan event
+
+	waiting map[string][]*rank // by host: the ranks whose supervisors may not be started yet
+	counts  map[kind]int       // of the ranks that are ready, have exited and have finished
+	heap    string             // identifies the job's heap; from rank 0's supervisor
+	started bool               // all ranks have been told to start
+	ending  bool               // all ranks have been told to end
+	failure *Failure           // the first one
+	killed  []string           // the ranks that needed SIGKILL
+	notices chan []byte        // lines for standard error
+
+	interrupt   syscall.Signal   // the latest signal that asked the job to end
+	interrupted time.Time        // when that signal arrived
 	stopping    bool             // the user has sent SIGINT or SIGTERM
-	lingering   <-chan time.Time // not nil once a rank has failed after that, and the others may still be saving their work
-	killed      []string         // the ranks that needed SIGKILL
-	notices     chan []byte      // lines for standard error
+	lingering   <-chan time.Time // not nil once a rank has failed while stopping, and the others may still be saving their work
 }
 
 // Run runs a job on the process's standard streams and forwards the process's signals to it. It returns nil if all ranks succeed.
 // The process should then exit, because goroutines may still be blocked on those streams.
 func Run(ctx context.Context, job Job) *Failure {
-	l := &coordinator{threads: job.Spec.Threads, events: make(chan event), waiting: map[string][]*rank{}, counts: map[kind]int{}}
-	if err := errors.Join(platform.AdoptOrphans(), l.place(ctx, job)); err != nil {
-		return &Failure{statusFailed, err.Error()}
+	c := &coordinator{
+		threads: job.Spec.Threads,
+		events:  make(chan event),
+		waiting: map[string][]*rank{},
+		counts:  map[kind]int{},
 	}
-	broken := make(chan error, streams)
-	l.openOutputs(func(err error) { broken <- err })
+	adoptErr := platform.AdoptOrphans()
+	placeErr := c.place(ctx, job)
+	if err := errors.Join(adoptErr, placeErr); err != nil {
+		return &Failure{Status: statusFailed, Text: err.Error()}
+	}
+
+	outputErrs := make(chan error, streams)
+	c.openOutputs(func(err error) { outputErrs <- err })
+
 	signals := make(chan os.Signal, maxQueued)
 	signal.Notify(signals, append(watchdog.Signals(), syscall.SIGTSTP)...)
 	defer signal.Stop(signals)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a write then returns EPIPE
-	var processes, forwarding sync.WaitGroup
-	l.notices = make(chan []byte, 1)
-	go l.outputs[stderr].forward(l.notices, func() {}) // ends with the process
-	for _, r := range l.ranks {
-		processes.Go(func() { l.attend(r) })
-		for s := stdout; s <= stderr; s++ {
-			forwarding.Go(func() { l.outputs[s].forward(r.chunks[s], func() { r.send(frame{Kind: consumed, N: s}) }) })
+
+	c.notices = make(chan []byte, 1)
+	go c.outputs[stderr].forward(c.notices, func() {}) // ends with the process
+	gone, flushed := c.startSupervisors()
+
+	var flushTimeout <-chan time.Time
+	for {
+		select {
+		case e := <-c.events:
+			c.handle(e)
+		case sig := <-signals:
+			c.forward(sig.(syscall.Signal))
+		case err := <-outputErrs:
+			c.failOutput(err)
+		case <-c.lingering:
+			if !c.ending {
+				c.notices <- fmt.Appendf(nil, "dmalloc: waiting for %s to finish after %s; send the signal again to end the job\n",
+					c.running(), unix.SignalName(c.interrupt))
+			}
+		case <-flushTimeout: // the user wants the job to end, but nobody reads the rest of its output
+			return c.abandonOutput(gone)
+		case <-flushed:
+			if len(outputErrs) > 0 {
+				c.failOutput(<-outputErrs)
+			}
+			return c.result()
+		}
+
+		// If the job is ending because of a recent signal, limit the wait for its output.
+		if c.ending && flushTimeout == nil && time.Since(c.interrupted) < grace {
+			flushTimeout = time.After(2 * grace)
 		}
 	}
-	for host := range l.waiting {
-		l.admit(host, 1) // alone, because it may have to compile the preload library
+}
+
+// startSupervisors starts the goroutines that run the supervisors and forward the ranks' output. It closes gone when all processes
+// have exited, and flushed when their output has also been written.
+func (c *coordinator) startSupervisors() (gone, flushed chan struct{}) {
+	var processes, forwarding sync.WaitGroup
+	for _, r := range c.ranks {
+		processes.Go(func() { c.attend(r) })
+		for stream := stdout; stream <= stderr; stream++ {
+			acknowledge := func() { r.send(frame{Kind: consumed, N: stream}) }
+			forwarding.Go(func() { c.outputs[stream].forward(r.chunks[stream], acknowledge) })
+		}
 	}
-	gone, flushed := make(chan struct{}), make(chan struct{})
+	for host := range c.waiting {
+		c.admit(host, 1) // alone, because it may have to compile the preload library
+	}
+
+	gone = make(chan struct{})
+	flushed = make(chan struct{})
 	go func() {
 		processes.Wait()
-		if l.orphans.Load() {
+		if c.orphans.Load() {
 			watchdog.NewTree(0).Kill()
 		}
 		close(gone)
 		forwarding.Wait()
 		close(flushed)
 	}()
-	var impatient <-chan time.Time
+	return gone, flushed
+}
+
+// abandonOutput ends an interrupted job without waiting for its output to be written. It returns once gone is closed.
+func (c *coordinator) abandonOutput(gone <-chan struct{}) *Failure {
+	c.fail(statusSignal+int(c.interrupt), "")
+	c.closeLinks()
 	for {
 		select {
-		case e := <-l.events:
-			l.handle(e)
-		case sig := <-signals:
-			l.forward(sig.(syscall.Signal))
-		case err := <-broken:
-			l.failOutput(err)
-		case <-l.lingering:
-			if !l.ending {
-				l.notices <- fmt.Appendf(nil, "dmalloc: waiting for %s to finish after %s; send the signal again to end the job\n", l.running(), unix.SignalName(l.interrupt))
-			}
-		case <-impatient: // the user wants the job to end, but nobody reads the rest of its output
-			l.fail(statusSignal+int(l.interrupt), "")
-			l.closeLinks()
-			for {
-				select {
-				case <-l.events:
-				case <-gone:
-					return &Failure{Status: l.failure.Status} // a message could block too
-				}
-			}
-		case <-flushed:
-			if len(broken) > 0 {
-				l.failOutput(<-broken)
-			}
-			if l.failure != nil && l.failure.Text != "" {
-				if len(l.killed) > 0 {
-					l.failure.Text += fmt.Sprintf("; %s did not end within %v of SIGTERM, and got SIGKILL", rankList(l.killed), grace)
-				}
-				l.outputs[stderr].endLine()
-			}
-			return l.failure
-		}
-		if l.ending && impatient == nil && time.Since(l.interrupted) < grace {
-			impatient = time.After(2 * grace)
+		case <-c.events: // discard it, so that its sender can exit
+		case <-gone:
+			return &Failure{Status: c.failure.Status} // without text, because printing it could block too
 		}
 	}
 }
 
-func (l *coordinator) openOutputs(failed func(error)) {
-	l.outputs[stdout], l.outputs[stderr] = &output{w: os.Stdout, failed: failed}, &output{w: os.Stderr, failed: failed}
-	a, _ := os.Stdout.Stat() // SameFile is false after an error
-	b, _ := os.Stderr.Stat()
-	if os.SameFile(a, b) { // on a terminal or after 2>&1, the lines of both streams must take turns
-		l.outputs[stderr] = l.outputs[stdout]
+// result returns the job's failure, or nil, after all output has been written. If the failure has a text, result adds the ranks
+// that had to be killed, and makes sure that the text can be printed on a line of its own.
+func (c *coordinator) result() *Failure {
+	if c.failure != nil && c.failure.Text != "" {
+		if len(c.killed) > 0 {
+			c.failure.Text += fmt.Sprintf("; %s did not end within %v of SIGTERM, and got SIGKILL", rankList(c.killed), grace)
+		}
+		c.outputs[stderr].endLine()
+	}
+	return c.failure
+}
+
+// openOutputs sets up the job's standard output and standard error. Each calls failed for its first write error.
+func (c *coordinator) openOutputs(failed func(error)) {
+	c.outputs[stdout] = &output{w: os.Stdout, failed: failed}
+	c.outputs[stderr] = &output{w: os.Stderr, failed: failed}
+
+	outInfo, _ := os.Stdout.Stat() // SameFile is false after an error
+	errInfo, _ := os.Stderr.Stat()
+	if os.SameFile(outInfo, errInfo) { // on a terminal or after 2>&1, the lines of both streams must take turns
+		c.outputs[stderr] = c.outputs[stdout]
 	}
 }
 
-// admit lets the next n ranks of a host connect.
-func (l *coordinator) admit(host string, n int) {
-	for ; n > 0 && len(l.waiting[host]) > 0; n-- {
-		close(l.waiting[host][0].turn)
-		l.waiting[host] = l.waiting[host][1:]
+// admit lets the supervisors of a host's next n ranks start.
+func (c *coordinator) admit(host string, n int) {
+	for ; n > 0 && len(c.waiting[host]) > 0; n-- {
+		close(c.waiting[host][0].turn)
+		c.waiting[host] = c.waiting[host][1:]
 	}
 }
 
-func (l *coordinator) handle(e event) {
+// handle processes an event from a rank's supervisor.
+func (c *coordinator) handle(e event) {
 	r := e.rank
 	switch {
 	case r.finished:
 	case e.lost != nil || e.Kind == finished:
-		if e.lost != nil && l.started {
-			l.fail(statusLost, "lost %s: %v", r, e.lost)
-		} else if e.lost != nil {
-			l.fail(statusLost, "cannot start %s: %v", r, e.lost)
-		}
-		if r.finished = true; e.N != 0 {
-			l.killed = append(l.killed, strconv.Itoa(r.number))
-		}
-		if l.all(finished) {
-			l.closeLinks() // RANKS1
-		}
+		c.handleFinished(e)
 	case e.Kind == failed:
-		l.fail(e.N, "cannot start %s: %s", r, e.Text)
-	case e.Kind == ready && !l.ending:
-		l.heap, r.node = cmp.Or(l.heap, e.Text), message.NodeID(e.N)
-		if l.admit(r.host, 1); r.first {
-			l.admit(r.host, maxLogins-1)
-		}
-		if l.started = l.all(ready); l.started {
-			l.broadcast(frame{Kind: start, Text: l.heap})
-			if !l.threads {
-				go l.ranks[0].sendStream(stdin, input{})
-			}
-		}
+		c.fail(e.N, "cannot start %s: %s", r, e.Text)
+	case e.Kind == ready && !c.ending:
+		c.handleReady(e)
 	case e.Kind == exited:
-		l.handleExit(r, syscall.WaitStatus(e.N))
+		c.handleExit(r, syscall.WaitStatus(e.N))
 	}
 }
 
-func (l *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
-	var failure *Failure
-	if status.Signaled() {
-		failure = &Failure{statusSignal + int(status.Signal()), fmt.Sprintf("%s was killed by %s", r, cmp.Or(unix.SignalName(status.Signal()), status.Signal().String()))}
-	} else if status.ExitStatus() != 0 {
-		failure = &Failure{status.ExitStatus(), fmt.Sprintf("%s exited with status %d", r, status.ExitStatus())}
+// handleFinished records that a supervisor has finished or is lost. After the last one, it closes all links (RANKS1).
+func (c *coordinator) handleFinished(e event) {
+	r := e.rank
+	if e.lost != nil {
+		if c.started {
+			c.fail(statusLost, "lost %s: %v", r, e.lost)
+		} else {
+			c.fail(statusLost, "cannot start %s: %v", r, e.lost)
+		}
 	}
+
+	r.finished = true
+	if neededKill := e.N != 0; neededKill {
+		c.killed = append(c.killed, strconv.Itoa(r.number))
+	}
+	last := c.countRank(finished)
+	if last {
+		c.closeLinks()
+	}
+}
+
+// handleReady records that a supervisor is ready. After the last one, it starts all ranks (RANKS1).
+func (c *coordinator) handleReady(e event) {
+	r := e.rank
+	c.heap = cmp.Or(c.heap, e.Text)
+	r.node = message.NodeID(e.N)
+
+	// Another rank takes this one's turn. After the host's first rank, up to maxLogins prepare at once.
+	c.admit(r.host, 1)
+	if r.first {
+		c.admit(r.host, maxLogins-1)
+	}
+
+	c.started = c.countRank(ready)
+	if c.started {
+		c.broadcast(frame{Kind: start, Text: c.heap})
+		if !c.threads {
+			go c.ranks[0].sendStream(stdin, input{})
+		}
+	}
+}
+
+// handleExit records that a rank's program has exited, and decides whether that ends the job.
+func (c *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
+	failure := r.exitFailure(status)
 	r.exited = true
-	last := l.all(exited)
-	if l.threads && l.ending { // RANKS5
+	last := c.countRank(exited)
+
+	if c.threads && c.ending { // RANKS5
 		return
 	}
-	if l.threads && failure != nil && (!status.Signaled() || status.Signal() == syscall.SIGPIPE || status.Signal() == l.interrupt) {
-		failure.Text = "" // the program or the library has said why
+	if c.threads && failure != nil {
+		// In these cases the program or the library has said why it ended, or the user knows.
+		explained := !status.Signaled() || status.Signal() == syscall.SIGPIPE || status.Signal() == c.interrupt
+		if explained {
+			failure.Text = ""
+		}
 	}
-	l.failure = cmp.Or(l.failure, failure)
+	c.failure = cmp.Or(c.failure, failure)
+
+	failedUnprompted := failure != nil && !c.stopping
 	switch {
-	case last || l.threads || failure != nil && !l.stopping:
-		l.end()
-	case failure != nil && l.lingering == nil:
-		l.lingering = time.After(grace)
-	case l.counts[exited] == 1:
-		l.broadcast(frame{Kind: departed, N: r.number})
+	case last || c.threads || failedUnprompted:
+		c.end()
+	case failure != nil && c.lingering == nil:
+		// The user has sent a signal, so give the other ranks time to handle it.
+		c.lingering = time.After(grace)
+	case c.counts[exited] == 1:
+		c.broadcast(frame{Kind: departed, N: r.number})
 	}
+}
+
+// exitFailure returns the failure for a rank's wait status, or nil if the rank succeeded.
+func (r *rank) exitFailure(status syscall.WaitStatus) *Failure {
+	if status.Signaled() {
+		sig := status.Signal()
+		name := cmp.Or(unix.SignalName(sig), sig.String())
+		return &Failure{Status: statusSignal + int(sig), Text: fmt.Sprintf("%s was killed by %s", r, name)}
+	}
+	if code := status.ExitStatus(); code != 0 {
+		return &Failure{Status: code, Text: fmt.Sprintf("%s exited with status %d", r, code)}
+	}
+	return nil
 }
 
 // running lists the ranks that have not exited.
-func (l *coordinator) running() string {
+func (c *coordinator) running() string {
 	var numbers []string
-	for _, r := range l.ranks {
+	for _, r := range c.ranks {
 		if !r.exited {
 			numbers = append(numbers, strconv.Itoa(r.number))
 		}
@@ -257,6 +338,7 @@ func (l *coordinator) running() string {
 	return rankList(numbers)
 }
 
+// rankList formats rank numbers for a message, as in "rank 1" or "ranks 1, 2".
 func rankList(numbers []string) string {
 	if len(numbers) == 1 {
 		return "rank " + numbers[0]
@@ -264,77 +346,89 @@ func rankList(numbers []string) string {
 	return "ranks " + strings.Join(numbers, ", ")
 }
 
-// all counts one more rank that has reached a stage, and reports whether it was the last.
-func (l *coordinator) all(stage kind) bool {
-	l.counts[stage]++
-	return l.counts[stage] == len(l.ranks)
+// countRank counts one more rank that has reached a stage, and reports whether it was the last.
+func (c *coordinator) countRank(stage kind) bool {
+	c.counts[stage]++
+	return c.counts[stage] == len(c.ranks)
 }
 
-func (l *coordinator) broadcast(f frame) {
-	for _, r := range l.ranks {
+func (c *coordinator) broadcast(f frame) {
+	for _, r := range c.ranks {
 		r.send(f)
 	}
 }
 
-func (l *coordinator) closeLinks() {
-	for _, r := range l.ranks {
+// closeLinks disconnects all supervisors, which makes them end their ranks and exit (RANKS2).
+func (c *coordinator) closeLinks() {
+	for _, r := range c.ranks {
 		r.fail(context.Canceled)
 	}
 }
 
-func (l *coordinator) fail(status int, format string, args ...any) {
-	if l.failure == nil {
-		l.failure = &Failure{status, fmt.Sprintf(format, args...)}
+// fail ends the job. The first failure determines the job's status and message.
+func (c *coordinator) fail(status int, format string, args ...any) {
+	if c.failure == nil {
+		c.failure = &Failure{Status: status, Text: fmt.Sprintf(format, args...)}
 	}
-	l.end()
+	c.end()
 }
 
-func (l *coordinator) failOutput(err error) {
+// failOutput ends the job, because its output cannot be written.
+func (c *coordinator) failOutput(err error) {
 	if errors.Is(err, syscall.EPIPE) {
-		l.fail(statusSignal+int(syscall.SIGPIPE), "") // silently, like any command before `| head`
+		c.fail(statusSignal+int(syscall.SIGPIPE), "") // silently, like any command before `| head`
 	} else {
-		l.fail(statusFailed, "cannot forward the job's output: %v", err)
+		c.fail(statusFailed, "cannot forward the job's output: %v", err)
 	}
 }
 
-func (l *coordinator) end() {
-	if !l.started {
-		l.closeLinks()
-	} else if !l.ending {
-		l.broadcast(frame{Kind: end})
+// end tells the supervisors to end their ranks, or disconnects them if the ranks have not started.
+func (c *coordinator) end() {
+	if !c.started {
+		c.closeLinks()
+	} else if !c.ending {
+		c.broadcast(frame{Kind: end})
 	}
-	l.ending = true
+	c.ending = true
 }
 
-func (l *coordinator) forward(sig syscall.Signal) {
-	switch {
-	case sig == syscall.SIGTSTP:
-		l.suspend()
-	case !l.started:
-		l.fail(statusSignal+int(sig), "received %s before the ranks had started", unix.SignalName(sig))
-	default:
-		if interrupts(sig) {
-			l.interrupt, l.interrupted = sig, time.Now()
-		}
-		if l.threads {
-			l.ranks[0].send(frame{Kind: deliver, N: int(sig)})
-			return
-		}
-		if l.broadcast(frame{Kind: deliver, N: int(sig)}); sig == syscall.SIGINT || sig == syscall.SIGTERM {
-			if l.stopping = true; l.lingering != nil {
-				l.end()
-			}
+// forward passes a signal that this process has received on to the ranks.
+func (c *coordinator) forward(sig syscall.Signal) {
+	if sig == syscall.SIGTSTP {
+		c.suspend()
+		return
+	}
+	if !c.started {
+		c.fail(statusSignal+int(sig), "received %s before the ranks had started", unix.SignalName(sig))
+		return
+	}
+
+	if interrupts(sig) {
+		c.interrupt = sig
+		c.interrupted = time.Now()
+	}
+	if c.threads { // RANKS5
+		c.ranks[0].send(frame{Kind: deliver, N: int(sig)})
+		return
+	}
+
+	c.broadcast(frame{Kind: deliver, N: int(sig)})
+	if sig == syscall.SIGINT || sig == syscall.SIGTERM {
+		c.stopping = true
+		if c.lingering != nil { // the user has repeated the signal
+			c.end()
 		}
 	}
 }
 
 // suspend stops the ranks and then this process, and returns when the process continues.
-func (l *coordinator) suspend() {
+func (c *coordinator) suspend() {
 	var written []chan struct{}
-	for i, r := range l.ranks {
+	for i, r := range c.ranks {
 		written = append(written, make(chan struct{}))
 		r.send(frame{Kind: suspend, written: written[i]})
 	}
+
 	limit, cancel := context.WithTimeout(context.Background(), heartbeatInterval) // some links may be unconnected or cut
 	defer cancel()
 	for _, w := range written {
@@ -343,16 +437,17 @@ func (l *coordinator) suspend() {
 		case <-limit.Done():
 		}
 	}
+
 	continued := make(chan os.Signal, 1)
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
 	_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) // a process may always signal itself
 	<-continued                                    // this thread can run on briefly before it stops
-	l.broadcast(frame{Kind: resume})
+	c.broadcast(frame{Kind: resume})
 }
 
 // attend runs a rank's supervisor, and returns when that process, or its remote shell, has exited.
-func (l *coordinator) attend(r *rank) {
+func (c *coordinator) attend(r *rank) {
 	defer close(r.chunks[stdout])
 	defer close(r.chunks[stderr])
 	select {
@@ -360,53 +455,75 @@ func (l *coordinator) attend(r *rank) {
 	case <-r.ctx.Done():
 		return
 	}
-	var said tail
-	r.cmd.SysProcAttr, r.cmd.Stderr, r.cmd.WaitDelay = detached(), &said, heartbeatInterval
+
+	var errOutput tail
+	r.cmd.SysProcAttr = detached()
+	r.cmd.Stderr = &errOutput
+	r.cmd.WaitDelay = heartbeatInterval
 	in, inErr := r.cmd.StdinPipe()
 	out, outErr := r.cmd.StdoutPipe()
-	if err := cmp.Or(inErr, outErr, r.cmd.Start()); err != nil {
+	startErr := r.cmd.Start()
+	if err := cmp.Or(inErr, outErr, startErr); err != nil {
 		r.fail(err)
-		l.events <- event{rank: r, lost: err}
+		c.events <- event{rank: r, lost: err}
 		return
 	}
-	context.AfterFunc(r.ctx, func() { _, _ = in.Close(), out.Close() })
-	login := time.AfterFunc(loginTime, func() { r.fail(fmt.Errorf("no response within %v", loginTime)) })
+	context.AfterFunc(r.ctx, func() {
+		_ = in.Close()
+		_ = out.Close()
+	})
+
+	// Wait for the greeting, and then serve the link until it fails or is closed.
+	loginTimer := time.AfterFunc(loginTime, func() {
+		r.fail(fmt.Errorf("no response within %v", loginTime))
+	})
 	frames := bufio.NewReader(out)
-	greeted := awaitGreeting(frames)
-	if login.Stop(); greeted != nil {
-		r.fail(greeted)
+	greetingErr := awaitGreeting(frames)
+	loginTimer.Stop()
+	if greetingErr != nil {
+		r.fail(greetingErr)
 	} else {
-		r.run(frames, in, func(f frame) { l.events <- event{frame: f, rank: r} })
+		r.run(frames, in, func(f frame) { c.events <- event{frame: f, rank: r} })
 	}
+
+	// If the other end closed the link, report the loss only after the process has exited, because its status says why.
 	cause := context.Cause(r.ctx)
-	closed := errors.Is(cause, io.EOF) || errors.Is(cause, io.ErrUnexpectedEOF)
+	closedByPeer := errors.Is(cause, io.EOF) || errors.Is(cause, io.ErrUnexpectedEOF)
 	if cause == errSilent {
 		cause = fmt.Errorf("%w; check that its host is running and reachable", cause)
 	}
-	if !closed {
-		l.events <- event{rank: r, lost: cause}
+	if !closedByPeer {
+		c.events <- event{rank: r, lost: cause}
 	}
+
 	// A remote shell may be stuck on a cut network. A supervisor treats SIGTERM like the end of its link.
 	term := time.AfterFunc(heartbeatInterval, func() { _ = r.cmd.Process.Signal(syscall.SIGTERM) })
 	kill := time.AfterFunc(2*grace, func() { _ = r.cmd.Process.Kill() })
 	_ = r.cmd.Wait() // ProcessState has the result
 	term.Stop()
 	kill.Stop()
-	if r.host == "" && r.cmd.ProcessState.ExitCode() != 0 && r.cmd.ProcessState.ExitCode() != statusFailed {
-		l.orphans.Store(true)
+
+	code := r.cmd.ProcessState.ExitCode()
+	crashed := code != 0 && code != statusFailed
+	if r.host == "" && crashed {
+		c.orphans.Store(true)
 	}
-	if closed {
-		l.events <- event{rank: r, lost: r.explainExit(greeted == nil, said)}
+	if closedByPeer {
+		greeted := greetingErr == nil
+		c.events <- event{rank: r, lost: r.explainExit(greeted, errOutput)}
 	}
 }
 
-func (r *rank) explainExit(greeted bool, said tail) error {
+// explainExit returns the error for a supervisor or remote shell that has exited unexpectedly. It quotes the last line of errOutput.
+func (r *rank) explainExit(greeted bool, errOutput tail) error {
 	text := fmt.Sprintf("its supervisor ended unexpectedly (%v)", r.cmd.ProcessState)
 	if r.host != "" {
 		text = fmt.Sprintf("the remote shell %s ended unexpectedly (%v)", message.Quote(r.cmd.Args[0]), r.cmd.ProcessState)
 	}
-	if last := strings.TrimSpace(string(said)); last != "" {
-		text += ": " + strings.TrimSpace(last[strings.LastIndexByte(last, '\n')+1:])
+
+	if output := strings.TrimSpace(string(errOutput)); output != "" {
+		lastLine := output[strings.LastIndexByte(output, '\n')+1:]
+		text += ": " + strings.TrimSpace(lastLine)
 	}
 	if r.host != "" && !greeted {
 		text += "; check that --agent logs in without a prompt, and that the host has this version of dmalloc at the same path or at --remote-binary"
@@ -419,6 +536,7 @@ type tail []byte
 
 func (t *tail) Write(b []byte) (int, error) {
 	*t = append(*t, b...)
-	*t = (*t)[max(0, len(*t)-maxTail):]
+	excess := max(0, len(*t)-maxTail)
+	*t = (*t)[excess:]
 	return len(b), nil
 }

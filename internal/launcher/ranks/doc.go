@@ -3,9 +3,9 @@
 //
 //	launcher ◀──link──▶ [remote shell] ◀──▶ supervisor ──▶ the rank ──▶ its descendants
 //
-// Each rank has a supervisor, which is a child subreaper in a separate session. Local and remote supervisors speak the same protocol
-// on their standard input and output: a greeting line, and then frames in gob encoding. The program's arguments travel in a frame, so
-// no shell sees them.
+// Each rank has a supervisor, which runs in a separate session and adopts the rank's orphans (it is a child subreaper). Local and
+// remote supervisors speak the same protocol on their standard input and output: a greeting line, and then frames in gob encoding.
+// The program's arguments travel in a frame, so no shell sees them. These frames mark the stages of a job:
 //
 //	launcher     prepare          start           end             closes the link
 //	supervisor            ready          exited        finished
@@ -17,8 +17,8 @@
 //	RANKS3  Both ends of a link keep reading, because each stream has credit-based flow control. A slow reader of the job's output
 //	        therefore blocks the ranks' writes, but delays no heartbeat, signal or exit status.
 //	RANKS4  Two ranks never share a line of output.
-//	RANKS5  With Spec.Threads, rank 0 is on the launcher's host, has its standard streams, and alone gets its signals. The first rank
-//	        that ends gives the job's status, and the others are killed at once.
+//	RANKS5  With Spec.Threads, rank 0 runs on the launcher's host, inherits the launcher's standard streams, and is the only rank
+//	        that receives its signals. The first rank to exit determines the job's status, and the others are killed at once.
 //
 // Nodes take no part in this: a node never starts a process for a client.
 package ranks

@@ -13,6 +13,7 @@ import (
 )
 
 const (
+	// A supervisor's first line is the greeting, followed by the protocol version.
 	greeting = "dmalloc rank supervisor, protocol "
 	version  = "2"
 
@@ -28,9 +29,10 @@ const (
 	stdin = iota
 	stdout
 	stderr
-	streams
+	streams // their number
 )
 
+// kind is the type of a frame. The comments below say what the frame's other fields mean.
 type kind int
 
 const (
@@ -39,13 +41,13 @@ const (
 	consumed       // acknowledges a chunk of stream N
 
 	// From the launcher.
-	prepare // Spec
-	start   // Text is the job's heap
-	deliver // signal N
-	suspend // stop the rank, and expect no heartbeats until the next order
-	resume
+	prepare  // get ready to run Spec
+	start    // Text is the job's heap
+	deliver  // signal N
+	suspend  // stop the rank, and expect no heartbeats until the next command
+	resume   // continue the rank
 	end      // end the rank and its descendants
-	departed // rank N has exited, as the first, and the job continues
+	departed // rank N is the first to exit, and the job continues
 
 	// From a supervisor.
 	ready    // N is the rank's node, and Text the job's heap if this is rank 0
@@ -54,6 +56,7 @@ const (
 	finished // no process is left, and all output has been sent; N is 1 if the rank itself needed SIGKILL
 )
 
+// frame is a message on a link.
 type frame struct {
 	Kind kind
 	N    int
@@ -66,20 +69,21 @@ type frame struct {
 
 // link is one end of the connection between the launcher and a supervisor. Frames can be sent before it is connected.
 type link struct {
-	ctx     context.Context // ends when the link has failed or been closed
-	fail    context.CancelCauseFunc
-	out     chan frame
-	chunks  [streams]chan []byte   // received and not yet consumed
-	unacked [streams]chan struct{} // one value for each chunk in flight
-	missed  atomic.Int32           // heartbeat intervals since the last byte arrived
-	patient atomic.Bool            // missed heartbeats do not count
+	ctx     context.Context         // ends when the link has failed or been closed
+	fail    context.CancelCauseFunc // ends ctx
+	out     chan frame              // frames that wait to be written
+	chunks  [streams]chan []byte    // received and not yet consumed
+	unacked [streams]chan struct{}  // one value for each chunk in flight
+	missed  atomic.Int32            // heartbeat intervals since the last byte arrived
+	patient atomic.Bool             // missed heartbeats do not count
 }
 
 func newLink(ctx context.Context) *link {
 	l := &link{out: make(chan frame, maxQueued)}
 	l.ctx, l.fail = context.WithCancelCause(ctx)
 	for s := range streams {
-		l.chunks[s], l.unacked[s] = make(chan []byte, window), make(chan struct{}, window)
+		l.chunks[s] = make(chan []byte, window)
+		l.unacked[s] = make(chan struct{}, window)
 	}
 	return l
 }
@@ -92,7 +96,8 @@ func (l *link) send(f frame) {
 	}
 }
 
-// sendStream sends all that r yields. After the link has failed, it discards the rest, so that a rank can still write while it ends.
+// sendStream sends everything that it reads from r. After the link has failed, it discards the rest, so that a rank can still write
+// while it ends.
 func (l *link) sendStream(stream int, r io.Reader) {
 	buf := make([]byte, maxChunk)
 	for {
@@ -113,7 +118,8 @@ func (l *link) sendStream(stream int, r io.Reader) {
 func (l *link) run(r io.Reader, w io.Writer, handle func(frame)) {
 	go l.write(w)
 	go l.watch()
-	in := gob.NewDecoder(progress{r, &l.missed})
+
+	in := gob.NewDecoder(progress{Reader: r, missed: &l.missed})
 	for {
 		var f frame
 		err := in.Decode(&f)
@@ -129,24 +135,32 @@ func (l *link) run(r io.Reader, w io.Writer, handle func(frame)) {
 
 var errProtocol = errors.New("the connection carried invalid data")
 
-// receive never waits for the consumer of a stream (RANKS3).
+// receive dispatches a frame. It never waits for the consumer of a stream (RANKS3).
 func (l *link) receive(f frame, handle func(frame)) error {
-	switch {
-	case f.Kind == heartbeat:
-	case f.Kind != chunk && f.Kind != consumed:
+	if f.Kind == heartbeat {
+		return nil
+	}
+	if f.Kind != chunk && f.Kind != consumed {
 		handle(f)
-	case f.N < 0 || f.N >= streams || len(f.Data) > maxChunk:
+		return nil
+	}
+
+	stream := f.N
+	if stream < 0 || stream >= streams || len(f.Data) > maxChunk {
 		return errProtocol
-	case f.Kind == chunk && len(l.chunks[f.N]) < window:
-		l.chunks[f.N] <- f.Data
-	case f.Kind == consumed && len(l.unacked[f.N]) > 0:
-		<-l.unacked[f.N]
-	default:
+	}
+	switch {
+	case f.Kind == chunk && len(l.chunks[stream]) < window:
+		l.chunks[stream] <- f.Data
+	case f.Kind == consumed && len(l.unacked[stream]) > 0:
+		<-l.unacked[stream]
+	default: // the peer has exceeded its window, or acknowledged a chunk that was not sent
 		return errProtocol
 	}
 	return nil
 }
 
+// write sends the queued frames, and a heartbeat at each interval, until the link ends.
 func (l *link) write(w io.Writer) {
 	out := gob.NewEncoder(w)
 	tick := time.NewTicker(heartbeatInterval)
@@ -155,7 +169,7 @@ func (l *link) write(w io.Writer) {
 		var f frame
 		select {
 		case f = <-l.out:
-		case <-tick.C:
+		case <-tick.C: // the zero frame is a heartbeat
 		case <-l.ctx.Done():
 			return
 		}
@@ -168,12 +182,17 @@ func (l *link) write(w io.Writer) {
 
 var errSilent = fmt.Errorf("no heartbeat for %v", maxMissed*heartbeatInterval)
 
-// watch counts ticks instead of reading the clock, so that the time for which this process was stopped does not count.
+// watch fails the link after too many missed heartbeats. It counts ticks instead of reading the clock, so that the time for which
+// this process was stopped does not count.
 func (l *link) watch() {
 	for {
 		select {
 		case <-time.After(heartbeatInterval):
-			if !l.patient.Load() && l.missed.Add(1) > maxMissed {
+			if l.patient.Load() {
+				continue
+			}
+			missed := l.missed.Add(1)
+			if missed > maxMissed {
 				l.fail(errSilent)
 			}
 		case <-l.ctx.Done():
@@ -182,7 +201,7 @@ func (l *link) watch() {
 	}
 }
 
-// progress counts any bytes as a heartbeat, because a whole frame can take long on a slow network.
+// progress is a reader that counts any bytes as a heartbeat, because a whole frame can take long on a slow network.
 type progress struct {
 	io.Reader
 	missed *atomic.Int32
@@ -193,17 +212,21 @@ func (p progress) Read(b []byte) (int, error) {
 	return p.Reader.Read(b)
 }
 
-// awaitGreeting skips what a remote login prints before the supervisor starts.
+// awaitGreeting reads up to the supervisor's greeting and checks its version. It skips what a remote login prints before that.
 func awaitGreeting(r *bufio.Reader) error {
 	for {
 		line, err := r.ReadSlice('\n')
 		if err != nil && err != bufio.ErrBufferFull {
 			return err
 		}
-		if _, theirs, ok := strings.Cut(string(line), greeting); ok && theirs == version+"\n" {
-			return nil
-		} else if ok {
+
+		_, theirVersion, found := strings.Cut(string(line), greeting)
+		if !found {
+			continue
+		}
+		if theirVersion != version+"\n" {
 			return errors.New("the host has a different version of dmalloc; install the same version on every host")
 		}
+		return nil
 	}
 }

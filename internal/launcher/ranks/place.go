@@ -19,26 +19,41 @@ import (
 // firstStreamCopy is the lowest descriptor for a copy of a standard stream. Those below it may be the user's.
 const firstStreamCopy = 200
 
-// place prepares a supervisor for each rank.
-func (l *coordinator) place(ctx context.Context, job Job) (err error) {
+// place assigns each rank to a node, and prepares the command and the first frame for its supervisor. It starts no process.
+func (c *coordinator) place(ctx context.Context, job Job) (err error) {
 	nodes := job.Nodes
 	if job.Spec.Threads {
+		// Rank 0 must run on this machine (RANKS5), so rotate a local node to the front.
 		home := slices.IndexFunc(nodes, func(n client.Node) bool { return remoteHost(n) == "" })
 		if home < 0 {
 			return errors.New("--threads needs a node on this machine, where the program's files are; start one with `dmalloc node --join HOST:PORT`, or include it in --node")
 		}
 		nodes = slices.Concat(nodes[home:], nodes[:home])
 	}
+
 	for i := range job.Ranks {
-		node, spec := nodes[i%len(nodes)], job.Spec
-		r := &rank{link: newLink(ctx), number: i, node: node.ID, host: remoteHost(node), turn: make(chan struct{})}
-		spec.Node, spec.Rank, spec.Ranks, spec.Remote = node.ID, i, job.Ranks, r.host != ""
+		node := nodes[i%len(nodes)]
+		r := &rank{
+			link:   newLink(ctx),
+			number: i,
+			node:   node.ID,
+			host:   remoteHost(node),
+			turn:   make(chan struct{}),
+		}
+
+		spec := job.Spec
+		spec.Node = node.ID
+		spec.Rank = i
+		spec.Ranks = job.Ranks
+		spec.Remote = r.host != ""
 		for _, other := range nodes {
 			if !job.Chosen && remoteHost(other) == r.host {
 				spec.Others = append(spec.Others, other.ID)
 			}
 		}
-		if r.cmd, err = job.command(r.host); err == nil && spec.Remote && !spec.Threads {
+
+		r.cmd, err = job.command(r.host)
+		if err == nil && spec.Remote && !spec.Threads {
 			spec.Dir, err = os.Getwd()
 		}
 		if err == nil && spec.Threads && i == 0 {
@@ -47,9 +62,11 @@ func (l *coordinator) place(ctx context.Context, job Job) (err error) {
 		if err != nil {
 			return fmt.Errorf("cannot start %s: %w", r, err)
 		}
+
 		r.send(frame{Kind: prepare, Spec: &spec})
-		r.first = len(l.waiting[r.host]) == 0
-		l.ranks, l.waiting[r.host] = append(l.ranks, r), append(l.waiting[r.host], r)
+		r.first = len(c.waiting[r.host]) == 0
+		c.ranks = append(c.ranks, r)
+		c.waiting[r.host] = append(c.waiting[r.host], r)
 	}
 	return nil
 }
@@ -63,7 +80,8 @@ func (job Job) command(host string) (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	return exec.Command(words[0], append(words[1:], job.SupervisorArgs...)...), nil
+	args := append(words[1:], job.SupervisorArgs...)
+	return exec.Command(words[0], args...), nil
 }
 
 // copyStreams copies the launcher's standard streams to descriptors that its children inherit.

@@ -16,11 +16,12 @@ import (
 const (
 	// maxLine is the longest line that is buffered. A longer one is written in pieces, while the other ranks wait.
 	maxLine = 64 << 10
-	// maxStall limits their wait for the next piece, because the line's rank may itself be waiting for one of them.
+	// maxStall limits how long they wait for the next piece, because the line's rank may itself be waiting for one of them.
 	maxStall = 2 * time.Second
 	// promptDelay is how long an unfinished line waits for its end, before it is shown as a prompt or a progress bar.
 	promptDelay = 250 * time.Millisecond
-	// fullBuffer is the least that a program writes when its buffer is full. That ends anywhere in a line, which is therefore no prompt.
+	// fullBuffer is the least that a program writes when it flushes a full buffer. Such a write can end anywhere in a line, so the
+	// unfinished line is not treated as a prompt.
 	fullBuffer = 4096
 )
 
@@ -30,8 +31,8 @@ type output struct {
 	failed func(error) // called for the first write error; later output is discarded
 
 	mu     sync.Mutex // held from the first piece of a line to the last
-	open   *source    // whose line is unfinished, or nil
-	broken bool
+	open   *source    // the source whose line is unfinished, or nil
+	broken bool       // a write has failed
 }
 
 // source is one stream of one rank.
@@ -45,64 +46,80 @@ type source struct {
 func (o *output) forward(chunks <-chan []byte, taken func()) {
 	s := &source{to: o}
 	defer s.unlock()
-	var prompt <-chan time.Time
+	var prompt <-chan time.Time // fires when the pending text is to be shown although its line is unfinished
+
 	for {
 		var stalled <-chan time.Time
 		if s.locked {
 			stalled = time.After(maxStall)
 		}
+
 		select {
 		case <-stalled:
 			s.unlock()
 		case <-prompt:
 			s.write(s.pending)
 			s.unlock()
-			s.pending, prompt = s.pending[:0], nil
+			s.pending = s.pending[:0]
+			prompt = nil
 		case data := <-chunks:
 			if len(data) == 0 {
 				s.write(s.pending)
 				return
 			}
 			taken()
-			if s.add(data); len(s.pending) == 0 || len(data) >= fullBuffer {
+			s.add(data)
+
+			mayBePrompt := len(s.pending) > 0 && len(data) < fullBuffer
+			beganNewLine := len(s.pending) < len(data)
+			if !mayBePrompt {
 				prompt = nil
-			} else if prompt == nil || len(s.pending) < len(data) { // a new line has begun
+			} else if prompt == nil || beganNewLine {
 				prompt = time.After(promptDelay)
 			}
 		}
 	}
 }
 
+// add writes the complete lines in data, and buffers the rest. A line that is too long to buffer is written in pieces.
 func (s *source) add(data []byte) {
 	if n := bytes.LastIndexByte(data, '\n') + 1; n > 0 {
 		s.write(append(s.pending, data[:n]...))
 		s.unlock()
-		s.pending, data = s.pending[:0], data[n:]
+		s.pending = s.pending[:0]
+		data = data[n:]
 	}
-	if s.pending = append(s.pending, data...); s.locked || len(s.pending) > maxLine {
+
+	s.pending = append(s.pending, data...)
+	if s.locked || len(s.pending) > maxLine {
 		s.write(s.pending)
 		s.pending = s.pending[:0]
 	}
 }
 
+// write writes data to the output, and keeps the output locked until unlock is called.
 func (s *source) write(data []byte) {
 	if len(data) == 0 {
 		return
 	}
+
 	o := s.to
 	if !s.locked {
 		o.mu.Lock()
 		s.locked = true
 	}
+
 	if o.open != s {
-		o.endLine() // RANKS4; a stream that has the output to itself stays unchanged
+		o.endLine() // another source's line must end first (RANKS4); a lone source's output stays unchanged
 	}
 	o.write(data)
-	if o.open = s; data[len(data)-1] == '\n' {
+	o.open = s
+	if data[len(data)-1] == '\n' {
 		o.open = nil
 	}
 }
 
+// unlock lets other sources write to the output.
 func (s *source) unlock() {
 	if s.locked {
 		s.locked = false
@@ -117,6 +134,7 @@ func (o *output) endLine() {
 	}
 }
 
+// write writes to the underlying writer, unless an earlier write has failed.
 func (o *output) write(data []byte) {
 	if o.broken {
 		return
@@ -145,9 +163,12 @@ func (input) Read(b []byte) (int, error) {
 // terminalBusy reports whether the job is in the background, where a read would stop it, or is piped into a program that reads single
 // keys, such as less.
 func terminalBusy() bool {
-	if group, err := unix.IoctlGetInt(stdin, unix.TIOCGPGRP); err == nil && group != unix.Getpgrp() {
+	foreground, err := unix.IoctlGetInt(stdin, unix.TIOCGPGRP)
+	if err == nil && foreground != unix.Getpgrp() {
 		return true
 	}
+
 	mode, err := platform.TerminalMode(stdin)
-	return err == nil && mode.Lflag&unix.ICANON == 0 && !term.IsTerminal(stdout)
+	readsSingleKeys := err == nil && mode.Lflag&unix.ICANON == 0
+	return readsSingleKeys && !term.IsTerminal(stdout)
 }

@@ -24,6 +24,7 @@ const (
 	grace    = 5 * time.Second  // between SIGTERM and SIGKILL
 	heapTime = 30 * time.Second // to create the job's heap
 
+	// Exit statuses of a job.
 	statusFailed    = 1
 	statusLost      = 3 // as for a cluster that cannot be reached
 	statusCannotRun = 126
@@ -32,11 +33,11 @@ const (
 
 // Spec tells a supervisor what to run. Job.Spec sets the first five fields, and the launcher the rest.
 type Spec struct {
-	Args    []string
+	Args    []string // the program and its arguments
 	Cluster string
-	Keep    uint64
-	Shm     bool
-	Threads bool // the ranks run one threaded program (RANKS5)
+	Keep    uint64 // --keep: the most memory that each process's heap may use on its machine
+	Shm     bool   // --shm: shm_open names are cluster-wide
+	Threads bool   // the ranks run one threaded program (RANKS5)
 
 	Node        message.NodeID
 	Others      []message.NodeID // nodes on the same host, in case programs cannot reach Node
@@ -64,24 +65,25 @@ type Failure struct {
 // Resolver finds the program and the node of a Spec on this host.
 type Resolver func(context.Context, Spec) (Program, *Failure)
 
-// supervisor is the state of Supervise. Only that goroutine reaps and signals, so it never signals a process ID that was reused.
+// supervisor is the state of Supervise. Only Supervise's goroutine reaps and signals processes, so it never signals a process ID
+// that was reused.
 type supervisor struct {
 	*link
 	spec    Spec
 	program Program
-	release func() // of the job's heap
+	release func() // releases the job's heap
 
-	pid         int
-	tree        *watchdog.Tree // nil until the rank has started
-	pipes       []*os.File     // the rank's output
-	forwarding  sync.WaitGroup
-	departures  *os.File         // names the first rank that has exited, for one that waits at a barrier; may be nil
+	pid         int              // of the rank
+	tree        *watchdog.Tree   // nil until the rank has started
+	pipes       []*os.File       // the rank's output
+	forwarding  sync.WaitGroup   // the goroutines that forward that output
+	departures  *os.File         // receives the number of the first rank to exit, for a rank that waits at a barrier; may be nil
 	killed      bool             // the rank has not ended within the grace period
 	reported    bool             // the rank has exited
 	deadline    <-chan time.Time // for SIGKILL; not nil once the rank is being ended
 	over        bool             // no process is left
 	interrupt   syscall.Signal   // the latest signal that asked the rank to end
-	interrupted time.Time
+	interrupted time.Time        // when that signal arrived
 }
 
 // Supervise is the main function of a supervisor process. It returns when its link has failed and no descendant is left.
@@ -90,30 +92,37 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 	if err := platform.AdoptOrphans(); err != nil {
 		return fmt.Errorf("become a subreaper: %w", err)
 	}
+
 	ctx, stop := signal.NotifyContext(ctx, append(watchdog.Signals(), syscall.SIGPIPE)...)
 	defer stop()
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
+
 	s := &supervisor{link: newLink(ctx), release: func() {}}
 	defer func() { s.release() }()
-	orders := make(chan frame, maxQueued)
+
+	commands := make(chan frame, maxQueued)
 	fmt.Println(greeting + version)
 	local := false
 	go s.run(os.Stdin, os.Stdout, func(f frame) { // ends with the process
 		if f.Spec != nil {
 			local = !f.Spec.Remote
 		}
-		s.patient.Store(local || f.Kind == suspend) // not in the loop below, which may be busy preparing
-		orders <- f
+		// A local link needs no heartbeats, and a suspended launcher sends none. This is set here because the loop below may be
+		// busy preparing.
+		s.patient.Store(local || f.Kind == suspend)
+		commands <- f
 	})
-	for lost := s.ctx.Done(); lost != nil || s.tree != nil && !s.over; {
+
+	lost := s.ctx.Done() // nil once the link has failed
+	for lost != nil || s.hasProcesses() {
 		select {
-		case f := <-orders:
+		case f := <-commands:
 			s.obey(f, resolve)
 		case <-lost: // RANKS2
 			lost = nil
 			s.end()
-		case <-children:
+		case <-children: // reap runs below
 		case <-s.deadline:
 			s.killed = !s.reported
 			s.tree.Kill()
@@ -122,28 +131,38 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 		}
 		s.reap()
 	}
+
 	if err := context.Cause(s.ctx); err != io.EOF {
 		return fmt.Errorf("the supervisor has ended the rank: %w", err)
 	}
 	return nil
 }
 
+// hasProcesses reports whether the rank has started, and it or one of its descendants may still be running.
+func (s *supervisor) hasProcesses() bool {
+	return s.tree != nil && !s.over
+}
+
+// obey executes a command from the launcher.
 func (s *supervisor) obey(f frame, resolve Resolver) {
 	var failure *Failure
 	switch {
-	case s.ctx.Err() != nil:
+	case s.ctx.Err() != nil: // the link has failed, so ignore the commands that are still queued
 	case f.Kind == prepare && f.Spec != nil:
 		s.spec = *f.Spec
 		failure = s.prepare(resolve)
 	case f.Kind == start:
 		if err := s.start(f.Text); err != nil {
-			failure = &Failure{statusCannotRun, fmt.Sprintf("cannot run %s: %v", message.Quote(s.spec.Args[0]), err)}
+			text := fmt.Sprintf("cannot run %s: %v", message.Quote(s.spec.Args[0]), err)
+			failure = &Failure{Status: statusCannotRun, Text: text}
 		}
 	case f.Kind == deliver:
-		if sig := syscall.Signal(f.N); interrupts(sig) {
-			s.interrupt, s.interrupted = sig, time.Now()
+		sig := syscall.Signal(f.N)
+		if interrupts(sig) {
+			s.interrupt = sig
+			s.interrupted = time.Now()
 		}
-		s.signal(syscall.Signal(f.N))
+		s.signal(sig)
 	case f.Kind == suspend:
 		s.signal(syscall.SIGSTOP)
 	case f.Kind == resume:
@@ -153,6 +172,7 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 	case f.Kind == end:
 		s.end()
 	}
+
 	if failure != nil {
 		s.send(frame{Kind: failed, N: failure.Status, Text: failure.Text})
 	}
@@ -161,15 +181,21 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 // interrupts reports whether a forwarded signal asks a program to end.
 func interrupts(sig syscall.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
 
+// prepare enters the working directory, finds the program, creates the job's heap if this is rank 0, and reports ready.
 func (s *supervisor) prepare(resolve Resolver) (failure *Failure) {
 	if s.spec.Dir != "" {
-		if err := errors.Join(os.Chdir(s.spec.Dir), os.Setenv("PWD", s.spec.Dir)); err != nil {
-			return &Failure{statusCannotRun, fmt.Sprintf("%v; run the job in a directory that exists on every host", err)}
+		chdirErr := os.Chdir(s.spec.Dir)
+		envErr := os.Setenv("PWD", s.spec.Dir)
+		if err := errors.Join(chdirErr, envErr); err != nil {
+			text := fmt.Sprintf("%v; run the job in a directory that exists on every host", err)
+			return &Failure{Status: statusCannotRun, Text: text}
 		}
 	}
-	if s.program, failure = resolve(s.ctx, s.spec); failure != nil {
+	s.program, failure = resolve(s.ctx, s.spec)
+	if failure != nil {
 		return failure
 	}
+
 	heap := ""
 	if s.spec.Rank == 0 {
 		heap = s.createHeap()
@@ -208,28 +234,41 @@ func (s *supervisor) openStreams() (theirs, ours []*os.File, err error) {
 		syscall.CloseOnExec(fd)
 		theirs = append(theirs, os.NewFile(uintptr(fd), "stream"))
 	}
-	for i := len(theirs); i < streams; i++ {
+
+	for stream := len(theirs); stream < streams; stream++ {
 		r, w, err := os.Pipe()
 		if err != nil {
 			return nil, nil, err
 		}
-		if i == stdin {
-			r, w = w, r
+		if stream == stdin {
+			theirs = append(theirs, r)
+			ours = append(ours, w)
+		} else {
+			theirs = append(theirs, w)
+			ours = append(ours, r)
 		}
-		theirs, ours = append(theirs, w), append(ours, r)
 	}
 	return theirs, ours, nil
 }
 
+// environment returns the rank's environment. It also creates s.departures, which the rank reads through /proc.
 func (s *supervisor) environment(heap string) []string {
-	env := append(s.program.Env, "DMALLOC_RANK="+strconv.Itoa(s.spec.Rank), "DMALLOC_RANKS="+strconv.Itoa(s.spec.Ranks), ctlsock.HeapEnv+"="+heap)
-	if s.departures, _ = os.CreateTemp("", "dmalloc"); s.departures == nil {
+	env := append(s.program.Env,
+		"DMALLOC_RANK="+strconv.Itoa(s.spec.Rank),
+		"DMALLOC_RANKS="+strconv.Itoa(s.spec.Ranks),
+		ctlsock.HeapEnv+"="+heap,
+	)
+
+	// The file only improves an error message, so errors are ignored.
+	s.departures, _ = os.CreateTemp("", "dmalloc")
+	if s.departures == nil {
 		return env
 	}
-	_ = os.Remove(s.departures.Name()) // it is only for a message
+	_ = os.Remove(s.departures.Name())
 	return append(env, fmt.Sprintf("DMALLOC_EXITED=/proc/%d/fd/%d", os.Getpid(), s.departures.Fd()))
 }
 
+// start starts the rank's process, and begins to forward its standard streams.
 func (s *supervisor) start(heap string) error {
 	theirs, ours, err := s.openStreams()
 	if err != nil {
@@ -238,25 +277,38 @@ func (s *supervisor) start(heap string) error {
 	for _, f := range theirs {
 		defer f.Close()
 	}
+
 	if !s.spec.Threads && s.spec.Ranks > 1 {
 		disableRandomization()
 	}
 	env := s.environment(heap)
 	run := func(path string, args []string) error {
-		cmd := &exec.Cmd{Path: path, Args: args, Env: env, Stdin: theirs[stdin], Stdout: theirs[stdout], Stderr: theirs[stderr], SysProcAttr: platform.ChildAttr()}
+		cmd := &exec.Cmd{
+			Path:        path,
+			Args:        args,
+			Env:         env,
+			Stdin:       theirs[stdin],
+			Stdout:      theirs[stdout],
+			Stderr:      theirs[stderr],
+			SysProcAttr: platform.ChildAttr(),
+		}
 		if err := cmd.Start(); err != nil {
 			return err
 		}
 		s.pid = cmd.Process.Pid
 		return nil
 	}
-	if err = run(s.program.Path, s.program.Args); errors.Is(err, syscall.ENOEXEC) { // a script without #!
-		err = run("/bin/sh", append([]string{"sh", s.program.Path}, s.program.Args[1:]...))
+	err = run(s.program.Path, s.program.Args)
+	if errors.Is(err, syscall.ENOEXEC) { // a script without #!
+		args := append([]string{"sh", s.program.Path}, s.program.Args[1:]...)
+		err = run("/bin/sh", args)
 	}
 	if err != nil {
 		return err
 	}
-	if s.tree = watchdog.NewTree(s.pid); len(ours) == 0 {
+	s.tree = watchdog.NewTree(s.pid)
+
+	if len(ours) == 0 { // the rank has inherited its streams
 		return nil
 	}
 	s.pipes = ours[stdout:]
@@ -267,12 +319,17 @@ func (s *supervisor) start(heap string) error {
 	return nil
 }
 
-// feed writes the rank's input. If the rank closes it, the acknowledgments stop, and so the launcher stops reading.
+// feed writes the job's input to rank 0. Other ranks get an empty input. If the rank closes its input, the acknowledgments stop, and
+// so the launcher stops reading.
 func (s *supervisor) feed(w *os.File) {
 	defer w.Close()
-	for s.spec.Rank == 0 {
+	if s.spec.Rank != 0 {
+		return
+	}
+	for {
 		data := <-s.chunks[stdin]
-		if _, err := w.Write(data); err != nil || len(data) == 0 {
+		_, err := w.Write(data)
+		if err != nil || len(data) == 0 {
 			return
 		}
 		s.send(frame{Kind: consumed, N: stdin})
@@ -286,48 +343,62 @@ func (s *supervisor) signal(sig syscall.Signal) {
 	}
 }
 
+// end asks the rank and its descendants to exit, and starts the grace period after which they are killed.
 func (s *supervisor) end() {
 	if s.tree == nil {
 		s.finish()
-	} else if s.deadline == nil {
-		if s.deadline = time.After(grace); s.spec.Threads { // a handler must not run in a part of the program
-			s.signal(syscall.SIGKILL)
-		}
-		s.signal(syscall.SIGCONT)
-		s.terminate()
-	}
-}
-
-// terminate spares the processes that are still handling the user's own signal, because many programs take a second one as "abort
-// now".
-func (s *supervisor) terminate() {
-	handling := time.Since(s.interrupted) < grace && (!s.reported || s.interrupt == syscall.SIGTERM)
-	if s.tree.Reap() {
-		s.tree.Terminate(func(pid int) bool {
-			group, _ := syscall.Getpgid(pid) // it may have ended
-			return handling && group == s.pid
-		})
-	}
-}
-
-func (s *supervisor) reap() {
-	if s.tree == nil || s.over {
 		return
 	}
-	left := s.tree.Reap()
+	if s.deadline != nil {
+		return // already ending
+	}
+
+	s.deadline = time.After(grace)
+	if s.spec.Threads { // the rank is only a part of a program, so it must not run that program's signal handler
+		s.signal(syscall.SIGKILL)
+	}
+	s.signal(syscall.SIGCONT)
+	s.terminate()
+}
+
+// terminate sends SIGTERM to the rank and its descendants. It spares the processes that are still handling the user's own signal,
+// because many programs take a second one as "abort now".
+func (s *supervisor) terminate() {
+	recentlyInterrupted := time.Since(s.interrupted) < grace
+	stillHandling := recentlyInterrupted && (!s.reported || s.interrupt == syscall.SIGTERM)
+	spare := func(pid int) bool {
+		group, _ := syscall.Getpgid(pid) // it may have ended
+		return stillHandling && group == s.pid
+	}
+
+	anyLeft := s.tree.Reap()
+	if anyLeft {
+		s.tree.Terminate(spare)
+	}
+}
+
+// reap collects the processes that have exited, and reports the rank's exit. If the rank is being ended, reap finishes once no
+// process is left.
+func (s *supervisor) reap() {
+	if !s.hasProcesses() {
+		return
+	}
+
+	anyLeft := s.tree.Reap()
 	if status, ended := s.tree.Status(); ended && !s.reported {
 		s.reported = true
 		s.send(frame{Kind: exited, N: int(status)})
 		if s.deadline != nil {
 			s.terminate()
-			left = s.tree.Reap()
+			anyLeft = s.tree.Reap()
 		}
 	}
-	if !left && s.deadline != nil {
+	if !anyLeft && s.deadline != nil {
 		s.finish()
 	}
 }
 
+// finish sends the frame finished, after the rest of the rank's output.
 func (s *supervisor) finish() {
 	if s.over {
 		return
@@ -336,6 +407,7 @@ func (s *supervisor) finish() {
 	for _, pipe := range s.pipes {
 		_ = pipe.SetReadDeadline(time.Now()) // pipes support deadlines
 	}
+
 	last := frame{Kind: finished}
 	if s.killed {
 		last.N = 1
@@ -352,11 +424,15 @@ type drained struct{ pipe *os.File }
 
 func (d drained) Read(b []byte) (int, error) {
 	n, err := d.pipe.Read(b)
-	if raw, bad := d.pipe.SyscallConn(); bad == nil && errors.Is(err, os.ErrDeadlineExceeded) {
-		_ = raw.Control(func(fd uintptr) { n, err = syscall.Read(int(fd), b) }) // the pipe is open
-		if n <= 0 {
-			return 0, io.EOF
-		}
+	raw, rawErr := d.pipe.SyscallConn()
+	if rawErr != nil || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return n, err
+	}
+
+	// A raw read ignores the deadline, and does not block.
+	_ = raw.Control(func(fd uintptr) { n, err = syscall.Read(int(fd), b) }) // the pipe is open
+	if n <= 0 {
+		return 0, io.EOF
 	}
 	return n, err
 }
