@@ -21,7 +21,9 @@ const (
 	agentExitTimeout  = 2 * time.Second  // for a host agent to exit after its input is closed
 	maxQueuedRequests = 1024             // per host agent; when the queue is full, callers block
 
-	notRunnable, notFound = 126, 127 // exit statuses of a shell that cannot run a program
+	// The exit statuses of a shell that cannot run a program.
+	notRunnable = 126
+	notFound    = 127
 )
 
 // agentConn is the launcher's connection to one host agent. Its goroutines end with the agent's process, and disconnect waits for
@@ -29,38 +31,42 @@ const (
 type agentConn struct {
 	host string
 	// address is where the remote shell connected to the host, if the host agent knows it. It is set before startAgent returns.
-	address    string
-	cmd        *exec.Cmd
-	in         io.Closer
-	out        io.Closer
-	lastOutput *tail
-	queue      chan agentRequest
-	exited     chan struct{} // closed when the process has ended
+	address string
+
+	cmd        *exec.Cmd         // the host agent, or the remote shell that runs it
+	in         io.Closer         // the process's standard input
+	out        io.Closer         // the process's standard output
+	lastOutput *tail             // the latest output that was not a report, for error messages
+	queue      chan agentRequest // requests that have not been written yet
+	exited     chan struct{}     // closed when the process has ended
 	tasks      sync.WaitGroup
 
 	mu         sync.Mutex
-	lastNumber uint64
-	pending    map[uint64]chan agentReport // nil once the process has ended
+	lastNumber uint64                      // the Number of the latest request
+	pending    map[uint64]chan agentReport // the callers that await a reply, by Number; nil once the process has ended
 }
 
 // startAgent starts the host agent on a host and waits for its hello. It calls event for each report that is not a reply, and
 // ended once the process has exited.
-func startAgent(ctx context.Context, c *Config, host string, event func(*agentConn, agentReport), ended func(*agentConn)) (*agentConn, error) {
-	path, err := program(c.Binary)
+func startAgent(
+	ctx context.Context,
+	c *Config,
+	host string,
+	event func(*agentConn, agentReport),
+	ended func(*agentConn),
+) (*agentConn, error) {
+	command, err := agentCommand(c, host)
 	if err != nil {
 		return nil, err
 	}
-	command := append([]string{path}, c.HostAgentArgs...)
-	if !isLocal(host) {
-		remote := c.RemoteBinary
-		if remote == "" {
-			if remote, err = remotePath(c.Binary); err != nil {
-				return nil, err
-			}
-		}
-		command = append(append(strings.Fields(c.RemoteShell), Login(host), remote), c.HostAgentArgs...)
+
+	a := &agentConn{
+		host:       host,
+		lastOutput: &tail{},
+		queue:      make(chan agentRequest, maxQueuedRequests),
+		exited:     make(chan struct{}),
+		pending:    map[uint64]chan agentReport{},
 	}
-	a := &agentConn{host: host, lastOutput: &tail{}, queue: make(chan agentRequest, maxQueuedRequests), exited: make(chan struct{}), pending: map[uint64]chan agentReport{}}
 	a.cmd = exec.Command(command[0], command[1:]...)
 	self, _ := program("")
 	if name, err := executable(); err == nil && command[0] == self {
@@ -68,7 +74,9 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 	}
 	// Use a separate session, because Ctrl-C in the terminal is meant for the shell and must not reach the nodes.
 	a.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	a.cmd.Stderr, a.cmd.WaitDelay = a.lastOutput, pipeDrainTimeout
+	a.cmd.Stderr = a.lastOutput
+	a.cmd.WaitDelay = pipeDrainTimeout
+
 	in, err := a.cmd.StdinPipe()
 	if err != nil {
 		return nil, a.unavailableError(err.Error())
@@ -77,13 +85,16 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 	if err != nil {
 		return nil, a.unavailableError(err.Error())
 	}
-	a.in, a.out = in, out
+	a.in = in
+	a.out = out
+
 	if err := a.cmd.Start(); err != nil {
 		return nil, a.unavailableError(err.Error())
 	}
 	hello := make(chan agentReport, 1)
 	a.tasks.Go(func() { a.write(in) })
 	a.tasks.Go(func() { a.read(out, hello, event, ended) })
+
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	select {
@@ -92,11 +103,16 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 			a.address = r.Address
 			return a, nil
 		}
-		err = message.Errorf(message.InvalidArgument, "host %s has a different version of dmalloc (host agent protocol %d, expected %d); install the same version on every host", host, r.Version, agentProtocolVersion)
+		err = message.Errorf(message.InvalidArgument,
+			"host %s has a different version of dmalloc (host agent protocol %d, expected %d); install the same version on every host",
+			host, r.Version, agentProtocolVersion)
 	case <-a.exited:
 		why := "the host agent exited before it was ready"
-		if code := a.cmd.ProcessState.ExitCode(); !isLocal(host) && (code == notFound || code == notRunnable) {
-			why = fmt.Sprintf("dmalloc was not found or is not executable at %s on that host (use --remote-binary to set the path)", command[len(command)-len(c.HostAgentArgs)-1])
+		status := a.cmd.ProcessState.ExitCode()
+		cannotRun := status == notFound || status == notRunnable
+		if !isLocal(host) && cannotRun {
+			binary := command[len(command)-len(c.HostAgentArgs)-1]
+			why = fmt.Sprintf("dmalloc was not found or is not executable at %s on that host (use --remote-binary to set the path)", binary)
 		}
 		err = a.unavailableError(why)
 	case <-ctx.Done():
@@ -110,6 +126,28 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 	return nil, err
 }
 
+// agentCommand returns the command line that runs the host agent on a host. For another machine, it uses the remote shell.
+func agentCommand(c *Config, host string) ([]string, error) {
+	path, err := program(c.Binary)
+	if err != nil {
+		return nil, err
+	}
+	if isLocal(host) {
+		return append([]string{path}, c.HostAgentArgs...), nil
+	}
+
+	remoteBinary := c.RemoteBinary
+	if remoteBinary == "" {
+		remoteBinary, err = remotePath(c.Binary)
+		if err != nil {
+			return nil, err
+		}
+	}
+	command := strings.Fields(c.RemoteShell)
+	command = append(command, Login(host), remoteBinary)
+	return append(command, c.HostAgentArgs...), nil
+}
+
 // remotePath returns the default path of the binary on other hosts, which is the same as on this one.
 func remotePath(binary string) (string, error) {
 	if binary == "" {
@@ -119,11 +157,14 @@ func remotePath(binary string) (string, error) {
 		}
 	}
 	if !plainPath(binary) {
-		return "", message.Errorf(message.InvalidArgument, "cannot run %s on another host: the path contains characters that the remote shell would interpret; specify a plain path with --remote-binary", message.Quote(binary))
+		return "", message.Errorf(message.InvalidArgument,
+			"cannot run %s on another host: the path contains characters that the remote shell would interpret; specify a plain path with --remote-binary",
+			message.Quote(binary))
 	}
 	return binary, nil
 }
 
+// unavailableError returns the error for a host agent that cannot be reached. It includes the agent's latest output.
 func (a *agentConn) unavailableError(why string) error {
 	if last := a.lastOutput.String(); last != "" {
 		why += ": " + last
@@ -131,12 +172,13 @@ func (a *agentConn) unavailableError(why string) error {
 	return message.Errorf(message.Unavailable, "cannot reach the nodes on host %s: %s", a.host, why)
 }
 
+// write sends the queued requests to the host agent, until a write fails or the process ends.
 func (a *agentConn) write(in io.WriteCloser) {
 	defer in.Close()
 	for {
 		select {
 		case req := <-a.queue:
-			if writeLine(in, req) != nil {
+			if err := writeLine(in, req); err != nil {
 				return
 			}
 		case <-a.exited:
@@ -145,22 +187,29 @@ func (a *agentConn) write(in io.WriteCloser) {
 	}
 }
 
-func (a *agentConn) read(out io.Reader, hello chan<- agentReport, event func(*agentConn, agentReport), ended func(*agentConn)) {
-	l := lines(out)
+// read dispatches the host agent's reports until its output ends, and then reaps the process.
+func (a *agentConn) read(
+	out io.Reader,
+	hello chan<- agentReport,
+	event func(*agentConn, agentReport),
+	ended func(*agentConn),
+) {
+	scanner := lines(out)
 	greeted := false
-	for l.Scan() {
+	for scanner.Scan() {
 		var r agentReport
-		if json.Unmarshal(l.Bytes(), &r) != nil {
-			_, _ = a.lastOutput.Write(append(l.Bytes(), '\n')) // a login banner, or other output of the remote shell
+		if err := json.Unmarshal(scanner.Bytes(), &r); err != nil {
+			_, _ = a.lastOutput.Write(append(scanner.Bytes(), '\n')) // a login banner, or other output of the remote shell
 			continue
 		}
+
 		switch {
 		case r.Says == eventHello:
 			if !greeted {
 				hello <- r
 			}
 			greeted = true
-		case r.Number != 0:
+		case r.Number != 0: // a reply
 			a.mu.Lock()
 			answer := a.pending[r.Number]
 			delete(a.pending, r.Number)
@@ -172,8 +221,10 @@ func (a *agentConn) read(out io.Reader, hello chan<- agentReport, event func(*ag
 			event(a, r)
 		}
 	}
+
 	_, _ = io.Copy(io.Discard, out) // after an oversized line, keep reading so that the host agent does not block
 	_ = a.cmd.Wait()
+
 	a.mu.Lock()
 	a.pending = nil
 	a.mu.Unlock()
@@ -198,6 +249,7 @@ func (a *agentConn) call(ctx context.Context, req agentRequest) (agentReport, er
 		delete(a.pending, req.Number)
 		a.mu.Unlock()
 	}()
+
 	select {
 	case a.queue <- req:
 	case <-a.exited:
@@ -205,10 +257,12 @@ func (a *agentConn) call(ctx context.Context, req agentRequest) (agentReport, er
 	case <-ctx.Done():
 		return agentReport{}, ctx.Err()
 	}
+
 	select {
 	case r := <-answer:
 		return r, r.err()
 	case <-a.exited:
+		// The reply may have arrived just before the exit.
 		select {
 		case r := <-answer:
 			return r, r.err()

@@ -9,7 +9,7 @@ import (
 
 // The operations of an agentRequest.
 const (
-	opHome    = "home"    // lock Dir, which must hold no other cluster than Cluster, or create a temporary directory; returns Dir
+	opHome    = "home"    // lock Dir, which must not hold another cluster's files, or create a temporary directory; returns Dir
 	opStart   = "start"   // start a node in Dir with the configuration Line; returns Pid
 	opSend    = "send"    // send a node the peer list Line, replacing any that is still queued
 	opAnswer  = "answer"  // send a node a Line that is never replaced: the reply to a request, or a power failure
@@ -27,8 +27,8 @@ const (
 
 // agentRequest is a line from the launcher to a host agent. Field comments name the operations that use the field.
 type agentRequest struct {
-	Number  uint64         `json:"number"`
-	Do      string         `json:"do"`
+	Number  uint64         `json:"number"` // the reply repeats it
+	Do      string         `json:"do"`     // the operation
 	Node    message.NodeID `json:"node,omitempty"`
 	Run     uint64         `json:"run,omitempty"` // identifies one process of the node; reports repeat it
 	Dir     string         `json:"dir,omitempty"`
@@ -54,8 +54,8 @@ const (
 
 // agentReport is a line from a host agent to the launcher: a reply or an event.
 type agentReport struct {
-	Number  uint64           `json:"number,omitempty"`
-	Says    string           `json:"says,omitempty"`
+	Number  uint64           `json:"number,omitempty"` // of the request that this replies to; 0 for an event
+	Says    string           `json:"says,omitempty"`   // the kind of event
 	Version int              `json:"version,omitempty"`
 	Node    message.NodeID   `json:"node,omitempty"`
 	Run     uint64           `json:"run,omitempty"`
@@ -76,9 +76,11 @@ type agentReport struct {
 // agentProtocolVersion must change whenever the meaning of requests or reports does.
 const agentProtocolVersion = 5
 
+// err returns the error that a reply carries, or nil if the request succeeded.
 func (r *agentReport) err() error {
 	if r.Code == "" {
 		return nil
 	}
-	return (&Event{Code: r.Code, Message: r.Text}).Err()
+	failure := Event{Code: r.Code, Message: r.Text}
+	return failure.Err()
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 
@@ -16,9 +15,9 @@ import (
 )
 
 const (
-	maxTailBytes = 4 << 10 // how much of a process's error output is kept
-	maxNodeLine  = 64 << 10
-	maxTailLines = 12
+	maxTailBytes = 4 << 10  // how much of a process's error output is kept
+	maxNodeLine  = 64 << 10 // longer lines of a node's output are split
+	maxTailLines = 12       // how many lines of the error output are reported
 )
 
 // start creates a node's directory if necessary, and starts the node in it.
@@ -26,37 +25,51 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	if c := h.nodes[req.Node]; c != nil && c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is already running (process %d)", req.Node, c.cmd.Process.Pid)
 	}
-	if req.Kept {
-		if names, err := dataFiles(req.Dir); err != nil || !slices.ContainsFunc(names, func(name string) bool { return name != clusterFile }) {
-			return agentReport{}, message.Errorf(message.Corrupt, "the files of node %s in %s are missing; run `revive %s --wipe` to start it empty", req.Node, req.Dir, req.Node)
-		}
+	if req.Kept && !hasNodeFiles(req.Dir) {
+		return agentReport{}, message.Errorf(message.Corrupt,
+			"the files of node %s in %s are missing; run `revive %s --wipe` to start it empty", req.Node, req.Dir, req.Node)
 	}
+
 	if err := os.MkdirAll(req.Dir, 0o700); err != nil {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; choose a writable directory", req.Node, req.Dir, err)
 	}
 	h.writeCopy(req.Dir)
+
 	path, err := program("")
 	if err != nil {
 		return agentReport{}, err
 	}
-	c := &child{node: req.Node, run: req.Run, stderr: &tail{}, reaped: make(chan struct{}), reported: make(chan struct{})}
+	c := &child{
+		node:     req.Node,
+		run:      req.Run,
+		stderr:   &tail{},
+		reaped:   make(chan struct{}),
+		reported: make(chan struct{}),
+	}
 	c.cmd = exec.Command(path, req.Args...)
 	c.cmd.Env = append(os.Environ(), "DMALLOC_CONFIG=-") // the node reads standard input, and ignores the other DMALLOC_* settings
 	if name, err := executable(); err == nil {
 		c.cmd.Args[0] = name // what ps shows
 	}
-	c.output = &lineSplitter{line: func(line string) { h.report(agentReport{Says: eventLine, Node: req.Node, Run: req.Run, Line: line}) }}
-	c.cmd.Dir, c.cmd.SysProcAttr, c.cmd.WaitDelay = req.Dir, platform.ChildAttr(), pipeDrainTimeout
-	c.cmd.Stdout, c.cmd.Stderr = c.output, c.stderr
+	c.output = &lineSplitter{line: func(line string) {
+		h.report(agentReport{Says: eventLine, Node: req.Node, Run: req.Run, Line: line})
+	}}
+	c.cmd.Dir = req.Dir
+	c.cmd.SysProcAttr = platform.ChildAttr()
+	c.cmd.WaitDelay = pipeDrainTimeout
+	c.cmd.Stdout = c.output
+	c.cmd.Stderr = c.stderr
 	in, err := c.cmd.StdinPipe()
 	if err != nil {
 		return agentReport{}, message.Errorf(message.Busy, "cannot start node %s: %v", req.Node, err)
 	}
+
 	started := make(chan error, 1)
-	h.spawn <- func() { started <- c.cmd.Start() }
+	h.spawn <- func() { started <- c.cmd.Start() } // on the spawner's thread, which outlives the node
 	if err := <-started; err != nil {
 		return agentReport{}, message.Errorf(message.Busy, "cannot start node %s: %v", req.Node, err)
 	}
+
 	c.input = newStdinWriter(in)
 	c.input.put(req.Line)
 	h.nodes[req.Node] = c
@@ -72,12 +85,14 @@ func (h *hostAgent) reap(c *child) {
 	if status, ok := errors.AsType[*exec.ExitError](err); ok {
 		exitText = status.Error()
 	}
+
 	c.input.close()
 	close(c.reaped)
 	h.report(agentReport{Says: eventExited, Node: c.node, Run: c.run, Text: exitText, Last: c.stderr.String()})
 	close(c.reported)
 }
 
+// alive reports whether the process has not been reaped yet.
 func (c *child) alive() bool {
 	select {
 	case <-c.reaped:
@@ -98,6 +113,7 @@ func program(path string) (string, error) {
 	return executable()
 }
 
+// executable returns the file name that the running binary was started from.
 func executable() (string, error) {
 	path, err := os.Executable()
 	if err != nil {
@@ -113,67 +129,74 @@ const maxQueuedReplies = maxActiveRequests
 // buffers the first line (the configuration), the latest peer list, and the replies to requests that the node forwarded.
 type stdinWriter struct {
 	mu      sync.Mutex
-	first   *string
-	latest  *string
+	config  *string // the first line; nil until it is queued
+	peers   *string // the latest peer list; nil once it is written
 	replies []string
 	closed  bool
-	wake    chan struct{}
-	done    chan struct{}
-	in      io.WriteCloser
+
+	wake chan struct{} // tells run that the fields above have changed
+	done chan struct{} // closed when run has returned
+	in   io.WriteCloser
 }
 
 func newStdinWriter(in io.WriteCloser) *stdinWriter {
-	f := &stdinWriter{in: in, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	go f.run() // close stops it and waits for it
-	return f
+	w := &stdinWriter{in: in, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	go w.run() // close stops it and waits for it
+	return w
 }
 
 // put queues the configuration on the first call. Later calls queue a peer list, which replaces any that is not written yet.
-func (f *stdinWriter) put(line string) {
-	f.mu.Lock()
-	if f.first == nil {
-		f.first = &line
+func (w *stdinWriter) put(line string) {
+	w.mu.Lock()
+	if w.config == nil {
+		w.config = &line
 	} else {
-		f.latest = &line
+		w.peers = &line
 	}
-	f.mu.Unlock()
-	f.notify()
+	w.mu.Unlock()
+	w.notify()
 }
 
 // putReply queues a line that later lines do not replace. If the queue is full it drops the oldest reply, whose caller has given
 // up by then.
-func (f *stdinWriter) putReply(line string) {
-	f.mu.Lock()
-	f.replies = append(f.replies, line)
-	f.replies = f.replies[max(0, len(f.replies)-maxQueuedReplies):]
-	f.mu.Unlock()
-	f.notify()
+func (w *stdinWriter) putReply(line string) {
+	w.mu.Lock()
+	w.replies = append(w.replies, line)
+	excess := max(0, len(w.replies)-maxQueuedReplies)
+	w.replies = w.replies[excess:]
+	w.mu.Unlock()
+	w.notify()
 }
 
-func (f *stdinWriter) notify() {
-	wait.Signal(f.wake)
+func (w *stdinWriter) notify() {
+	wait.Signal(w.wake)
 }
 
-func (f *stdinWriter) run() {
-	defer close(f.done)
-	began := false
-	for range f.wake {
-		f.mu.Lock()
-		var out []string
-		if f.first != nil && !began {
-			out, began = append(out, *f.first), true
+// run writes the queued lines until the writer is closed or a write fails.
+func (w *stdinWriter) run() {
+	defer close(w.done)
+	configSent := false
+	for range w.wake {
+		w.mu.Lock()
+		var batch []string
+		if w.config != nil && !configSent {
+			batch = append(batch, *w.config)
+			configSent = true
 		}
-		if f.latest != nil {
-			out, f.latest = append(out, *f.latest), nil
+		if w.peers != nil {
+			batch = append(batch, *w.peers)
+			w.peers = nil
 		}
-		out, f.replies = append(out, f.replies...), nil
-		closed := f.closed
-		f.mu.Unlock()
+		batch = append(batch, w.replies...)
+		w.replies = nil
+		closed := w.closed
+		w.mu.Unlock()
 		if closed {
 			return
 		}
-		for _, line := range out {
-			if _, err := io.WriteString(f.in, line+"\n"); err != nil {
+
+		for _, line := range batch {
+			if _, err := io.WriteString(w.in, line+"\n"); err != nil {
 				return // the process is gone or closed its input
 			}
 		}
@@ -181,19 +204,20 @@ func (f *stdinWriter) run() {
 }
 
 // close discards the unwritten lines. A Write in progress fails, because the pipe is closed or has no reader.
-func (f *stdinWriter) close() {
-	f.mu.Lock()
-	f.closed = true
-	f.mu.Unlock()
-	_ = f.in.Close()
-	f.notify()
-	<-f.done
+func (w *stdinWriter) close() {
+	w.mu.Lock()
+	w.closed = true
+	w.mu.Unlock()
+
+	_ = w.in.Close()
+	w.notify()
+	<-w.done
 }
 
 // lineSplitter splits a process's output into lines. It breaks up lines longer than maxNodeLine.
 type lineSplitter struct {
-	line func(string)
-	rest []byte
+	line func(string) // called with each line, without its newline
+	rest []byte       // the start of a line whose end has not been written yet
 }
 
 func (s *lineSplitter) Write(b []byte) (int, error) {
@@ -202,11 +226,15 @@ func (s *lineSplitter) Write(b []byte) (int, error) {
 		i := bytes.IndexByte(b, '\n')
 		if i >= 0 && len(s.rest)+i <= maxNodeLine {
 			s.line(string(append(s.rest, b[:i]...)))
-			s.rest, b = s.rest[:0], b[i+1:]
+			s.rest = s.rest[:0]
+			b = b[i+1:]
 			continue
 		}
+
+		// The line is incomplete or too long. Buffer as much of it as fits.
 		take := min(len(b), maxNodeLine-len(s.rest))
-		s.rest, b = append(s.rest, b[:take]...), b[take:]
+		s.rest = append(s.rest, b[:take]...)
+		b = b[take:]
 		if len(s.rest) == maxNodeLine {
 			s.line(string(s.rest))
 			s.rest = s.rest[:0]

@@ -14,7 +14,8 @@ import (
 // Kill sends SIGKILL to a node, even a paused one, and waits until its process has exited. It refuses to kill the last running
 // node.
 func (l *Launcher) Kill(ctx context.Context, id message.NodeID) error {
-	defer l.preemptMonkey(ctx)()
+	release := l.preemptMonkey(ctx)
+	defer release()
 	return l.kill(ctx, id)
 }
 
@@ -41,6 +42,7 @@ func (l *Launcher) stopCommand() string {
 	return "exit"
 }
 
+// kill implements Kill. The chaos monkey calls it directly, so that it does not preempt itself.
 func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
 	if l.cancelRestart(id) {
@@ -56,6 +58,7 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	run := m.run
 	a := l.agents[m.host]
 	l.mu.Unlock()
+
 	if a != nil { // otherwise the host agent has just exited, and the node with it
 		_, err = a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: "KILL"})
 		if code := message.CodeOf(err); code == message.AlreadyDead || code == message.Unavailable {
@@ -63,7 +66,10 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 		}
 	}
 	if err == nil {
-		err = l.await(ctx, func() (bool, error) { return m.run != run || m.state == Dead, nil })
+		err = l.await(ctx, func() (bool, error) {
+			exited := m.run != run || m.state == Dead
+			return exited, nil
+		})
 	}
 	if err != nil {
 		l.mu.Lock()
@@ -78,10 +84,12 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 
 // Pause stops a node's process with SIGSTOP.
 func (l *Launcher) Pause(ctx context.Context, id message.NodeID) error {
-	defer l.preemptMonkey(ctx)()
+	release := l.preemptMonkey(ctx)
+	defer release()
 	return l.pause(ctx, id)
 }
 
+// pause implements Pause. The chaos monkey calls it directly, so that it does not preempt itself.
 func (l *Launcher) pause(ctx context.Context, id message.NodeID) error {
 	return l.changeRunState(ctx, id, "STOP", Paused, func(m *member) error {
 		switch m.state {
@@ -108,7 +116,12 @@ func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
 const signalTimeout = 30 * time.Second
 
 // changeRunState sends a signal to a running or paused node and records its new state, unless check returns an error.
-func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal, state string, check func(*member) error) error {
+func (l *Launcher) changeRunState(
+	ctx context.Context,
+	id message.NodeID,
+	signal, state string,
+	check func(*member) error,
+) error {
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil && (m.state == Dead || m.killing) {
@@ -121,11 +134,13 @@ func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal
 		l.mu.Unlock()
 		return err
 	}
-	a, run := l.agents[m.host], m.run
+	a := l.agents[m.host]
+	run := m.run
 	l.mu.Unlock()
 	if a == nil {
 		return message.Errorf(message.AlreadyDead, "node %s has just died, because its host agent exited", id)
 	}
+
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -135,12 +150,15 @@ func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal
 	if _, err := a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: signal}); err != nil {
 		return fmt.Errorf("send SIG%s to node %s: %w", signal, id, err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m.run != run || m.state == Dead {
 		return message.Errorf(message.AlreadyDead, "node %s has just died", id)
 	}
-	m.state, m.since, m.restoreAt = state, time.Now(), time.Time{}
+	m.state = state
+	m.since = time.Now()
+	m.restoreAt = time.Time{}
 	l.wake()
 	return nil
 }
@@ -156,6 +174,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 			return err
 		}
 	}
+
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil {
@@ -168,6 +187,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 		l.mu.Unlock()
 		return err
 	}
+
 	m.beginRun()
 	m.waiters++
 	run := m.run
@@ -177,6 +197,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 		m.waiters--
 		l.mu.Unlock()
 	}()
+
 	fresh, err := l.prepareRevive(ctx, m, wipe, progress)
 	if err != nil {
 		l.mu.Lock()
@@ -190,14 +211,21 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 		l.mu.Unlock()
 		return err
 	}
+
 	progress(fmt.Sprintf("node %s is starting", id))
-	if run, err = l.relaunch(ctx, m, run, fresh); err != nil {
+	run, err = l.relaunch(ctx, m, run, fresh)
+	if err != nil {
 		return err
 	}
 	l.sendPeers()
+
 	progress(fmt.Sprintf("node %s is catching up", id))
-	if err := l.awaitStage(ctx, m, run, "catch up", func() bool { return m.state != Starting }); err != nil || !fresh {
+	caughtUp := func() bool { return m.state != Starting }
+	if err := l.awaitStage(ctx, m, run, "catch up", caughtUp); err != nil {
 		return err
+	}
+	if !fresh {
+		return nil
 	}
 	return l.awaitCopies(ctx, id, progress)
 }
@@ -220,11 +248,17 @@ func (m *member) revivable() error {
 //
 // The new incarnation is saved before the files are moved aside. Otherwise, a launcher that died in between could later start an
 // empty node under the old incarnation, and that node could vote twice in a Raft term.
-func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, progress func(string)) (fresh bool, err error) {
+func (l *Launcher) prepareRevive(
+	ctx context.Context,
+	m *member,
+	wipe bool,
+	progress func(string),
+) (fresh bool, err error) {
 	l.mu.Lock()
 	a := l.agents[m.host]
 	l.mu.Unlock()
-	if a == nil { // avoid agentStartMu otherwise: an attempt to reach another host may hold it for a long time
+	if a == nil {
+		// Take agentStartMu only when necessary, because an attempt to reach another host may hold it for a long time.
 		l.agentStartMu.Lock()
 		a, err = l.ensureAgent(ctx, m.host)
 		l.agentStartMu.Unlock()
@@ -232,6 +266,8 @@ func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, prog
 			return false, err
 		}
 	}
+
+	// A wipe begins by saving the next incarnation, and that the node's files are lost.
 	var recorded uint64
 	if wipe {
 		recorded = l.recordedIncarnation(ctx, m.id)
@@ -239,7 +275,8 @@ func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, prog
 	l.mu.Lock()
 	lost := slices.Contains(l.state.Lost, m.id)
 	if wipe {
-		*l.state.incarnation(m.id) = max(*l.state.incarnation(m.id), recorded) + 1
+		latest := max(*l.state.incarnation(m.id), recorded)
+		*l.state.incarnation(m.id) = latest + 1
 		l.state.forgetLoss(m.id)
 		l.state.Lost = append(l.state.Lost, m.id)
 		lost = true
@@ -250,6 +287,8 @@ func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, prog
 	if err != nil || !lost {
 		return false, err
 	}
+
+	// The files are lost, through this wipe or an unfinished earlier one.
 	r, err := a.call(ctx, agentRequest{Do: opAside, Node: m.id, Dir: m.dir})
 	if err != nil {
 		return false, fmt.Errorf("move aside the old files of node %s: %w", m.id, err)
@@ -257,11 +296,13 @@ func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, prog
 	if r.Dir != "" {
 		progress(fmt.Sprintf("moved the old files of node %s to %s", m.id, r.Dir))
 	}
+
 	if l.cfg.Retire != nil {
 		if err := l.cfg.Retire(ctx, m.id, incarnation); err != nil {
 			return false, fmt.Errorf("record in the directory that node %s lost its files: %w", m.id, err)
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.state.forgetLoss(m.id)
@@ -271,28 +312,43 @@ func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, prog
 // relaunch starts the node on its previous ports, or on free ports if those are now taken. It returns the number of the run.
 func (l *Launcher) relaunch(ctx context.Context, m *member, run uint64, fresh bool) (uint64, error) {
 	l.mu.Lock()
-	listen, httpListen := withPort(m.listen, m.address), withPort(m.httpListen, m.http)
+	listen := withPort(m.listen, m.address)
+	httpListen := withPort(m.httpListen, m.http)
 	expectFiles := l.state.formed(m.id) && !fresh
 	l.mu.Unlock()
+
 	err := l.launchAndListen(ctx, m, run, listen, httpListen, expectFiles)
 	if err == nil {
 		return run, nil
 	}
+
+	// A node that reports an invalid argument before it listens has probably found a port taken.
 	l.mu.Lock()
-	again := m.run == run && m.state == Dead && m.failure != nil && !m.listening && message.CodeOf(m.failure) == message.InvalidArgument && !l.closing
-	if again {
+	failed := m.run == run && m.state == Dead && m.failure != nil
+	couldNotListen := failed && !m.listening && message.CodeOf(m.failure) == message.InvalidArgument
+	retry := couldNotListen && !l.closing
+	if retry {
 		m.beginRun()
 		run = m.run
 	}
 	l.mu.Unlock()
-	if !again {
+	if !retry {
 		return run, err
 	}
-	return run, l.launchAndListen(ctx, m, run, withPort(listen, ":0"), withPort(httpListen, ":0"), expectFiles)
+
+	listen = withPort(listen, ":0")
+	httpListen = withPort(httpListen, ":0")
+	return run, l.launchAndListen(ctx, m, run, listen, httpListen, expectFiles)
 }
 
 // launchAndListen starts the process once and waits until it listens.
-func (l *Launcher) launchAndListen(ctx context.Context, m *member, run uint64, listen, httpListen string, expectFiles bool) error {
+func (l *Launcher) launchAndListen(
+	ctx context.Context,
+	m *member,
+	run uint64,
+	listen, httpListen string,
+	expectFiles bool,
+) error {
 	if err := l.launch(ctx, m, listen, httpListen, expectFiles); err != nil {
 		return err
 	}
@@ -306,14 +362,21 @@ func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, stageN
 		case m.run != run:
 			return false, message.Errorf(message.AlreadyDead, "node %s was killed before it could %s", m.id, stageName)
 		case m.state == Dead && m.failure != nil:
-			return false, &message.Error{Code: message.CodeOf(m.failure), Text: fmt.Sprintf("node %s did not %s: %s", m.id, stageName, m.reason)}
+			text := fmt.Sprintf("node %s did not %s: %s", m.id, stageName, m.reason)
+			return false, &message.Error{Code: message.CodeOf(m.failure), Text: text}
 		case m.state == Dead:
 			return false, message.Errorf(message.Unavailable, "node %s did not %s: %s", m.id, stageName, m.reason)
 		}
 		return reached(), nil
 	})
-	if err != nil && ctx.Err() != nil && err == ctx.Err() {
-		return &message.Error{Code: contextCode(err), Text: fmt.Sprintf("node %s is still starting; run `nodes` to check its state", m.id), Err: err}
+
+	callerGaveUp := err != nil && ctx.Err() != nil && err == ctx.Err()
+	if callerGaveUp {
+		return &message.Error{
+			Code: contextCode(err),
+			Text: fmt.Sprintf("node %s is still starting; run `nodes` to check its state", m.id),
+			Err:  err,
+		}
 	}
 	return err
 }
@@ -328,9 +391,9 @@ func contextCode(err error) message.Code {
 
 // withPort returns address with the port of other. It returns address unchanged if either has no port.
 func withPort(address, other string) string {
-	host, _, err := net.SplitHostPort(address)
-	_, port, bad := net.SplitHostPort(other)
-	if err != nil || bad != nil {
+	host, _, hostErr := net.SplitHostPort(address)
+	_, port, portErr := net.SplitHostPort(other)
+	if hostErr != nil || portErr != nil {
 		return address
 	}
 	return net.JoinHostPort(host, port)

@@ -53,16 +53,18 @@ const DataVersion = directory.Latest
 // Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
 // otherwise from the Default constants.
 type Config struct {
-	Nodes                     int
-	Replicas                  int   // owners (replicas) per company
-	Companies                 int   // not counting the directory; the default is ring.Companies
-	RegisterReplicas          int   // replicas per register
-	Signed                    *bool // registers tolerate Byzantine replicas
-	Memory                    uint64
-	Tick, Election, Heartbeat int // Raft timing, in ms, ticks and ticks
-	LogShards, Executors      int // Raft engine settings, fixed at creation
-	Topology                  []message.Edge
-	Learn                     bool // create a cluster for watching Raft; see learnDefaults
+	Nodes                int
+	Replicas             int    // owners (replicas) per company
+	Companies            int    // not counting the directory; the default is ring.Companies
+	RegisterReplicas     int    // replicas per register
+	Signed               *bool  // registers tolerate Byzantine replicas
+	Memory               uint64 // bytes per node
+	Tick                 int    // the unit of Raft's timing, in ms
+	Election             int    // Raft's election timeout, in ticks
+	Heartbeat            int    // Raft's heartbeat interval, in ticks
+	LogShards, Executors int    // Raft engine settings, fixed at creation
+	Topology             []message.Edge
+	Learn                bool // create a cluster for watching Raft; see learnDefaults
 
 	Hosts []Host                   // nil: this machine
 	Bind  func(host string) string // a host's listen address; nil: loopback if all hosts are local, else the host's name
@@ -114,7 +116,8 @@ type Config struct {
 	// added or removed.
 	Registry func() Registry
 
-	// Observer observes the cluster for the chaos monkey, and FaultPlanner plans its faults. If either is nil, there is no monkey.
+	// Witness returns the chaos monkey's view of the cluster, and FaultPlanner plans its faults. If either is nil, there is no
+	// monkey.
 	Witness      func() Observer
 	FaultPlanner FaultPlanner
 
@@ -158,6 +161,7 @@ func (c Config) withDefaults() (Config, error) {
 	bad := func(format string, args ...any) (Config, error) {
 		return c, message.Errorf(message.InvalidArgument, format, args...)
 	}
+
 	if len(c.Hosts) == 0 {
 		c.Hosts = LocalHosts()
 	}
@@ -178,6 +182,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Notice == nil {
 		c.Notice = func(string) {}
 	}
+
 	if c.Nodes < 0 || c.Nodes > message.MaxNodes {
 		return bad("invalid number of nodes %d: expected 1 to %d", c.Nodes, message.MaxNodes)
 	}
@@ -203,15 +208,18 @@ func (c Config) withDefaults() (Config, error) {
 			return bad("invalid Raft setting %d: must be positive", n)
 		}
 	}
+
 	if c.Certs != "" {
 		var err error
-		if c.Certs, err = filepath.Abs(c.Certs); err != nil { // each node has its own working directory
+		c.Certs, err = filepath.Abs(c.Certs) // each node has its own working directory
+		if err != nil {
 			return bad("cannot resolve the certificate directory %s: %v", message.Quote(c.Certs), err)
 		}
 	}
 	if c.Spill != "" {
 		var err error
-		if c.Spill, err = filepath.Abs(c.Spill); err != nil {
+		c.Spill, err = filepath.Abs(c.Spill)
+		if err != nil {
 			return bad("cannot resolve the spill directory %s: %v", message.Quote(c.Spill), err)
 		}
 	}
@@ -223,45 +231,78 @@ func (c Config) withDefaults() (Config, error) {
 
 // plainPath reports whether a path can be passed to a remote shell without quoting.
 func plainPath(s string) bool {
-	return s != "" && s[0] != '-' && !strings.ContainsFunc(s, func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+@,~", r))
-	})
+	if s == "" || s[0] == '-' {
+		return false
+	}
+	needsQuoting := func(r rune) bool { return !isAlphanumeric(r) && !strings.ContainsRune("/._-+@,~", r) }
+	return !strings.ContainsFunc(s, needsQuoting)
+}
+
+// isAlphanumeric reports whether r is an ASCII letter or digit.
+func isAlphanumeric(r rune) bool {
+	letter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z')
+	digit := '0' <= r && r <= '9'
+	return letter || digit
 }
 
 // resolveSettings returns the cluster's settings: those of found, or new ones if found is nil. It returns an error if c conflicts
 // with a setting that was fixed at creation.
 func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) {
-	if found != nil {
-		c.usualPorts(portsNeeded(found.ids()))
-		s := found.Settings
-		c.applyMutable(&s)
-		if s.Version < message.RunsFormat && s.Runs != 0 {
-			return s, message.Errorf(message.InvalidArgument, "the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first", c.Data, s.Version)
-		}
-		return s, c.checkImmutable(found, s.Version)
+	if found == nil {
+		return c.newSettings()
 	}
+
+	c.usualPorts(portsNeeded(found.ids()))
+	s := found.Settings
+	c.applyMutable(&s)
+	if s.Version < message.RunsFormat && s.Runs != 0 {
+		return s, message.Errorf(message.InvalidArgument,
+			"the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first",
+			c.Data, s.Version)
+	}
+	return s, c.checkImmutable(found, s.Version)
+}
+
+// newSettings returns the settings of a new cluster, including a random cluster ID.
+func (c *Config) newSettings() (message.Settings, error) {
 	if err := c.learnDefaults(); err != nil {
 		return message.Settings{}, err
 	}
 	c.usualPorts(cmp.Or(c.Nodes, DefaultNodes))
-	s := message.Settings{Version: DataVersion, Learn: c.Learn, Nodes: cmp.Or(c.Nodes, DefaultNodes), Replicas: cmp.Or(c.Replicas, DefaultReplicas),
-		Memory: cmp.Or(c.Memory, DefaultMemory), Acks: cmp.Or(c.Acks, DefaultAcks), Tick: cmp.Or(c.Tick, DefaultTick),
-		Election: c.Election, Heartbeat: cmp.Or(c.Heartbeat, DefaultHeartbeat), Topology: c.Topology,
+
+	s := message.Settings{
+		Version:          DataVersion,
+		Learn:            c.Learn,
+		Nodes:            cmp.Or(c.Nodes, DefaultNodes),
+		Replicas:         cmp.Or(c.Replicas, DefaultReplicas),
+		Memory:           cmp.Or(c.Memory, DefaultMemory),
+		Acks:             cmp.Or(c.Acks, DefaultAcks),
+		Tick:             cmp.Or(c.Tick, DefaultTick),
+		Election:         c.Election,
+		Heartbeat:        cmp.Or(c.Heartbeat, DefaultHeartbeat),
+		Topology:         c.Topology,
 		RegisterReplicas: cmp.Or(c.RegisterReplicas, max(c.Replicas, DefaultRegisters)),
-		LogShards:        cmp.Or(c.LogShards, DefaultLogShards), Executors: cmp.Or(c.Executors, DefaultExecutors)}
+		LogShards:        cmp.Or(c.LogShards, DefaultLogShards),
+		Executors:        cmp.Or(c.Executors, DefaultExecutors),
+	}
 	c.applyMutable(&s)
 	if err := c.applySigned(&s); err != nil {
 		return s, err
 	}
 	s.Companies = cmp.Or(c.Companies, ring.Companies(s.Nodes, s.Memory))
-	s.Packed = c.Companies == 0 // whoever asks for a number of companies wants that many active logs
+	s.Packed = c.Companies == 0 // a user who specifies the number of companies wants that many active logs
+
 	if s.Election == 0 {
-		s.Election = electionFor(transport.LongestRoundTrip(s.Nodes, s.Topology), s.Tick)
+		roundTrip := transport.LongestRoundTrip(s.Nodes, s.Topology)
+		s.Election = electionFor(roundTrip, s.Tick)
 	}
-	if s.Election < 5*s.Heartbeat {
-		return s, message.Errorf(message.InvalidArgument, "an election timeout of %d ticks is too short for a heartbeat interval of %d; use at least %d",
-			s.Election, s.Heartbeat, 5*s.Heartbeat)
+	if minElection := 5 * s.Heartbeat; s.Election < minElection {
+		return s, message.Errorf(message.InvalidArgument,
+			"an election timeout of %d ticks is too short for a heartbeat interval of %d; use at least %d",
+			s.Election, s.Heartbeat, minElection)
 	}
+
+	// Every company needs some memory, except for the first, which is the directory.
 	for _, company := range ring.Plan(s, nil).Companies[1:] {
 		if company.Capacity == 0 {
 			companies := fmt.Sprintf("%d companies", s.Companies)
@@ -272,6 +313,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 				message.SizeText(s.Memory), companies, message.FormatSize(ring.MinCompanyMemory))
 		}
 	}
+
 	var id [8]byte
 	if _, err := rand.Read(id[:]); err != nil {
 		return s, fmt.Errorf("generate cluster id: %w", err)
@@ -286,31 +328,45 @@ func (c *Config) learnDefaults() error {
 	if !c.Learn {
 		return nil
 	}
+
 	c.Nodes = cmp.Or(c.Nodes, LearnNodes)
-	if c.Replicas = cmp.Or(c.Replicas, c.Nodes); c.Replicas > message.MaxReplicas {
-		return message.Errorf(message.InvalidArgument, "--learn puts a replica on each of the %d nodes, but a company has at most %d; use fewer nodes, such as -n %d", c.Nodes, message.MaxReplicas, LearnNodes)
+	c.Replicas = cmp.Or(c.Replicas, c.Nodes)
+	if c.Replicas > message.MaxReplicas {
+		return message.Errorf(message.InvalidArgument,
+			"--learn puts a replica on each of the %d nodes, but a company has at most %d; use fewer nodes, such as -n %d",
+			c.Nodes, message.MaxReplicas, LearnNodes)
 	}
-	if c.Signed == nil || !*c.Signed { // so that registers tolerate the same failures as the company
+
+	// Make plain registers tolerate the same failures as the company.
+	if c.Signed == nil || !*c.Signed {
 		replicas := c.Replicas
 		if replicas >= c.Nodes {
 			replicas = message.MaxReplicas // with fewer members than replicas, every member stores every register
 		}
 		c.RegisterReplicas = cmp.Or(c.RegisterReplicas, replicas)
 	}
-	c.Companies, c.ReplaceAfter = cmp.Or(c.Companies, 1), cmp.Or(c.ReplaceAfter, -1)
-	c.Tick, c.Election, c.Heartbeat = cmp.Or(c.Tick, learnTick), cmp.Or(c.Election, learnElection), cmp.Or(c.Heartbeat, learnHeartbeat)
+
+	c.Companies = cmp.Or(c.Companies, 1)
+	c.ReplaceAfter = cmp.Or(c.ReplaceAfter, -1) // never
+	c.Tick = cmp.Or(c.Tick, learnTick)
+	c.Election = cmp.Or(c.Election, learnElection)
+	c.Heartbeat = cmp.Or(c.Heartbeat, learnHeartbeat)
 	return nil
 }
 
 // applySigned enables signed registers for a new cluster if c asks for them. By default they tolerate two Byzantine replicas if
 // there are enough nodes, and otherwise one.
 func (c *Config) applySigned(s *message.Settings) error {
-	if s.Signed = c.Signed != nil && *c.Signed; !s.Signed {
+	s.Signed = c.Signed != nil && *c.Signed
+	if !s.Signed {
 		return nil
 	}
-	if s.RegisterReplicas = cmp.Or(c.RegisterReplicas, signed.MinReplicas); c.RegisterReplicas == 0 && s.Nodes >= signed.MaxReplicas {
+
+	s.RegisterReplicas = cmp.Or(c.RegisterReplicas, signed.MinReplicas)
+	if c.RegisterReplicas == 0 && s.Nodes >= signed.MaxReplicas {
 		s.RegisterReplicas = signed.MaxReplicas
 	}
+
 	switch n := s.RegisterReplicas; {
 	case n != signed.MinReplicas && n != signed.MaxReplicas:
 		return message.Errorf(message.InvalidArgument, "signed registers cannot have %d replicas; use --register-replicas 4 to tolerate one Byzantine replica, or 7 to tolerate two", n)
@@ -323,8 +379,9 @@ func (c *Config) applySigned(s *message.Settings) error {
 // electionFor returns the election timeout in ticks. For distant nodes it is three round trips, so that votes and the first
 // replies to a new leader arrive well within it. Nearby nodes keep the default, which replaces a dead leader sooner.
 func electionFor(roundTrip time.Duration, tick int) int {
-	length := time.Duration(tick) * time.Millisecond
-	return max(DefaultElection, int((3*roundTrip+length-1)/length))
+	tickLength := time.Duration(tick) * time.Millisecond
+	ticks := (3*roundTrip + tickLength - 1) / tickLength // rounded up
+	return max(DefaultElection, int(ticks))
 }
 
 // applyMutable copies to s the settings that may change between starts.
@@ -348,6 +405,7 @@ func (c *Config) checkImmutable(found *clusterState, format int) error {
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
 			c.Data, field, created, asked)
 	}
+
 	switch {
 	case c.Nodes != 0 && c.Nodes != len(found.ids()):
 		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d nodes%s, but %d were requested; start it with -n %d or choose another directory",
@@ -386,22 +444,27 @@ func (c *Config) addresses(id message.NodeID, host string, allLocal bool) (liste
 	if c.Port != 0 {
 		port = c.Port + int(id)
 	}
+
 	httpHost, httpPort := "127.0.0.1", 0
 	if c.HTTP != "" {
 		var digits string
 		httpHost, digits, err = net.SplitHostPort(c.HTTP)
-		first, bad := strconv.ParseUint(digits, 10, 16)
-		if err != nil || bad != nil {
-			return "", "", message.Errorf(message.InvalidArgument, "invalid HTTP address %s: expected HOST:PORT, such as 127.0.0.1:8000", message.Quote(c.HTTP))
+		basePort, parseErr := strconv.ParseUint(digits, 10, 16)
+		if err != nil || parseErr != nil {
+			return "", "", message.Errorf(message.InvalidArgument,
+				"invalid HTTP address %s: expected HOST:PORT, such as 127.0.0.1:8000", message.Quote(c.HTTP))
 		}
-		if first != 0 {
-			httpPort = int(first) + int(id)
+		if basePort != 0 {
+			httpPort = int(basePort) + int(id)
 		}
 	}
+
 	if port < 0 || port > 65535 || httpPort > 65535 {
 		return "", "", message.Errorf(message.InvalidArgument, "node %s would need port %d, but the highest port is 65535; choose a lower base port", id, max(port, httpPort))
 	}
-	return net.JoinHostPort(c.bind(host, allLocal), strconv.Itoa(port)), net.JoinHostPort(httpHost, strconv.Itoa(httpPort)), nil
+	listen = net.JoinHostPort(c.bind(host, allLocal), strconv.Itoa(port))
+	http = net.JoinHostPort(httpHost, strconv.Itoa(httpPort))
+	return listen, http, nil
 }
 
 // bind returns the name or address on which a host's nodes listen.
@@ -412,8 +475,11 @@ func (c *Config) bind(host string, allLocal bool) string {
 	case allLocal:
 		return "127.0.0.1"
 	}
+
 	// Other hosts reach this machine at the address in the hostfile. That does not work for localhost, so use the host name.
-	if ip := net.ParseIP(bareHost(host)); isLocal(host) && (ip == nil || ip.IsLoopback()) {
+	ip := net.ParseIP(bareHost(host))
+	nameOrLoopback := ip == nil || ip.IsLoopback()
+	if isLocal(host) && nameOrLoopback {
 		if own, err := os.Hostname(); err == nil {
 			return own
 		}
@@ -423,5 +489,6 @@ func (c *Config) bind(host string, allLocal bool) string {
 
 // bareHost strips the user@ prefix and the brackets of an IPv6 address.
 func bareHost(host string) string {
-	return strings.Trim(host[strings.LastIndexByte(host, '@')+1:], "[]")
+	afterUser := strings.LastIndexByte(host, '@') + 1
+	return strings.Trim(host[afterUser:], "[]")
 }

@@ -32,6 +32,7 @@ func (l *Launcher) resolveAddresses(ctx context.Context) error {
 	if l.allLocal {
 		return nil
 	}
+
 	hosts := l.hosts()
 	slices.SortStableFunc(hosts, func(a, b string) int {
 		switch {
@@ -42,6 +43,7 @@ func (l *Launcher) resolveAddresses(ctx context.Context) error {
 		}
 		return 1
 	})
+
 	for _, host := range hosts {
 		if err := l.resolveAddress(ctx, host); err != nil {
 			return err
@@ -66,28 +68,22 @@ func (l *Launcher) hosts() (all []string) {
 // agent must be running.
 func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	name := l.cfg.bind(host, l.allLocal)
-	if _, err := netip.ParseAddr(name); err == nil || l.allLocal || l.cfg.Bind != nil {
+	_, err := netip.ParseAddr(name)
+	isAddress := err == nil
+	if isAddress || l.allLocal || l.cfg.Bind != nil {
 		return nil
 	}
-	listen, advertised := "", name // with certificates, listen on all interfaces and advertise the certificate's name
+
+	// With certificates, listen on all interfaces and advertise the certificate's name.
+	listen, advertised := "", name
 	if l.cfg.Certs == "" {
-		l.mu.Lock()
-		a, known := l.agents[host], l.hostAddresses[host]
-		l.mu.Unlock()
-		if known == "" {
-			if a == nil {
-				return l.errIfClosing(true)
-			}
-			r, err := a.call(ctx, agentRequest{Do: opPlace, To: append(l.routeTargets(ctx, host), name)})
-			if err != nil {
-				return fmt.Errorf("host %s: %w", host, err)
-			}
-			if known = r.Address; known == "" {
-				return message.Errorf(message.Unavailable, "cannot determine the address at which other hosts reach host %s; use IP addresses instead of names in the hostfile", host)
-			}
+		address, err := l.routableAddress(ctx, host, name)
+		if err != nil {
+			return err
 		}
-		listen, advertised = known, known
+		listen, advertised = address, address
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hostAddresses[host] = advertised
@@ -99,11 +95,38 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	return nil
 }
 
+// routableAddress returns the address at which the other hosts reach a host. Unless it is already known, the host's agent
+// determines it. name is the last resort among the destinations that the agent tries to find a route to.
+func (l *Launcher) routableAddress(ctx context.Context, host, name string) (string, error) {
+	l.mu.Lock()
+	a := l.agents[host]
+	known := l.hostAddresses[host]
+	l.mu.Unlock()
+	if known != "" {
+		return known, nil
+	}
+	if a == nil {
+		return "", l.errIfClosing(true)
+	}
+
+	targets := append(l.routeTargets(ctx, host), name)
+	r, err := a.call(ctx, agentRequest{Do: opPlace, To: targets})
+	if err != nil {
+		return "", fmt.Errorf("host %s: %w", host, err)
+	}
+	if r.Address == "" {
+		return "", message.Errorf(message.Unavailable,
+			"cannot determine the address at which other hosts reach host %s; use IP addresses instead of names in the hostfile", host)
+	}
+	return r.Address, nil
+}
+
 // routeTargets returns addresses and names of the other hosts, for the host from to find a route to. Addresses come before names.
 // The host's own addresses come last, as a fallback: if the others are unreachable, checkConnectivity gives a better error.
 func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+
 	var names, own []string
 	for _, host := range l.hosts() {
 		l.mu.Lock()
@@ -112,6 +135,7 @@ func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string)
 			known = a.address
 		}
 		l.mu.Unlock()
+
 		var found []string
 		if known != "" {
 			found = append(found, known)
@@ -121,6 +145,7 @@ func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string)
 			}
 			names = append(names, bareHost(host))
 		}
+
 		if host == from {
 			own = found
 		} else {
@@ -136,6 +161,7 @@ func lookUp(ctx context.Context, host string) []netip.Addr {
 	if err != nil {
 		return nil
 	}
+
 	for i := range all {
 		all[i] = all[i].Unmap()
 	}
@@ -171,7 +197,8 @@ func sshServerAddress() string {
 		return ""
 	}
 	// If the launcher itself was started over ssh, a remote shell other than ssh may pass on the launcher's variable.
-	if a, err := netip.ParseAddr(words[2]); err != nil || a.IsLoopback() || !localhost.Address(a) {
+	a, err := netip.ParseAddr(words[2])
+	if err != nil || a.IsLoopback() || !localhost.Address(a) {
 		return ""
 	}
 	return words[2]
@@ -184,33 +211,41 @@ func (l *Launcher) checkConnectivity(ctx context.Context, only string) error {
 	if l.allLocal {
 		return nil
 	}
+
 	paths := l.planProbes(only)
-	for try := 1; ; try++ {
+	for attempt := 1; ; attempt++ {
 		errs := make(chan error, len(paths))
 		for from, to := range paths {
 			go func() { errs <- l.probeFrom(ctx, from, to) }()
 		}
-		var all []string
+		var failures []string
 		for range paths {
 			if err := <-errs; err != nil {
-				all = append(all, err.Error())
+				failures = append(failures, err.Error())
 			}
 		}
+
 		if ctx.Err() != nil {
 			return &message.Error{Code: message.Canceled, Text: "startup was canceled", Err: context.Cause(ctx)}
 		}
-		if len(all) == 0 {
+		if len(failures) == 0 {
 			return nil
 		}
-		if try == probeAttempts {
-			slices.Sort(all)
+		if attempt == probeAttempts {
+			slices.Sort(failures)
 			advice := "check that no firewall blocks the connection, and that the names or addresses in the hostfile are valid on every host"
 			if l.cfg.Port == 0 {
 				advice += fmt.Sprintf("; with --port %d, nodes use fixed ports from %[1]d up, which you can open in a firewall", DefaultPort)
 			}
-			return message.Errorf(message.Unavailable, "%s; %s", strings.Join(all, "; "), advice)
+			return message.Errorf(message.Unavailable, "%s; %s", strings.Join(failures, "; "), advice)
 		}
-		l.cfg.Progress(Progress{Stage: "connections between hosts", Node: message.NoNode, Done: len(paths) - len(all), Total: len(paths)})
+
+		l.cfg.Progress(Progress{
+			Stage: "connections between hosts",
+			Node:  message.NoNode,
+			Done:  len(paths) - len(failures),
+			Total: len(paths),
+		})
 	}
 }
 
@@ -222,26 +257,36 @@ type probeTarget struct{ host, address string }
 func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	links := map[[2]message.NodeID]bool{}
 	for _, e := range l.state.Settings.Topology {
 		links[[2]message.NodeID{e.A, e.B}] = true
 	}
+	linked := func(a, b message.NodeID) bool {
+		fullyConnected := len(links) == 0
+		return fullyConnected || links[[2]message.NodeID{min(a, b), max(a, b)}]
+	}
+
 	paths := map[string][]probeTarget{}
 	add := func(from string, to *member) {
-		if (only == "" || from == only || to.host == only) && !slices.ContainsFunc(paths[from], func(w probeTarget) bool { return w.host == to.host }) {
-			paths[from] = append(paths[from], probeTarget{to.host, to.address})
+		selected := only == "" || from == only || to.host == only
+		sameHost := func(t probeTarget) bool { return t.host == to.host }
+		if selected && !slices.ContainsFunc(paths[from], sameHost) {
+			paths[from] = append(paths[from], probeTarget{host: to.host, address: to.address})
 		}
 	}
-	for _, b := range l.nodes {
-		if !b.listening {
+
+	for _, to := range l.nodes {
+		if !to.listening {
 			continue
 		}
-		if !isLocal(b.host) {
-			add("", b)
+		if !isLocal(to.host) {
+			add("", to)
 		}
-		for _, a := range l.nodes {
-			if a.listening && a.host != b.host && !isLocal(a.host) && (len(links) == 0 || links[[2]message.NodeID{min(a.id, b.id), max(a.id, b.id)}]) {
-				add(a.host, b)
+		for _, from := range l.nodes {
+			onOtherRemoteHost := from.listening && from.host != to.host && !isLocal(from.host)
+			if onOtherRemoteHost && linked(from.id, to.id) {
+				add(from.host, to)
 			}
 		}
 	}
@@ -251,9 +296,10 @@ func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 // probeFrom makes a host connect to its targets, and returns an error that lists the failures.
 func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget) error {
 	addresses := make([]string, len(to))
-	for i, w := range to {
-		addresses[i] = w.address
+	for i, target := range to {
+		addresses[i] = target.address
 	}
+
 	var failures []string
 	if from == "" {
 		failures = dialAll(ctx, addresses)
@@ -270,10 +316,12 @@ func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget)
 		}
 		failures = r.Failures
 	}
+
 	var all []string
 	for i, why := range failures {
 		if why != "" && i < len(to) {
-			all = append(all, fmt.Sprintf("host %s cannot reach host %s at %s: %s", displayHost(from), displayHost(to[i].host), to[i].address, why))
+			all = append(all, fmt.Sprintf("host %s cannot reach host %s at %s: %s",
+				displayHost(from), displayHost(to[i].host), to[i].address, why))
 		}
 	}
 	if len(all) == 0 {
@@ -284,7 +332,9 @@ func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget)
 
 // displayHost returns a host's name for messages. It replaces localhost with this machine's name.
 func displayHost(host string) string {
-	if own, err := os.Hostname(); err == nil && (host == "" || host == localHost) {
+	own, err := os.Hostname()
+	thisMachine := host == "" || host == localHost
+	if err == nil && thisMachine {
 		return own
 	}
 	return host
@@ -299,6 +349,7 @@ func (h *hostAgent) probe(req agentRequest) (agentReport, error) {
 func dialAll(ctx context.Context, addresses []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	failures := make([]string, len(addresses))
 	var tasks sync.WaitGroup
 	for i, address := range addresses {
@@ -308,6 +359,7 @@ func dialAll(ctx context.Context, addresses []string) []string {
 				_ = c.Close()
 				return
 			}
+
 			failures[i] = "no response"
 			var op *net.OpError
 			if ctx.Err() == nil && errors.As(err, &op) {

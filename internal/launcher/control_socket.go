@@ -18,20 +18,33 @@ type controlSockets map[message.NodeID]*ctlsock.Activator
 
 // open creates the socket of a node that starts with the given configuration, unless it already exists.
 func (d controlSockets) open(node message.NodeID, config string) {
+	d.signal(node, "CONT") // an existing socket may belong to a paused machine
+	if d[node] != nil {
+		return
+	}
+
 	var c NodeConfig
-	if d.signal(node, "CONT"); d[node] != nil || json.Unmarshal([]byte(config), &c) != nil || c.Settings.Cluster == "" {
+	if err := json.Unmarshal([]byte(config), &c); err != nil || c.Settings.Cluster == "" {
 		return
 	}
 	// Without a socket, the node still serves everything but programs, and `dmalloc run` reports the problem.
-	d[node], _ = ctlsock.Listen(ctlsock.Config{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, AdvertiseHost: c.Advertise, Certs: c.Certs, Tokens: c.Tokens})
+	d[node], _ = ctlsock.Listen(ctlsock.Config{
+		Cluster:       c.Settings.Cluster,
+		Node:          node,
+		Listen:        c.Listen,
+		AdvertiseHost: c.Advertise,
+		Certs:         c.Certs,
+		Tokens:        c.Tokens,
+	})
 }
 
 // sendPeers forwards a line of Peers to the node's mapd, and publishes the node's address.
 func (d controlSockets) sendPeers(node message.NodeID, line string) {
-	d[node].Update(func(b *ctlsock.Config) { b.NodeState = line })
-	var told Peers
-	_ = json.Unmarshal([]byte(line), &told) // another kind of line has no peers
-	for _, n := range told.Peers {
+	d[node].Update(func(c *ctlsock.Config) { c.NodeState = line })
+
+	var list Peers
+	_ = json.Unmarshal([]byte(line), &list) // another kind of line has no peers
+	for _, n := range list.Peers {
 		if n.ID == node {
 			d[node].SetAddress(n.Address)
 		}
@@ -40,7 +53,10 @@ func (d controlSockets) sendPeers(node message.NodeID, line string) {
 
 // signal simulates for a node's mapd that its whole machine is stopped, continued or killed.
 func (d controlSockets) signal(node message.NodeID, signal string) {
-	d[node].Update(func(b *ctlsock.Config) { b.Frozen, b.Dead = signal == "STOP", signal == "KILL" })
+	d[node].Update(func(c *ctlsock.Config) {
+		c.Frozen = signal == "STOP"
+		c.Dead = signal == "KILL"
+	})
 	if signal == "KILL" {
 		d.close(node)
 	}
@@ -63,8 +79,8 @@ func (d controlSockets) handOver(node message.NodeID) {
 // each calls f for all sockets concurrently, and waits.
 func (d controlSockets) each(f func(*ctlsock.Activator)) {
 	var all sync.WaitGroup
-	for _, p := range d {
-		all.Go(func() { f(p) })
+	for _, socket := range d {
+		all.Go(func() { f(socket) })
 	}
 	all.Wait()
 }
@@ -78,6 +94,7 @@ func (h *hostAgent) unmap(agentRequest) (agentReport, error) {
 	return agentReport{}, nil
 }
 
+// closeSockets makes each mapd save its pages, and then closes all control sockets.
 func (h *hostAgent) closeSockets() {
 	h.sockets.each((*ctlsock.Activator).Leave)
 	h.sockets.each((*ctlsock.Activator).Close)
@@ -88,14 +105,17 @@ func (h *hostAgent) closeSockets() {
 func unmapAll(agents []*agentConn) {
 	ctx, cancel := context.WithTimeout(context.Background(), ctlsock.LeaveTime+agentStopTimeout)
 	defer cancel()
+
 	var all sync.WaitGroup
 	for _, a := range agents {
 		all.Go(func() {
+			// An empty opReach serves as a ping, so that an unresponsive host agent does not delay the shutdown.
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			if _, err := a.call(short, agentRequest{Do: opReach}); err == nil { // do not wait for an unresponsive host agent
-				_, _ = a.call(ctx, agentRequest{Do: opUnmap}) // the cluster stops whatever the result
+			if _, err := a.call(short, agentRequest{Do: opReach}); err != nil {
+				return
 			}
+			_, _ = a.call(ctx, agentRequest{Do: opUnmap}) // the cluster stops whatever the result
 		})
 	}
 	all.Wait()
@@ -111,10 +131,17 @@ func (l *Launcher) PauseMachine(ctx context.Context, id message.NodeID) error {
 	return l.withMachine(ctx, id, "STOP", l.Pause)
 }
 
-func (l *Launcher) withMachine(ctx context.Context, id message.NodeID, signal string, node func(context.Context, message.NodeID) error) error {
-	if err := node(ctx, id); err != nil {
+// withMachine calls stopNode, and then simulates for the node's mapd that signal was sent to the whole machine.
+func (l *Launcher) withMachine(
+	ctx context.Context,
+	id message.NodeID,
+	signal string,
+	stopNode func(context.Context, message.NodeID) error,
+) error {
+	if err := stopNode(ctx, id); err != nil {
 		return err
 	}
+
 	var a *agentConn
 	l.mu.Lock()
 	if m := l.find(id); m != nil {
@@ -124,12 +151,14 @@ func (l *Launcher) withMachine(ctx context.Context, id message.NodeID, signal st
 	if a == nil {
 		return nil // the host agent has just exited, and mapd with it
 	}
+
 	if _, err := a.call(ctx, agentRequest{Do: opMachine, Node: id, Signal: signal}); err != nil {
 		return fmt.Errorf("signal mapd of node %s: %w", id, err)
 	}
 	return nil
 }
 
+// signalMapd executes opMachine.
 func (h *hostAgent) signalMapd(req agentRequest) (agentReport, error) {
 	h.sockets.signal(req.Node, req.Signal)
 	return agentReport{}, nil

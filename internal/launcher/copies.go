@@ -48,9 +48,11 @@ func (h *hostAgent) updateCopies(req agentRequest) (agentReport, error) {
 
 // writeCopy writes the copy into a node's directory. It does not sync and ignores errors, because there are other copies.
 func (h *hostAgent) writeCopy(dir string) {
-	if h.stateCopy != "" {
-		_ = atomicfile.WriteFile(os.OpenFile, filepath.Join(dir, clusterFile), []byte(h.stateCopy), atomicfile.Options{NoSync: true})
+	if h.stateCopy == "" {
+		return
 	}
+	path := filepath.Join(dir, clusterFile)
+	_ = atomicfile.WriteFile(os.OpenFile, path, []byte(h.stateCopy), atomicfile.Options{NoSync: true})
 }
 
 // readCopies returns the readable copies in the node directories under dir, most recently modified first.
@@ -63,16 +65,19 @@ func readCopies(dir string) (all []*clusterState, paths []string) {
 		}
 	}
 	slices.SortStableFunc(found, func(a, b string) int { return cmp.Compare(written[b], written[a]) })
+
 	for _, path := range found {
-		if _, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(filepath.Dir(path)), "node-")); err != nil {
+		nodeDir := filepath.Base(filepath.Dir(path))
+		if _, err := strconv.Atoi(strings.TrimPrefix(nodeDir, "node-")); err != nil {
 			continue // files that were moved aside
 		}
 		b, err := os.ReadFile(path)
 		if err != nil {
 			continue
 		}
-		if k, err := decodeState(dir, path, b); err == nil {
-			all, paths = append(all, k), append(paths, path)
+		if state, err := decodeState(dir, path, b); err == nil {
+			all = append(all, state)
+			paths = append(paths, path)
 		}
 	}
 	return all, paths
@@ -84,13 +89,15 @@ func newestCopy(dir string) *clusterState {
 	if len(all) == 0 {
 		return nil
 	}
-	return slices.MaxFunc(all, func(a, b *clusterState) int { return slices.Compare(a.logicalVersion(), b.logicalVersion()) })
+	return slices.MaxFunc(all, func(a, b *clusterState) int {
+		return slices.Compare(a.logicalVersion(), b.logicalVersion())
+	})
 }
 
 // logicalVersion returns a vector that increases lexicographically with each change of membership, incarnations or format. It
 // orders copies without relying on clocks.
 func (k *clusterState) logicalVersion() []int {
-	incarnations, formed, known := 0, 0, 0
+	var incarnations, formed, admitted int
 	for _, n := range k.Incarnations {
 		incarnations += int(n)
 	}
@@ -100,20 +107,32 @@ func (k *clusterState) logicalVersion() []int {
 			formed++
 		}
 		if a.ID != message.NoNode {
-			known++
+			admitted++
 		}
 	}
-	return []int{k.Settings.Version, len(k.Gone), len(k.Added), known, formed, len(k.Leaving), incarnations, -len(k.Lost)}
+
+	return []int{
+		k.Settings.Version,
+		len(k.Gone),
+		len(k.Added),
+		admitted,
+		formed,
+		len(k.Leaving),
+		incarnations,
+		-len(k.Lost), // a wipe that finishes shortens this list
+	}
 }
 
 // checkSameCluster returns an error if dir contains the node files of another cluster. A missing cluster.json does not mean that
 // the files may be reused. If fresh is set, it accepts those of an unfinished restore.
 func checkSameCluster(dir, cluster, host string, fresh bool) error {
 	all, paths := readCopies(dir)
-	for i, k := range all {
-		if k.Settings.Cluster != cluster && (!fresh || !k.Restoring) {
-			return message.Errorf(message.InvalidArgument, "%s on host %s contains the files of another cluster (%s); to start that cluster, copy %s from that host into the local data directory; otherwise choose another directory",
-				dir, host, k.Settings.Cluster, paths[i])
+	for i, state := range all {
+		replaceable := fresh && state.Restoring
+		if state.Settings.Cluster != cluster && !replaceable {
+			return message.Errorf(message.InvalidArgument,
+				"%s on host %s contains the files of another cluster (%s); to start that cluster, copy %s from that host into the local data directory; otherwise choose another directory",
+				dir, host, state.Settings.Cluster, paths[i])
 		}
 	}
 	return nil

@@ -21,6 +21,7 @@ func (h *hostAgent) corrupt(req agentRequest) (agentReport, error) {
 	if c := h.nodes[req.Node]; c != nil && c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is running in %s; kill it first", req.Node, req.Dir)
 	}
+
 	targets, err := corruptibleFiles(req.Dir)
 	if err != nil {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot read the files of node %s: %v", req.Node, err)
@@ -28,13 +29,14 @@ func (h *hostAgent) corrupt(req agentRequest) (agentReport, error) {
 	if len(targets) == 0 {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "node %s has no files to corrupt in %s", req.Node, req.Dir)
 	}
-	done := chooseFlips(targets, req.Seed)
-	for _, f := range done {
+
+	flips := chooseFlips(targets, req.Seed)
+	for _, f := range flips {
 		if err := flip(filepath.Join(req.Dir, f.File), f.Offset, f.Bit); err != nil {
 			return agentReport{}, message.Errorf(message.InvalidArgument, "cannot modify %s of node %s: %v", f.File, req.Node, err)
 		}
 	}
-	return agentReport{Flips: done}, nil
+	return agentReport{Flips: flips}, nil
 }
 
 // targetFile is a file that may be corrupted. size excludes trailing zeros, which may be preallocated space.
@@ -51,21 +53,43 @@ const snapshotsDir = "snapshots"
 // copy of cluster.json and the election history, without which a node starts.
 func corruptibleFiles(dir string) (all []targetFile, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && e.IsDir() && (path == filepath.Join(dir, snapshotsDir) || path != dir && isForeign(dir, e.Name())) {
-			return fs.SkipDir
-		}
-		if err != nil || isSystemFile(e.Name()) || !e.Type().IsRegular() || path == filepath.Join(dir, clusterFile) || strings.HasPrefix(e.Name(), election.File) || strings.EqualFold(strings.TrimPrefix(filepath.Ext(e.Name()), "."), "lock") || strings.EqualFold(e.Name(), "lock") {
+		if err != nil {
 			return err
 		}
+		if e.IsDir() {
+			skip := path == filepath.Join(dir, snapshotsDir) || (path != dir && isForeign(dir, e.Name()))
+			if skip {
+				return fs.SkipDir
+			}
+		}
+		if !isCorruptible(dir, path, e) {
+			return nil
+		}
+
 		size, err := usedSize(path)
 		if err != nil || size == 0 {
 			return err
 		}
+
 		name, err := filepath.Rel(dir, path)
 		all = append(all, targetFile{name, size})
 		return err
 	})
 	return all, err
+}
+
+// isCorruptible reports whether the entry at path, in the node directory dir, is a data file that the node depends on.
+func isCorruptible(dir, path string, e fs.DirEntry) bool {
+	name := e.Name()
+	if isSystemFile(name) || !e.Type().IsRegular() {
+		return false
+	}
+	if path == filepath.Join(dir, clusterFile) || strings.HasPrefix(name, election.File) {
+		return false
+	}
+	extension := strings.TrimPrefix(filepath.Ext(name), ".")
+	isLock := strings.EqualFold(extension, "lock") || strings.EqualFold(name, "lock")
+	return !isLock
 }
 
 // usedSize returns the length of a file without its trailing zeros.
@@ -79,6 +103,7 @@ func usedSize(path string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	buf := make([]byte, 1<<16)
 	for end > 0 {
 		n := min(end, int64(len(buf)))
@@ -97,23 +122,28 @@ func usedSize(path string) (int64, error) {
 // largest file, because damage to only the last record of a log would look like a torn write.
 func chooseFlips(targets []targetFile, seed uint64) []message.Flip {
 	rng := rand.New(rand.NewPCG(seed, seed))
-	var total, largest int64
+	var total int64
+	var largest int // an index into targets
 	for i, t := range targets {
 		if t.size > targets[largest].size {
-			largest = int64(i)
+			largest = i
 		}
 		total += t.size
 	}
+
 	seen := map[message.Flip]bool{} // flipping a bit twice would restore it
 	var all []message.Flip
 	add := func(t targetFile, at int64) {
-		if f := (message.Flip{File: t.name, Offset: at, Bit: rng.IntN(8)}); !seen[f] {
+		f := message.Flip{File: t.name, Offset: at, Bit: rng.IntN(8)}
+		if !seen[f] {
 			seen[f] = true
 			all = append(all, f)
 		}
 	}
+
 	add(targets[largest], rng.Int64N((targets[largest].size+1)/2))
 	for range maxFlips - 1 {
+		// Draw an offset into the concatenation of all files, and find the file that contains it.
 		at := rng.Int64N(total)
 		for _, t := range targets {
 			if at < t.size {
@@ -132,6 +162,7 @@ func flip(path string, offset int64, bit int) error {
 	if err != nil {
 		return err
 	}
+
 	var b [1]byte
 	_, err = f.ReadAt(b[:], offset)
 	if err == nil {

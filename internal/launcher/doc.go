@@ -1,5 +1,5 @@
-// Package launcher is the launcher. It starts node processes from a hostfile, a network topology and a few settings. It kills,
-// pauses, revives, adds and removes nodes, injects and heals faults, and cleans up when it exits.
+// Package launcher starts and controls the processes of a cluster. It starts nodes from a hostfile, a network topology and a few
+// settings. It kills, pauses, revives, adds and removes nodes, injects and heals faults, and cleans up when it exits.
 //
 // Each host, including the launcher's own, runs one host agent (`dmalloc warden`), which is the parent of that host's nodes. The
 // launcher starts remote host agents through a remote shell such as ssh (Config.RemoteShell).
@@ -84,7 +84,7 @@
 //	killLater          Launcher     the request queue           the host agent; Close waits
 //	handlePipeRequest  Launcher     the request queue           the host agent; Close waits
 //	execute            Launcher     a client's request          the request, two minutes, or Close, which waits
-//	deferSelfStop      Launcher     a node's last 200 ms        the kill or pause, or Close, which waits
+//	stopForwarder      Launcher     a node's last 200 ms        the kill or pause, or Close, which waits
 //	blackout           Launcher     nodes that lost power       their return, or Close, which waits
 //	expire             Launcher     the end of a fault          Close, which waits
 //	supervise          Launcher     a node's crash              Close, which waits; only with Config.Restart

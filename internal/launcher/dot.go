@@ -25,6 +25,7 @@ func ReadTopology(path string, n int) (edges []message.Edge, warnings []string, 
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
 	}
 	defer f.Close()
+
 	b, err := io.ReadAll(io.LimitReader(f, maxDot+1)) // a pipe or a device has no size to check
 	if err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the topology file: %v", err)
@@ -32,6 +33,7 @@ func ReadTopology(path string, n int) (edges []message.Edge, warnings []string, 
 	if len(b) > maxDot {
 		return nil, nil, message.Errorf(message.InvalidArgument, "%s exceeds the %s limit for a topology file; check that it is the right file", path, message.SizeText(maxDot))
 	}
+
 	if b, err = text.Decode(b); err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "%s: %v", path, err)
 	}
@@ -52,7 +54,12 @@ func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []s
 	if n < 0 || n > message.MaxNodes {
 		return nil, nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a topology: expected 1 to %d", n, message.MaxNodes)
 	}
-	p := &dotParser{lexer: lexer{name: name, text: normalizeSpace(text), line: 1, column: 1}, nodes: cmp.Or(n, message.MaxNodes), edges: map[[2]message.NodeID]edgeAt{}}
+
+	p := &dotParser{
+		lexer: lexer{name: name, text: normalizeSpace(text), line: 1, column: 1},
+		nodes: cmp.Or(n, message.MaxNodes),
+		edges: map[[2]message.NodeID]edgeAt{},
+	}
 	if err := p.graph(); err != nil {
 		return nil, p.warnings, err
 	}
@@ -62,22 +69,26 @@ func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []s
 	if err := p.checkConnected(); err != nil {
 		return nil, p.warnings, err
 	}
+
 	edges = make([]message.Edge, 0, len(p.edges))
 	for ends, e := range p.edges {
 		edges = append(edges, message.Edge{A: ends[0], B: ends[1], LatencyUS: e.latency.Microseconds()})
 	}
-	slices.SortFunc(edges, func(a, b message.Edge) int { return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B)) })
+	slices.SortFunc(edges, func(a, b message.Edge) int {
+		return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B))
+	})
 	return edges, p.warnings, nil
 }
 
+// dotParser is a recursive descent parser with one token of lookahead.
 type dotParser struct {
 	lexer
-	nodes    int
-	highest  int // the highest node ID seen so far
-	edges    map[[2]message.NodeID]edgeAt
-	latency  time.Duration // the default for edges that specify none
-	depth    int           // subgraph nesting depth
-	next     token
+	nodes    int                          // the number of nodes, which limits the valid IDs
+	highest  int                          // the highest node ID seen so far
+	edges    map[[2]message.NodeID]edgeAt // by their ends, with the lower ID first
+	latency  time.Duration                // the default for edges that specify none
+	depth    int                          // subgraph nesting depth
+	next     token                        // the lookahead, which has not been consumed yet
 	warnings []string
 }
 
@@ -90,6 +101,7 @@ type edgeAt struct {
 	line    int
 }
 
+// graph parses the whole text: "[strict] graph [ID] { statements }".
 func (p *dotParser) graph() error {
 	if err := p.advance(); err != nil {
 		return err
@@ -99,6 +111,7 @@ func (p *dotParser) graph() error {
 			return err
 		}
 	}
+
 	if p.next.keyword("digraph") {
 		return p.errorAt(p.next, "digraph is not supported, because links are bidirectional; use graph and --")
 	}
@@ -108,11 +121,12 @@ func (p *dotParser) graph() error {
 	if err := p.advance(); err != nil {
 		return err
 	}
-	if p.next.kind == word {
+	if p.next.kind == word { // the graph's name
 		if err := p.advance(); err != nil {
 			return err
 		}
 	}
+
 	if _, err := p.block(); err != nil {
 		return err
 	}
@@ -130,11 +144,16 @@ type nodeRef struct {
 
 // block parses "{ statements }" and returns the nodes in it.
 func (p *dotParser) block() ([]nodeRef, error) {
-	if p.depth++; p.depth > maxDepth+1 { // the graph itself is a block too
+	p.depth++
+	if p.depth > maxDepth+1 { // the graph itself is a block too
 		return nil, p.errorAt(p.next, "subgraphs are nested more than %d levels deep", maxDepth)
 	}
-	latency := p.latency
-	defer func() { p.depth, p.latency = p.depth-1, latency }()
+	outerLatency := p.latency // a default that is set in this block ends with it
+	defer func() {
+		p.depth--
+		p.latency = outerLatency
+	}()
+
 	if err := p.expect('{'); err != nil {
 		return nil, err
 	}
@@ -168,16 +187,19 @@ func (p *dotParser) statement() ([]nodeRef, error) {
 	case first.kind != word:
 		return nil, p.errorAt(first, "unexpected %s; expected a node", first)
 	}
+
 	if err := p.advance(); err != nil {
 		return nil, err
 	}
-	if first.keyword("node") || first.keyword("edge") || first.keyword("graph") {
+	setsDefaults := first.keyword("node") || first.keyword("edge") || first.keyword("graph")
+	if setsDefaults {
 		latency, given, err := p.attributes(first.keyword("edge"))
 		if given {
 			p.latency = latency
 		}
 		return nil, err
 	}
+
 	if p.next.kind == '=' {
 		if err := p.advance(); err != nil {
 			return nil, err
@@ -194,7 +216,7 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	if err != nil {
 		return nil, err
 	}
-	ends := [][]nodeRef{nodes}
+	ends := [][]nodeRef{nodes} // the groups of nodes between the "--"
 	for {
 		if p.next.kind == arrow {
 			return nil, p.errorAt(p.next, "directed edges (->) are not supported, because links are bidirectional; use --")
@@ -202,20 +224,24 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 		if p.next.kind != line {
 			break
 		}
+
 		if err := p.advance(); err != nil {
 			return nil, err
 		}
 		at := p.next
-		if at.kind != '{' && !at.keyword("subgraph") {
+		isSubgraph := at.kind == '{' || at.keyword("subgraph")
+		if !isSubgraph {
 			if err := p.expect(word); err != nil {
 				return nil, err
 			}
 		}
-		if nodes, err = p.nodesAt(at); err != nil {
+		nodes, err = p.nodesAt(at)
+		if err != nil {
 			return nil, err
 		}
 		ends = append(ends, nodes)
 	}
+
 	latency, given, err := p.attributes(len(ends) > 1)
 	if err != nil {
 		return nil, err
@@ -223,6 +249,8 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 	if !given {
 		latency = p.latency
 	}
+
+	// Connect each node of a group to each node of the next group.
 	for i := range ends[1:] {
 		for _, a := range ends[i] {
 			for _, b := range ends[i+1] {
@@ -241,7 +269,7 @@ func (p *dotParser) nodesAt(t token) ([]nodeRef, error) {
 		if err := p.advance(); err != nil {
 			return nil, err
 		}
-		if p.next.kind == word {
+		if p.next.kind == word { // the subgraph's name
 			if err := p.advance(); err != nil {
 				return nil, err
 			}
@@ -252,7 +280,7 @@ func (p *dotParser) nodesAt(t token) ([]nodeRef, error) {
 		return p.block()
 	}
 	n, err := p.node(t)
-	return []nodeRef{{n, t}}, err
+	return []nodeRef{{node: n, at: t}}, err
 }
 
 // node parses a node ID and skips any port after it, which matters only for drawing.
@@ -264,6 +292,7 @@ func (p *dotParser) node(t token) (message.NodeID, error) {
 	if n >= uint64(p.nodes) {
 		return 0, p.errorAt(t, "node %d does not exist: a cluster of %d nodes has ids 0 to %d; start more nodes with -n", n, p.nodes, p.nodes-1)
 	}
+
 	for p.next.kind == ':' {
 		if err := p.advance(); err != nil {
 			return 0, err
@@ -276,10 +305,12 @@ func (p *dotParser) node(t token) (message.NodeID, error) {
 	return message.NodeID(n), nil
 }
 
+// edge adds an edge. It may be repeated, but only with the same latency. t is the position for errors.
 func (p *dotParser) edge(t token, a, b message.NodeID, latency time.Duration) error {
 	if a == b {
 		return p.errorAt(t, "node %s cannot have an edge to itself", a)
 	}
+
 	ends := [2]message.NodeID{min(a, b), max(a, b)}
 	have, ok := p.edges[ends]
 	if ok && have.latency != latency {
@@ -292,33 +323,26 @@ func (p *dotParser) edge(t token, a, b message.NodeID, latency time.Duration) er
 }
 
 // attributes parses any number of attribute lists. If they belong to edges, it returns the latency that they specify.
-func (p *dotParser) attributes(edges bool) (latency time.Duration, given bool, err error) {
+func (p *dotParser) attributes(ofEdges bool) (latency time.Duration, given bool, err error) {
 	for p.next.kind == '[' {
 		if err := p.advance(); err != nil {
 			return 0, false, err
 		}
 		for p.next.kind != ']' {
-			key := p.next
-			if err := p.expect(word); err != nil {
+			key, value, err := p.attribute()
+			if err != nil {
 				return 0, false, err
 			}
-			value := p.next
-			if p.next.kind == '=' {
-				if err := p.advance(); err != nil {
-					return 0, false, err
-				}
-				value = p.next
-				if err := p.expect(word); err != nil {
-					return 0, false, err
-				}
-			}
-			p.warnIfLatency(key, edges)
-			if edges && key.text == latencyName {
-				if latency, err = p.duration(value); err != nil {
+
+			p.warnIfLatency(key, ofEdges)
+			if ofEdges && key.text == latencyName {
+				latency, err = p.duration(value)
+				if err != nil {
 					return 0, false, err
 				}
 				given = true
 			}
+
 			if p.next.kind == ',' || p.next.kind == ';' {
 				if err := p.advance(); err != nil {
 					return 0, false, err
@@ -332,16 +356,38 @@ func (p *dotParser) attributes(edges bool) (latency time.Duration, given bool, e
 	return latency, given, nil
 }
 
+// attribute parses "key [= value]". If the value is missing, it returns the token after the key in its place.
+func (p *dotParser) attribute() (key, value token, err error) {
+	key = p.next
+	if err := p.expect(word); err != nil {
+		return token{}, token{}, err
+	}
+	if p.next.kind != '=' {
+		return key, p.next, nil
+	}
+
+	if err := p.advance(); err != nil {
+		return token{}, token{}, err
+	}
+	value = p.next
+	if err := p.expect(word); err != nil {
+		return token{}, token{}, err
+	}
+	return key, value, nil
+}
+
 const (
 	latencyName = "latency"
 	maxWarnings = 8
 )
 
 // warnIfLatency warns about an ignored attribute that looks like a latency. Otherwise the link would silently have no delay.
-func (p *dotParser) warnIfLatency(key token, edges bool) {
-	if len(p.warnings) == maxWarnings || !resemblesLatency(key.text) || edges && key.text == latencyName {
+func (p *dotParser) warnIfLatency(key token, ofEdges bool) {
+	isUsed := ofEdges && key.text == latencyName
+	if len(p.warnings) == maxWarnings || !resemblesLatency(key.text) || isUsed {
 		return
 	}
+
 	why := fmt.Sprintf("unknown attribute %s is ignored; did you mean %s?", message.Quote(key.text), latencyName)
 	if key.text == latencyName {
 		why = `latency applies only to edges: use 0 -- 1 [latency="20ms"] for one edge, or edge [latency="20ms"] for all later edges`
@@ -355,20 +401,25 @@ func resemblesLatency(name string) bool {
 	if strings.Contains(name, latencyName) {
 		return true
 	}
-	begin, maxPrefix := 0, min(len(name), len(latencyName))
-	for begin < maxPrefix && name[begin] == latencyName[begin] {
-		begin++
+
+	// Measure the common prefix and the common suffix. What lies between them differs.
+	shorter := min(len(name), len(latencyName))
+	prefix := 0
+	for prefix < shorter && name[prefix] == latencyName[prefix] {
+		prefix++
 	}
-	tail := 0
-	for tail < maxPrefix-begin && name[len(name)-1-tail] == latencyName[len(latencyName)-1-tail] {
-		tail++
+	suffix := 0
+	for suffix < shorter-prefix && name[len(name)-1-suffix] == latencyName[len(latencyName)-1-suffix] {
+		suffix++
 	}
-	return max(len(name), len(latencyName))-begin-tail <= 2
+	differing := max(len(name), len(latencyName)) - prefix - suffix
+	return differing <= 2
 }
 
 // maxLatency exceeds the latency of any real link. A much slower link would always look broken to Raft.
 const maxLatency = time.Minute
 
+// duration parses the value of a latency attribute.
 func (p *dotParser) duration(t token) (time.Duration, error) {
 	d, err := message.ParseDuration(t.text)
 	if err != nil {
@@ -387,6 +438,7 @@ func (p *dotParser) checkConnected() error {
 		neighbors[ends[0]] = append(neighbors[ends[0]], ends[1])
 		neighbors[ends[1]] = append(neighbors[ends[1]], ends[0])
 	}
+
 	reached := make([]bool, p.nodes)
 	reached[0] = true
 	for queue := []message.NodeID{0}; len(queue) > 0; queue = queue[1:] {
@@ -397,6 +449,7 @@ func (p *dotParser) checkConnected() error {
 			}
 		}
 	}
+
 	for n := range reached {
 		if p.nodes > 1 && len(neighbors[n]) == 0 {
 			return message.Errorf(message.InvalidArgument, "%s: node %d has no edge, but every node from 0 to %d needs one; add an edge such as %d -- %d",

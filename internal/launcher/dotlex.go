@@ -20,9 +20,10 @@ const (
 // kindNames names the token kinds in errors.
 var kindNames = map[rune]string{end: "end of file", word: "a name or number", line: "--", arrow: "->"}
 
+// token is a token of DOT, with its position in the text.
 type token struct {
-	kind         rune
-	text         string
+	kind         rune   // one of the constants above, or the character itself
+	text         string // of a word, without quotes
 	quoted       bool
 	line, column int
 }
@@ -48,8 +49,9 @@ func kindName(kind rune) string {
 
 // lexer splits DOT text into tokens, and tracks the line and column.
 type lexer struct {
-	name, text   string
-	pos          int
+	name         string // of the file, for errors
+	text         string
+	pos          int // the offset of the next byte in text
 	line, column int
 }
 
@@ -62,7 +64,8 @@ func (l *lexer) errorAt(t token, format string, args ...any) error {
 func (l *lexer) step(n int) {
 	for _, r := range l.text[l.pos : l.pos+n] {
 		if r == '\n' {
-			l.line, l.column = l.line+1, 1
+			l.line = l.line + 1
+			l.column = 1
 		} else {
 			l.column++
 		}
@@ -70,11 +73,15 @@ func (l *lexer) step(n int) {
 	l.pos += n
 }
 
-func (l *lexer) here(kind rune) token { return token{kind: kind, line: l.line, column: l.column} }
+// here returns a token of the given kind at the current position.
+func (l *lexer) here(kind rune) token {
+	return token{kind: kind, line: l.line, column: l.column}
+}
 
 // normalizeSpace converts line endings to "\n", and non-ASCII white space, which Graphviz would treat as letters, to spaces.
 func normalizeSpace(s string) string {
-	s = strings.ReplaceAll(strings.ReplaceAll(s, "\r\n", "\n"), "\r", "\n")
+	s = strings.ReplaceAll(s, "\r\n", "\n")
+	s = strings.ReplaceAll(s, "\r", "\n")
 	return strings.Map(func(r rune) rune {
 		if r >= utf8.RuneSelf && unicode.IsSpace(r) {
 			return ' '
@@ -101,7 +108,7 @@ func (l *lexer) skipSpace() error {
 			if n < 0 {
 				return l.errorAt(l.here(end), "unterminated /* comment")
 			}
-			l.step(n + 4)
+			l.step(len("/*") + n + len("*/"))
 		default:
 			return nil
 		}
@@ -118,6 +125,7 @@ func (l *lexer) scan() (token, error) {
 	if l.pos == len(l.text) {
 		return t, nil
 	}
+
 	rest := l.text[l.pos:]
 	switch c := rest[0]; {
 	case strings.HasPrefix(rest, "--"):
@@ -142,7 +150,8 @@ func (l *lexer) scan() (token, error) {
 			r, _ := utf8.DecodeRuneInString(rest)
 			return t, l.errorAt(t, "unexpected character %q", r)
 		}
-		t.kind, t.text = word, rest[:n]
+		t.kind = word
+		t.text = rest[:n]
 		l.step(n)
 	}
 	return t, nil
@@ -151,13 +160,17 @@ func (l *lexer) scan() (token, error) {
 // wordByte reports whether c can be part of a word: a letter, a digit, "_", "." (as in 1.5), a leading minus sign, or any
 // non-ASCII byte.
 func wordByte(c byte, first bool) bool {
-	return c == '_' || c == '.' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= utf8.RuneSelf || first && c == '-'
+	if c == '-' {
+		return first
+	}
+	return isAlphanumeric(rune(c)) || c == '_' || c == '.' || c >= utf8.RuneSelf
 }
 
 // quoted reads a quoted string, and any further strings concatenated to it with +.
 func (l *lexer) quoted(t token) (token, error) {
 	var b strings.Builder
-	t.kind, t.quoted = word, true
+	t.kind = word
+	t.quoted = true
 	for {
 		if err := l.quotedPart(&b); err != nil {
 			return t, err
@@ -169,6 +182,7 @@ func (l *lexer) quoted(t token) (token, error) {
 			t.text = b.String()
 			return t, nil
 		}
+
 		l.step(1)
 		if err := l.skipSpace(); err != nil {
 			return t, err
@@ -206,7 +220,8 @@ func (l *lexer) quotedPart(b *strings.Builder) error {
 // html reads an HTML string, which ends with the > that closes its first <.
 func (l *lexer) html(t token) (token, error) {
 	rest := l.text[l.pos:]
-	for i, open := 0, 0; i < len(rest); i++ {
+	depth := 0
+	for i := 0; i < len(rest); i++ {
 		switch {
 		case strings.HasPrefix(rest[i:], "<!--"):
 			n := strings.Index(rest[i:], "-->")
@@ -215,10 +230,13 @@ func (l *lexer) html(t token) (token, error) {
 			}
 			i += n + len("-->") - 1
 		case rest[i] == '<':
-			open++
+			depth++
 		case rest[i] == '>':
-			if open--; open == 0 {
-				t.kind, t.text, t.quoted = word, rest[1:i], true
+			depth--
+			if depth == 0 {
+				t.kind = word
+				t.text = rest[1:i]
+				t.quoted = true
 				l.step(i + 1)
 				return t, nil
 			}

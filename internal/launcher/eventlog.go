@@ -33,23 +33,26 @@ type observedState struct {
 	wasAlive    bool // it has been Alive at some point
 }
 
-func (c *eventLog) add(at time.Time, kind message.LauncherEventKind, node message.NodeID, text string) {
-	c.last++
+// add appends an event, and drops the oldest one if the log is full. node is message.NoNode if the event concerns no node.
+func (log *eventLog) add(at time.Time, kind message.LauncherEventKind, node message.NodeID, text string) {
+	log.last++
 	text = strings.Join(strings.Fields(text), " ") // a process's error output may have several lines
 	if len(text) > message.MaxAnnounced {
-		text = strings.ToValidUTF8(text[:message.MaxAnnounced-3], "") + "..."
+		text = strings.ToValidUTF8(text[:message.MaxAnnounced-len("...")], "") + "..."
 	}
-	h := message.LauncherEvent{Number: c.last, AtMS: at.UnixMilli(), What: kind, Text: text}
+
+	event := message.LauncherEvent{Number: log.last, AtMS: at.UnixMilli(), What: kind, Text: text}
 	if node != message.NoNode {
-		h.Node = &node
+		event.Node = &node
 	}
-	if n := len(c.events); n > 0 {
-		h.AtMS = max(h.AtMS, c.events[n-1].AtMS) // keep the times in order if an event is noticed late
+	if n := len(log.events); n > 0 {
+		event.AtMS = max(event.AtMS, log.events[n-1].AtMS) // keep the times in order if an event is noticed late
 	}
-	if len(c.events) == maxLoggedEvents {
-		c.events = slices.Delete(c.events, 0, 1)
+
+	if len(log.events) == maxLoggedEvents {
+		log.events = slices.Delete(log.events, 0, 1)
 	}
-	c.events = append(c.events, h)
+	log.events = append(log.events, event)
 }
 
 // openEventLog starts logging, once the cluster is up.
@@ -60,48 +63,61 @@ func (l *Launcher) openEventLog() {
 	l.events.add(time.Now(), message.ClusterUp, message.NoNode, "")
 	l.events.open = true
 	for _, m := range l.nodes {
-		l.events.known[m.id] = observedState{Alive, *l.state.incarnation(m.id), true}
+		l.events.known[m.id] = observedState{state: Alive, incarnation: *l.state.incarnation(m.id), wasAlive: true}
 	}
 	l.wake()
 }
 
 // logStateChanges logs the nodes' state changes since the previous call. l.mu is held.
 func (l *Launcher) logStateChanges() {
-	c := &l.events
-	if !c.open || l.closing {
+	log := &l.events
+	if !log.open || l.closing {
 		return
 	}
+
 	for _, m := range l.nodes {
-		was, now := c.known[m.id], observedState{m.state, *l.state.incarnation(m.id), m.state == Alive}
-		now.wasAlive = now.wasAlive || was.wasAlive
+		was := log.known[m.id]
+		now := observedState{
+			state:       m.state,
+			incarnation: *l.state.incarnation(m.id),
+			wasAlive:    m.state == Alive || was.wasAlive,
+		}
 		if now == was {
 			continue
 		}
-		c.known[m.id] = now
-		if now.state == was.state {
-			continue
+		log.known[m.id] = now
+		if now.state != was.state {
+			log.addTransition(m, was, now)
 		}
-		switch {
-		case m.state == Dead && was.state == "": // not started yet
-		case m.state == Dead && m.reason == reasonKilled && m.powerFailed:
-			c.add(m.since, message.NodeKilled, m.id, "power failure")
-		case m.state == Dead && m.reason == reasonKilled:
-			c.add(m.since, message.NodeKilled, m.id, "")
-		case m.state == Dead:
-			c.add(m.since, message.NodeDied, m.id, m.reason)
-		case m.state == Paused:
-			c.add(m.since, message.NodePaused, m.id, "")
-		case m.state == Alive && was.state == Paused:
-			c.add(m.since, message.NodeResumed, m.id, "")
-		case m.state == Alive && was.wasAlive:
-			c.add(m.since, message.NodeCaughtUp, m.id, "")
-		case m.state == Alive:
-			c.add(m.since, message.NodeJoined, m.id, "")
-		case was.wasAlive && now.incarnation > was.incarnation:
-			c.add(m.since, message.NodeRestarted, m.id, "with an empty disk")
-		case was.wasAlive:
-			c.add(m.since, message.NodeRestarted, m.id, "")
-		}
+	}
+}
+
+// addTransition adds the event, if there is one, for a node whose state has changed from was to now.
+func (log *eventLog) addTransition(m *member, was, now observedState) {
+	switch {
+	case m.state == Dead && was.state == "": // not started yet
+	case m.state == Dead && m.reason == reasonKilled && m.powerFailed:
+		log.add(m.since, message.NodeKilled, m.id, "power failure")
+	case m.state == Dead && m.reason == reasonKilled:
+		log.add(m.since, message.NodeKilled, m.id, "")
+	case m.state == Dead:
+		log.add(m.since, message.NodeDied, m.id, m.reason)
+
+	case m.state == Paused:
+		log.add(m.since, message.NodePaused, m.id, "")
+
+	case m.state == Alive && was.state == Paused:
+		log.add(m.since, message.NodeResumed, m.id, "")
+	case m.state == Alive && was.wasAlive:
+		log.add(m.since, message.NodeCaughtUp, m.id, "")
+	case m.state == Alive:
+		log.add(m.since, message.NodeJoined, m.id, "")
+
+	// In the remaining cases, the node is starting.
+	case was.wasAlive && now.incarnation > was.incarnation:
+		log.add(m.since, message.NodeRestarted, m.id, "with an empty disk")
+	case was.wasAlive:
+		log.add(m.since, message.NodeRestarted, m.id, "")
 	}
 }
 
@@ -110,13 +126,14 @@ func (l *Launcher) logStateChanges() {
 func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.LauncherEvent, error) {
 	short, cancel := context.WithTimeout(ctx, min(wait, maxEventWait))
 	defer cancel()
+
 	var events []message.LauncherEvent
 	err := l.await(short, func() (bool, error) {
 		all := l.events.events
 		if after > l.events.last {
 			after = 0 // the number came from an earlier launcher
 		}
-		i := slices.IndexFunc(all, func(h message.LauncherEvent) bool { return h.Number > after })
+		i := slices.IndexFunc(all, func(e message.LauncherEvent) bool { return e.Number > after })
 		if i >= 0 {
 			events = slices.Clone(all[i:])
 		}
@@ -134,20 +151,25 @@ func (l *Launcher) Announce(_ context.Context, text string) error {
 	if text == "" || len(text) > message.MaxAnnounced {
 		return message.Errorf(message.InvalidArgument, "an announcement must be 1 to %d bytes long, but this one is %d", message.MaxAnnounced, len(text))
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.errIfClosing(l.closing); err != nil {
 		return err
 	}
+
 	now := time.Now()
-	c := &l.events
-	if now.Sub(c.windowStart) >= time.Second {
-		c.windowStart, c.windowCount = now, 0
+	log := &l.events
+	if now.Sub(log.windowStart) >= time.Second {
+		log.windowStart = now
+		log.windowCount = 0
 	}
-	if c.windowCount++; c.windowCount > maxAnnouncementsPerSecond {
+	log.windowCount++
+	if log.windowCount > maxAnnouncementsPerSecond {
 		return message.Errorf(message.Busy, "too many announcements: the limit is %d per second; try again", maxAnnouncementsPerSecond)
 	}
-	c.add(now, message.Announced, message.NoNode, text)
+
+	log.add(now, message.Announced, message.NoNode, text)
 	l.wake()
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 type ExposureError struct{ Address string }
 
 func (e *ExposureError) Error() string {
-	address, any := strings.CutSuffix(e.Address, ":0")
-	if any {
+	address, anyPort := strings.CutSuffix(e.Address, ":0")
+	if anyPort {
 		address += " (any port)"
 	}
 	return fmt.Sprintf("refusing to listen on %s without certificates: other machines could connect, and read and change all data; create certificates with `dmalloc certs DIR` and pass --certs DIR, or accept the risk with --insecure", address)
@@ -42,8 +42,10 @@ func (c *NodeConfig) Guarded() error {
 func Loopback(addresses ...string) error {
 	for _, a := range addresses {
 		host, _, err := net.SplitHostPort(a)
-		if ip := net.ParseIP(host); err != nil || host != localHost && (ip == nil || !ip.IsLoopback()) {
-			return &ExposureError{a}
+		ip := net.ParseIP(host)
+		loopback := host == localHost || (ip != nil && ip.IsLoopback())
+		if err != nil || !loopback {
+			return &ExposureError{Address: a}
 		}
 	}
 	return nil

@@ -21,43 +21,53 @@ const faultAckTimeout = 2 * time.Second
 // Fault injects the fault that words describe, in the syntax of faults.Parse, and waits until the running nodes have applied it.
 // The fault expires after duration, unless that is 0. Nodes that start later also receive it.
 func (l *Launcher) Fault(ctx context.Context, words string, duration time.Duration) (client.Fault, error) {
-	defer l.preemptMonkey(ctx)()
+	release := l.preemptMonkey(ctx)
+	defer release()
 	return l.fault(ctx, words, duration)
 }
 
+// fault implements Fault. The chaos monkey calls it directly, so that it does not preempt itself.
 func (l *Launcher) fault(ctx context.Context, words string, duration time.Duration) (client.Fault, error) {
 	l.mu.Lock()
-	span := l.idLimit()
+	idLimit := l.idLimit()
 	l.mu.Unlock()
-	f, err := faults.Parse(strings.Fields(words), span)
+	f, err := faults.Parse(strings.Fields(words), idLimit)
 	if err != nil {
 		return client.Fault{}, err
 	}
 	if duration < 0 {
 		return client.Fault{}, message.Errorf(message.InvalidArgument, "invalid fault duration %s: expected a positive duration, such as 5s", duration)
 	}
+
+	// A persistent cluster accepts harmful faults only if it was started for drills.
 	if f.Kind == faults.DiskFull {
 		if err := l.checkDamageAllowed("filling a disk"); err != nil {
 			return client.Fault{}, err
 		}
 	}
-	if f.Kind == faults.Lying && f.Lie != faults.Silent && !l.Settings().Signed {
+	falsifies := f.Kind == faults.Lying && f.Lie != faults.Silent
+	if falsifies && !l.Settings().Signed {
 		if err := l.checkDamageAllowed("making a node lie about unsigned registers"); err != nil {
 			return client.Fault{}, err
 		}
 	}
-	if f.Kind == faults.Hold && l.store.dir != "" && !l.cfg.Drills {
-		return client.Fault{}, message.Errorf(message.Unsupported, "the cluster in %s is persistent, and a hold would block its clients' writes; to allow this, start the cluster with --drills or without --data", l.store.dir)
+	if f.Kind == faults.Hold && l.isProtected() {
+		return client.Fault{}, message.Errorf(message.Unsupported,
+			"the cluster in %s is persistent, and a hold would block its clients' writes; to allow this, start the cluster with --drills or without --data",
+			l.store.dir)
 	}
+
 	if err := f.CheckLinks(l.Directory().Links()); err != nil {
 		return client.Fault{}, err
 	}
+
 	now := time.Now()
 	if duration > 0 {
 		f.Until = now.Add(duration)
 	}
 	l.mu.Lock()
-	if err = l.errIfClosing(l.closing); err == nil {
+	err = l.errIfClosing(l.closing)
+	if err == nil {
 		f, err = l.faults.Add(f)
 	}
 	if err == nil {
@@ -68,6 +78,7 @@ func (l *Launcher) fault(ctx context.Context, words string, duration time.Durati
 	if err != nil {
 		return client.Fault{}, err
 	}
+
 	l.sendPeers()
 	return health.FaultOf(f, now), l.awaitFaultAcks(ctx, version)
 }
@@ -79,6 +90,7 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	if err != nil {
 		return nil, err
 	}
+
 	l.mu.Lock()
 	ended := l.faults.Heal(choice)
 	for _, f := range ended {
@@ -89,8 +101,10 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	if choice.ID != 0 && len(ended) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "fault %d does not exist or has already ended; run `faults` to list the active faults", choice.ID)
 	}
+
 	l.sendPeers()
-	now, all := time.Now(), []client.Fault{}
+	now := time.Now()
+	all := []client.Fault{}
 	for _, f := range ended {
 		all = append(all, health.FaultOf(f, now))
 	}
@@ -102,19 +116,26 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, all := time.Now(), []client.Fault{}
+
+	now := time.Now()
+	all := []client.Fault{}
 	for _, m := range l.nodes {
-		state := ""
+		var kind string
 		switch {
 		case m.state == Paused:
-			state = "pause"
+			kind = "pause"
 		case m.state == Dead && m.reason == reasonKilled:
-			state = "kill"
+			kind = "kill"
 		default:
 			continue
 		}
-		all = append(all, client.Fault{Kind: state, Fault: state + " " + m.id.String(), LeftMS: health.LeftMS(m.restoreAt, now)})
+		all = append(all, client.Fault{
+			Kind:   kind,
+			Fault:  kind + " " + m.id.String(),
+			LeftMS: health.LeftMS(m.restoreAt, now),
+		})
 	}
+
 	for _, f := range l.faults.List() {
 		all = append(all, health.FaultOf(f, now))
 	}
@@ -126,18 +147,22 @@ func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Duration) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	m, err := l.member(id)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	stopped := m.state == Paused || m.state == Dead
+	switch {
 	case after <= 0:
 		return message.Errorf(message.InvalidArgument, "cannot bring node %s back after %s: expected a positive duration, such as 5s", id, after)
 	case m.selfStopping:
 		m.returnDelay = after
 		return nil
-	case m.state != Paused && m.state != Dead || m.killing:
+	case !stopped || m.killing:
 		return message.Errorf(message.AlreadyAlive, "node %s is %s; only a killed or paused node can be brought back", id, m.state)
 	}
+
 	m.restoreAt = time.Now().Add(after)
 	l.wake()
 	return l.errIfClosing(l.closing)
@@ -146,41 +171,62 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 // restoreDueNodes starts to revive or resume the nodes whose scheduled time has come. l.mu is held.
 func (l *Launcher) restoreDueNodes(now time.Time) {
 	for _, m := range l.nodes {
-		if m.restoreAt.IsZero() || m.restoreAt.After(now) || l.closing {
+		due := !m.restoreAt.IsZero() && !m.restoreAt.After(now)
+		if !due || l.closing {
 			continue
 		}
 		m.restoreAt = time.Time{}
 		paused := m.state == Paused
-		l.tasks.Go(func() { // ends when the node has caught up or cannot, or with the launcher
-			bring := func() error { return l.Revive(l.stopping, m.id, false, nil) }
-			if paused {
-				bring = func() error { return l.Resume(l.stopping, m.id) }
-			}
-			if err := bring(); err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyAlive {
-				l.cfg.Notice(fmt.Sprintf("could not bring node %s back: %v", m.id, err))
-			}
-		})
+		l.tasks.Go(func() { l.restoreNode(m.id, paused) })
+	}
+}
+
+// restoreNode resumes a paused node or revives a dead one, and tells the user if that fails. It returns when the node has caught
+// up or cannot, or when the launcher closes.
+func (l *Launcher) restoreNode(id message.NodeID, paused bool) {
+	var err error
+	if paused {
+		err = l.Resume(l.stopping, id)
+	} else {
+		err = l.Revive(l.stopping, id, false, nil)
+	}
+
+	if err == nil || l.stopping.Err() != nil {
+		return
+	}
+	if message.CodeOf(err) != message.AlreadyAlive {
+		l.cfg.Notice(fmt.Sprintf("could not bring node %s back: %v", id, err))
 	}
 }
 
 // nextExpiry returns when expire next has work to do, or false if nothing is scheduled. l.mu is held.
 func (l *Launcher) nextExpiry() (time.Time, bool) {
-	next, some := l.faults.Next()
+	next, scheduled := l.faults.Next()
 	for _, m := range l.nodes {
-		if !m.restoreAt.IsZero() && (!some || m.restoreAt.Before(next)) {
-			next, some = m.restoreAt, true
+		if m.restoreAt.IsZero() {
+			continue
+		}
+		if !scheduled || m.restoreAt.Before(next) {
+			next = m.restoreAt
+			scheduled = true
 		}
 	}
-	return next, some
+	return next, scheduled
 }
 
-// checkDamageAllowed returns an error if the cluster is persistent and was not started for drills (LAUNCHER9). action names the
-// damaging action.
+// isProtected reports whether the cluster is persistent and was not started for drills (LAUNCHER9).
+func (l *Launcher) isProtected() bool {
+	return l.store.dir != "" && !l.cfg.Drills
+}
+
+// checkDamageAllowed returns an error if the cluster is protected from damage. action names the damaging action.
 func (l *Launcher) checkDamageAllowed(action string) error {
-	if l.store.dir == "" || l.cfg.Drills {
+	if !l.isProtected() {
 		return nil
 	}
-	return message.Errorf(message.Unsupported, "the cluster in %s is persistent, and %s could damage its data; to allow this, start the cluster with --drills or without --data", l.store.dir, action)
+	return message.Errorf(message.Unsupported,
+		"the cluster in %s is persistent, and %s could damage its data; to allow this, start the cluster with --drills or without --data",
+		l.store.dir, action)
 }
 
 // bumpFaultVersion records a change of the faults, wakes expire, and returns the new version. l.mu is held.
@@ -195,8 +241,13 @@ func (l *Launcher) bumpFaultVersion() uint64 {
 func (l *Launcher) awaitFaultAcks(ctx context.Context, version uint64) error {
 	short, cancel := context.WithTimeout(ctx, faultAckTimeout)
 	defer cancel()
+
+	hasNotAcked := func(m *member) bool {
+		running := m.state == Alive && !m.killing
+		return running && m.faultVersion < version
+	}
 	err := l.await(short, func() (bool, error) {
-		return !slices.ContainsFunc(l.nodes, func(m *member) bool { return m.state == Alive && !m.killing && m.faultVersion < version }), nil
+		return !slices.ContainsFunc(l.nodes, hasNotAcked), nil
 	})
 	if err != nil && short.Err() != nil {
 		return ctx.Err()
@@ -208,13 +259,14 @@ func (l *Launcher) awaitFaultAcks(ctx context.Context, version uint64) error {
 func (l *Launcher) expire() {
 	for {
 		l.mu.Lock()
-		next, some := l.nextExpiry()
+		next, scheduled := l.nextExpiry()
 		changed := l.changed
 		l.mu.Unlock()
+
 		timer := time.NewTimer(time.Until(next))
 		due := timer.C
-		if !some {
-			due = nil
+		if !scheduled {
+			due = nil // wait only for a change
 		}
 		select {
 		case <-l.stopping.Done():
@@ -225,6 +277,7 @@ func (l *Launcher) expire() {
 			continue
 		case <-due:
 		}
+
 		l.mu.Lock()
 		now := time.Now()
 		l.restoreDueNodes(now)
@@ -236,6 +289,7 @@ func (l *Launcher) expire() {
 			l.bumpFaultVersion()
 		}
 		l.mu.Unlock()
+
 		if len(ended) > 0 {
 			l.sendPeers()
 		}
@@ -251,6 +305,7 @@ func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) 
 	if err := l.checkDamageAllowed("corrupting files"); err != nil {
 		return message.Damage{}, err
 	}
+
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil && (m.state != Dead || m.killing) {
@@ -260,12 +315,14 @@ func (l *Launcher) Corrupt(ctx context.Context, id message.NodeID, seed uint64) 
 	if err != nil {
 		return message.Damage{}, err
 	}
+
 	l.agentStartMu.Lock()
 	a, err := l.ensureAgent(ctx, m.host)
 	l.agentStartMu.Unlock()
 	if err != nil {
 		return message.Damage{}, err
 	}
+
 	if seed == 0 {
 		seed = 1 + rand.Uint64N(1<<32) // short enough to retype
 	}

@@ -34,7 +34,9 @@ func (l *Launcher) adopt(d *message.Directory) {
 	_ = l.storeFormat(d.Format())
 	states := l.States()
 	for _, n := range d.Nodes {
-		if (n.Leaving || n.Gone) && slices.ContainsFunc(states, func(s State) bool { return s.ID == n.ID }) {
+		departing := n.Leaving || n.Gone
+		isThisNode := func(s State) bool { return s.ID == n.ID }
+		if departing && slices.ContainsFunc(states, isThisNode) {
 			_ = l.drainNode(n.ID, d)
 		}
 	}

@@ -35,39 +35,42 @@ const (
 func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer cancel()
+
 	// A broken pipe must result in an error, because SIGPIPE would kill the host agent before it has cleaned up. The signal is
 	// caught and not ignored, because nodes would inherit an ignored signal.
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, syscall.SIGPIPE)
 	defer signal.Stop(broken)
 
-	h := &hostAgent{reports: make(chan agentReport, maxReports), quit: make(chan struct{}), spawn: make(chan func()), nodes: map[message.NodeID]*child{}, sockets: controlSockets{}}
+	h := &hostAgent{
+		reports: make(chan agentReport, maxReports),
+		quit:    make(chan struct{}),
+		spawn:   make(chan func()),
+		nodes:   map[message.NodeID]*child{},
+		sockets: controlSockets{},
+	}
 	h.tasks.Go(h.spawner)
+
 	written := make(chan struct{})
 	go func() { // ends with quit, or with the process if the launcher does not read
 		defer close(written)
 		h.write(out)
 	}()
-	h.report(agentReport{Says: eventHello, Version: agentProtocolVersion, Pid: os.Getpid(), Address: sshServerAddress()})
+	h.report(agentReport{
+		Says:    eventHello,
+		Version: agentProtocolVersion,
+		Pid:     os.Getpid(),
+		Address: sshServerAddress(),
+	})
+
 	requests := make(chan agentRequest)
 	go func() { // ends with in, or with the process
 		defer close(requests)
 		h.read(in, requests)
 	}()
-	stopped := false
-	for !stopped {
-		var req agentRequest
-		var ok bool
-		select {
-		case <-ctx.Done():
-		case req, ok = <-requests:
-		}
-		if !ok {
-			break
-		}
-		stopped = req.Do == opStop
-		h.handle(req)
-	}
+
+	h.serve(ctx, requests)
+
 	close(h.quit) // first, so that nothing blocks on a launcher that no longer reads
 	h.closeSockets()
 	h.killAll()
@@ -80,18 +83,36 @@ func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	return err
 }
 
+// serve handles requests one at a time, until it has handled opStop, the requests end, or ctx does.
+func (h *hostAgent) serve(ctx context.Context, requests <-chan agentRequest) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case req, ok := <-requests:
+			if !ok {
+				return
+			}
+			h.handle(req)
+			if req.Do == opStop {
+				return
+			}
+		}
+	}
+}
+
 // hostAgent manages the node processes of one host. Other goroutines use only its channels; the remaining fields belong to the
 // goroutine that handles requests.
 type hostAgent struct {
-	home      string
-	temp      bool
-	stateCopy string // the copy of cluster.json for the nodes' directories; empty: none
-	lock      *flock.Flock
-	nodes     map[message.NodeID]*child
+	home      string                    // the parent of the node directories
+	temp      bool                      // home is removed on exit
+	stateCopy string                    // the copy of cluster.json for the nodes' directories; empty: none
+	lock      *flock.Flock              // on home
+	nodes     map[message.NodeID]*child // the latest run of each node, which may have exited
 	sockets   controlSockets
-	reports   chan agentReport
-	spawn     chan func()
-	quit      chan struct{} // closed at shutdown; later reports may be dropped
+	reports   chan agentReport // to the launcher
+	spawn     chan func()      // functions for spawner to run
+	quit      chan struct{}    // closed at shutdown; later reports may be dropped
 	tasks     sync.WaitGroup
 }
 
@@ -122,6 +143,7 @@ func (h *hostAgent) spawner() {
 	}
 }
 
+// report queues a report for the launcher. It blocks while the queue is full, except at shutdown.
 func (h *hostAgent) report(r agentReport) {
 	select {
 	case h.reports <- r:
@@ -149,11 +171,12 @@ func (h *hostAgent) write(out io.Writer) {
 	}
 }
 
+// read decodes the launcher's requests until the input ends or the host agent shuts down.
 func (h *hostAgent) read(in io.Reader, requests chan<- agentRequest) {
-	l := lines(in)
-	for l.Scan() {
+	scanner := lines(in)
+	for scanner.Scan() {
 		var req agentRequest
-		if err := json.Unmarshal(l.Bytes(), &req); err != nil {
+		if err := json.Unmarshal(scanner.Bytes(), &req); err != nil {
 			return // treat invalid input as if the launcher were gone
 		}
 		select {
@@ -166,18 +189,37 @@ func (h *hostAgent) read(in io.Reader, requests chan<- agentRequest) {
 
 // handle executes a request and replies to it.
 func (h *hostAgent) handle(req agentRequest) {
-	table := map[string]func(agentRequest) (agentReport, error){
-		opHome: h.openHome, opStart: h.start, opSend: h.send, opAnswer: h.send, opSignal: h.signal, opAside: h.setAside, opCorrupt: h.corrupt, opCopy: h.updateCopies, opRemove: h.remove, opStop: h.stop,
-		opPlace: h.findAddress, opReach: h.probe, opUnmap: h.unmap, opMachine: h.signalMapd,
+	handlers := map[string]func(agentRequest) (agentReport, error){
+		opHome:    h.openHome,
+		opStart:   h.start,
+		opSend:    h.send,
+		opAnswer:  h.send,
+		opSignal:  h.signal,
+		opAside:   h.setAside,
+		opCorrupt: h.corrupt,
+		opCopy:    h.updateCopies,
+		opRemove:  h.remove,
+		opStop:    h.stop,
+		opPlace:   h.findAddress,
+		opReach:   h.probe,
+		opUnmap:   h.unmap,
+		opMachine: h.signalMapd,
 	}
+
 	var r agentReport
-	err := error(message.Errorf(message.Unsupported, "the host agent does not support the command %s", message.Quote(req.Do)))
-	if f := table[req.Do]; f != nil {
-		r, err = f(req)
+	var err error
+	if handler := handlers[req.Do]; handler != nil {
+		r, err = handler(req)
+	} else {
+		err = message.Errorf(message.Unsupported, "the host agent does not support the command %s", message.Quote(req.Do))
 	}
-	r.Number, r.Node, r.Run = req.Number, req.Node, req.Run
+
+	r.Number = req.Number
+	r.Node = req.Node
+	r.Run = req.Run
 	if err != nil {
-		r.Code, r.Text = message.CodeOf(err).String(), err.Error()
+		r.Code = message.CodeOf(err).String()
+		r.Text = err.Error()
 	}
 	h.report(r)
 }
@@ -189,40 +231,50 @@ func (h *hostAgent) openHome(req agentRequest) (agentReport, error) {
 	home := req.Dir
 	if home == "" {
 		var err error
-		if home, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
+		home, err = os.MkdirTemp("", "dmalloc-*")
+		if err != nil {
 			return agentReport{}, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
 		}
 	} else if err := os.MkdirAll(home, 0o700); err != nil {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v; choose a writable directory", home, err)
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), homeLockTimeout)
 	defer cancel()
 	lock := flock.New(filepath.Join(home, "warden-"+req.Host+".lock"))
-	ok, err := lock.TryLockContext(ctx, 10*time.Millisecond)
-	if !ok {
+	locked, err := lock.TryLockContext(ctx, 10*time.Millisecond)
+	if !locked {
 		if err == nil || errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("it is still in use by the nodes of another launcher; stop that launcher first")
 		}
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", home, err)
 	}
-	if err = checkSameCluster(home, req.Cluster, req.Host, req.Fresh); err == nil && req.Fresh {
+
+	err = checkSameCluster(home, req.Cluster, req.Host, req.Fresh)
+	if err == nil && req.Fresh {
 		err = moveUnfinished(home)
 	}
 	if err != nil {
 		_ = lock.Unlock()
 		return agentReport{}, err
 	}
-	h.home, h.temp, h.lock, h.stateCopy = home, req.Temp, lock, req.Copy
+
+	h.home = home
+	h.temp = req.Temp
+	h.lock = lock
+	h.stateCopy = req.Copy
 	if req.Temp {
 		return agentReport{Dir: home}, nil
 	}
 	return agentReport{Dir: home, Warning: VolatileWarning(home), Stored: storedNodes(home)}, nil
 }
 
+// send executes opSend and opAnswer, which queue a line for a node's standard input.
 func (h *hostAgent) send(req agentRequest) (agentReport, error) {
 	if req.Do == opSend {
 		h.sockets.sendPeers(req.Node, req.Line)
 	}
+
 	c := h.nodes[req.Node]
 	if c == nil || c.run != req.Run || !c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyDead, "node %s is not running", req.Node)
@@ -235,15 +287,25 @@ func (h *hostAgent) send(req agentRequest) (agentReport, error) {
 	return agentReport{}, nil
 }
 
+// signalsByName holds the signals that opSignal may send.
+var signalsByName = map[string]syscall.Signal{
+	"KILL": syscall.SIGKILL,
+	"STOP": syscall.SIGSTOP,
+	"CONT": syscall.SIGCONT,
+}
+
+// signal executes opSignal. After SIGSTOP, it waits until the process has stopped.
 func (h *hostAgent) signal(req agentRequest) (agentReport, error) {
-	s, ok := map[string]syscall.Signal{"KILL": syscall.SIGKILL, "STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT}[req.Signal]
+	s, ok := signalsByName[req.Signal]
 	if !ok {
 		return agentReport{}, message.Errorf(message.Unsupported, "the host agent does not support signal %s", message.Quote(req.Signal))
 	}
+
 	c := h.nodes[req.Node]
 	if c == nil || c.run != req.Run || !c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyDead, "node %s is not running", req.Node)
 	}
+
 	if err := c.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return agentReport{}, fmt.Errorf("send SIG%s to node %s: %w", req.Signal, req.Node, err)
 	}
@@ -259,7 +321,8 @@ func (h *hostAgent) signal(req agentRequest) (agentReport, error) {
 // awaitStopped waits until SIGSTOP has stopped every thread, because until then the node could still answer requests. It also
 // returns if the process exits. If another process continues the node first, the wait times out.
 func (c *child) awaitStopped() error {
-	for end := time.Now().Add(pauseTimeout); c.alive(); time.Sleep(100 * time.Microsecond) {
+	deadline := time.Now().Add(pauseTimeout)
+	for c.alive() {
 		stopped, err := platform.Stopped(c.cmd.Process.Pid)
 		if stopped {
 			return nil
@@ -267,9 +330,10 @@ func (c *child) awaitStopped() error {
 		if err != nil {
 			return fmt.Errorf("wait for node %s to stop: %w", c.node, err)
 		}
-		if time.Now().After(end) {
+		if time.Now().After(deadline) {
 			return fmt.Errorf("node %s did not stop after SIGSTOP", c.node)
 		}
+		time.Sleep(100 * time.Microsecond)
 	}
 	return nil
 }
@@ -282,6 +346,7 @@ func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
 	if _, err := os.Lstat(req.Dir); errors.Is(err, os.ErrNotExist) {
 		return agentReport{}, nil
 	}
+
 	to, err := moveAside(req.Dir, req.Dir)
 	if err != nil {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot move aside the old files of node %s: %v", req.Node, err)
@@ -303,6 +368,7 @@ func (h *hostAgent) remove(req agentRequest) (agentReport, error) {
 		}
 		delete(h.nodes, req.Node)
 	}
+
 	if err := removeFiles(req.Dir); err != nil {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot delete the files of node %s: %v", req.Node, err)
 	}
@@ -316,16 +382,18 @@ func (h *hostAgent) stop(agentRequest) (agentReport, error) {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)
 	}
+
 	grace := time.NewTimer(stopGracePeriod)
 	defer grace.Stop()
+waiting:
 	for _, c := range h.nodes {
 		select {
 		case <-c.reported:
-			continue
 		case <-grace.C:
+			break waiting
 		}
-		break
 	}
+
 	h.killAll()
 	return agentReport{}, h.releaseHome()
 }

@@ -52,12 +52,21 @@ func ReadHostfile(path string) ([]Host, error) {
 	return ParseHostfile(path, f)
 }
 
-// hostSlots holds the slot counts that a hostfile gives for one host.
+// hostSlots holds what a hostfile says about one host, on one line or on all of its lines together.
 type hostSlots struct {
 	slots    int    // the sum over its lines; a line without a count adds one
 	explicit bool   // at least one line has a slot count
 	maxSlots int    // the smallest max_slots; 0 if not specified
-	zone     string // of one line
+	zone     string // set only for a single line
+}
+
+// add merges the slot counts of another line for the same host into s.
+func (s *hostSlots) add(entry hostSlots) {
+	s.slots = min(s.slots+entry.slots, math.MaxInt32)
+	s.explicit = s.explicit || entry.explicit
+	if entry.maxSlots > 0 && (s.maxSlots == 0 || entry.maxSlots < s.maxSlots) {
+		s.maxSlots = entry.maxSlots
+	}
 }
 
 // ParseHostfile parses Open MPI's format, with lines "host slots=K max_slots=M". Both counts are optional, and spaces around "="
@@ -66,54 +75,63 @@ type hostSlots struct {
 // name is used only in errors.
 func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	var hosts []Host
-	totals := map[string]*hostSlots{}
-	at := map[string]int{} // index in hosts
+	totals := map[string]*hostSlots{} // by lowercase name
+	index := map[string]int{}         // by lowercase name: the position in hosts
+
 	lines := bufio.NewScanner(text.NewReader(r))
 	lines.Buffer(nil, maxHostLine+len("\r\n"))
 	lines.Split(scanAnyLine)
-	n := 0
+	lineNumber := 0
 	for lines.Scan() {
-		if n++; len(lines.Bytes()) > maxHostLine {
-			return nil, longHostLine(name, n)
+		lineNumber++
+		if len(lines.Bytes()) > maxHostLine {
+			return nil, longHostLine(name, lineNumber)
 		}
-		host, here, err := parseHost(lines.Text())
+		host, entry, err := parseHost(lines.Text())
 		if err != nil {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, n, err)
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, lineNumber, err)
 		}
 		if host == "" {
 			continue
 		}
+
 		key := strings.ToLower(host)
-		all, ok := totals[key]
-		if !ok {
-			all = &hostSlots{}
-			totals[key], at[key] = all, len(hosts)
+		total, seen := totals[key]
+		if !seen {
+			total = &hostSlots{}
+			totals[key] = total
+			index[key] = len(hosts)
 			hosts = append(hosts, Host{Name: host})
 		}
-		all.slots, all.explicit = min(all.slots+here.slots, math.MaxInt32), all.explicit || here.explicit
-		if here.maxSlots > 0 && (all.maxSlots == 0 || here.maxSlots < all.maxSlots) {
-			all.maxSlots = here.maxSlots
+		total.add(entry)
+		if total.maxSlots > 0 && total.slots > total.maxSlots {
+			return nil, message.Errorf(message.InvalidArgument,
+				"%s:%d: host %s has %d slots, more than its max_slots=%d; raise max_slots or lower slots",
+				name, lineNumber, host, total.slots, total.maxSlots)
 		}
-		if all.maxSlots > 0 && all.slots > all.maxSlots {
-			return nil, message.Errorf(message.InvalidArgument, "%s:%d: host %s has %d slots, more than its max_slots=%d; raise max_slots or lower slots",
-				name, n, host, all.slots, all.maxSlots)
-		}
-		h := &hosts[at[key]]
-		if here.zone != "" {
-			if other := (Config{Hosts: hosts}).zoneOf(host); other != "" && other != here.zone {
-				return nil, message.Errorf(message.InvalidArgument, "%s:%d: host %s is already in zone %s; give each machine one zone", name, n, host, other)
+
+		h := &hosts[index[key]]
+		if entry.zone != "" {
+			earlierZone := Config{Hosts: hosts}.zoneOf(host)
+			if earlierZone != "" && earlierZone != entry.zone {
+				return nil, message.Errorf(message.InvalidArgument,
+					"%s:%d: host %s is already in zone %s; give each machine one zone", name, lineNumber, host, earlierZone)
 			}
-			h.Zone = here.zone
+			h.Zone = entry.zone
 		}
-		h.Slots, h.MaxSlots = all.slots, all.maxSlots
-		if !all.explicit && all.maxSlots > 0 {
-			h.Slots = all.maxSlots
+		h.Slots = total.slots
+		h.MaxSlots = total.maxSlots
+		if !total.explicit && total.maxSlots > 0 {
+			h.Slots = total.maxSlots
 		}
 	}
-	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
-		return nil, longHostLine(name, n+1)
-	} else if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, n+1, err)
+
+	err := lines.Err()
+	if errors.Is(err, bufio.ErrTooLong) {
+		return nil, longHostLine(name, lineNumber+1)
+	}
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, lineNumber+1, err)
 	}
 	if len(hosts) == 0 {
 		return nil, message.Errorf(message.InvalidArgument, "%s lists no hosts; add one \"host slots=K\" line per host", name)
@@ -126,15 +144,23 @@ func longHostLine(name string, line int) error {
 }
 
 // scanAnyLine is a bufio.SplitFunc for lines that end in "\n", "\r\n" or "\r".
-func scanAnyLine(data []byte, last bool) (advance int, token []byte, err error) {
+func scanAnyLine(data []byte, atEOF bool) (advance int, token []byte, err error) {
 	i := bytes.IndexAny(data, "\r\n")
-	switch {
-	case i < 0 && last && len(data) > 0:
-		return len(data), data, nil
-	case i < 0 || data[i] == '\r' && i+1 == len(data) && !last: // perhaps "\n" follows
+	if i < 0 {
+		if atEOF && len(data) > 0 {
+			return len(data), data, nil
+		}
 		return 0, nil, nil
-	case data[i] == '\r' && i+1 < len(data) && data[i+1] == '\n':
-		return i + 2, data[:i], nil
+	}
+
+	if data[i] == '\r' {
+		isLastByte := i+1 == len(data)
+		if isLastByte && !atEOF {
+			return 0, nil, nil // ask for more data, because "\n" may follow
+		}
+		if !isLastByte && data[i+1] == '\n' {
+			return i + 2, data[:i], nil
+		}
 	}
 	return i + 1, data[:i], nil
 }
@@ -146,21 +172,26 @@ func parseHost(line string) (name string, r hostSlots, err error) {
 	if len(words) == 0 {
 		return "", r, nil
 	}
+
 	name, count, counted := cutCount(words[0])
 	if err := checkHost(name); err != nil {
 		return "", r, err
 	}
 	r.slots = 1
 	if counted {
-		if r.slots, err = parseCount("slots", count); err != nil {
+		r.slots, err = parseCount("slots", count)
+		if err != nil {
 			return "", r, err
 		}
 		r.explicit = true
 	}
+
+	// Each setting has three words: a key, "=" and a value.
 	for rest := words[1:]; len(rest) > 0; rest = rest[3:] {
 		key := rest[0]
+		hasValue := len(rest) >= 3 && rest[1] == "="
 		if key == "zone" {
-			if len(rest) < 3 || rest[1] != "=" || r.zone != "" {
+			if !hasValue || r.zone != "" {
 				return "", r, errors.New("zone requires exactly one name, as in zone=east")
 			}
 			r.zone = rest[2]
@@ -169,22 +200,27 @@ func parseHost(line string) (name string, r hostSlots, err error) {
 			}
 			continue
 		}
+
 		if key != "slots" && key != "max_slots" && key != "max-slots" {
 			return "", r, fmt.Errorf("unknown setting %s: expected slots=K, max_slots=M or zone=NAME after the host name", message.Quote(key))
 		}
 		key = strings.ReplaceAll(key, "-", "_")
-		if len(rest) < 3 || rest[1] != "=" {
+		if !hasValue {
 			return "", r, fmt.Errorf("%s requires a number, as in %s=4", key, key)
 		}
-		if key == "slots" && r.explicit || key == "max_slots" && r.maxSlots > 0 {
+		repeatsSlots := key == "slots" && r.explicit
+		repeatsMaxSlots := key == "max_slots" && r.maxSlots > 0
+		if repeatsSlots || repeatsMaxSlots {
 			return "", r, fmt.Errorf("%s is specified twice", key)
 		}
+
 		n, err := parseCount(key, rest[2])
 		if err != nil {
 			return "", r, err
 		}
 		if key == "slots" {
-			r.slots, r.explicit = n, true
+			r.slots = n
+			r.explicit = true
 		} else {
 			r.maxSlots = n
 		}
@@ -203,7 +239,11 @@ func parseCount(key, digits string) (int, error) {
 // cutCount splits MPICH's "host:K". The colons of an IPv6 address without brackets are not separators.
 func cutCount(host string) (name, count string, found bool) {
 	i := strings.LastIndexByte(host, ':')
-	if i < 0 || strings.Contains(host[:i], ":") && host[i-1] != ']' {
+	if i < 0 {
+		return host, "", false
+	}
+	bareIPv6 := strings.Contains(host[:i], ":") && host[i-1] != ']'
+	if bareIPv6 {
 		return host, "", false
 	}
 	return host[:i], host[i+1:], true
@@ -212,7 +252,7 @@ func cutCount(host string) (name, count string, found bool) {
 // checkHost rejects names that ssh would interpret as an option, or a shell as syntax.
 func checkHost(name string) error {
 	bad := func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(".-_@:[]%", r))
+		return !isAlphanumeric(r) && !strings.ContainsRune(".-_@:[]%", r)
 	}
 	if len(name) > maxHostName || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, bad) {
 		return fmt.Errorf("invalid host name %s", message.Quote(name))
@@ -233,6 +273,7 @@ func Assign(hosts []Host, n int) ([]string, error) {
 			names = append(names, h.Name)
 		}
 	}
+
 	if n < 1 || n > message.MaxNodes {
 		return nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d: expected 1 to %d", n, message.MaxNodes)
 	}
@@ -277,10 +318,13 @@ func isLocalFQDN(host string) bool {
 	if known, ok := localFQDNs.Load(host); ok {
 		return known.(bool)
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), localNameTimeout)
 	defer cancel()
-	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	own := err == nil && len(all) > 0 && !slices.ContainsFunc(all, func(a netip.Addr) bool { return !localhost.Address(a) })
+	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	resolved := err == nil && len(addresses) > 0
+	isRemote := func(a netip.Addr) bool { return !localhost.Address(a) }
+	own := resolved && !slices.ContainsFunc(addresses, isRemote)
 	localFQDNs.Store(host, own)
 	return own
 }

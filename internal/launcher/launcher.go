@@ -21,16 +21,16 @@ import (
 // Launcher manages the processes of a running cluster. Its methods are safe for concurrent use.
 type Launcher struct {
 	cfg      Config
-	store    *store
-	requests *requestTable
-	allLocal bool // every host is this machine
+	store    *store        // the data directory
+	requests *requestTable // clients' requests, in progress and recently answered
+	allLocal bool          // every host is this machine
 	// advertised is how others reach this machine, if Config.Listen has the nodes listen on all of its interfaces.
 	advertised string
 
 	mu            sync.Mutex
-	state         clusterState
-	faults        faults.Set
-	leaving       map[message.NodeID]*removal // by id
+	state         clusterState                // the contents of cluster.json
+	faults        faults.Set                  // the active faults
+	leaving       map[message.NodeID]*removal // the nodes that are being removed
 	faultVersion  uint64                      // incremented with each change of faults
 	nodes         []*member                   // sorted by ID; the IDs may have gaps
 	agents        map[string]*agentConn       // by host
@@ -42,13 +42,13 @@ type Launcher struct {
 	changed       chan struct{} // closed and replaced with each change of the state that mu guards
 	closing       bool
 
-	peersMu      sync.Mutex // held while peer lists are sent, to keep them in order
-	onPeers      func([]message.Node)
-	agentStartMu sync.Mutex     // held while a command starts a host agent
-	addNodeMu    sync.Mutex     // held while a node is added
-	tasks        sync.WaitGroup // background goroutines; Close waits for them
-	stopping     context.Context
-	stop         context.CancelFunc
+	peersMu      sync.Mutex           // held while peer lists are sent, to keep them in order
+	onPeers      func([]message.Node) // called with each new peer list; may be nil
+	agentStartMu sync.Mutex           // held while a command starts a host agent
+	addNodeMu    sync.Mutex           // held while a node is added
+	tasks        sync.WaitGroup       // background goroutines; Close waits for them
+	stopping     context.Context      // ends when Close begins
+	stop         context.CancelFunc   // ends stopping
 	closed       sync.Once
 	closeErr     error
 }
@@ -67,17 +67,29 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if s.problem != "" {
 		cfg.Notice(fmt.Sprintf("%s in %s %s; using a node's backup copy instead", clusterFile, s.dir, s.problem))
 	}
-	l := &Launcher{cfg: cfg, store: s, requests: newRequestTable(), agents: map[string]*agentConn{}, homes: map[string]string{}, stored: map[string][]message.NodeID{}, hostAddresses: map[string]string{}, leaving: map[message.NodeID]*removal{}, changed: make(chan struct{})}
+
+	l := &Launcher{
+		cfg:           cfg,
+		store:         s,
+		requests:      newRequestTable(),
+		agents:        map[string]*agentConn{},
+		homes:         map[string]string{},
+		stored:        map[string][]message.NodeID{},
+		hostAddresses: map[string]string{},
+		leaving:       map[message.NodeID]*removal{},
+		changed:       make(chan struct{}),
+	}
 	l.stopping, l.stop = context.WithCancel(context.Background())
-	sent := found != nil
+	mayHaveData := found != nil // the nodes of a new cluster write nothing until they receive their peers
 	defer func() {
 		if err != nil {
-			if !sent {
-				s.removeClusterFile() // no node has written anything, so the next start may use other settings
+			if !mayHaveData {
+				s.removeClusterFile() // so that the next start may use other settings
 			}
 			_ = l.Close()
 		}
 	}()
+
 	if cfg.Opened != nil && s.dir != "" {
 		if err := cfg.Opened(ctx, s.dir); err != nil {
 			return nil, err
@@ -85,17 +97,23 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	}
 	if found != nil && found.Restoring {
 		if !cfg.Restoring {
-			return nil, message.Errorf(message.InvalidArgument, "the restore into %s did not finish, so its heap may be empty or incomplete; run `dmalloc up` with --restore FILE again, or choose another directory", cfg.Data)
+			return nil, message.Errorf(message.InvalidArgument,
+				"the restore into %s did not finish, so its heap may be empty or incomplete; run `dmalloc up` with --restore FILE again, or choose another directory",
+				cfg.Data)
 		}
-		cfg.Notice("an earlier restore did not finish; starting again, and moving its files to " + filepath.Join(cfg.Data, "unfinished-*") + ", which you can delete")
+		cfg.Notice("an earlier restore did not finish; starting again, and moving its files to " +
+			filepath.Join(cfg.Data, "unfinished-*") + ", which you can delete")
 		found = nil
 	}
+
 	if err := l.plan(ctx, found); err != nil {
 		return nil, err
 	}
 	if err := s.save(&l.state); err != nil {
 		return nil, err
 	}
+
+	// Prepare the hosts.
 	if err := l.startAgents(ctx, l.hosts()); err != nil {
 		return nil, err
 	}
@@ -105,20 +123,27 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if err := l.checkPortsFree(); err != nil {
 		return nil, err
 	}
+
+	// Start the processes. Each one listens, and then waits for its peer list.
 	if err := l.startAll(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.awaitAll(ctx, Listening, nil, func(m *member) bool { return m.listening }); err != nil {
+	isListening := func(m *member) bool { return m.listening }
+	if err := l.awaitAll(ctx, Listening, nil, isListening); err != nil {
 		return nil, err
 	}
 	if err := l.checkConnectivity(ctx, ""); err != nil {
 		return nil, err
 	}
-	sent = true
+
+	// Introduce the nodes to each other, and wait until they have formed the cluster.
+	mayHaveData = true
 	l.sendPeers()
-	if err := l.awaitAll(ctx, Ready, l.handleStalledStart, func(m *member) bool { return m.state == Alive }); err != nil {
+	isAlive := func(m *member) bool { return m.state == Alive }
+	if err := l.awaitAll(ctx, Ready, l.handleStalledStart, isAlive); err != nil {
 		return nil, err
 	}
+
 	l.tasks.Go(l.expire)
 	if err := l.markFormed(); err != nil {
 		return nil, err
@@ -141,32 +166,47 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	if err != nil {
 		return err
 	}
+
 	// Use one name for a machine that the hostfile lists under several, because replicas are spread across hosts by name.
-	first := map[string]string{}
+	firstName := map[string]string{}
 	for i, host := range hosts {
-		if _, ok := first[machineKey(host)]; !ok {
-			first[machineKey(host)] = host
+		if _, ok := firstName[machineKey(host)]; !ok {
+			firstName[machineKey(host)] = host
 		}
-		hosts[i] = first[machineKey(host)]
+		hosts[i] = firstName[machineKey(host)]
 	}
-	l.state = clusterState{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes), Restoring: l.cfg.Restoring && found == nil}
+
+	l.state = clusterState{
+		Settings:     settings,
+		Hosts:        hosts,
+		Incarnations: make([]uint64, settings.Nodes),
+		Restoring:    l.cfg.Restoring && found == nil,
+	}
 	if found == nil {
 		l.state.Settings.Zones = l.cfg.zonesOf(hosts)
 	} else {
 		l.state.Hosts = found.Hosts // the first directory is computed from them at each start
 		l.state.Made = found.Made
-		l.state.Formed, l.state.Incarnations, l.state.Lost = found.Formed, found.Incarnations, found.Lost
-		l.state.Added, l.state.Leaving, l.state.Gone = found.Added, found.Leaving, found.Gone
+		l.state.Formed = found.Formed
+		l.state.Incarnations = found.Incarnations
+		l.state.Lost = found.Lost
+		l.state.Added = found.Added
+		l.state.Leaving = found.Leaving
+		l.state.Gone = found.Gone
 	}
+
 	located, err := l.locate(ctx, hosts)
 	if err != nil {
 		return err
 	}
 	ids := l.state.ids()
-	l.allLocal = !slices.ContainsFunc(ids, func(id message.NodeID) bool { return !isLocal(located[id]) })
-	if l.advertised, err = l.cfg.listenOn(ctx, l.allLocal); err != nil {
+	isRemote := func(id message.NodeID) bool { return !isLocal(located[id]) }
+	l.allLocal = !slices.ContainsFunc(ids, isRemote)
+	l.advertised, err = l.cfg.listenOn(ctx, l.allLocal)
+	if err != nil {
 		return err
 	}
+
 	l.mu.Lock() // locate may have started host agents
 	defer l.mu.Unlock()
 	for _, id := range ids {
@@ -175,7 +215,8 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 		if home := l.homes[host]; home != "" {
 			m.dir = filepath.Join(home, "node-"+id.String())
 		}
-		if m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allLocal); err != nil {
+		m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allLocal)
+		if err != nil {
 			return err
 		}
 		if err := l.cfg.checkExposure(m.listen, m.httpListen); err != nil {
@@ -201,11 +242,12 @@ func (l *Launcher) checkPortsFree() error {
 				return message.Errorf(message.InvalidArgument, "nodes %s and %s would both listen on %s; choose --port and --http ranges that do not overlap", other, m.id, address)
 			}
 			taken[address] = m.id
-			try, err := localhost.Listen(address)
+
+			listener, err := localhost.Listen(address)
 			if err != nil {
 				return cannotListen(m.id, address, err)
 			}
-			_ = try.Close()
+			_ = listener.Close()
 		}
 	}
 	return nil
@@ -221,6 +263,7 @@ func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 			errs <- err
 		}()
 	}
+
 	var all error
 	for i := range hosts {
 		all = errors.Join(all, <-errs)
@@ -235,24 +278,38 @@ func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 // ensureAgent returns the connection to a host's agent, and starts the agent if necessary.
 func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, error) {
 	l.mu.Lock()
-	a, closing, home := l.agents[host], l.closing, l.homes[host]
+	a := l.agents[host]
+	closing := l.closing
+	home := l.homes[host]
 	fresh := l.state.Restoring && !l.state.Formed
 	l.mu.Unlock()
 	if a != nil || closing {
 		return a, l.errIfClosing(closing)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(l.stopping, cancel)()
+	stopWatching := context.AfterFunc(l.stopping, cancel)
+	defer stopWatching()
 	a, err := startAgent(ctx, &l.cfg, host, l.handleReport, l.handleAgentExit)
 	if err != nil {
 		return nil, err
 	}
-	dir, temp := l.store.dir, l.store.dir == ""
+
+	dir := l.store.dir
+	temp := l.store.dir == ""
 	if temp {
 		dir = home // reuse the previous host agent's directory, which may still hold its nodes' files
 	}
-	r, err := a.call(ctx, agentRequest{Do: opHome, Dir: dir, Temp: temp, Fresh: fresh, Host: host, Cluster: l.state.Settings.Cluster, Copy: l.stateCopy()})
+	r, err := a.call(ctx, agentRequest{
+		Do:      opHome,
+		Dir:     dir,
+		Temp:    temp,
+		Fresh:   fresh,
+		Host:    host,
+		Cluster: l.state.Settings.Cluster,
+		Copy:    l.stateCopy(),
+	})
 	if err != nil {
 		a.disconnect()
 		return nil, fmt.Errorf("host %s: %w", host, err)
@@ -260,9 +317,14 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	if r.Warning != "" {
 		l.cfg.Notice(fmt.Sprintf("warning: on host %s, %s", displayHost(host), r.Warning))
 	}
+
+	// Register the host agent, unless Close has begun in the meantime and would miss it.
 	l.mu.Lock()
-	if closing = l.closing; !closing {
-		l.agents[host], l.homes[host], l.stored[host] = a, r.Dir, r.Stored
+	closing = l.closing
+	if !closing {
+		l.agents[host] = a
+		l.homes[host] = r.Dir
+		l.stored[host] = r.Stored
 		for _, m := range l.nodes {
 			if m.host == host {
 				m.dir = filepath.Join(r.Dir, "node-"+m.id.String())
@@ -273,6 +335,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	if closing {
 		_ = a.stop()
 	}
+
 	select {
 	case <-a.exited: // it may have exited before it was added to l.agents
 		l.handleAgentExit(a)
@@ -296,6 +359,7 @@ func (l *Launcher) startAll(ctx context.Context) error {
 	for _, m := range l.nodes {
 		byHost[m.host] = append(byHost[m.host], m)
 	}
+
 	for _, nodes := range byHost {
 		go func() {
 			for _, m := range nodes {
@@ -304,8 +368,10 @@ func (l *Launcher) startAll(ctx context.Context) error {
 			}
 		}()
 	}
+
 	for i := range l.nodes {
-		l.cfg.Progress(Progress{Stage: "started", Node: <-results, Done: i + 1, Total: len(l.nodes)})
+		id := <-results
+		l.cfg.Progress(Progress{Stage: "started", Node: id, Done: i + 1, Total: len(l.nodes)})
 	}
 	return ctx.Err()
 }
@@ -319,6 +385,7 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 		l.mu.Unlock()
 		return
 	}
+
 	m.beginRun()
 	m.waiters++
 	l.mu.Unlock()
@@ -327,54 +394,54 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 
 // awaitAll waits until reached is true for every node that is not dead. If no node gets there or advances for Config.StartTimeout, it
 // returns the result of stuck. If stuck is nil, it waits until ctx ends.
-func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done map[message.NodeID]bool) error, reached func(*member) bool) error {
+func (l *Launcher) awaitAll(
+	ctx context.Context,
+	stage string,
+	stuck func(done map[message.NodeID]bool) error,
+	reached func(*member) bool,
+) error {
 	done := map[message.NodeID]bool{}
 	idle := time.NewTimer(l.cfg.StartTimeout)
 	defer idle.Stop()
 	var lastAdvanced time.Time
 	for {
-		var fresh []message.NodeID
-		var notices []string
 		l.mu.Lock()
-		for _, m := range l.nodes {
-			if done[m.id] {
-				continue
-			}
-			if m.state == Dead {
-				if err := l.startupError(m); err != nil {
-					l.mu.Unlock()
-					return err
-				}
-				if !m.noticed {
-					notices = append(notices, fmt.Sprintf("node %s was not started: %s", m.id, m.reason))
-				}
-				m.noticed, done[m.id] = true, true
-				continue
-			}
-			if reached(m) {
-				done[m.id] = true
-				fresh = append(fresh, m.id)
-			}
+		arrived, notices, err := l.markDone(done, reached)
+		if err != nil {
+			l.mu.Unlock()
+			return err
 		}
-		changed, alive := l.changed, l.living()
+		changed := l.changed
+		alive := l.living()
 		advanced, work := l.latestWork()
 		l.mu.Unlock()
+
 		for _, notice := range notices {
 			l.cfg.Notice(notice)
 		}
 		if alive == 0 {
-			return message.Errorf(message.Corrupt, "no node could be started, because the files of every node are corrupt or missing; restore the data directory from a backup")
+			return message.Errorf(message.Corrupt,
+				"no node could be started, because the files of every node are corrupt or missing; restore the data directory from a backup")
 		}
-		for i, id := range fresh {
-			l.cfg.Progress(Progress{Stage: stage, Node: id, Done: len(done) - len(fresh) + i + 1, Total: len(l.nodes)})
+
+		doneBefore := len(done) - len(arrived)
+		for i, id := range arrived {
+			l.cfg.Progress(Progress{Stage: stage, Node: id, Done: doneBefore + i + 1, Total: len(l.nodes)})
 		}
 		if len(done) == len(l.nodes) {
 			return nil
 		}
 		if work != "" {
-			l.cfg.Progress(Progress{Stage: stage, Node: message.NoNode, Done: len(done), Total: len(l.nodes), Work: work})
+			l.cfg.Progress(Progress{
+				Stage: stage,
+				Node:  message.NoNode,
+				Done:  len(done),
+				Total: len(l.nodes),
+				Work:  work,
+			})
 		}
-		if len(fresh) > 0 || advanced.After(lastAdvanced) {
+
+		if len(arrived) > 0 || advanced.After(lastAdvanced) {
 			lastAdvanced = advanced
 			idle.Reset(l.cfg.StartTimeout)
 		}
@@ -390,6 +457,32 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 	}
 }
 
+// markDone adds to done the nodes that awaitAll need not wait for any longer. It returns those that have newly reached the stage,
+// and notices about those that are dead. It fails if the cluster cannot start without a dead node. l.mu is held.
+func (l *Launcher) markDone(
+	done map[message.NodeID]bool,
+	reached func(*member) bool,
+) (arrived []message.NodeID, notices []string, err error) {
+	for _, m := range l.nodes {
+		switch {
+		case done[m.id]:
+		case m.state == Dead:
+			if err := l.startupError(m); err != nil {
+				return nil, nil, err
+			}
+			if !m.noticed {
+				notices = append(notices, fmt.Sprintf("node %s was not started: %s", m.id, m.reason))
+			}
+			m.noticed = true
+			done[m.id] = true
+		case reached(m):
+			done[m.id] = true
+			arrived = append(arrived, m.id)
+		}
+	}
+	return arrived, notices, nil
+}
+
 // handleStalledStart lets a cluster that has run before continue without the nodes that are not ready. They may be waiting for a
 // majority of the directory, in which case more time would not help. A new cluster has no data to lose, so its start fails.
 func (l *Launcher) handleStalledStart(done map[message.NodeID]bool) error {
@@ -402,10 +495,12 @@ func (l *Launcher) handleStalledStart(done map[message.NodeID]bool) error {
 	}
 	formed := l.state.Formed
 	l.mu.Unlock()
+
 	names := strings.Join(missing[:min(len(missing), maxNamedNodes)], ", ")
 	if more := len(missing) - maxNamedNodes; more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
+
 	if formed {
 		l.cfg.Notice(fmt.Sprintf("not ready after %v: %s; continuing startup anyway (run `status` for details)", l.cfg.StartTimeout, names))
 		return nil
@@ -424,18 +519,20 @@ func (l *Launcher) interruptedStartError(ctx context.Context, stage string, done
 			missing = append(missing, m.id.String())
 		}
 	}
-	code := message.Timeout
-	if errors.Is(ctx.Err(), context.Canceled) {
-		code = message.Canceled
-	}
-	return &message.Error{Code: code, Text: fmt.Sprintf("stopped waiting for the nodes: %d of %d are not %s, including %s", len(l.nodes)-len(done), len(l.nodes), stage, strings.Join(missing, ", ")), Err: ctx.Err()}
+
+	code := contextCode(ctx.Err())
+	text := fmt.Sprintf("stopped waiting for the nodes: %d of %d are not %s, including %s",
+		len(l.nodes)-len(done), len(l.nodes), stage, strings.Join(missing, ", "))
+	return &message.Error{Code: code, Text: text, Err: ctx.Err()}
 }
 
 // startupError returns the error for a node that died during startup, or nil if the cluster can start without it. l.mu is held.
 func (l *Launcher) startupError(m *member) error {
-	if l.state.Formed && message.CodeOf(m.failure) == message.Corrupt || slices.Contains(l.state.Leaving, m.id) {
+	needsWipe := l.state.Formed && message.CodeOf(m.failure) == message.Corrupt
+	if needsWipe || slices.Contains(l.state.Leaving, m.id) {
 		return nil
 	}
+
 	code := message.Unavailable
 	if m.failure != nil {
 		code = message.CodeOf(m.failure)
@@ -470,15 +567,18 @@ func (l *Launcher) Close() error {
 	return l.closeErr
 }
 
+// close implements Close, which calls it only once.
 func (l *Launcher) close() error {
 	l.mu.Lock()
 	l.closing = true
 	agents := slices.Collect(maps.Values(l.agents))
 	l.mu.Unlock()
 	l.stop()
+
 	l.agentStartMu.Lock() // a host agent that is still starting is stopped by ensureAgent
 	defer l.agentStartMu.Unlock()
 	unmapAll(agents)
+
 	errs := make(chan error, len(agents))
 	for _, a := range agents {
 		go func() { errs <- a.stop() }()
@@ -487,6 +587,7 @@ func (l *Launcher) close() error {
 	for range agents {
 		all = errors.Join(all, <-errs)
 	}
+
 	l.tasks.Wait()
 	for host, home := range l.homes {
 		// A host agent that was killed could not remove its temporary directory.

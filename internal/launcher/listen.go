@@ -20,25 +20,35 @@ func (c *Config) listenOn(ctx context.Context, allLocal bool) (advertised string
 	if !allLocal {
 		return "", message.Errorf(message.InvalidArgument, "--listen applies only to a cluster on one machine; omit it, because the hostfile determines the addresses")
 	}
-	switch ip, notIP := netip.ParseAddr(host); {
-	case notIP == nil && ip.IsUnspecified():
-		if advertised, err = c.outwardName(ip.Is4()); err != nil {
+
+	ip, parseErr := netip.ParseAddr(host)
+	isAddress := parseErr == nil
+	switch {
+	case isAddress && ip.IsUnspecified():
+		advertised, err = c.outwardName(ip.Is4())
+		if err != nil {
 			return "", err
 		}
-	case notIP == nil && !localhost.Address(ip):
-		return "", message.Errorf(message.InvalidArgument, "--listen %s is not an address of this machine; use one that is, or 0.0.0.0 for all of them", host)
-	case notIP != nil && host != localHost:
+	case isAddress && !localhost.Address(ip):
+		return "", message.Errorf(message.InvalidArgument,
+			"--listen %s is not an address of this machine; use one that is, or 0.0.0.0 for all of them", host)
+	case !isAddress && host != localHost:
 		ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
-		all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-		if err != nil || !slices.ContainsFunc(all, func(a netip.Addr) bool { return localhost.Address(a.Unmap()) }) {
-			return "", message.Errorf(message.InvalidArgument, "--listen %s does not resolve to an address of this machine; use one of its IP addresses, or 0.0.0.0 for all of them", host)
+		addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+		isOwn := func(a netip.Addr) bool { return localhost.Address(a.Unmap()) }
+		if err != nil || !slices.ContainsFunc(addresses, isOwn) {
+			return "", message.Errorf(message.InvalidArgument,
+				"--listen %s does not resolve to an address of this machine; use one of its IP addresses, or 0.0.0.0 for all of them", host)
 		}
-		// A certificate needs the name to be advertised, and Debian resolves a machine's own name to a loopback address.
-		if c.Certs != "" || slices.ContainsFunc(all, netip.Addr.IsLoopback) {
-			host, advertised = "0.0.0.0", host
+		// Listen on all interfaces and advertise the name if a certificate must match that name, or if it resolves to a loopback
+		// address, as a Debian machine's own name does.
+		if c.Certs != "" || slices.ContainsFunc(addresses, netip.Addr.IsLoopback) {
+			advertised = host
+			host = "0.0.0.0"
 		}
 	}
+
 	c.Bind = func(string) string { return host }
 	return advertised, nil
 }
@@ -49,10 +59,18 @@ func (c *Config) outwardName(onlyIPv4 bool) (string, error) {
 	if c.Certs != "" {
 		return os.Hostname()
 	}
+
+	const loopback = "127.0.0.1"
 	all, _ := net.InterfaceAddrs() // without any, only loopback is left
-	name := "127.0.0.1"
+	name := loopback
 	for _, a := range slices.Backward(all) {
-		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() && (n.IP.To4() != nil || !onlyIPv4 && name == "127.0.0.1") {
+		n, ok := a.(*net.IPNet)
+		if !ok || !n.IP.IsGlobalUnicast() {
+			continue
+		}
+		isIPv4 := n.IP.To4() != nil
+		acceptIPv6 := !onlyIPv4 && name == loopback // only while there is nothing better
+		if isIPv4 || acceptIPv6 {
 			name = n.IP.String()
 		}
 	}

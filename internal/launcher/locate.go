@@ -24,10 +24,13 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 		hosts[id] = l.state.host(id)
 		names[machineKey(hosts[id])] = hosts[id]
 	}
-	name := func(host string) string {
+	// canonicalName returns the name that is already in use for a host's machine. If there is none, host becomes that name.
+	canonicalName := func(host string) string {
 		names[machineKey(host)] = cmp.Or(names[machineKey(host)], host)
 		return names[machineKey(host)]
 	}
+
+	// The founders (the nodes that the cluster was created with) are where the hostfile places them.
 	var founders []message.NodeID
 	renamed := map[string]string{} // by original machine
 	for _, id := range l.state.ids() {
@@ -36,7 +39,7 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 		}
 		founders = append(founders, id)
 		if old := machineKey(hosts[id]); old != machineKey(assigned[id]) {
-			hosts[id] = name(assigned[id])
+			hosts[id] = canonicalName(assigned[id])
 			renamed[old] = hosts[id]
 		}
 	}
@@ -45,9 +48,11 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 			return nil, err
 		}
 	}
+
+	// Nodes that were added later have to be searched for.
 	var listed []string
 	for _, h := range l.cfg.Hosts {
-		listed = append(listed, name(h.Name))
+		listed = append(listed, canonicalName(h.Name))
 	}
 	for i := range l.state.Added {
 		a := &l.state.Added[i]
@@ -59,43 +64,64 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 			return nil, err
 		}
 		l.mu.Lock()
-		a.Host, hosts[a.ID] = host, host
+		a.Host = host
+		hosts[a.ID] = host
 		l.mu.Unlock()
 	}
 	return hosts, nil
 }
 
-// confirmHosts refuses a hostfile that does not lead to the nodes' files. It tolerates a minority of nodes without files on
-// hosts that were replaced one for one, because `revive --wipe` needs a running cluster.
+// confirmHosts refuses a hostfile that places the nodes on hosts that do not have their files. It tolerates a minority of nodes
+// without files on hosts that were replaced one for one, because `revive --wipe` needs a running cluster.
 func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, hosts map[message.NodeID]string) error {
 	var used []string
 	for _, id := range founders {
 		used = append(used, hosts[id])
 	}
+
 	if l.state.Formed {
 		if err := l.startAgents(ctx, used); err != nil {
 			for _, id := range founders {
-				if old := l.state.Hosts[id]; ctx.Err() == nil && machineKey(old) != machineKey(hosts[id]) && !l.hasAgent(hosts[id]) {
-					return message.Errorf(message.InvalidArgument, "node %s was created on host %s, and the hostfile places it on %s, where its files cannot be checked: %v", id, old, hosts[id], err)
+				old := l.state.Hosts[id]
+				if ctx.Err() != nil || machineKey(old) == machineKey(hosts[id]) {
+					continue
+				}
+				if !l.hasAgent(hosts[id]) {
+					return message.Errorf(message.InvalidArgument,
+						"node %s was created on host %s, and the hostfile places it on %s, where its files cannot be checked: %v",
+						id, old, hosts[id], err)
 				}
 			}
 			return err
 		}
 	}
-	missing := slices.DeleteFunc(slices.Clone(founders), func(id message.NodeID) bool { return l.holds(hosts[id], id) })
+
+	hasFiles := func(id message.NodeID) bool { return l.holds(hosts[id], id) }
+	missing := slices.DeleteFunc(slices.Clone(founders), hasFiles)
 	for _, id := range missing {
 		old := l.state.Hosts[id]
 		if machineKey(old) == machineKey(hosts[id]) {
 			continue
 		}
-		if i := slices.IndexFunc(used, func(host string) bool { return l.holds(host, id) }); i >= 0 {
-			return message.Errorf(message.InvalidArgument, "the files of node %s are on host %s, but the hostfile places the node on %s; list the hosts in their original order, with the same slots", id, used[i], hosts[id])
+
+		holder := slices.IndexFunc(used, func(host string) bool { return l.holds(host, id) })
+		if holder >= 0 {
+			return message.Errorf(message.InvalidArgument,
+				"the files of node %s are on host %s, but the hostfile places the node on %s; list the hosts in their original order, with the same slots",
+				id, used[holder], hosts[id])
 		}
+
+		// A host was replaced one for one if the node shares it with the same nodes as before.
 		regrouped := slices.ContainsFunc(founders, func(other message.NodeID) bool {
-			return (hosts[other] == hosts[id]) != (machineKey(l.state.Hosts[other]) == machineKey(old))
+			togetherNow := hosts[other] == hosts[id]
+			togetherBefore := machineKey(l.state.Hosts[other]) == machineKey(old)
+			return togetherNow != togetherBefore
 		})
-		if regrouped || 2*len(missing) >= len(founders) {
-			return message.Errorf(message.InvalidArgument, "node %s was created on host %s, and its files are not on %s, where the hostfile places it; use a hostfile that lists the cluster's hosts in their original order, or choose another directory", id, old, hosts[id])
+		minority := 2*len(missing) < len(founders)
+		if regrouped || !minority {
+			return message.Errorf(message.InvalidArgument,
+				"node %s was created on host %s, and its files are not on %s, where the hostfile places it; use a hostfile that lists the cluster's hosts in their original order, or choose another directory",
+				id, old, hosts[id])
 		}
 	}
 	return nil
@@ -107,16 +133,21 @@ func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string
 	if renamed != "" && l.holds(renamed, a.ID) {
 		return renamed, nil
 	}
-	if slices.ContainsFunc(listed, func(host string) bool { return machineKey(host) == machineKey(a.Host) }) {
+	isLastHost := func(host string) bool { return machineKey(host) == machineKey(a.Host) }
+	if slices.ContainsFunc(listed, isLastHost) {
 		return a.Host, nil
 	}
 	if renamed != "" {
 		return renamed, nil // it has lost its files
 	}
-	_, unreachable := l.ensureAgent(ctx, a.Host)
-	if unreachable == nil {
+
+	// The hostfile does not list the node's last host, but `node add HOST` does not require that.
+	_, agentErr := l.ensureAgent(ctx, a.Host)
+	if agentErr == nil {
 		return a.Host, nil
 	}
+
+	// That host is unreachable. Accept a listed host if it is the only one that has the node's files.
 	_ = l.startAgents(ctx, listed) // a host that fails holds nothing
 	holders := map[string]bool{}
 	for _, host := range listed {
@@ -125,11 +156,12 @@ func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string
 		}
 	}
 	if len(holders) != 1 {
-		return "", unreachable
+		return "", agentErr
 	}
 	return slices.Collect(maps.Keys(holders))[0], nil
 }
 
+// hasAgent reports whether a host's agent is running.
 func (l *Launcher) hasAgent(host string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -148,7 +180,11 @@ func storedNodes(home string) (ids []message.NodeID) {
 	entries, _ := os.ReadDir(home) // starting a node reports the error
 	for _, e := range entries {
 		digits, isNode := strings.CutPrefix(e.Name(), "node-")
-		if id, err := strconv.ParseUint(digits, 10, 16); isNode && err == nil && hasNodeFiles(filepath.Join(home, e.Name())) {
+		id, err := strconv.ParseUint(digits, 10, 16)
+		if !isNode || err != nil {
+			continue
+		}
+		if hasNodeFiles(filepath.Join(home, e.Name())) {
 			ids = append(ids, message.NodeID(id))
 		}
 	}
@@ -158,5 +194,6 @@ func storedNodes(home string) (ids []message.NodeID) {
 // hasNodeFiles reports whether a node has written to its directory.
 func hasNodeFiles(dir string) bool {
 	names, err := dataFiles(dir)
-	return err == nil && slices.ContainsFunc(names, func(name string) bool { return name != clusterFile })
+	isNodeData := func(name string) bool { return name != clusterFile }
+	return err == nil && slices.ContainsFunc(names, isNodeData)
 }

@@ -41,7 +41,7 @@ type State struct {
 	Since       time.Time      `json:"since"`            // when it entered this state
 	Reason      string         `json:"reason,omitempty"` // why it is dead
 	Incarnation uint64         `json:"incarnation"`
-	Work        string         `json:"work,omitempty"` // the long work that it is doing
+	Work        string         `json:"work,omitempty"` // its long-running task, such as loading a snapshot
 }
 
 // member is the launcher's record of a node. Launcher.mu guards it, except for id, host and httpListen, which never change, and
@@ -51,41 +51,65 @@ type member struct {
 	host               string
 	listen, httpListen string // as configured
 	dir                string // the node's directory on its host
-	state              string
-	run                uint64 // incremented at each start, so that reports about earlier processes can be ignored
-	pid                int
-	address, http      string // the actual addresses; for a dead node, the last ones
-	since              time.Time
-	reason             string        // why it is dead
-	failure            error         // the error that it reported before it exited
-	listening          bool          // this run has reported its addresses
-	faultVersion       uint64        // the latest version that this run has acknowledged
-	restoreAt          time.Time     // when to revive or resume it; zero: never
-	killing            bool          // a kill is in progress
-	powerFailed        bool          // this run was told to simulate a power failure
-	selfStopping       bool          // a kill or pause is waiting for the node to forward the reply (deferSelfStop)
-	returnDelay        time.Duration // the delay from that kill or pause to restoreAt; 0: none
-	work               string        // from the last Advanced event
-	advanced           time.Time     // when that arrived
-	noticed            bool
-	restarts           restarts
-	waiters            int // callers that wait for this node and will report its failure themselves
+
+	state         string // Starting, Alive, Paused or Dead
+	run           uint64 // incremented at each start, so that reports about earlier processes can be ignored
+	pid           int
+	address, http string // the actual addresses; for a dead node, the last ones
+	since         time.Time
+	reason        string // why it is dead
+	failure       error  // the error that it reported before it exited
+
+	listening    bool          // this run has reported its addresses
+	faultVersion uint64        // the latest version that this run has acknowledged
+	restoreAt    time.Time     // when to revive or resume it; zero: never
+	killing      bool          // a kill is in progress
+	powerFailed  bool          // this run was told to simulate a power failure
+	selfStopping bool          // a kill or pause is waiting for the node to forward the reply (deferSelfStop)
+	returnDelay  time.Duration // the delay from that kill or pause to restoreAt; 0: none
+
+	work     string    // from the last Advanced event
+	advanced time.Time // when that arrived
+	noticed  bool      // the user has been told that it did not start with the cluster
+	restarts restarts  // for Config.Restart
+	waiters  int       // callers that wait for this node and will report its failure themselves
 }
 
 // beginRun resets the record for a new process.
 func (m *member) beginRun() {
 	m.run++
-	m.state, m.since, m.reason = Starting, time.Now(), ""
-	m.failure, m.listening, m.faultVersion, m.killing, m.noticed = nil, false, 0, false, false
-	m.restoreAt, m.powerFailed, m.restarts.due = time.Time{}, false, time.Time{}
+	m.state = Starting
+	m.since = time.Now()
+	m.reason = ""
+	m.failure = nil
+	m.listening = false
+	m.faultVersion = 0
+	m.killing = false
+	m.noticed = false
+	m.restoreAt = time.Time{}
+	m.powerFailed = false
+	m.restarts.due = time.Time{}
 }
 
+// markDead records that the node's process has ended.
 func (m *member) markDead(reason string) {
-	if m.restarts.killed = m.killing; m.killing || m.state == Alive && time.Since(m.since) >= stableRun {
+	// Reset the restart backoff, unless the node has crashed soon after its start.
+	m.restarts.killed = m.killing
+	if m.killing || m.isStable() {
 		m.restarts.delay = 0
 	}
-	m.state, m.pid, m.since, m.reason, m.killing = Dead, 0, time.Now(), reason, false
+
+	m.state = Dead
+	m.pid = 0
+	m.since = time.Now()
+	m.reason = reason
+	m.killing = false
 	m.restoreAt = time.Time{}
+}
+
+// isStable reports whether the node has been alive for at least stableRun.
+func (m *member) isStable() bool {
+	return m.state == Alive && time.Since(m.since) >= stableRun
 }
 
 // States lists the nodes by id.
@@ -94,8 +118,18 @@ func (l *Launcher) States() []State {
 	defer l.mu.Unlock()
 	states := make([]State, len(l.nodes))
 	for i, m := range l.nodes {
-		states[i] = State{ID: m.id, State: m.state, Pid: m.pid, Host: m.host, Address: m.address, HTTP: m.http, Since: m.since, Reason: m.reason,
-			Incarnation: *l.state.incarnation(m.id), Work: m.currentWork()}
+		states[i] = State{
+			ID:          m.id,
+			State:       m.state,
+			Pid:         m.pid,
+			Host:        m.host,
+			Address:     m.address,
+			HTTP:        m.http,
+			Since:       m.since,
+			Reason:      m.reason,
+			Incarnation: *l.state.incarnation(m.id),
+			Work:        m.currentWork(),
+		}
 	}
 	return states
 }
@@ -147,19 +181,26 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 		l.mu.Unlock()
 		return message.Errorf(message.AlreadyDead, "node %s was killed before it could start", m.id)
 	}
-	a, run := l.agents[m.host], m.run
-	incarnation := *l.state.incarnation(m.id)
-	added := l.state.findAdded(m.id) != nil
-	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.state.initialSettings(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Advertise: l.hostAddress(m.host),
-		Control: l.controlAddress(m.host), ForwardRequests: true, Hosts: l.state.Hosts, Host: m.host, Zone: l.cfg.zoneOf(m.host), Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || added, Debug: l.cfg.Debug,
-		Memory: l.cfg.Memory, Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, PublicURLs: l.cfg.PublicURLs, Pagers: l.cfg.Pagers}))
-	req := agentRequest{Do: opStart, Node: m.id, Run: run, Dir: m.dir, Kept: expectFiles, Args: l.cfg.NodeArgs, Line: line}
+	a := l.agents[m.host]
+	run := m.run
+	config := l.nodeConfig(m, listen, httpListen)
+	req := agentRequest{
+		Do:   opStart,
+		Node: m.id,
+		Run:  run,
+		Dir:  m.dir,
+		Kept: expectFiles,
+		Args: l.cfg.NodeArgs,
+		Line: string(message.JSON(config)),
+	}
 	l.mu.Unlock()
+
 	var r agentReport
 	err := l.errIfClosing(a == nil)
 	if err == nil {
 		r, err = a.call(ctx, req)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.wake()
@@ -177,6 +218,37 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	return err
 }
 
+// nodeConfig returns the configuration with which a node starts. l.mu is held.
+func (l *Launcher) nodeConfig(m *member, listen, httpListen string) NodeConfig {
+	incarnation := *l.state.incarnation(m.id)
+	added := l.state.findAdded(m.id) != nil
+	return NodeConfig{
+		ID:              m.id,
+		Settings:        l.state.initialSettings(),
+		Dir:             m.dir,
+		Listen:          listen,
+		HTTPListen:      httpListen,
+		Advertise:       l.hostAddress(m.host),
+		Control:         l.controlAddress(m.host),
+		ForwardRequests: true,
+		Hosts:           l.state.Hosts,
+		Host:            m.host,
+		Zone:            l.cfg.zoneOf(m.host),
+		Temporary:       l.store.dir == "",
+		Incarnation:     incarnation,
+		Join:            incarnation > 0 || added,
+		Debug:           l.cfg.Debug,
+		Memory:          l.cfg.Memory,
+		Spill:           l.cfg.Spill,
+		Certs:           l.cfg.Certs,
+		Insecure:        l.cfg.Insecure,
+		Tokens:          l.cfg.Tokens,
+		Origins:         l.cfg.Origins,
+		PublicURLs:      l.cfg.PublicURLs,
+		Pagers:          l.cfg.Pagers,
+	}
+}
+
 // controlAddress returns the launcher's control address for a host. It is "" for other machines, because the launcher listens on
 // loopback.
 func (l *Launcher) controlAddress(host string) string {
@@ -190,48 +262,69 @@ func (l *Launcher) controlAddress(host string) string {
 func (l *Launcher) handleReport(a *agentConn, r agentReport) {
 	notice := ""
 	l.mu.Lock()
-	if l.agents[a.host] == a {
-		if m := l.find(r.Node); m != nil && m.host == a.host && m.run == r.Run && m.state != Dead {
-			switch r.Says {
-			case eventLine:
-				l.handleNodeLine(a, m, r.Line)
-			case eventExited:
-				notice = l.handleExit(m, r)
-				if len(l.state.Settings.Topology) > 0 && !l.closing {
-					l.tasks.Go(l.sendPeers) // so that the other nodes stop relaying through it
-				}
+	if m := l.subjectOf(a, r); m != nil {
+		switch r.Says {
+		case eventLine:
+			l.handleNodeLine(a, m, r.Line)
+		case eventExited:
+			notice = l.handleExit(m, r)
+			if len(l.state.Settings.Topology) > 0 && !l.closing {
+				l.tasks.Go(l.sendPeers) // so that the other nodes stop relaying through it
 			}
-			l.wake()
 		}
+		l.wake()
 	}
 	l.mu.Unlock()
+
 	if notice != "" {
 		l.cfg.Notice(notice)
 	}
 }
 
+// subjectOf returns the node that a report is about. It returns nil for a stale report, which comes from a host agent that has
+// been replaced or concerns a run that has ended. l.mu is held.
+func (l *Launcher) subjectOf(a *agentConn, r agentReport) *member {
+	if l.agents[a.host] != a {
+		return nil
+	}
+	m := l.find(r.Node)
+	if m == nil || m.host != a.host {
+		return nil
+	}
+	if m.run != r.Run || m.state == Dead {
+		return nil
+	}
+	return m
+}
+
 // handleNodeLine handles a line of a node's output, and ignores it if it is not an Event. l.mu is held.
 func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 	var e Event
-	if json.Unmarshal([]byte(line), &e) != nil {
+	if err := json.Unmarshal([]byte(line), &e); err != nil {
 		return
 	}
+
 	switch e.Event {
 	case Listening:
-		m.address, m.http, m.listening = l.reachableAddress(m.host, m.listen, e.Address), l.reachableAddress(m.host, m.httpListen, e.HTTP), true
+		m.address = l.reachableAddress(m.host, m.listen, e.Address)
+		m.http = l.reachableAddress(m.host, m.httpListen, e.HTTP)
+		m.listening = true
 	case Ready:
 		if m.state == Starting {
-			m.state, m.since = Alive, time.Now()
+			m.state = Alive
+			m.since = time.Now()
 		}
 	case Advanced:
-		m.work, m.advanced = e.Message, time.Now()
+		m.work = e.Message
+		m.advanced = time.Now()
 	case Faulted:
 		m.faultVersion = e.FaultVersion
 	case Failed:
 		m.failure = e.Err()
 		l.killLater(a, m) // make sure that it exits, because callers wait for that
 	case Forwarded:
-		if run := m.run; e.Order != nil && !l.closing {
+		if e.Order != nil && !l.closing {
+			run := m.run                                                      // read it while l.mu is held
 			l.tasks.Go(func() { l.handlePipeRequest(a, m.id, run, e.Order) }) // ends when the reply is queued, or with the host agent
 		}
 	}
@@ -249,12 +342,19 @@ func (l *Launcher) killLater(a *agentConn, m *member) {
 // host's name or address. With certificates it uses the configured name, because the certificate is issued for that name. l.mu is
 // held.
 func (l *Launcher) reachableAddress(host, listen, address string) string {
-	h, port, err := net.SplitHostPort(address)
-	if own, _, bad := net.SplitHostPort(listen); err == nil && bad == nil && l.cfg.Certs != "" {
-		h = own
-		address = net.JoinHostPort(h, port)
+	actualHost, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return address
 	}
-	if ip := net.ParseIP(h); err == nil && (h == "" || ip != nil && ip.IsUnspecified()) {
+
+	if configuredHost, _, err := net.SplitHostPort(listen); err == nil && l.cfg.Certs != "" {
+		actualHost = configuredHost
+		address = net.JoinHostPort(actualHost, port)
+	}
+
+	ip := net.ParseIP(actualHost)
+	wildcard := actualHost == "" || (ip != nil && ip.IsUnspecified())
+	if wildcard {
 		return net.JoinHostPort(l.hostAddress(host), port)
 	}
 	return address
@@ -279,7 +379,9 @@ func (l *Launcher) handleExit(m *member, r agentReport) string {
 	case r.Last != "" && r.Text != exitBySIGKILL: // the last output does not explain a SIGKILL
 		reason += "; last output: " + r.Last
 	}
-	expected, pid := m.killing || m.waiters > 0 || l.closing, m.pid
+
+	expected := m.killing || m.waiters > 0 || l.closing
+	pid := m.pid // markDead clears it
 	m.markDead(reason)
 	if expected {
 		return ""
@@ -316,34 +418,48 @@ func (l *Launcher) handleAgentExit(a *agentConn) {
 func (l *Launcher) sendPeers() {
 	l.peersMu.Lock()
 	defer l.peersMu.Unlock()
+
 	type update struct {
-		to *agentConn
-		o  agentRequest
+		agent   *agentConn
+		request agentRequest
 	}
 	var updates []update
+
 	l.mu.Lock()
 	var p Peers
 	for _, m := range l.nodes {
-		p.Peers = append(p.Peers, message.Node{ID: m.id, Host: m.host, Address: m.address, HTTP: m.http, Incarnation: *l.state.incarnation(m.id)})
+		p.Peers = append(p.Peers, message.Node{
+			ID:          m.id,
+			Host:        m.host,
+			Address:     m.address,
+			HTTP:        m.http,
+			Incarnation: *l.state.incarnation(m.id),
+		})
 		if m.state == Dead {
 			p.Down = append(p.Down, m.id)
 		}
 	}
 	p.FaultVersion = l.faultVersion
-	healthy := string(message.JSON(p)) // shared by all nodes that no fault affects
-	for _, m := range l.nodes {
-		if a := l.agents[m.host]; a != nil { // dead nodes too, because their mapd keeps running
-			line := healthy
-			if v := l.faults.For(m.id, l.idLimit()); !v.Healthy() {
-				p.Faults = &v
-				line = string(message.JSON(p))
-			}
-			updates = append(updates, update{a, agentRequest{Do: opSend, Node: m.id, Run: m.run, Line: line}})
+
+	healthyLine := string(message.JSON(p)) // shared by all nodes that no fault affects
+	for _, m := range l.nodes {            // dead nodes too, because their mapd keeps running
+		a := l.agents[m.host]
+		if a == nil {
+			continue
 		}
+		line := healthyLine
+		if view := l.faults.For(m.id, l.idLimit()); !view.Healthy() {
+			p.Faults = &view
+			line = string(message.JSON(p))
+		}
+		request := agentRequest{Do: opSend, Node: m.id, Run: m.run, Line: line}
+		updates = append(updates, update{agent: a, request: request})
 	}
 	l.mu.Unlock()
-	for _, x := range updates {
-		x.to.send(x.o)
+
+	// Sending can block, so it happens without l.mu.
+	for _, u := range updates {
+		u.agent.send(u.request)
 	}
 	if l.onPeers != nil {
 		l.onPeers(p.Peers)
@@ -358,6 +474,7 @@ func (l *Launcher) OnPeers(f func([]message.Node)) {
 	l.sendPeers()
 }
 
+// cannotListen returns the error for a node whose listen address is not available.
 func cannotListen(id message.NodeID, address string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		_, port, _ := net.SplitHostPort(address)

@@ -19,16 +19,20 @@ import (
 
 // history describes, for an error message, how many nodes were added and removed since creation. It returns "" if none were.
 func (k *clusterState) history() string {
-	present, left := len(k.ids())-(k.Settings.Nodes-k.removedFounders()), len(k.Gone)
-	if present == 0 && left == 0 {
+	foundersLeft := k.Settings.Nodes - k.removedFounders()
+	addedLeft := len(k.ids()) - foundersLeft
+	removed := len(k.Gone)
+	if addedLeft == 0 && removed == 0 {
 		return ""
 	}
+
 	text := fmt.Sprintf(" (created with %d", k.Settings.Nodes)
-	if n := present + left - k.removedFounders(); n > 0 {
-		text += fmt.Sprintf(", %d added", n)
+	addedRemoved := removed - k.removedFounders()
+	if added := addedLeft + addedRemoved; added > 0 {
+		text += fmt.Sprintf(", %d added", added)
 	}
-	if left > 0 {
-		text += fmt.Sprintf(", %d removed", left)
+	if removed > 0 {
+		text += fmt.Sprintf(", %d removed", removed)
 	}
 	return text + ")"
 }
@@ -69,6 +73,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err != nil {
 		return client.Node{}, err
 	}
+
 	l.addNodeMu.Lock()
 	defer l.addNodeMu.Unlock()
 	admission, err := l.prepareAdmission(host)
@@ -78,9 +83,16 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err := l.checkCertificate(ctx, directory, admission); err != nil {
 		return client.Node{}, err
 	}
+
 	zone = cmp.Or(zone, l.cfg.zoneOf(admission.Host))
 	progress("registering the new node in the directory")
-	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Zone: zone, Key: admission.Key, Memory: l.memoryOfNewNode(ctx, directory)})
+	id, err := directory.Admit(ctx, message.Node{
+		ID:     message.NoNode,
+		Host:   admission.Host,
+		Zone:   zone,
+		Key:    admission.Key,
+		Memory: l.memoryOfNewNode(ctx, directory),
+	})
 	if err != nil {
 		return client.Node{}, fmt.Errorf("admit a node: %w", err)
 	}
@@ -88,13 +100,24 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err != nil {
 		return client.Node{}, err
 	}
+
 	if err := l.bringUp(ctx, m, progress); err != nil {
-		return client.Node{}, &message.Error{Code: message.CodeOf(err), Err: err,
-			Text: fmt.Sprintf("node %s was admitted but has not joined yet: %v; run `revive %s` to restart it, or `node remove %s` to remove it", id, err, id, id)}
+		text := fmt.Sprintf("node %s was admitted but has not joined yet: %v; run `revive %s` to restart it, or `node remove %s` to remove it",
+			id, err, id, id)
+		return client.Node{}, &message.Error{Code: message.CodeOf(err), Text: text, Err: err}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return client.Node{ID: id, State: m.state, Pid: m.pid, Address: m.address, HTTP: m.http, Host: m.host, Zone: zone}, nil
+	return client.Node{
+		ID:      id,
+		State:   m.state,
+		Pid:     m.pid,
+		Address: m.address,
+		HTTP:    m.http,
+		Host:    m.host,
+		Zone:    zone,
+	}, nil
 }
 
 // prepareAdmission returns the admission to request: an unfinished earlier one, or else a new one, which it saves first.
@@ -107,10 +130,13 @@ func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
 	if l.idLimit() >= message.MaxNodes {
 		return addedNode{}, message.Errorf(message.InvalidArgument, "the cluster has used all %d node ids, and ids are never reused", message.MaxNodes)
 	}
+
 	host, err := l.chooseHost(host)
 	if err != nil {
 		return addedNode{}, err
 	}
+
+	// Check the addresses of the ID that the node will probably get, so that a refusal does not use up an ID.
 	next := message.NodeID(l.idLimit())
 	listen, httpListen, err := l.cfg.addresses(next, host, l.allLocal)
 	if err == nil {
@@ -119,15 +145,21 @@ func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
 	if err != nil {
 		return addedNode{}, err
 	}
-	if a := l.state.findAdded(message.NoNode); a != nil {
-		a.Host = host
-		return *a, nil
+
+	if unfinished := l.state.findAdded(message.NoNode); unfinished != nil {
+		unfinished.Host = host
+		return *unfinished, nil
 	}
+
 	var key [8]byte
 	if _, err := rand.Read(key[:]); err != nil {
 		return addedNode{}, fmt.Errorf("generate node key: %w", err)
 	}
-	a := addedNode{ID: message.NoNode, Host: host, Key: binary.LittleEndian.Uint64(key[:]) | 1}
+	a := addedNode{
+		ID:   message.NoNode,
+		Host: host,
+		Key:  binary.LittleEndian.Uint64(key[:]) | 1, // never 0
+	}
 	l.state.Added = append(l.state.Added, a)
 	return a, l.save()
 }
@@ -137,18 +169,22 @@ func (l *Launcher) checkCertificate(ctx context.Context, directory Registry, a a
 	if l.cfg.Certs == "" || !isLocal(a.Host) {
 		return nil
 	}
+
 	d, err := directory.Directory(ctx)
 	if err != nil {
 		return err
 	}
-	id := message.NodeID(len(d.Nodes))
+	id := message.NodeID(len(d.Nodes)) // the next unused ID, unless an earlier attempt was already admitted
 	for _, n := range d.Nodes {
 		if n.Key == a.Key {
 			id = n.ID
 		}
 	}
+
 	if _, err := certs.Load(l.cfg.Certs, certs.Node(id)); err != nil {
-		return message.Errorf(message.InvalidArgument, "cannot use the certificate for the new node %s: %v; run `dmalloc certs %s --renew --nodes %d` to create it", id, err, l.cfg.Certs, id+1)
+		return message.Errorf(message.InvalidArgument,
+			"cannot use the certificate for the new node %s: %v; run `dmalloc certs %s --renew --nodes %d` to create it",
+			id, err, l.cfg.Certs, id+1)
 	}
 	return nil
 }
@@ -157,12 +193,13 @@ func (l *Launcher) checkCertificate(ctx context.Context, directory Registry, a a
 // the first that is below its max_slots. A host that the user names needs no free slot, but max_slots still applies. l.mu is
 // held.
 func (l *Launcher) chooseHost(host string) (string, error) {
-	used := map[string]int{}
+	used := map[string]int{}     // the number of nodes on each machine
 	names := map[string]string{} // the name in use for each machine; a second name would start a second host agent
 	for _, m := range l.nodes {
 		used[machineKey(m.host)]++
 		names[machineKey(m.host)] = m.host
 	}
+
 	if host != "" {
 		if err := checkHost(host); err != nil {
 			return "", message.Errorf(message.InvalidArgument, "%v; specify a host from the hostfile", err)
@@ -171,18 +208,28 @@ func (l *Launcher) chooseHost(host string) (string, error) {
 			return "", message.Errorf(message.InvalidArgument, "host %s cannot reach the cluster, because all nodes listen on loopback; start the cluster with a hostfile that lists both hosts", host)
 		}
 		for _, h := range l.cfg.Hosts {
-			if machineKey(h.Name) == machineKey(host) {
-				if h.MaxSlots > 0 && used[machineKey(host)] >= h.MaxSlots {
-					return "", message.Errorf(message.InvalidArgument, "host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots", host, used[machineKey(host)])
-				}
-				return cmp.Or(names[machineKey(host)], h.Name), nil
+			if machineKey(h.Name) != machineKey(host) {
+				continue
 			}
+			if h.MaxSlots > 0 && used[machineKey(host)] >= h.MaxSlots {
+				return "", message.Errorf(message.InvalidArgument,
+					"host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots",
+					host, used[machineKey(host)])
+			}
+			return cmp.Or(names[machineKey(host)], h.Name), nil
 		}
 		return cmp.Or(names[machineKey(host)], host), nil
 	}
-	for _, limit := range []func(Host) int{func(h Host) int { return h.Slots }, func(h Host) int { return h.MaxSlots }} {
+
+	slots := func(h Host) int { return h.Slots }
+	maxSlots := func(h Host) int { return h.MaxSlots }
+	for _, limit := range []func(Host) int{slots, maxSlots} {
 		for _, h := range l.cfg.Hosts {
-			if used[machineKey(h.Name)] < limit(h) && (!l.allLocal || h.Local()) {
+			if used[machineKey(h.Name)] >= limit(h) {
+				continue
+			}
+			canReachCluster := !l.allLocal || h.Local()
+			if canReachCluster {
 				return cmp.Or(names[machineKey(h.Name)], h.Name), nil
 			}
 		}
@@ -197,6 +244,7 @@ func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, err
 	if m := l.find(id); m != nil {
 		return nil, message.Errorf(message.Internal, "the directory assigned node id %s, which is already in use", id)
 	}
+
 	listen, httpListen, err := l.cfg.addresses(id, a.Host, l.allLocal)
 	if err == nil {
 		err = l.cfg.checkExposure(listen, httpListen)
@@ -204,8 +252,17 @@ func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, err
 	if err != nil {
 		return nil, err
 	}
+
 	l.state.findAdded(message.NoNode).ID = id
-	m := &member{id: id, host: a.Host, state: Dead, since: time.Now(), reason: "not started yet", listen: listen, httpListen: httpListen}
+	m := &member{
+		id:         id,
+		host:       a.Host,
+		state:      Dead,
+		since:      time.Now(),
+		reason:     "not started yet",
+		listen:     listen,
+		httpListen: httpListen,
+	}
 	if home := l.homes[a.Host]; home != "" {
 		m.dir = filepath.Join(home, "node-"+id.String())
 	}
@@ -226,6 +283,7 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 	if err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	if err := m.revivable(); err != nil {
 		l.mu.Unlock()
@@ -240,19 +298,24 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 		m.waiters--
 		l.mu.Unlock()
 	}()
+
 	progress(fmt.Sprintf("node %s is starting on %s", m.id, m.host))
-	if run, err = l.relaunch(ctx, m, run, true); err != nil {
+	run, err = l.relaunch(ctx, m, run, true)
+	if err != nil {
 		return err
 	}
 	if err := l.checkConnectivity(ctx, m.host); err != nil {
 		_ = l.Kill(context.WithoutCancel(ctx), m.id) // err already explains why it cannot join
 		return err
 	}
+
 	l.sendPeers()
 	progress(fmt.Sprintf("node %s is loading the directory", m.id))
-	if err := l.awaitStage(ctx, m, run, "join the cluster", func() bool { return m.state != Starting }); err != nil {
+	joined := func() bool { return m.state != Starting }
+	if err := l.awaitStage(ctx, m, run, "join the cluster", joined); err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if a := l.state.findAdded(m.id); a != nil {
@@ -314,10 +377,15 @@ func (l *Launcher) awaitRemovalProgress(ctx context.Context, id message.NodeID) 
 	if r == nil {
 		return message.Removal{}, message.Errorf(message.NoSuchNode, "node %s is not being removed; run `nodes` to check its state", id)
 	}
+
 	l.mu.Lock()
 	before := r.state
 	l.mu.Unlock()
-	err := l.await(short, func() (bool, error) { return r.state != before || r.state.Done || r.err != nil, r.err })
+	err := l.await(short, func() (bool, error) {
+		changed := r.state != before
+		ended := r.state.Done || r.err != nil
+		return changed || ended, r.err
+	})
 	if ctx.Err() != nil {
 		return before, client.StillLeaving(ctx, before)
 	}
@@ -336,6 +404,7 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	if err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	r := l.leaving[id]
 	inProgress := r != nil && !r.state.Done
@@ -343,6 +412,7 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	if inProgress {
 		return nil
 	}
+
 	d, err := directory.Directory(ctx)
 	if err != nil {
 		return err
@@ -351,12 +421,16 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
 	ours := l.find(id) != nil
 	l.mu.Unlock()
-	if n == nil || !n.Gone || !ours { // otherwise only its process and its files remain
+
+	// A node that the directory has already removed needs no check, because only its process and its files remain.
+	onlyCleanup := n != nil && n.Gone && ours
+	if !onlyCleanup {
 		companies, err := directory.Companies(ctx)
 		if err != nil {
 			return err
 		}
-		needs, err := ring.CheckRemoval(d, id, l.running(ctx, d), admin.Usage(companies))
+		running := l.running(ctx, d)
+		needs, err := ring.CheckRemoval(d, id, running, admin.Usage(companies))
 		if needs != nil {
 			err = directory.Change(ctx, message.NEEDS, needs)
 		}
@@ -364,6 +438,7 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 			return err
 		}
 	}
+
 	if !n.Gone && !n.Leaving {
 		if err := directory.Dismiss(ctx, id); err != nil {
 			return fmt.Errorf("remove node %s: %w", id, err)
@@ -375,13 +450,18 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 // memoryOfNewNode returns the --memory that this launcher's nodes have now, or 0 if that is the cluster's original one.
 func (l *Launcher) memoryOfNewNode(ctx context.Context, directory Registry) uint64 {
 	d, err := directory.Directory(ctx)
-	if states := l.States(); err == nil && len(states) > 0 && d.Node(states[0].ID) != nil {
-		return d.Node(states[0].ID).Memory
+	states := l.States()
+	if err != nil || len(states) == 0 {
+		return 0
+	}
+	if n := d.Node(states[0].ID); n != nil {
+		return n.Memory
 	}
 	return 0
 }
 
-// running returns a function that reports whether a node runs. Only the nodes that joined by themselves must be asked.
+// running returns a function that reports whether a node is running. The launcher knows that for its own nodes, so it queries the
+// cluster's health only if other nodes have joined by themselves.
 func (l *Launcher) running(ctx context.Context, d *message.Directory) func(message.NodeID) bool {
 	runs := map[message.NodeID]bool{}
 	states := l.States()
@@ -406,10 +486,12 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	if r := l.leaving[id]; r != nil && !r.state.Done {
 		return nil
 	}
+
 	r := &removal{state: message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving", id)}}
 	if d != nil {
-		now := ring.Removal(d, id)
-		r.state.Of, r.state.Note = now.Of, now.Note
+		current := ring.Removal(d, id)
+		r.state.Of = current.Of
+		r.state.Note = current.Note
 	}
 	l.leaving[id] = r
 	l.events.add(time.Now(), message.NodeDraining, id, "")
@@ -436,16 +518,22 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 	for {
 		gone, text, left := l.pollRemoval(id)
 		l.mu.Lock()
-		if r.state.Of = max(r.state.Of, left); text != "" && (text != r.state.Text || left != r.state.Left) {
-			r.state.Text, r.state.Left = text, left
+		r.state.Of = max(r.state.Of, left)
+		changed := text != r.state.Text || left != r.state.Left
+		if text != "" && changed {
+			r.state.Text = text
+			r.state.Left = left
 			l.wake()
 		}
 		l.mu.Unlock()
+
 		if gone {
 			err := l.finishRemoval(id)
 			l.mu.Lock()
 			r.err = err
-			r.state.Done, r.state.Left, r.state.Text = err == nil, 0, fmt.Sprintf("node %s has left", id)
+			r.state.Done = err == nil
+			r.state.Left = 0
+			r.state.Text = fmt.Sprintf("node %s has left", id)
 			if err != nil {
 				delete(l.leaving, id) // the next request tries again
 			} else {
@@ -455,6 +543,7 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 			l.mu.Unlock()
 			return
 		}
+
 		select {
 		case <-time.After(drainPollInterval):
 		case <-l.stopping.Done():
@@ -463,7 +552,8 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 	}
 }
 
-// pollRemoval reads a removal's progress from the directory. The directory's leader decides when the node is gone.
+// pollRemoval reads a removal's progress from the directory. The directory's leader decides when the node is gone. text is empty
+// if the progress is unknown.
 func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left int) {
 	directory, err := l.registry()
 	if err != nil {
@@ -493,20 +583,24 @@ func (l *Launcher) finishRemoval(id message.NodeID) error {
 	}
 	m.killing = true
 	l.mu.Unlock()
+
 	l.agentStartMu.Lock()
 	a, err := l.ensureAgent(l.stopping, m.host)
 	l.agentStartMu.Unlock()
+
+	// Save the removal even if the host agent cannot be reached.
 	l.mu.Lock()
 	l.state.markGone(id)
 	l.nodes = slices.DeleteFunc(l.nodes, func(n *member) bool { return n == m })
-	err2 := l.save()
+	saveErr := l.save()
 	l.mu.Unlock()
+
 	if err == nil {
 		_, err = a.call(l.stopping, agentRequest{Do: opRemove, Node: id, Dir: m.dir})
 	}
 	l.sendPeers()
 	if err == nil {
-		err = err2
+		err = saveErr
 	}
 	if err != nil {
 		return fmt.Errorf("node %s has left, but its process or its files in %s may remain: %w", id, m.dir, err)

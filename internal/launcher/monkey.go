@@ -27,7 +27,8 @@ const (
 	monkeyVerifyEvery     = 5                      // faults between two comparisons of the replicas
 	monkeyYieldTimeout    = 10 * time.Second       // the longest that a user's fault waits for the monkey
 	monkeyCleanupTimeout  = time.Minute            // without progress, for healing a fault and for the final comparison
-	forever               = 100 * 365 * 24 * time.Hour
+
+	forever = 100 * 365 * 24 * time.Hour // the time limit of a monkey that has none
 )
 
 // Observer lets the monkey, and the check before a wipe, observe the cluster. client.Heap implements it.
@@ -50,10 +51,11 @@ type monkey struct {
 	request message.MonkeyRequest
 	stop    context.CancelFunc
 	done    chan struct{} // closed after the final healing and comparison
-	began   time.Time
-	last    time.Time                    // when the last fault was due
-	written time.Time                    // when the last fault of the script began
-	terms   map[message.CompanyID]uint64 // the latest term whose election has been counted
+
+	began        time.Time
+	lastDue      time.Time                    // when the last fault was due, even if it was skipped
+	lastInjected time.Time                    // when the last fault of the script began
+	terms        map[message.CompanyID]uint64 // the latest term whose election has been counted
 
 	faultLock    chan struct{} // capacity 1; held by the monkey or by a user who injects a fault
 	waitingUsers atomic.Int32  // users waiting for faultLock
@@ -68,6 +70,7 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 	l.mu.Lock()
 	k := l.monkey
 	l.mu.Unlock()
+
 	switch q.Do {
 	case message.MonkeyStart:
 		return l.startMonkey(ctx, q)
@@ -83,7 +86,11 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 		}
 	case "":
 		if k == nil {
-			return message.Monkey{Kinds: map[string]int{}, Script: []string{}, Text: "the monkey has not run yet; run `monkey start` to start it"}, nil
+			return message.Monkey{
+				Kinds:  map[string]int{},
+				Script: []string{},
+				Text:   "the monkey has not run yet; run `monkey start` to start it",
+			}, nil
 		}
 	default:
 		return message.Monkey{}, message.Errorf(message.InvalidArgument, "unknown monkey action %s: expected start or stop", message.Quote(string(q.Do)))
@@ -91,6 +98,7 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 	return k.report(), nil
 }
 
+// startMonkey validates a request, plans the first round of faults, and starts the monkey's goroutine.
 func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error) {
 	none := message.Monkey{}
 	var witness Observer
@@ -100,34 +108,44 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	if witness == nil || l.cfg.FaultPlanner == nil {
 		return none, message.Errorf(message.Unsupported, "this launcher does not support the monkey; start the cluster with `dmalloc up`")
 	}
-	if q.EveryMS == 0 {
-		q.EveryMS = monkeyDefaultInterval.Milliseconds()
-	}
-	if q.EveryMS < message.MonkeyFastestMS || q.EveryMS > message.MonkeySlowestMS {
-		return none, message.Errorf(message.InvalidArgument, "invalid fault interval %v: expected 1s to 1h", time.Duration(q.EveryMS)*time.Millisecond)
-	}
-	if _, err := milliseconds(q.ForMS); err != nil {
+	q, err := withMonkeyDefaults(q)
+	if err != nil {
 		return none, err
 	}
-	if q.At != "" && q.At != message.MonkeyLeaders && q.At != message.MonkeyBackups {
-		return none, message.Errorf(message.InvalidArgument, "invalid monkey target %s: expected %s or %s", message.Quote(q.At), message.MonkeyLeaders, message.MonkeyBackups)
-	}
-	if q.Seed == 0 {
-		q.Seed = 1 + rand.Uint64N(1<<32) // short enough to retype
-	}
+
 	r, err := witness.Status(ctx)
 	if err != nil {
 		return none, err
 	}
-	first, err := l.cfg.FaultPlanner(q, 0, r)
+	firstRound, err := l.cfg.FaultPlanner(q, 0, r)
 	if err != nil {
 		return none, err
 	}
+
 	duration := cmp.Or(time.Duration(q.ForMS)*time.Millisecond, forever)
-	life, stop := context.WithTimeout(l.stopping, duration)
+	runCtx, stop := context.WithTimeout(l.stopping, duration)
 	now := time.Now()
-	k := &monkey{l: l, witness: witness, request: q, stop: stop, done: make(chan struct{}), began: now, last: now, terms: map[message.CompanyID]uint64{}, faultLock: make(chan struct{}, 1), userArrived: make(chan struct{}, 1)}
-	k.status = message.Monkey{Running: true, Seed: q.Seed, EveryMS: q.EveryMS, At: q.At, BeganMS: now.UnixMilli(), Kinds: map[string]int{}}
+	k := &monkey{
+		l:           l,
+		witness:     witness,
+		request:     q,
+		stop:        stop,
+		done:        make(chan struct{}),
+		began:       now,
+		lastDue:     now,
+		terms:       map[message.CompanyID]uint64{},
+		faultLock:   make(chan struct{}, 1),
+		userArrived: make(chan struct{}, 1),
+	}
+	k.status = message.Monkey{
+		Running: true,
+		Seed:    q.Seed,
+		EveryMS: q.EveryMS,
+		At:      q.At,
+		BeganMS: now.UnixMilli(),
+		Kinds:   map[string]int{},
+	}
+
 	l.mu.Lock()
 	err = l.errIfClosing(l.closing)
 	if err == nil && l.monkey != nil && l.monkey.report().Running {
@@ -137,7 +155,7 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 		l.monkey = k
 		l.tasks.Go(func() { // ends with stop, the time limit, or the launcher
 			defer stop()
-			k.run(life, first)
+			k.run(runCtx, firstRound)
 		})
 	}
 	l.mu.Unlock()
@@ -148,15 +166,38 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	return k.report(), nil
 }
 
-// preemptMonkey makes the monkey heal its current fault, and keeps it from injecting another until done is called. It precedes a
-// user's fault, because the two together could cost a company its majority. It waits for at most monkeyYieldTimeout.
-func (l *Launcher) preemptMonkey(ctx context.Context) (done func()) {
+// withMonkeyDefaults validates a request to start the monkey, and fills in its interval and seed if they are missing.
+func withMonkeyDefaults(q message.MonkeyRequest) (message.MonkeyRequest, error) {
+	if q.EveryMS == 0 {
+		q.EveryMS = monkeyDefaultInterval.Milliseconds()
+	}
+	if q.EveryMS < message.MonkeyFastestMS || q.EveryMS > message.MonkeySlowestMS {
+		interval := time.Duration(q.EveryMS) * time.Millisecond
+		return q, message.Errorf(message.InvalidArgument, "invalid fault interval %v: expected 1s to 1h", interval)
+	}
+	if _, err := milliseconds(q.ForMS); err != nil {
+		return q, err
+	}
+	if q.At != "" && q.At != message.MonkeyLeaders && q.At != message.MonkeyBackups {
+		return q, message.Errorf(message.InvalidArgument,
+			"invalid monkey target %s: expected %s or %s", message.Quote(q.At), message.MonkeyLeaders, message.MonkeyBackups)
+	}
+	if q.Seed == 0 {
+		q.Seed = 1 + rand.Uint64N(1<<32) // short enough to retype
+	}
+	return q, nil
+}
+
+// preemptMonkey makes the monkey heal its current fault, and keeps it from injecting another until release is called. It precedes
+// a user's fault, because the two together could cost a company its majority. It waits for at most monkeyYieldTimeout.
+func (l *Launcher) preemptMonkey(ctx context.Context) (release func()) {
 	l.mu.Lock()
 	k := l.monkey
 	l.mu.Unlock()
 	if k == nil {
 		return func() {}
 	}
+
 	k.waitingUsers.Add(1)
 	defer k.waitingUsers.Add(-1)
 	wait.Signal(k.userArrived)
@@ -175,7 +216,8 @@ func (k *monkey) report() message.Monkey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	status := k.status
-	status.Kinds, status.Script = maps.Clone(status.Kinds), append([]string{}, status.Script...)
+	status.Kinds = maps.Clone(status.Kinds)
+	status.Script = append([]string{}, status.Script...)
 	if status.Running {
 		status.TookMS = time.Since(k.began).Milliseconds()
 	}
@@ -186,10 +228,12 @@ func (k *monkey) report() message.Monkey {
 // summary formats the monkey's status as one line.
 func summary(status message.Monkey) string {
 	took := time.Duration(status.TookMS) * time.Millisecond
-	text := fmt.Sprintf("%s in %s, %s", plural(status.Faults, "fault"), formatDuration(took), plural(status.Elections, "election"))
+	text := fmt.Sprintf("%s in %s, %s",
+		plural(status.Faults, "fault"), formatDuration(took), plural(status.Elections, "election"))
 	if status.LongestMS > 0 {
 		text += fmt.Sprintf(", longest time without a leader %.1f s", float64(status.LongestMS)/1000)
 	}
+
 	switch {
 	case status.Wrong != "":
 		text += "; " + status.Wrong
@@ -204,6 +248,7 @@ func summary(status message.Monkey) string {
 	return text
 }
 
+// plural formats a count with its noun, as in "1 fault" or "2 faults".
 func plural(n int, noun string) string {
 	if n != 1 {
 		noun += "s"
@@ -230,6 +275,7 @@ func (k *monkey) update(change func(*message.Monkey)) {
 	change(&k.status)
 }
 
+// setActivity records what the monkey is doing, for its status.
 func (k *monkey) setActivity(activity string) {
 	k.update(func(status *message.Monkey) { status.Now = activity })
 }
@@ -238,26 +284,10 @@ func (k *monkey) setActivity(activity string) {
 func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
 	defer close(k.done)
 	k.announce(fmt.Sprintf("the monkey started with seed %d", k.request.Seed))
+
 	for round := 1; ctx.Err() == nil && len(planned) > 0; round++ {
-		for _, p := range planned {
-			k.setActivity("waiting to inject the next fault")
-			if !wait.Sleep(ctx, time.Until(k.last.Add(p.After))) {
-				break
-			}
-			k.last = time.Now()
-			select {
-			case k.faultLock <- struct{}{}:
-			case <-ctx.Done():
-				continue
-			}
-			before := k.report().Faults
-			k.runFault(ctx, p)
-			<-k.faultLock
-			k.countElections(k.l.stopping)
-			if n := k.report().Faults; n > before && n%monkeyVerifyEvery == 0 && ctx.Err() == nil {
-				k.verify(ctx, func() bool { return false })
-			}
-		}
+		k.runRound(ctx, planned)
+
 		r, err := k.witness.Status(ctx)
 		if err == nil {
 			planned, err = k.l.cfg.FaultPlanner(k.request, round, r)
@@ -270,15 +300,49 @@ func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
 	k.finish()
 }
 
+// runRound runs each planned fault when it is due. It compares the replicas after every monkeyVerifyEvery faults.
+func (k *monkey) runRound(ctx context.Context, planned []PlannedFault) {
+	for _, p := range planned {
+		k.setActivity("waiting to inject the next fault")
+		due := k.lastDue.Add(p.After)
+		if !wait.Sleep(ctx, time.Until(due)) {
+			return
+		}
+		k.lastDue = time.Now()
+
+		select {
+		case k.faultLock <- struct{}{}:
+		case <-ctx.Done():
+			continue
+		}
+		faultsBefore := k.report().Faults
+		k.runFault(ctx, p)
+		<-k.faultLock
+
+		k.countElections(k.l.stopping)
+		faults := k.report().Faults
+		injected := faults > faultsBefore
+		if injected && faults%monkeyVerifyEvery == 0 && ctx.Err() == nil {
+			noRetry := func() bool { return false }
+			k.verify(ctx, noRetry)
+		}
+	}
+}
+
 // finish compares the replicas after the last fault is healed, and marks the monkey as stopped. The launcher may be closing.
 func (k *monkey) finish() {
-	patience, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout)
+	ctx, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout)
 	defer cancel()
+
 	k.setActivity("comparing the replicas")
-	k.countElections(patience)
-	k.verify(k.l.stopping, func() bool { return wait.Sleep(patience, monkeyPollInterval) })
+	k.countElections(ctx)
+	retryUntilTimeout := func() bool { return wait.Sleep(ctx, monkeyPollInterval) }
+	k.verify(k.l.stopping, retryUntilTimeout)
+
 	k.update(func(status *message.Monkey) {
-		status.Running, status.Now, status.TookMS = false, "", time.Since(k.began).Milliseconds()
+		status.Running = false
+		status.Now = ""
+		status.TookMS = time.Since(k.began).Milliseconds()
 	})
 	k.announce("the monkey stopped: " + k.report().Text)
 }
@@ -303,18 +367,21 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 		k.update(func(status *message.Monkey) { status.Passed++ })
 		return
 	}
-	end, err := k.inject(ctx, p, words, victim)
+
+	heal, err := k.inject(ctx, p, words, victim)
 	if err != nil {
 		k.update(func(status *message.Monkey) { status.Passed++ })
 		return
 	}
+
 	k.setActivity(words)
 	k.hold(ctx, p.Duration)
-	heal, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
+
+	healCtx, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
 	defer cancel()
-	end(heal)
+	heal(healCtx)
 	k.setActivity("waiting for the cluster to recover")
-	k.awaitCaughtUp(heal, false)
+	k.awaitCaughtUp(healCtx, false)
 }
 
 // awaitCaughtUp waits until every company has a leader and no replica is catching up, so that the cluster can tolerate losing a
@@ -329,9 +396,15 @@ func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health
 		if err != nil || ctx.Err() != nil {
 			return r, states, false
 		}
-		behind := slices.ContainsFunc(r.Companies, func(c health.Company) bool { return len(c.CatchingUp) > 0 || c.Leader == nil })
-		if !behind || yieldToUsers && k.waitingUsers.Load() > 0 {
-			return r, states, !behind
+
+		behind := slices.ContainsFunc(r.Companies, func(c health.Company) bool {
+			return len(c.CatchingUp) > 0 || c.Leader == nil
+		})
+		if !behind {
+			return r, states, true
+		}
+		if yieldToUsers && k.waitingUsers.Load() > 0 {
+			return r, states, false
 		}
 		wait.Sleep(ctx, monkeyPollInterval/2)
 	}
@@ -350,21 +423,24 @@ func (l *Launcher) fingerprint() (all []string) {
 // hold waits until a fault has lasted for its duration, a user wants to inject a fault, or more nodes are down than the cluster
 // tolerates.
 func (k *monkey) hold(ctx context.Context, duration time.Duration) {
-	for end := time.Now().Add(duration); ; {
-		left := time.Until(end)
+	deadline := time.Now().Add(duration)
+	for {
+		left := time.Until(deadline)
 		if left <= 0 || k.waitingUsers.Load() > 0 {
 			return
 		}
-		look := time.NewTimer(min(left, monkeyPollInterval))
+
+		poll := time.NewTimer(min(left, monkeyPollInterval))
 		select {
-		case <-look.C:
+		case <-poll.C:
 		case <-k.userArrived: // possibly stale, so check waitingUsers again
-			look.Stop()
+			poll.Stop()
 			continue
 		case <-ctx.Done():
-			look.Stop()
+			poll.Stop()
 			return
 		}
+
 		r, err := k.witness.Status(ctx)
 		if err == nil && len(downNodes(r)) > faultTolerance(r) {
 			return
@@ -374,9 +450,15 @@ func (k *monkey) hold(ctx context.Context, duration time.Duration) {
 
 // inject starts a fault and returns a function that heals it. As a fallback, the launcher ends the fault shortly after its
 // planned duration.
-func (k *monkey) inject(ctx context.Context, p PlannedFault, words string, victim message.NodeID) (end func(context.Context), err error) {
+func (k *monkey) inject(
+	ctx context.Context,
+	p PlannedFault,
+	words string,
+	victim message.NodeID,
+) (heal func(context.Context), err error) {
 	const grace = 10 * time.Second
-	l, begins := k.l, time.Now()
+	l := k.l
+	began := time.Now()
 	switch p.Kind {
 	case "kill":
 		if err := l.kill(ctx, victim); err != nil {
@@ -388,28 +470,39 @@ func (k *monkey) inject(ctx context.Context, p PlannedFault, words string, victi
 		}
 	default:
 		f, err := l.fault(ctx, words, p.Duration+grace)
-		if err != nil && f.ID == 0 {
+		if err != nil && f.ID == 0 { // a fault that has an ID is active, even if the wait for the nodes failed
 			return nil, err
 		}
-		k.record(p, words, begins)
-		return func(ctx context.Context) { _, _ = l.Heal(ctx, strconv.FormatUint(f.ID, 10)) }, nil // it may already have ended
+		k.record(p, words, began)
+		heal = func(ctx context.Context) {
+			_, _ = l.Heal(ctx, strconv.FormatUint(f.ID, 10)) // it may already have ended
+		}
+		return heal, nil
 	}
+
 	_ = l.Return(ctx, victim, p.Duration+grace) // a user may already have brought it back
 	run := l.runOf(victim)
-	k.record(p, words, begins)
-	return func(ctx context.Context) {
-		if l.runOf(victim) != run {
-			return // a user has revived it, and may have killed it again
-		}
-		if p.Kind == "pause" {
-			err = l.Resume(ctx, victim)
-		} else {
-			err = l.Revive(ctx, victim, false, nil)
-		}
-		if err != nil && message.CodeOf(err) != message.AlreadyAlive && l.stopping.Err() == nil {
-			l.cfg.Notice(fmt.Sprintf("the monkey could not bring node %s back: %v", victim, err))
-		}
-	}, nil
+	k.record(p, words, began)
+	return func(ctx context.Context) { k.bringBack(ctx, p, victim, run) }, nil
+}
+
+// bringBack resumes or revives the node whose given run the monkey has paused or killed.
+func (k *monkey) bringBack(ctx context.Context, p PlannedFault, victim message.NodeID, run uint64) {
+	l := k.l
+	if l.runOf(victim) != run {
+		return // a user has revived it, and may have killed it again
+	}
+
+	var err error
+	if p.Kind == "pause" {
+		err = l.Resume(ctx, victim)
+	} else {
+		err = l.Revive(ctx, victim, false, nil)
+	}
+	failed := err != nil && message.CodeOf(err) != message.AlreadyAlive
+	if failed && l.stopping.Err() == nil {
+		l.cfg.Notice(fmt.Sprintf("the monkey could not bring node %s back: %v", victim, err))
+	}
 }
 
 // runOf returns the number of a node's current run, or 0 if there is no such node.
@@ -426,18 +519,20 @@ func (l *Launcher) runOf(id message.NodeID) uint64 {
 func (k *monkey) record(p PlannedFault, words string, at time.Time) {
 	line := fmt.Sprintf("%s --for %s", words, p.Duration.Round(time.Millisecond))
 	k.update(func(status *message.Monkey) {
-		from := k.began
+		previous := k.began
 		if status.Faults > 0 {
-			from = k.written
+			previous = k.lastInjected
 		}
-		status.Script = append(status.Script, "sleep "+strconv.FormatFloat(float64(at.Sub(from).Milliseconds())/1000, 'f', -1, 64), line)
+		seconds := float64(at.Sub(previous).Milliseconds()) / 1000
+		sleep := "sleep " + strconv.FormatFloat(seconds, 'f', -1, 64)
+		status.Script = append(status.Script, sleep, line)
 		if extra := len(status.Script) - monkeyScriptLines; extra > 0 {
 			status.Script = slices.Delete(status.Script, 0, extra)
 		}
 		status.Faults++
 		status.Kinds[p.Kind]++
 	})
-	k.written = at
+	k.lastInjected = at
 	k.announce("the monkey ran: " + line)
 }
 
@@ -468,6 +563,7 @@ func (k *monkey) verify(ctx context.Context, again func() bool) {
 		if err != nil {
 			return
 		}
+
 		missing := false
 		for _, v := range all {
 			missing = missing || v.Missing != ""

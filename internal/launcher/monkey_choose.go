@@ -40,11 +40,12 @@ func downNodes(r health.Report) []message.NodeID {
 
 // faultTolerance returns how many nodes may be down at once, assuming that any two may share a company or register.
 func faultTolerance(r health.Report) int {
-	n := (min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas)) - 1) / 2
+	smallestGroup := min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas))
+	minority := (smallestGroup - 1) / 2
 	if r.Cluster.Signed {
-		return min(n, signed.MaxFaulty(r.Cluster.RegisterReplicas))
+		return min(minority, signed.MaxFaulty(r.Cluster.RegisterReplicas))
 	}
-	return n
+	return minority
 }
 
 // victims returns the nodes that the fault may target, in order of preference.
@@ -54,29 +55,33 @@ func (p PlannedFault) victims(r health.Report) (all []message.NodeID) {
 			all = append(all, n)
 		}
 	}
+
 	leads := map[message.NodeID]bool{}
-	at := 0
+	preferred := 0 // the index of p.Company
 	for i, c := range r.Companies {
 		if c.Leader != nil {
 			leads[*c.Leader] = true
 		}
 		if c.ID == p.Company {
-			at = i
+			preferred = i
 		}
 	}
-	around := slices.Concat(r.Companies[min(at, len(r.Companies)):], r.Companies[:min(at, len(r.Companies))])
+	companies := slices.Concat(r.Companies[preferred:], r.Companies[:preferred])
+
 	switch p.At {
 	case message.MonkeyLeaders:
-		for _, c := range around {
+		for _, c := range companies {
 			if c.Leader != nil {
 				add(*c.Leader)
 			}
 		}
 	case message.MonkeyBackups:
-		for _, idle := range []bool{true, false} { // prefer nodes that lead no company
-			for _, c := range around {
+		for _, leadsAnother := range []bool{false, true} { // prefer nodes that lead no company
+			for _, c := range companies {
 				for i := range c.Owners {
-					if n := c.Owners[(i+p.Pick)%len(c.Owners)]; c.Leader != nil && n != *c.Leader && leads[n] != idle {
+					n := c.Owners[(i+p.Pick)%len(c.Owners)]
+					follows := c.Leader != nil && n != *c.Leader
+					if follows && leads[n] == leadsAnother {
 						add(n)
 					}
 				}
@@ -93,17 +98,26 @@ func (p PlannedFault) victims(r health.Report) (all []message.NodeID) {
 // choose picks a target in the current cluster, and returns the fault as a shell command. It returns false if every choice would
 // put a majority at risk (CLUSTER14). edges is the topology, or empty for a full mesh.
 func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words string, victim message.NodeID, ok bool) {
-	careful := p.removesNode() && !plantedBlind
-	if careful && len(downNodes(r))+1 > faultTolerance(r) {
+	guardMajority := p.removesNode() && !plantedBlind
+	if guardMajority && len(downNodes(r))+1 > faultTolerance(r) {
 		return "", 0, false
 	}
+
+	stopsProcess := p.Kind == "kill" || p.Kind == "pause"
 	for _, n := range p.victims(r) {
 		i := slices.IndexFunc(r.Nodes, func(x health.Node) bool { return x.ID == n })
-		if i < 0 || !r.Nodes[i].Answers || r.Nodes[i].State != "alive" || careful && r.Nodes[i].KillCosts != "" {
+		if i < 0 {
 			continue
 		}
+		node := &r.Nodes[i]
+		healthy := node.Answers && node.State == "alive"
+		indispensable := guardMajority && node.KillCosts != ""
+		if !healthy || indispensable {
+			continue
+		}
+
 		for _, words := range p.commands(n, r, edges) {
-			if p.Kind == "kill" || p.Kind == "pause" || r.CutCosts(words) == "" {
+			if stopsProcess || r.CutCosts(words) == "" {
 				return words, n, true
 			}
 		}
@@ -113,16 +127,18 @@ func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words strin
 
 // commands returns the shell commands that could apply the fault to node n.
 func (p PlannedFault) commands(n message.NodeID, r health.Report, edges []message.Edge) (all []string) {
-	var others []message.NodeID
+	var others []message.NodeID // the other nodes that answer, in an order that p.Pick rotates
 	for i := range r.Nodes {
-		if x := r.Nodes[(i+p.Pick)%len(r.Nodes)]; x.ID != n && x.Answers {
-			others = append(others, x.ID)
+		other := r.Nodes[(i+p.Pick)%len(r.Nodes)]
+		if other.ID != n && other.Answers {
+			others = append(others, other.ID)
 		}
 	}
 	names := make([]string, len(others))
-	for i, x := range slices.Sorted(slices.Values(others)) {
-		names[i] = x.String()
+	for i, other := range slices.Sorted(slices.Values(others)) {
+		names[i] = other.String()
 	}
+
 	switch p.Kind {
 	case "kill", "pause":
 		return []string{p.Kind + " " + n.String()}
@@ -135,15 +151,27 @@ func (p PlannedFault) commands(n message.NodeID, r health.Report, edges []messag
 			return []string{fmt.Sprintf("partition %s>%s", n, strings.Join(names, ","))}
 		}
 	}
-	for _, x := range others {
-		linked := len(edges) == 0 || slices.ContainsFunc(edges, func(e message.Edge) bool { return e.A == n && e.B == x || e.A == x && e.B == n })
-		switch {
-		case !linked:
-		case p.Kind == "oneway":
-			all = append(all, fmt.Sprintf("partition %s>%s", n, x))
-		default:
-			all = append(all, fmt.Sprintf("%s %s %s %s", p.Kind, n, x, p.Amount))
+
+	// The remaining faults affect a single link, so there is one command for each neighbor.
+	for _, other := range others {
+		if !areLinked(edges, n, other) {
+			continue
+		}
+		if p.Kind == "oneway" {
+			all = append(all, fmt.Sprintf("partition %s>%s", n, other))
+		} else {
+			all = append(all, fmt.Sprintf("%s %s %s %s", p.Kind, n, other, p.Amount))
 		}
 	}
 	return all
+}
+
+// areLinked reports whether a topology has a direct link between two nodes. An empty topology is a full mesh.
+func areLinked(edges []message.Edge, a, b message.NodeID) bool {
+	if len(edges) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(edges, func(e message.Edge) bool {
+		return (e.A == a && e.B == b) || (e.A == b && e.B == a)
+	})
 }

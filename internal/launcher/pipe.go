@@ -2,7 +2,6 @@ package launcher
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"dmalloc/message"
@@ -16,9 +15,9 @@ import (
 type Pipe struct {
 	events chan Event
 
-	mu      sync.Mutex // guards what follows
-	last    uint64
-	waiting map[uint64]chan *message.Message
+	mu      sync.Mutex                       // guards what follows
+	last    uint64                           // the Number of the latest request
+	waiting map[uint64]chan *message.Message // the calls that await a reply, by Number
 }
 
 // PipeMessage is a request that a node forwards to the launcher, or the reply to one.
@@ -58,6 +57,7 @@ func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, 
 	if len(b) > maxPipeRequest {
 		return nil, message.Errorf(message.InvalidArgument, "the %s request is %d bytes, but the launcher accepts at most %d; shorten it", m.Op, len(b), maxPipeRequest)
 	}
+
 	answer := make(chan *message.Message, 1)
 	p.mu.Lock()
 	p.last++
@@ -69,8 +69,9 @@ func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, 
 		delete(p.waiting, number)
 		p.mu.Unlock()
 	}()
+
 	select {
-	case p.events <- Event{Event: Forwarded, Order: &PipeMessage{number, b}}:
+	case p.events <- Event{Event: Forwarded, Order: &PipeMessage{Number: number, Message: b}}:
 	case <-ctx.Done():
 		return nil, noReplyError(ctx)
 	}
@@ -82,12 +83,12 @@ func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, 
 	}
 }
 
+// noReplyError returns the error for a call whose context has ended.
 func noReplyError(ctx context.Context) error {
-	code := message.Timeout
-	if errors.Is(ctx.Err(), context.Canceled) {
-		code = message.Canceled
+	return &message.Error{
+		Code: contextCode(ctx.Err()),
+		Text: "the launcher did not respond in time, so the outcome is unknown; run `nodes` and `faults` to check",
 	}
-	return &message.Error{Code: code, Text: "the launcher did not respond in time, so the outcome is unknown; run `nodes` and `faults` to check"}
 }
 
 // handlePipeRequest handles a request that a node has forwarded, and sends the reply to that node.
@@ -96,11 +97,14 @@ func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64
 	if err != nil {
 		return // the node runs another version; its call will time out
 	}
-	l.handleRequest(m, id, func(back *message.Message) {
-		b, err := back.Append(nil)
+
+	l.handleRequest(m, id, func(reply *message.Message) {
+		b, err := reply.Append(nil)
 		if err != nil {
-			b, _ = fromLauncher(m.Answer(message.Internal, "cannot encode the launcher's reply: "+err.Error())).Append(nil)
+			failure := m.Answer(message.Internal, "cannot encode the launcher's reply: "+err.Error())
+			b, _ = fromLauncher(failure).Append(nil)
 		}
-		a.send(agentRequest{Do: opAnswer, Node: id, Run: run, Line: string(message.JSON(NodeInput{Answer: &PipeMessage{e.Number, b}}))})
+		line := message.JSON(NodeInput{Answer: &PipeMessage{Number: e.Number, Message: b}})
+		a.send(agentRequest{Do: opAnswer, Node: id, Run: run, Line: string(line)})
 	})
 }

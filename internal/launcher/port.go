@@ -16,31 +16,41 @@ import (
 type Port struct {
 	transport *transport.Transport
 	listener  net.Listener
-	launcher  atomic.Pointer[Launcher]
+	launcher  atomic.Pointer[Launcher] // nil until Serve is called
 }
 
 // Listen opens the port on loopback. It is called before Start, because nodes receive the address in their configuration. tokens
 // is Config.Tokens.
 func Listen(o client.Options, tokens [][]byte) (*Port, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "the launcher cannot listen on loopback: %v", err)
 	}
-	p := &Port{listener: l}
-	p.transport, err = transport.New(transport.Config{Self: client.LauncherID, Listener: l, TLS: o.LauncherTLS(),
-		Guard: auth.NewGuard(tokens), Realm: transport.LauncherRealm,
-		Handle: func(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
-			if l := p.launcher.Load(); l != nil {
-				l.handleRequest(m, message.NoNode, reply)
-				return
-			}
-			reply(fromLauncher(m.Answer(message.Unavailable, "the cluster is still starting; try again")))
-		}})
+
+	p := &Port{listener: listener}
+	p.transport, err = transport.New(transport.Config{
+		Self:     client.LauncherID,
+		Listener: listener,
+		TLS:      o.LauncherTLS(),
+		Guard:    auth.NewGuard(tokens),
+		Realm:    transport.LauncherRealm,
+		Handle:   p.handle,
+	})
 	if err != nil {
-		_ = l.Close()
+		_ = listener.Close()
 		return nil, err
 	}
 	return p, nil
+}
+
+// handle passes a request to the launcher, or refuses it if Serve has not been called yet.
+func (p *Port) handle(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
+	l := p.launcher.Load()
+	if l == nil {
+		reply(fromLauncher(m.Answer(message.Unavailable, "the cluster is still starting; try again")))
+		return
+	}
+	l.handleRequest(m, message.NoNode, reply)
 }
 
 // Address returns the address that the port listens on.

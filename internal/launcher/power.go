@@ -19,29 +19,34 @@ const (
 // powerVictim is one run of a node that is marked as being killed.
 type powerVictim struct {
 	*member
-	victimRun uint64
+	victimRun uint64 // member.run differs from it once the node has been restarted
 }
 
 // FailPower simulates a power failure of one node, which loses its unsynced data. If machine is set, its mapd is killed too. A
 // paused node is resumed first, because only its process knows what is unsynced. FailPower refuses the last running node.
 func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine bool) error {
-	fail := func(ctx context.Context, id message.NodeID) error {
-		defer l.preemptMonkey(ctx)()
-		l.mu.Lock()
-		m, err := l.killable(id)
-		if err != nil {
-			l.mu.Unlock()
-			return err
-		}
-		m.killing = true
-		victim := powerVictim{m, m.run}
-		l.mu.Unlock()
-		return l.cutPower(victim)
-	}
 	if machine {
-		return l.withMachine(ctx, id, "KILL", fail)
+		return l.withMachine(ctx, id, "KILL", l.failNodePower)
 	}
-	return fail(ctx, id)
+	return l.failNodePower(ctx, id)
+}
+
+// failNodePower is FailPower for the node's own process.
+func (l *Launcher) failNodePower(ctx context.Context, id message.NodeID) error {
+	release := l.preemptMonkey(ctx)
+	defer release()
+
+	l.mu.Lock()
+	m, err := l.killable(id)
+	if err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	m.killing = true
+	victim := powerVictim{member: m, victimRun: m.run}
+	l.mu.Unlock()
+
+	return l.cutPower(victim)
 }
 
 // FailPowerAll is FailPower for all running nodes at once. It restarts them after off, or after a second if off is 0, because
@@ -49,7 +54,9 @@ func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine boo
 // ctx ends first.
 func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	off = cmp.Or(off, defaultOutage)
-	defer l.preemptMonkey(ctx)()
+	release := l.preemptMonkey(ctx)
+	defer release()
+
 	l.mu.Lock()
 	if err := l.errIfClosing(l.closing); err != nil {
 		l.mu.Unlock()
@@ -59,17 +66,22 @@ func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	for _, m := range l.nodes {
 		if m.state != Dead && !m.killing {
 			m.killing = true
-			victims = append(victims, powerVictim{m, m.run})
+			victims = append(victims, powerVictim{member: m, victimRun: m.run})
 		}
 	}
 	done := make(chan error, 1)
 	l.tasks.Go(func() { done <- l.blackout(victims, off) }) // ends when the nodes are back or cannot start, or with the launcher
 	l.mu.Unlock()
+
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return &message.Error{Code: contextCode(ctx.Err()), Text: "the nodes lost power and are not back yet; they restart automatically (run `nodes` to check)", Err: ctx.Err()}
+		return &message.Error{
+			Code: contextCode(ctx.Err()),
+			Text: "the nodes lost power and are not back yet; they restart automatically (run `nodes` to check)",
+			Err:  ctx.Err(),
+		}
 	}
 }
 
@@ -79,6 +91,7 @@ func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 	if len(victims) == 0 {
 		return message.Errorf(message.AlreadyDead, "no node is running; start one with `revive`")
 	}
+
 	errs := make([]error, len(victims))
 	each := func(do func(powerVictim) error) {
 		var all sync.WaitGroup
@@ -87,17 +100,20 @@ func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 		}
 		all.Wait()
 	}
+
 	each(l.cutPower)
 	select {
 	case <-time.After(off):
 	case <-l.stopping.Done():
 	}
 	each(func(v powerVictim) error {
-		if err := l.Revive(l.stopping, v.id, false, nil); message.CodeOf(err) != message.AlreadyAlive {
-			return err
+		err := l.Revive(l.stopping, v.id, false, nil)
+		if message.CodeOf(err) == message.AlreadyAlive {
+			return nil // already revived by another caller
 		}
-		return nil // already revived by another caller
+		return err
 	})
+
 	for _, err := range errs {
 		if err != nil {
 			return err
@@ -111,6 +127,7 @@ func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 func (l *Launcher) cutPower(v powerVictim) error {
 	ctx, cancel := context.WithTimeout(l.stopping, powerFailTimeout)
 	defer cancel()
+
 	l.mu.Lock()
 	if v.run == v.victimRun {
 		v.powerFailed = true
@@ -120,22 +137,27 @@ func (l *Launcher) cutPower(v powerVictim) error {
 		l.killLater(a, v.member)
 	}
 	l.mu.Unlock()
+
 	if a != nil { // otherwise the host agent has just exited, and the node with it
-		a.send(agentRequest{Do: opAnswer, Node: v.id, Run: v.victimRun, Line: string(message.JSON(NodeInput{PowerFails: true}))})
-		a.send(agentRequest{Do: opSignal, Node: v.id, Run: v.victimRun, Signal: "CONT"})
+		line := message.JSON(NodeInput{PowerFails: true})
+		a.send(agentRequest{Do: opAnswer, Node: v.id, Run: v.victimRun, Line: string(line)})
+		a.send(agentRequest{Do: opSignal, Node: v.id, Run: v.victimRun, Signal: "CONT"}) // in case it is paused
 	}
-	gone := func() (bool, error) { return v.run != v.victimRun || v.state == Dead, nil }
-	late := l.await(ctx, gone)
+	waitErr := l.await(ctx, func() (bool, error) {
+		exited := v.run != v.victimRun || v.state == Dead
+		return exited, nil
+	})
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case v.run != v.victimRun:
 		return nil
-	case late != nil && a != nil && !l.closing:
+	case waitErr != nil && a != nil && !l.closing:
 		l.killLater(a, v.member)
 		return message.Errorf(message.Timeout, "node %s did not drop its unsynced data within %v, so it is being killed with SIGKILL instead", v.id, powerFailTimeout)
-	case late != nil:
-		return late
+	case waitErr != nil:
+		return waitErr
 	case v.failure != nil:
 		return fmt.Errorf("node %s exited with an error during the power failure: %w", v.id, v.failure)
 	}

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// progressLinger is how long a node's last Advanced event describes it. A node sends one each second while its work advances.
+// progressLinger is how long a node's last Advanced event remains current. A node sends one each second while a long-running
+// task makes progress.
 const progressLinger = 3 * time.Second
 
-// currentWork describes the node's long work, such as loading a snapshot, or returns "". Launcher.mu is held.
+// currentWork describes the node's long-running task, such as loading a snapshot, or returns "". Launcher.mu is held.
 func (m *member) currentWork() string {
 	if m.state == Dead || time.Since(m.advanced) >= progressLinger {
 		return ""
@@ -17,8 +18,9 @@ func (m *member) currentWork() string {
 	return m.work
 }
 
-// latestWork returns the last time at which any node's long work advanced, and describes the work of the first node that has some.
-// Waits count the work of all nodes, because a node that catches up may be waiting for its leader to save a snapshot. l.mu is held.
+// latestWork returns the last time at which any node's long-running task made progress, and describes the task of the first node
+// that has one. Timeouts consider all nodes, because a node that catches up may be waiting for its leader to save a snapshot.
+// l.mu is held.
 func (l *Launcher) latestWork() (advanced time.Time, text string) {
 	for _, m := range l.nodes {
 		if m.advanced.After(advanced) {
@@ -31,7 +33,7 @@ func (l *Launcher) latestWork() (advanced time.Time, text string) {
 	return advanced, text
 }
 
-// withStallTimeout is like context.WithTimeout, but the timeout starts again whenever a node's long work advances.
+// withStallTimeout is like context.WithTimeout, but the timeout restarts whenever a node's long-running task makes progress.
 func (l *Launcher) withStallTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() { // ends with ctx
@@ -41,6 +43,7 @@ func (l *Launcher) withStallTimeout(ctx context.Context, timeout time.Duration) 
 				return
 			case <-time.After(left):
 			}
+
 			l.mu.Lock()
 			advanced, _ := l.latestWork()
 			l.mu.Unlock()

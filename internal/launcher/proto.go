@@ -23,22 +23,24 @@ type NodeConfig struct {
 	Listen     string           `json:"listen"`      // for messages; port 0 means a free one
 	HTTPListen string           `json:"http_listen"` // for HTTP, likewise
 	// Advertise is the name or address that the node advertises if it listens on all interfaces.
-	Advertise       string   `json:"called,omitempty"`
-	Control         string   `json:"control"`        // the launcher's control address on this machine; empty if there is none
-	Hosts           []string `json:"hosts"`          // the hosts of the original nodes, by ID
-	Host            string   `json:"host,omitempty"` // the current name of this node's host
-	Zone            string   `json:"zone,omitempty"` // empty keeps the node's last one
-	Temporary       bool     `json:"temporary"`      // the files are deleted when the cluster stops
-	Incarnation     uint64   `json:"incarnation"`    // counts the disks that the node has lost
-	ForwardRequests bool     `json:"orders"`         // the launcher accepts requests through the node's pipes: see Pipe
-	Join            bool     `json:"join"`           // the node was added or wiped, and starts the replicas that the directory assigns to it
-	Debug           bool     `json:"debug"`
-	Memory          uint64   `json:"memory,omitempty"`   // the --memory of this start; 0 keeps the node's last one
-	Spill           string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
-	Certs           string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
-	Insecure        bool     `json:"insecure,omitempty"` // allow non-loopback addresses without certificates
-	Tokens          [][]byte `json:"tokens,omitempty"`   // as in Config
-	Origins         []string `json:"origins,omitempty"`  // sites whose pages may use documents
+	Advertise string   `json:"called,omitempty"`
+	Control   string   `json:"control"`        // the launcher's control address on this machine; empty if there is none
+	Hosts     []string `json:"hosts"`          // the hosts of the original nodes, by ID
+	Host      string   `json:"host,omitempty"` // the current name of this node's host
+	Zone      string   `json:"zone,omitempty"` // empty keeps the node's last one
+
+	Temporary       bool   `json:"temporary"`   // the files are deleted when the cluster stops
+	Incarnation     uint64 `json:"incarnation"` // counts the disks that the node has lost
+	ForwardRequests bool   `json:"orders"`      // the launcher accepts requests through the node's pipes: see Pipe
+	Join            bool   `json:"join"`        // the node was added or wiped, and starts the replicas that the directory assigns to it
+	Debug           bool   `json:"debug"`
+
+	Memory   uint64   `json:"memory,omitempty"`   // the --memory of this start; 0 keeps the node's last one
+	Spill    string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
+	Certs    string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
+	Insecure bool     `json:"insecure,omitempty"` // allow non-loopback addresses without certificates
+	Tokens   [][]byte `json:"tokens,omitempty"`   // as in Config
+	Origins  []string `json:"origins,omitempty"`  // sites whose pages may use documents
 
 	Pagers     []message.PagerHost `json:"pagers,omitempty"`      // the hosts that the remote pager may call
 	PublicURLs []string            `json:"public_urls,omitempty"` // addresses at which a reverse proxy serves the cluster
@@ -48,7 +50,7 @@ type NodeConfig struct {
 const (
 	Listening = "listening" // both ports are open: Address and HTTP
 	Ready     = "ready"     // the node has caught up with its companies
-	Advanced  = "advanced"  // long work, such as loading a snapshot, has made progress: Message
+	Advanced  = "advanced"  // a long-running task, such as loading a snapshot, has made progress: Message
 	Faulted   = "faulted"   // the node has applied version FaultVersion of the faults
 	Failed    = "failed"    // the node cannot continue and will exit: Code and Message
 	Forwarded = "ordered"   // the node forwards the client request in Order

@@ -20,7 +20,7 @@ const (
 
 // requestTable limits the number of concurrent client requests, and deduplicates them so that each is executed once (CLUSTER12).
 type requestTable struct {
-	slots       chan struct{}
+	slots       chan struct{} // a semaphore, with one value for each request in progress
 	readerSlots chan struct{} // separate slots for CHRONICLE, whose long polls must not block other requests
 
 	mu   sync.Mutex // guards what follows
@@ -41,44 +41,51 @@ type trackedRequest struct {
 }
 
 func newRequestTable() *requestTable {
-	return &requestTable{slots: make(chan struct{}, maxActiveRequests), readerSlots: make(chan struct{}, maxActiveRequests), byID: map[requestID]*trackedRequest{}}
+	return &requestTable{
+		slots:       make(chan struct{}, maxActiveRequests),
+		readerSlots: make(chan struct{}, maxActiveRequests),
+		byID:        map[requestID]*trackedRequest{},
+	}
 }
 
 // once calls do unless the request is a duplicate, in which case it waits for the original's reply. Requests without a client ID
 // are not deduplicated.
-func (d *requestTable) once(m *message.Message, do func() *message.Message) *message.Message {
-	n := requestID{m.Client, m.Seq}
-	if n.client == (message.ClientID{}) {
+func (t *requestTable) once(m *message.Message, do func() *message.Message) *message.Message {
+	id := requestID{client: m.Client, seq: m.Seq}
+	if id.client == (message.ClientID{}) {
 		return do()
 	}
-	d.mu.Lock()
-	t, known := d.byID[n]
-	if !known {
-		t = &trackedRequest{done: make(chan struct{})}
-		d.byID[n], d.ids = t, append(d.ids, n)
-		d.evictOldest()
+
+	t.mu.Lock()
+	req, duplicate := t.byID[id]
+	if !duplicate {
+		req = &trackedRequest{done: make(chan struct{})}
+		t.byID[id] = req
+		t.ids = append(t.ids, id)
+		t.evictOldest()
 	}
-	d.mu.Unlock()
-	if known {
-		<-t.done
-		return t.reply
+	t.mu.Unlock()
+
+	if duplicate {
+		<-req.done
+		return req.reply
 	}
-	t.reply = do()
-	close(t.done)
-	return t.reply
+	req.reply = do()
+	close(req.done)
+	return req.reply
 }
 
 // evictOldest drops the oldest completed request if the table is over its limit. Requests in progress are never dropped; there
-// are far fewer of them than the limit. d.mu is held.
-func (d *requestTable) evictOldest() {
-	if len(d.ids) <= maxCachedReplies {
+// are far fewer of them than the limit. t.mu is held.
+func (t *requestTable) evictOldest() {
+	if len(t.ids) <= maxCachedReplies {
 		return
 	}
-	for i, n := range d.ids {
+	for i, id := range t.ids {
 		select {
-		case <-d.byID[n].done:
-			delete(d.byID, n)
-			d.ids = append(d.ids[:i], d.ids[i+1:]...)
+		case <-t.byID[id].done:
+			delete(t.byID, id)
+			t.ids = append(t.ids[:i], t.ids[i+1:]...)
 			return
 		default:
 		}
@@ -97,15 +104,22 @@ func fromLauncher(a *message.Message) *message.Message {
 // Requests to the launcher use three general fields of a message. Token is the ID of the cluster that the client expects, or 0 for
 // any cluster. Value is the ID of the target node. Size selects a variant of the operation, such as message.ReviveWipe.
 func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply func(*message.Message)) {
-	if own, _ := strconv.ParseUint(l.Settings().Cluster, 16, 64); m.Token != 0 && m.Token != own {
-		reply(m.Answer(message.Forbidden, fmt.Sprintf("this launcher manages cluster %016x, but the request is for cluster %016x; connect to a node of that cluster", own, m.Token)))
+	cluster, _ := strconv.ParseUint(l.Settings().Cluster, 16, 64)
+	if m.Token != 0 && m.Token != cluster {
+		text := fmt.Sprintf("this launcher manages cluster %016x, but the request is for cluster %016x; connect to a node of that cluster",
+			cluster, m.Token)
+		reply(m.Answer(message.Forbidden, text))
 		return
 	}
-	if m.Op == message.STATUS || m.Op == message.FAULTS && m.Size == message.AllProcesses {
+
+	// Listing the nodes returns at once, so it needs no slot.
+	listsNodes := m.Op == message.STATUS || (m.Op == message.FAULTS && m.Size == message.AllProcesses)
+	if listsNodes {
 		nodes, err := l.Nodes(l.stopping)
 		reply(replyWith(m, nodes, err))
 		return
 	}
+
 	handler := handlers[m.Op]
 	if handler == nil {
 		reply(fromLauncher(m.Answer(message.Unsupported, "the launcher does not support "+m.Op.String())))
@@ -115,6 +129,7 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 		reply(fromLauncher(m.Answer(message.NoSuchNode, "no such node; run `nodes` to list the nodes")))
 		return
 	}
+
 	slots := l.requests.slots
 	if m.Op == message.CHRONICLE {
 		slots = l.requests.readerSlots
@@ -122,9 +137,11 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 	select {
 	case slots <- struct{}{}:
 	default:
-		reply(fromLauncher(m.Answer(message.Busy, fmt.Sprintf("the launcher is busy with %d requests; try again", maxActiveRequests))))
+		text := fmt.Sprintf("the launcher is busy with %d requests; try again", maxActiveRequests)
+		reply(fromLauncher(m.Answer(message.Busy, text)))
 		return
 	}
+
 	l.mu.Lock()
 	closing := l.closing
 	if !closing {
@@ -141,7 +158,12 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 }
 
 // execute runs a request that has acquired a slot. Read-only requests bypass deduplication.
-func (l *Launcher) execute(m *message.Message, via message.NodeID, handler requestHandler, reply func(*message.Message)) {
+func (l *Launcher) execute(
+	m *message.Message,
+	via message.NodeID,
+	handler requestHandler,
+	reply func(*message.Message),
+) {
 	do := func() *message.Message {
 		ctx, cancel := l.withStallTimeout(l.stopping, requestTimeout)
 		defer cancel()
@@ -151,6 +173,7 @@ func (l *Launcher) execute(m *message.Message, via message.NodeID, handler reque
 		v, err := handler(ctx, l, m)
 		return replyWith(m, v, err)
 	}
+
 	if m.Op == message.FAULTS || m.Op == message.CHRONICLE {
 		reply(do())
 		return
@@ -174,34 +197,50 @@ func replyWith(m *message.Message, v any, err error) *message.Message {
 // request is acknowledged first and executed after selfStopDelay. deferSelfStop returns false if the request needs no delay or is
 // going to be refused.
 func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler requestHandler) bool {
-	if message.NodeID(m.Value) != via || m.Op != message.DIE && m.Op != message.PAUSE {
+	targetsForwarder := message.NodeID(m.Value) == via
+	stopsNode := m.Op == message.DIE || m.Op == message.PAUSE
+	if !targetsForwarder || !stopsNode {
 		return false
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := l.find(via)
-	if n == nil || n.state != Alive || n.killing || n.selfStopping || l.closing || m.Op == message.DIE && l.living() == 1 {
+	if n == nil || l.closing {
 		return false
 	}
-	n.selfStopping, n.returnDelay = true, 0
-	l.tasks.Go(func() { // ends with the request, or soon after the launcher starts closing
-		select {
-		case <-time.After(selfStopDelay):
-		case <-l.stopping.Done():
-		}
-		_, err := handler(l.stopping, l, m)
-		l.mu.Lock()
-		n.selfStopping = false
-		after := n.returnDelay // set by Return if a client scheduled the node's return in the meantime
-		l.mu.Unlock()
-		if err == nil && after > 0 {
-			err = l.Return(l.stopping, via, after)
-		}
-		if err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyDead {
-			l.cfg.Notice(fmt.Sprintf("node %s could not be killed or paused as it requested: %v", via, err))
-		}
-	})
+	stoppable := n.state == Alive && !n.killing && !n.selfStopping
+	killsLastNode := m.Op == message.DIE && l.living() == 1
+	if !stoppable || killsLastNode {
+		return false
+	}
+
+	n.selfStopping = true
+	n.returnDelay = 0
+	l.tasks.Go(func() { l.stopForwarder(n, m, handler) })
 	return true
+}
+
+// stopForwarder executes the request that deferSelfStop has deferred. It returns when that is done, or soon after the launcher
+// starts closing.
+func (l *Launcher) stopForwarder(n *member, m *message.Message, handler requestHandler) {
+	select {
+	case <-time.After(selfStopDelay):
+	case <-l.stopping.Done():
+	}
+	_, err := handler(l.stopping, l, m)
+
+	l.mu.Lock()
+	n.selfStopping = false
+	after := n.returnDelay // set by Return if a client scheduled the node's return in the meantime
+	l.mu.Unlock()
+	if err == nil && after > 0 {
+		err = l.Return(l.stopping, n.id, after)
+	}
+
+	if err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyDead {
+		l.cfg.Notice(fmt.Sprintf("node %s could not be killed or paused as it requested: %v", n.id, err))
+	}
 }
 
 // requestHandler executes a request. Its result is sent back as JSON; nil means no data.
@@ -213,91 +252,135 @@ var handlers map[message.Op]requestHandler
 
 func init() {
 	handlers = map[message.Op]requestHandler{
-		message.DIE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return nil, l.die(ctx, m) },
-		message.REVIVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := decodeArgs[message.ReturnRequest](m)
-			if err != nil {
-				return nil, err
-			}
-			if q.AfterMS != 0 {
-				after, err := milliseconds(q.AfterMS)
-				if err != nil {
-					return nil, err
-				}
-				return nil, l.Return(ctx, message.NodeID(m.Value), after)
-			}
-			return nil, l.Revive(ctx, message.NodeID(m.Value), m.Size == message.ReviveWipe, func(string) {})
-		},
-		message.PAUSE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			if m.Size == message.PauseMachine {
-				return nil, l.PauseMachine(ctx, message.NodeID(m.Value))
-			}
-			return nil, l.Pause(ctx, message.NodeID(m.Value))
-		},
-		message.RESUME: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			return nil, l.Resume(ctx, message.NodeID(m.Value))
-		},
-		message.FAULT: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := decodeArgs[message.FaultRequest](m)
-			if err != nil {
-				return nil, err
-			}
-			duration, err := milliseconds(q.ForMS)
-			if err != nil {
-				return nil, err
-			}
-			return l.Fault(ctx, q.Fault, duration)
-		},
-		message.HEAL: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := decodeArgs[message.FaultRequest](m)
-			if err != nil {
-				return nil, err
-			}
-			return l.Heal(ctx, q.Fault)
-		},
-		message.FAULTS: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return l.Faults(ctx) },
-		message.CHRONICLE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := decodeArgs[message.ChronicleRequest](m)
-			if err != nil {
-				return nil, err
-			}
-			all, err := l.Chronicle(ctx, q.After, time.Duration(min(max(0, q.WaitMS), maxEventWait.Milliseconds()))*time.Millisecond)
-			return message.Chronicle{NowMS: time.Now().UnixMilli(), Happenings: all}, err
-		},
-		message.ANNOUNCE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			return nil, l.Announce(ctx, string(m.Data))
-		},
-		message.MONKEY: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := decodeArgs[message.MonkeyRequest](m)
-			if err != nil {
-				return nil, err
-			}
-			return l.Monkey(ctx, q)
-		},
-		message.NODEADD: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := decodeArgs[message.AddRequest](m)
-			if err != nil {
-				return nil, err
-			}
-			return l.AddNode(ctx, q.Host, nil)
-		},
-		message.NODEREMOVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			return l.Remove(ctx, message.NodeID(m.Value), m.Size == message.RemovePoll)
-		},
-		message.RAISE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return l.Upgrade(ctx) },
-		message.CORRUPT: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			q, err := decodeArgs[message.CorruptRequest](m)
-			if err != nil {
-				return nil, err
-			}
-			return l.Corrupt(ctx, message.NodeID(m.Value), q.Seed)
-		},
+		message.DIE:        handleDie,
+		message.REVIVE:     handleRevive,
+		message.PAUSE:      handlePause,
+		message.RESUME:     handleResume,
+		message.FAULT:      handleFault,
+		message.HEAL:       handleHeal,
+		message.FAULTS:     handleFaults,
+		message.CHRONICLE:  handleChronicle,
+		message.ANNOUNCE:   handleAnnounce,
+		message.MONKEY:     handleMonkey,
+		message.NODEADD:    handleNodeAdd,
+		message.NODEREMOVE: handleNodeRemove,
+		message.RAISE:      handleRaise,
+		message.CORRUPT:    handleCorrupt,
 	}
+}
+
+func handleDie(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	return nil, l.die(ctx, m)
+}
+
+// handleRevive revives a node now, or schedules its return if the request has a delay.
+func handleRevive(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	q, err := decodeArgs[message.ReturnRequest](m)
+	if err != nil {
+		return nil, err
+	}
+
+	id := message.NodeID(m.Value)
+	if q.AfterMS != 0 {
+		after, err := milliseconds(q.AfterMS)
+		if err != nil {
+			return nil, err
+		}
+		return nil, l.Return(ctx, id, after)
+	}
+	wipe := m.Size == message.ReviveWipe
+	return nil, l.Revive(ctx, id, wipe, func(string) {})
+}
+
+func handlePause(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	id := message.NodeID(m.Value)
+	if m.Size == message.PauseMachine {
+		return nil, l.PauseMachine(ctx, id)
+	}
+	return nil, l.Pause(ctx, id)
+}
+
+func handleResume(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	return nil, l.Resume(ctx, message.NodeID(m.Value))
+}
+
+func handleFault(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	q, err := decodeArgs[message.FaultRequest](m)
+	if err != nil {
+		return nil, err
+	}
+	duration, err := milliseconds(q.ForMS)
+	if err != nil {
+		return nil, err
+	}
+	return l.Fault(ctx, q.Fault, duration)
+}
+
+func handleHeal(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	q, err := decodeArgs[message.FaultRequest](m)
+	if err != nil {
+		return nil, err
+	}
+	return l.Heal(ctx, q.Fault)
+}
+
+func handleFaults(ctx context.Context, l *Launcher, _ *message.Message) (any, error) {
+	return l.Faults(ctx)
+}
+
+// handleChronicle reads the event log.
+func handleChronicle(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	q, err := decodeArgs[message.ChronicleRequest](m)
+	if err != nil {
+		return nil, err
+	}
+	waitMS := min(max(0, q.WaitMS), maxEventWait.Milliseconds())
+	events, err := l.Chronicle(ctx, q.After, time.Duration(waitMS)*time.Millisecond)
+	return message.Chronicle{NowMS: time.Now().UnixMilli(), Happenings: events}, err
+}
+
+func handleAnnounce(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	return nil, l.Announce(ctx, string(m.Data))
+}
+
+func handleMonkey(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	q, err := decodeArgs[message.MonkeyRequest](m)
+	if err != nil {
+		return nil, err
+	}
+	return l.Monkey(ctx, q)
+}
+
+func handleNodeAdd(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	q, err := decodeArgs[message.AddRequest](m)
+	if err != nil {
+		return nil, err
+	}
+	return l.AddNode(ctx, q.Host, nil)
+}
+
+func handleNodeRemove(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	polling := m.Size == message.RemovePoll
+	return l.Remove(ctx, message.NodeID(m.Value), polling)
+}
+
+// handleRaise upgrades the data format.
+func handleRaise(ctx context.Context, l *Launcher, _ *message.Message) (any, error) {
+	return l.Upgrade(ctx)
+}
+
+func handleCorrupt(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+	q, err := decodeArgs[message.CorruptRequest](m)
+	if err != nil {
+		return nil, err
+	}
+	return l.Corrupt(ctx, message.NodeID(m.Value), q.Seed)
 }
 
 // die handles a DIE request. m.Value is the node or AllNodes, and m.Size holds the flags DieMachine and DiePower.
 func (l *Launcher) die(ctx context.Context, m *message.Message) error {
-	id, machine := message.NodeID(m.Value), m.Size&message.DieMachine != 0
+	id := message.NodeID(m.Value)
+	machine := m.Size&message.DieMachine != 0
 	switch {
 	case m.Size == message.DiePower && m.Value == message.AllNodes:
 		q, err := decodeArgs[message.ReturnRequest](m)
@@ -317,6 +400,7 @@ func (l *Launcher) die(ctx context.Context, m *message.Message) error {
 	return l.Kill(ctx, id)
 }
 
+// milliseconds converts a duration from a request. It rejects one that is negative or would overflow.
 func milliseconds(n int64) (time.Duration, error) {
 	if n > math.MaxInt64/int64(time.Millisecond) || n < 0 {
 		return 0, message.Errorf(message.InvalidArgument, "invalid fault duration %d ms; specify a shorter duration, or none", n)

@@ -25,30 +25,14 @@ type restarts struct {
 // supervise restarts nodes that crash, until the launcher closes.
 func (l *Launcher) supervise() {
 	for {
-		var notices []string
-		var next time.Time
 		l.mu.Lock()
-		for _, m := range l.nodes {
-			if m.state != Dead || m.restarts.reviving || l.closing {
-				continue
-			}
-			if text := m.planRestart(); text != "" {
-				notices = append(notices, text)
-			}
-			switch due := m.restarts.due; {
-			case due.IsZero():
-			case !due.After(time.Now()):
-				m.restarts.due, m.restarts.reviving = time.Time{}, true
-				l.tasks.Go(func() { l.restart(m) }) // ends when the node has caught up or cannot, or with the launcher
-			case next.IsZero() || due.Before(next):
-				next = due
-			}
-		}
+		next, notices := l.startDueRestarts()
 		changed := l.changed
 		l.mu.Unlock()
 		for _, text := range notices {
 			l.cfg.Notice(text)
 		}
+
 		var due <-chan time.Time
 		if !next.IsZero() {
 			due = time.After(time.Until(next))
@@ -62,8 +46,32 @@ func (l *Launcher) supervise() {
 	}
 }
 
-// planRestart decides once for each run of a dead node whether and when to restart it, and returns a notice or "". The
-// launcher's mutex is held.
+// startDueRestarts plans the restarts of nodes that have died, and starts those that are due. It returns when the next one is due,
+// or the zero time, and the notices for the user. l.mu is held.
+func (l *Launcher) startDueRestarts() (next time.Time, notices []string) {
+	for _, m := range l.nodes {
+		if m.state != Dead || m.restarts.reviving || l.closing {
+			continue
+		}
+		if text := m.planRestart(); text != "" {
+			notices = append(notices, text)
+		}
+
+		switch due := m.restarts.due; {
+		case due.IsZero(): // it stays dead
+		case !due.After(time.Now()):
+			m.restarts.due = time.Time{}
+			m.restarts.reviving = true
+			l.tasks.Go(func() { l.restart(m) }) // ends when the node has caught up or cannot, or with the launcher
+		case next.IsZero() || due.Before(next):
+			next = due
+		}
+	}
+	return next, notices
+}
+
+// planRestart decides once for each run of a dead node whether and when to restart it, with exponential backoff. It returns a
+// notice or "". Launcher.mu is held.
 func (m *member) planRestart() string {
 	r := &m.restarts
 	if r.handled == m.run {
@@ -76,11 +84,13 @@ func (m *member) planRestart() string {
 	case message.CodeOf(m.failure) == message.Corrupt:
 		return fmt.Sprintf("node %s will not be restarted: %s", m.id, m.reason)
 	}
+
 	r.delay = min(max(2*r.delay, minRestartDelay), maxRestartDelay)
 	r.due = time.Now().Add(r.delay)
 	return fmt.Sprintf("restarting node %s in %v", m.id, r.delay)
 }
 
+// restart revives a crashed node, and tells the user the outcome.
 func (l *Launcher) restart(m *member) {
 	err := l.Revive(l.stopping, m.id, false, nil)
 	switch code := message.CodeOf(err); {
@@ -89,6 +99,7 @@ func (l *Launcher) restart(m *member) {
 	case l.stopping.Err() == nil && code != message.AlreadyAlive:
 		l.cfg.Notice(fmt.Sprintf("cannot restart node %s: %v", m.id, err))
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m.restarts.reviving = false

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// Restored records that a cluster which was started with Config.Restoring has its data, so that it can be started again.
+// Restored records that a restore (Config.Restoring) has finished. Until then, a later start refuses the cluster's files.
 func (l *Launcher) Restored() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

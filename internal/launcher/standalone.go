@@ -11,7 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Nodes without a launcher get their settings by the launcher's rules, and can continue with its files.
+// This file serves nodes that run without a launcher. They derive their settings by the launcher's rules, and can take over the
+// files of a node that a launcher has run.
 
 // NewSettings returns the settings of a new cluster, without its ID.
 func (c Config) NewSettings() (message.Settings, error) {
@@ -31,35 +32,42 @@ func (c Config) Resume(s message.Settings, format int) (message.Settings, error)
 	if format < message.RunsFormat && s.Runs != 0 {
 		return s, message.Errorf(message.InvalidArgument, "the cluster has data format %d, which does not support --runs; omit the option, or run `upgrade` first", format)
 	}
-	c.Nodes = 0
+	c.Nodes = 0 // skip the check of the number of nodes, which needs the launcher's state
 	return s, c.checkImmutable(&clusterState{Settings: s}, format)
 }
 
 // IgnoredReplicas returns a warning if c asks for other numbers of replicas than the running cluster has, and otherwise "".
 func (c Config) IgnoredReplicas(d *message.Directory) string {
-	owners, registers := cmp.Or(d.Replicas, d.Settings.Replicas), cmp.Or(d.RegisterReplicas, d.Registers.Replicas)
-	if cmp.Or(c.Replicas, owners) == owners && cmp.Or(c.RegisterReplicas, registers) == registers {
+	owners := cmp.Or(d.Replicas, d.Settings.Replicas)
+	registers := cmp.Or(d.RegisterReplicas, d.Registers.Replicas)
+	ownersMatch := c.Replicas == 0 || c.Replicas == owners
+	registersMatch := c.RegisterReplicas == 0 || c.RegisterReplicas == registers
+	if ownersMatch && registersMatch {
 		return ""
 	}
-	return fmt.Sprintf("the cluster keeps --replicas %d and --register-replicas %d, because these options apply only at creation; to change them, run `replicas COUNT`", owners, registers)
+	return fmt.Sprintf(
+		"the cluster keeps --replicas %d and --register-replicas %d, because these options apply only at creation; to change them, run `replicas COUNT`",
+		owners, registers)
 }
 
 // Origin returns how a launcher created the cluster that the node directory dir belongs to. It reads the node's copy of
 // cluster.json, or else the original in the parent directory. ok is false if there is neither.
 func Origin(dir string) (settings message.Settings, hosts []string, ok bool, err error) {
-	for _, in := range []string{dir, filepath.Dir(dir)} {
-		path := filepath.Join(in, clusterFile)
-		b, unread := os.ReadFile(path)
-		if errors.Is(unread, fs.ErrNotExist) {
+	for _, candidate := range []string{dir, filepath.Dir(dir)} {
+		path := filepath.Join(candidate, clusterFile)
+		b, readErr := os.ReadFile(path)
+		if errors.Is(readErr, fs.ErrNotExist) {
 			continue
 		}
-		if unread != nil {
-			err = message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, unread)
+		if readErr != nil {
+			err = message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, readErr)
 			continue
 		}
-		var k *clusterState
-		if k, err = decodeState(dir, path, b); err == nil {
-			return k.initialSettings(), k.Hosts, true, nil
+
+		var state *clusterState
+		state, err = decodeState(dir, path, b)
+		if err == nil {
+			return state.initialSettings(), state.Hosts, true, nil
 		}
 	}
 	return settings, nil, false, err

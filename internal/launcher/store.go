@@ -32,16 +32,20 @@ type clusterState struct {
 	Settings message.Settings `json:"settings"`
 	Made     int              `json:"made,omitempty"` // the data format at creation, if it has been upgraded since
 	Hosts    []string         `json:"hosts"`          // the hosts of the original nodes at creation, by ID
+
 	// Formed is set once startup has completed for the first time. From then on, every node must have files.
 	Formed       bool     `json:"formed"`
 	Incarnations []uint64 `json:"incarnations"` // of the original nodes, by ID
+
 	// Lost lists the nodes whose new incarnation the directory may not have recorded yet.
 	Lost []message.NodeID `json:"lost,omitempty"`
+
 	// Added lists the nodes that were added after creation, in order. Settings.Nodes, Hosts and Incarnations always cover just
 	// the original nodes, because every node computes the initial directory from them.
 	Added   []addedNode      `json:"added,omitempty"`
 	Leaving []message.NodeID `json:"leaving,omitempty"` // being drained for removal
 	Gone    []message.NodeID `json:"gone,omitempty"`    // permanently removed
+
 	// Restoring is set while `up --restore` has not finished. Older binaries refuse the unknown field.
 	Restoring bool `json:"restoring,omitempty"`
 }
@@ -118,14 +122,22 @@ func (k *clusterState) host(id message.NodeID) string {
 // check returns an error if the state is inconsistent.
 func (k *clusterState) check() error {
 	n := k.Settings.Nodes
-	if n < 1 || n > message.MaxNodes || len(k.Hosts) != n || len(k.Incarnations) != n {
+	validCount := 1 <= n && n <= message.MaxNodes
+	if !validCount || len(k.Hosts) != n || len(k.Incarnations) != n {
 		return fmt.Errorf("%d nodes, %d hosts, %d incarnations", n, len(k.Hosts), len(k.Incarnations))
 	}
+
 	for i, a := range k.Added {
-		if a.ID != message.NoNode && (int64(a.ID) < int64(n) || a.ID >= message.MaxNodes || k.findAdded(a.ID) != &k.Added[i]) {
+		if a.ID == message.NoNode {
+			continue
+		}
+		inRange := int64(a.ID) >= int64(n) && a.ID < message.MaxNodes
+		duplicate := k.findAdded(a.ID) != &k.Added[i]
+		if !inRange || duplicate {
 			return fmt.Errorf("invalid id %s in the list of added nodes", a.ID)
 		}
 	}
+
 	ids := k.ids()
 	for _, id := range slices.Concat(k.Lost, k.Leaving) {
 		if !slices.Contains(ids, id) {
@@ -150,6 +162,7 @@ func openStore(dir string) (*store, *clusterState, error) {
 	if dir == "" {
 		return &store{}, nil, nil
 	}
+
 	abs, err := filepath.Abs(dir)
 	if err == nil {
 		err = os.MkdirAll(abs, 0o700)
@@ -157,22 +170,27 @@ func openStore(dir string) (*store, *clusterState, error) {
 	if err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot use data directory %s: %v; choose a writable directory", dir, err)
 	}
+
 	s := &store{dir: abs, lock: flock.New(filepath.Join(abs, lockFile))}
-	ok, err := s.lock.TryLock()
-	if !ok && err == nil { // InUse holds the lock for a moment
+	locked, err := s.lock.TryLock()
+	if !locked && err == nil { // try once more, because InUse holds the lock for a moment
 		time.Sleep(50 * time.Millisecond)
-		ok, err = s.lock.TryLock()
+		locked, err = s.lock.TryLock()
 	}
 	if err != nil {
 		return nil, nil, message.Errorf(message.InvalidArgument, "cannot lock data directory %s: %v; choose a writable directory", dir, err)
 	}
-	if !ok {
-		return nil, nil, message.Errorf(message.InvalidArgument, "%s is in use by another dmalloc (process id %s); connect to it with `dmalloc shell --data DIR`, stop it with `dmalloc down --data DIR`, or choose another directory", dir, s.holder())
+	if !locked {
+		return nil, nil, message.Errorf(message.InvalidArgument,
+			"%s is in use by another dmalloc (process id %s); connect to it with `dmalloc shell --data DIR`, stop it with `dmalloc down --data DIR`, or choose another directory",
+			dir, s.holder())
 	}
+
 	found, err := s.read()
 	if err == nil {
 		// Write to the locked file in place, because a replacement file would not be locked.
-		err = os.WriteFile(s.lock.Path(), []byte(strconv.Itoa(os.Getpid())+"\n"), 0o600)
+		pid := strconv.Itoa(os.Getpid())
+		err = os.WriteFile(s.lock.Path(), []byte(pid+"\n"), 0o600)
 	}
 	if err != nil {
 		s.close()
@@ -185,7 +203,8 @@ func openStore(dir string) (*store, *clusterState, error) {
 func InUse(dir string) (pid string, used bool) {
 	s := &store{lock: flock.New(filepath.Join(dir, lockFile), flock.SetFlag(os.O_RDONLY))}
 	defer s.close()
-	if free, err := s.lock.TryRLock(); free || err != nil {
+	free, err := s.lock.TryRLock()
+	if free || err != nil {
 		return "", false
 	}
 	return s.holder(), true
@@ -193,9 +212,9 @@ func InUse(dir string) (pid string, used bool) {
 
 // holder returns the process ID in the lock file, or "unknown".
 func (s *store) holder() string {
-	b, err := os.ReadFile(s.lock.Path())
-	pid, bad := strconv.Atoi(strings.TrimSpace(string(b)))
-	if err != nil || bad != nil {
+	b, readErr := os.ReadFile(s.lock.Path())
+	pid, parseErr := strconv.Atoi(strings.TrimSpace(string(b)))
+	if readErr != nil || parseErr != nil {
 		return "unknown"
 	}
 	return strconv.Itoa(pid)
@@ -215,6 +234,7 @@ func (s *store) read() (*clusterState, error) {
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err)
 	}
+
 	k, err := decodeState(s.dir, path, b)
 	if message.CodeOf(err) == message.Corrupt {
 		if c := newestCopy(s.dir); c != nil {
@@ -227,6 +247,7 @@ func (s *store) read() (*clusterState, error) {
 
 // decodeState parses and validates cluster.json or a copy of it. dir and path are used only in errors.
 func decodeState(dir, path string, b []byte) (*clusterState, error) {
+	// Check the format first, because the strict decoding below would reject the new fields of a later format as corrupt.
 	var version struct {
 		Settings struct{ Version int }
 	}
@@ -238,8 +259,11 @@ func decodeState(dir, path string, b []byte) (*clusterState, error) {
 		return nil, corruptFileError(path, err)
 	}
 	if v := version.Settings.Version; v < message.OldestFormat || v > DataVersion {
-		return nil, message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc supports formats %d to %d; use the version that wrote the data, or choose another directory", dir, v, message.OldestFormat, DataVersion)
+		return nil, message.Errorf(message.InvalidArgument,
+			"%s has data format %d, but this version of dmalloc supports formats %d to %d; use the version that wrote the data, or choose another directory",
+			dir, v, message.OldestFormat, DataVersion)
 	}
+
 	var k clusterState
 	if err := strictJSON(b, &k); err != nil {
 		return nil, corruptFileError(path, err)
@@ -264,20 +288,34 @@ func (s *store) checkEmpty() error {
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", s.dir, err)
 	}
+
 	for _, name := range names {
-		if name == lockFile || background.Owns(name) || name == clusterFile+".tmp" || strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock") {
+		if isHousekeepingFile(name) {
 			continue
 		}
-		if files, err := dataFiles(filepath.Join(s.dir, name)); strings.HasPrefix(name, "node-") && !errors.Is(err, syscall.ENOTDIR) {
-			if err == nil && len(files) == 0 {
-				_ = syscall.Rmdir(filepath.Join(s.dir, name)) // left by a failed start; a new volume stays
-				continue
-			}
-			return message.Errorf(message.Corrupt, "%s contains %s but no %s, which the nodes need in order to use their files; restore it from a backup or choose another directory", s.dir, name, clusterFile)
+
+		path := filepath.Join(s.dir, name)
+		files, err := dataFiles(path)
+		isNodeDir := strings.HasPrefix(name, "node-") && !errors.Is(err, syscall.ENOTDIR)
+		if !isNodeDir {
+			return message.Errorf(message.InvalidArgument,
+				"%s is not empty (it contains %s) and is not a dmalloc data directory; choose a new or empty directory",
+				s.dir, message.Quote(name))
 		}
-		return message.Errorf(message.InvalidArgument, "%s is not empty (it contains %s) and is not a dmalloc data directory; choose a new or empty directory", s.dir, message.Quote(name))
+		if err != nil || len(files) > 0 {
+			return message.Errorf(message.Corrupt,
+				"%s contains %s but no %s, which the nodes need in order to use their files; restore it from a backup or choose another directory",
+				s.dir, name, clusterFile)
+		}
+		_ = syscall.Rmdir(path) // left by a failed start; this fails for the mount point of a new volume, which stays
 	}
 	return nil
+}
+
+// isHousekeepingFile reports whether an entry of a data directory is a lock, a log or a temporary file, and so holds no data.
+func isHousekeepingFile(name string) bool {
+	isAgentLock := strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock")
+	return name == lockFile || background.Owns(name) || name == clusterFile+".tmp" || isAgentLock
 }
 
 // encode returns the contents of cluster.json.
@@ -315,6 +353,7 @@ func (s *store) removeClusterFile() {
 	}
 }
 
+// close unlocks the data directory.
 func (s *store) close() {
 	if s.lock != nil {
 		_ = s.lock.Unlock()
@@ -323,10 +362,13 @@ func (s *store) close() {
 
 // StoredSettings returns the settings of the cluster in a data directory, or false if there is none or it is unfinished.
 func StoredSettings(dir string) (message.Settings, bool, error) {
-	if _, err := os.Stat(filepath.Join(dir, clusterFile)); errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil {
+	_, err := os.Stat(filepath.Join(dir, clusterFile))
+	if errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil {
 		return message.Settings{}, false, nil
 	}
-	k, err := (&store{dir: dir}).read()
+
+	s := &store{dir: dir}
+	k, err := s.read()
 	if err != nil || k == nil || k.Restoring {
 		return message.Settings{}, false, err
 	}

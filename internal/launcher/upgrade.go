@@ -19,7 +19,8 @@ func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 	if err := l.storeFormat(DataVersion); err != nil {
 		return 0, err
 	}
-	if format, err = directory.Raise(ctx); err != nil {
+	format, err = directory.Raise(ctx)
+	if err != nil {
 		return 0, fmt.Errorf("upgrade the data format: %w", err)
 	}
 	return format, nil
@@ -33,7 +34,9 @@ func (l *Launcher) storeFormat(format int) error {
 	if before.Settings.Version >= format {
 		return nil
 	}
-	l.state.Made, l.state.Settings.Version = before.initialSettings().Version, format
+
+	l.state.Made = before.initialSettings().Version
+	l.state.Settings.Version = format
 	err := l.save()
 	if err != nil {
 		l.state = before

@@ -18,7 +18,7 @@ const (
 	DefaultHTTPPort = 8000
 
 	portStep  = 100 // how far a range moves if one of its ports is taken
-	portTries = 10
+	portTries = 10  // how many ranges are tried
 )
 
 // usualPorts applies Config.DefaultPorts. If a port is in use, it shifts both ranges together until all their ports are free, and
@@ -32,19 +32,25 @@ func (c *Config) usualPorts(nodes int) {
 			return // the free ports of other hosts are unknown
 		}
 	}
-	step := (nodes + portStep - 1) / portStep * portStep
-	var taken int
+
+	step := (nodes + portStep - 1) / portStep * portStep // nodes, rounded up to a multiple of portStep
+	var taken int                                        // the first port that was found in use
 	for try := range portTries {
-		port, http := DefaultPort+try*step, DefaultHTTPPort+try*step
-		if http+nodes > 65536 || port < DefaultHTTPPort && port+nodes > DefaultHTTPPort {
+		port := DefaultPort + try*step
+		http := DefaultHTTPPort + try*step
+		beyondLastPort := http+nodes > 65536
+		reachesHTTPPorts := port < DefaultHTTPPort && port+nodes > DefaultHTTPPort
+		if beyondLastPort || reachesHTTPPorts {
 			break
 		}
+
 		busy := firstTaken(port, nodes)
 		if busy == 0 {
 			busy = firstTaken(http, nodes)
 		}
 		if busy == 0 {
-			c.Port, c.HTTP = port, net.JoinHostPort("127.0.0.1", strconv.Itoa(http))
+			c.Port = port
+			c.HTTP = net.JoinHostPort("127.0.0.1", strconv.Itoa(http))
 			if taken != 0 {
 				c.Notice(fmt.Sprintf("port %d is in use; using message ports from %d and HTTP ports from %d instead", taken, port, http))
 			}
@@ -63,7 +69,10 @@ func firstTaken(first, count int) int {
 			l, err := localhost.Listen(net.JoinHostPort(host, strconv.Itoa(port)))
 			if err == nil {
 				_ = l.Close()
-			} else if errors.Is(err, syscall.EADDRINUSE) || host == "127.0.0.1" {
+				continue
+			}
+			// Any other error on ::1 is taken to mean that the machine has no IPv6.
+			if errors.Is(err, syscall.EADDRINUSE) || host == "127.0.0.1" {
 				return port
 			}
 		}

@@ -18,9 +18,13 @@ func (l *Launcher) Directory() *message.Directory {
 			d.Nodes = append(d.Nodes, message.Node{ID: message.NodeID(len(d.Nodes))})
 		}
 		n := d.Node(s.ID)
-		n.Host, n.Address, n.HTTP, n.Incarnation = s.Host, s.Address, s.HTTP, s.Incarnation
+		n.Host = s.Host
+		n.Address = s.Address
+		n.HTTP = s.HTTP
+		n.Incarnation = s.Incarnation
 		known[s.ID] = true
 	}
+
 	for i := range d.Nodes {
 		d.Nodes[i].Gone = !known[d.Nodes[i].ID]
 	}
@@ -42,7 +46,15 @@ func (l *Launcher) Nodes(context.Context) ([]client.Node, error) {
 	states := l.States()
 	nodes := make([]client.Node, len(states))
 	for i, s := range states {
-		nodes[i] = client.Node{ID: s.ID, State: s.State, Pid: s.Pid, Address: s.Address, HTTP: s.HTTP, Host: s.Host, Work: s.Work}
+		nodes[i] = client.Node{
+			ID:      s.ID,
+			State:   s.State,
+			Pid:     s.Pid,
+			Address: s.Address,
+			HTTP:    s.HTTP,
+			Host:    s.Host,
+			Work:    s.Work,
+		}
 	}
 	return nodes, nil
 }

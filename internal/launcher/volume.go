@@ -19,18 +19,26 @@ import (
 // systemNames and systemPrefixes name what file systems, storage servers and desktops create by themselves.
 var (
 	systemNames = []string{
-		"lost+found", "aquota.user", "aquota.group", "quota.user", "quota.group", ".zfs", ".snapshot", ".snapshots", "~snapshot", // file systems
-		"@eaDir", "#recycle", "#snapshot", "@Recycle", ".etc", // storage servers
-		".DS_Store", ".fseventsd", ".Spotlight-V100", ".TemporaryItems", ".DocumentRevisions-V100", ".localized", ".metadata_never_index", // macOS
-		"System Volume Information", "$RECYCLE.BIN", "Thumbs.db", "desktop.ini", // Windows
-		".directory", ".hidden", ".keep", ".gitkeep", // Linux desktops, and placeholders
+		// File systems.
+		"lost+found", "aquota.user", "aquota.group", "quota.user", "quota.group", ".zfs", ".snapshot", ".snapshots", "~snapshot",
+		// Storage servers.
+		"@eaDir", "#recycle", "#snapshot", "@Recycle", ".etc",
+		// macOS.
+		".DS_Store", ".fseventsd", ".Spotlight-V100", ".TemporaryItems", ".DocumentRevisions-V100", ".localized",
+		".metadata_never_index",
+		// Windows.
+		"System Volume Information", "$RECYCLE.BIN", "Thumbs.db", "desktop.ini",
+		// Linux desktops, and placeholders.
+		".directory", ".hidden", ".keep", ".gitkeep",
 	}
 	systemPrefixes = []string{".Trash", "._", ".nfs", ".fuse_hidden"}
 )
 
+// isSystemFile reports whether a name matches systemNames, ignoring case, or systemPrefixes.
 func isSystemFile(name string) bool {
-	return slices.ContainsFunc(systemNames, func(s string) bool { return strings.EqualFold(s, name) }) ||
-		slices.ContainsFunc(systemPrefixes, func(p string) bool { return strings.HasPrefix(name, p) })
+	sameName := func(systemName string) bool { return strings.EqualFold(systemName, name) }
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	return slices.ContainsFunc(systemNames, sameName) || slices.ContainsFunc(systemPrefixes, hasPrefix)
 }
 
 // isForeign reports whether an entry of dir is a system file, or something that moveAside has put there.
@@ -49,6 +57,7 @@ func dataFiles(dir string) (names []string, err error) {
 	return names, err
 }
 
+// asideSuffix, followed by a number, is appended to the name of a directory that is moved aside.
 const asideSuffix = ".lost-"
 
 // unusedName returns the first of path.lost-1, path.lost-2, … that does not exist.
@@ -64,40 +73,48 @@ func unusedName(path string) string {
 // moveAside renames a node's directory to unusedName(base), and returns the new name. The files of a mount point move into a subdirectory.
 func moveAside(dir, base string) (to string, err error) {
 	to = unusedName(base)
-	if err := os.Rename(dir, to); !errors.Is(err, unix.EBUSY) {
+	err = os.Rename(dir, to)
+	if !errors.Is(err, unix.EBUSY) {
 		return to, err
 	}
+
+	// dir is a mount point.
 	to = unusedName(filepath.Join(dir, filepath.Base(dir)))
 	names, err := dataFiles(dir)
-	if err == nil {
-		err = os.Mkdir(to, 0o700)
+	if err != nil {
+		return to, err
+	}
+	if err := os.Mkdir(to, 0o700); err != nil {
+		return to, err
 	}
 	for _, name := range names {
-		if err == nil {
-			err = os.Rename(filepath.Join(dir, name), filepath.Join(to, name))
+		if err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name)); err != nil {
+			return to, err
 		}
 	}
-	return to, err
+	return to, nil
 }
 
 // removeFiles deletes a node's directory. A mount point and its system files stay.
 func removeFiles(dir string) error {
-	err := os.RemoveAll(dir)
-	if names, unreadable := dataFiles(dir); unreadable == nil && len(names) == 0 {
+	removeErr := os.RemoveAll(dir)
+	remaining, err := dataFiles(dir)
+	if err == nil && len(remaining) == 0 {
 		return nil
 	}
-	return err
+	return removeErr
 }
 
 // VolatileWarning returns a warning if a data directory, or a node's directory in it, is stored in memory, and else "".
 func VolatileWarning(dir string) string {
 	paths := []string{dir}
-	names, _ := dataFiles(dir) // whoever uses the directory reports errors
+	names, _ := dataFiles(dir) // the code that uses the directory reports errors
 	for _, name := range names {
 		if strings.HasPrefix(name, "node-") {
 			paths = append(paths, filepath.Join(dir, name))
 		}
 	}
+
 	for _, path := range paths {
 		if kind := platform.MemoryFileSystem(path); kind != "" {
 			return fmt.Sprintf("%s is on %s, which is stored in memory, so its data will be lost when the machine restarts; point --data to a directory on a disk", path, kind)

@@ -29,15 +29,22 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	if err != nil || l.cfg.LeaderlessOwners == nil {
 		return err
 	}
+
 	if err := l.verifySnapshots(ctx); err != nil {
 		return fmt.Errorf("node %s was not wiped: %w", id, err)
 	}
 	if why, _ := l.health(ctx).Needs(id); why != "" {
 		return message.Errorf(message.Unavailable, "node %s was not wiped: %s", id, why)
 	}
+
+	// Wait until the directory has a leader, provided that its owners are able to elect one.
 	ctx, cancel := context.WithTimeout(ctx, wipeElectionWait)
 	defer cancel()
-	for owners := l.cfg.LeaderlessOwners(ctx); len(owners) > 0; owners = l.cfg.LeaderlessOwners(ctx) {
+	for {
+		owners := l.cfg.LeaderlessOwners(ctx)
+		if len(owners) == 0 {
+			break
+		}
 		if err := l.checkMajority(id, owners); err != nil {
 			return err
 		}
@@ -45,6 +52,7 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 			break
 		}
 	}
+
 	switch err := ctx.Err(); err {
 	case nil:
 		return nil
@@ -72,11 +80,12 @@ func (l *Launcher) health(ctx context.Context) (r health.Report) {
 
 // awaitCopies waits until a wiped node has fetched all that it can, so that the next node can be wiped.
 func (l *Launcher) awaitCopies(ctx context.Context, id message.NodeID, progress func(string)) error {
+	isSilent := func(n health.Node) bool { return n.ID == id && n.State == "silent" }
 	for {
 		r := l.health(ctx)
 		if text := r.Copying(id); text != "" {
 			progress(text)
-		} else if !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ID == id && n.State == "silent" }) {
+		} else if !slices.ContainsFunc(r.Nodes, isSilent) { // a node that does not answer may still be copying
 			return ctx.Err()
 		}
 		if !wait.Sleep(ctx, wipeCheckInterval) {
@@ -89,18 +98,26 @@ func (l *Launcher) awaitCopies(ctx context.Context, id message.NodeID, progress 
 func (l *Launcher) checkMajority(id message.NodeID, owners []message.NodeID) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	intact, stopped := len(owners), 0
+
+	intact := len(owners) // the owners that would have their files
+	stopped := 0          // those of them that are not running
 	for _, m := range l.nodes {
+		if !slices.Contains(owners, m.id) {
+			continue
+		}
+		wiped := m.id == id || slices.Contains(l.state.Lost, m.id)
+		corrupt := m.state == Dead && message.CodeOf(m.failure) == message.Corrupt
 		switch {
-		case !slices.Contains(owners, m.id):
-		case m.id == id || slices.Contains(l.state.Lost, m.id) || m.state == Dead && message.CodeOf(m.failure) == message.Corrupt:
+		case wiped || corrupt:
 			intact--
 		case m.state == Dead || m.state == Paused:
 			stopped++
 		}
 	}
+
+	running := intact - stopped
 	switch {
-	case 2*(intact-stopped) > len(owners):
+	case 2*running > len(owners):
 		return nil
 	case 2*intact > len(owners):
 		return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no majority; first `revive` or `resume` the nodes that still have their files", id)
@@ -117,8 +134,9 @@ func (l *Launcher) recordedIncarnation(ctx context.Context, id message.NodeID) u
 	if err != nil {
 		return 0
 	}
-	if d, err := registry.Directory(ctx); err == nil && d.Node(id) != nil {
-		return d.Node(id).Incarnation
+	d, err := registry.Directory(ctx)
+	if err != nil || d.Node(id) == nil {
+		return 0
 	}
-	return 0
+	return d.Node(id).Incarnation
 }

@@ -11,7 +11,7 @@ import (
 
 var zoneName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-// CheckZone rejects an invalid name of a zone.
+// CheckZone returns an error unless name is a valid name for a zone (a group of hosts that may fail together).
 func CheckZone(name string) error {
 	if !zoneName.MatchString(name) {
 		return message.Errorf(message.InvalidArgument, "invalid zone %s: expected up to 63 letters, digits, dots, hyphens and underscores, such as eu-west-1a", message.Quote(name))
@@ -34,21 +34,23 @@ func (c Config) zonesOf(hosts []string) (zones []string) {
 	for _, host := range hosts {
 		zones = append(zones, c.zoneOf(host))
 	}
-	if slices.Max(zones) == "" {
+	if slices.Max(zones) == "" { // no host has a zone
 		return nil
 	}
 	return zones
 }
 
-// cutZone splits the argument of AddNode into a host and a zone, which must agree with the hostfile.
+// cutZone splits the argument of AddNode, "HOST" or "HOST zone=NAME", into a host and a zone, which must agree with the hostfile.
 func (l *Launcher) cutZone(where string) (host, zone string, err error) {
 	host, zone, found := strings.Cut(where, " zone=")
 	if !found {
 		return host, "", nil
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch listed := cmp.Or(l.cfg.zoneOf(host), zone); {
+	listed := cmp.Or(l.cfg.zoneOf(host), zone)
+	switch {
 	case host == "":
 		err = message.Errorf(message.InvalidArgument, "a zone requires a host; also name the host of the new node")
 	case listed != zone:

@@ -26,24 +26,30 @@ func Start(note string) (report []byte, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot locate the dmalloc binary: %w", err)
 	}
+
 	cmd := exec.Command(program, os.Args[1:]...)
 	cmd.Env = append(os.Environ(), childVariable+"="+note)
-	cmd.Stdin, cmd.Stderr, cmd.SysProcAttr = os.Stdin, os.Stderr, &syscall.SysProcAttr{Setsid: true}
+	cmd.Stdin = os.Stdin
+	cmd.Stderr = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("cannot start the launcher: %w", err)
 	}
+
 	read := make(chan []byte, 1)
 	go func() { // ends when the child is ready or has exited
 		b, _ := io.ReadAll(out)
 		read <- b
 	}()
+
 	select {
 	case report = <-read:
 		if len(report) > 0 {
@@ -53,6 +59,8 @@ func Start(note string) (report []byte, err error) {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		<-read
 	}
+
+	// The child has exited without a report, or has been told to stop.
 	if err := cmd.Wait(); err != nil {
 		return nil, err
 	}
@@ -61,8 +69,8 @@ func Start(note string) (report []byte, err error) {
 
 // Child is the process that Start has started.
 type Child struct {
-	Note      string
-	inherited []int
+	Note      string   // the argument of Start
+	inherited []int    // the caller's descriptors besides the standard streams, which Ready closes
 	stdin     *os.File // descriptor 0, which this reference protects from the finalizer
 }
 
@@ -73,17 +81,24 @@ func Started() *Child {
 		return nil
 	}
 	_ = os.Unsetenv(childVariable)
+
 	// The reader of standard error may leave early, as head does. Unlike Ignore, Notify does not affect the processes started later.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	// Whoever reads os.Stdin may close it, but descriptor 0 must not be reused before Ready replaces it.
+
+	// The code that reads os.Stdin may close it, but descriptor 0 must not be reused before Ready replaces it. Give it a copy.
 	if fd, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 3); err == nil {
-		c.stdin, os.Stdin = os.Stdin, os.NewFile(uintptr(fd), os.Stdin.Name())
+		c.stdin = os.Stdin
+		os.Stdin = os.NewFile(uintptr(fd), os.Stdin.Name())
 	}
-	// The caller's other descriptors may be input, as in --hostfile <(…). Later they would keep its pipes and locks open.
+
+	// Keep the caller's other descriptors until Ready, because they may be input, as in --hostfile <(…). After that they would only
+	// keep the caller's pipes and locks open.
 	entries, _ := os.ReadDir("/dev/fd")
 	for _, e := range entries {
 		fd, _ := strconv.Atoi(e.Name())
-		if flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0); fd > 2 && err == nil && flags&unix.FD_CLOEXEC == 0 {
+		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
+		inherited := err == nil && flags&unix.FD_CLOEXEC == 0 // Go opens its own descriptors with FD_CLOEXEC
+		if fd > 2 && inherited {
 			unix.CloseOnExec(fd)
 			c.inherited = append(c.inherited, fd)
 		}
@@ -98,19 +113,22 @@ func (c *Child) Ready(report []byte) error {
 		return err
 	}
 	defer null.Close()
+
 	if c.stdin != nil {
 		_ = os.Stdin.Close()
 	}
 	for _, fd := range c.inherited {
 		_ = unix.Close(fd)
 	}
-	// A write to descriptor 1 would end this process if the caller is gone.
+
+	// Write the report to a copy of descriptor 1. If the caller is gone, a write to 1 itself would end this process with SIGPIPE.
 	parent, err := unix.FcntlInt(1, unix.F_DUPFD_CLOEXEC, 3)
 	if err != nil {
 		return err
 	}
 	out := os.NewFile(uintptr(parent), "parent")
 	defer out.Close()
+
 	for fd := range 3 {
 		if err := unix.Dup2(int(null.Fd()), fd); err != nil {
 			return err

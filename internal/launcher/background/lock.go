@@ -52,8 +52,8 @@ type Claim struct {
 	dir *os.Root
 
 	mu        sync.Mutex
-	published []byte
-	withdrawn bool
+	published []byte // the current contents of the record file
+	withdrawn bool   // Publish does nothing from now on
 }
 
 // NewClaim claims a directory that the caller has already locked. The claim lasts until the process ends, so that Stop returns
@@ -69,24 +69,30 @@ func NewClaim(ctx context.Context, dir string) (_ *Claim, err error) {
 			err = message.Errorf(message.InvalidArgument, "cannot lock %s: %v", filepath.Join(dir, lockFile), err)
 		}
 	}()
+
 	if err := root.Remove(recordFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	if err := root.WriteFile(lockFile, []byte(platform.BootID()), 0o600); err != nil {
 		return nil, err
 	}
+
 	// A bare descriptor has no finalizer that would close it.
 	fd, err := unix.Open(filepath.Join(dir, lockFile), unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
+
+	// The previous launcher holds this lock until its process has ended, so retry for a while.
 	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 	for {
-		if err = unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err == nil {
+		err = unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
+		if err == nil {
 			return &Claim{dir: root}, nil
 		}
-		if busy := errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES); !busy || !wait.Sleep(ctx, pollInterval) {
+		busy := errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES)
+		if !busy || !wait.Sleep(ctx, pollInterval) {
 			_ = unix.Close(fd)
 			return nil, err
 		}
@@ -101,6 +107,7 @@ func (c *Claim) Publish(r Record) error {
 	if c.withdrawn || slices.Equal(b, c.published) {
 		return nil
 	}
+
 	err := atomicfile.WriteFile(c.dir.OpenFile, recordFile, b, atomicfile.Options{Rename: c.dir.Rename, NoSync: true})
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", filepath.Join(c.dir.Name(), recordFile), err)
@@ -109,7 +116,7 @@ func (c *Claim) Publish(r Record) error {
 	return nil
 }
 
-// Withdraw deletes the record for good.
+// Withdraw deletes the record, and keeps it from being published again.
 func (c *Claim) Withdraw() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,14 +133,16 @@ func openLock(dir string) (f *os.File, pid int, err error) {
 	if err != nil {
 		return nil, 0, message.Errorf(message.Forbidden, "cannot look for a launcher: %v; run the command as the user who started the cluster", err)
 	}
-	if pid, err = holder(f); err != nil {
+	pid, err = holder(f)
+	if err != nil {
 		_ = f.Close()
 		return nil, 0, err
 	}
 	return f, pid, nil
 }
 
-// holder returns the process that has locked f. The ID is not positive if the process is invisible from here.
+// holder returns the ID of the process that has locked f. The ID is not positive if the process is on another machine or in another
+// PID namespace.
 func holder(f *os.File) (pid int, err error) {
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil {
@@ -152,6 +161,7 @@ func Find(dir string) (r Record, err error) {
 		return r, err
 	}
 	defer f.Close()
+
 	path := filepath.Join(dir, recordFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -173,27 +183,34 @@ func Stop(ctx context.Context, dir string) error {
 		return err
 	}
 	defer f.Close()
-	if boot, _ := io.ReadAll(io.LimitReader(f, 1024)); pid <= 0 || string(boot) != platform.BootID() {
+
+	bootID, _ := io.ReadAll(io.LimitReader(f, 1024))
+	elsewhere := pid <= 0 || string(bootID) != platform.BootID()
+	if elsewhere {
 		return message.Errorf(message.Unsupported, "the launcher of %s runs on another machine or in another container; run `dmalloc down` there", dir)
 	}
+
 	running := func() bool {
-		now, err := holder(f)
-		return err == nil && now == pid
+		current, err := holder(f)
+		return err == nil && current == pid
 	}
 	p, err := os.FindProcess(pid)
 	if err != nil {
 		return err
 	}
 	defer p.Release()
+
 	// On Linux, p now refers to one process even if its ID is reused. Check that this process is the launcher.
 	if running() {
-		if err := p.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		err := p.Signal(syscall.SIGTERM)
+		if err != nil && !errors.Is(err, os.ErrProcessDone) {
 			return message.Errorf(message.Forbidden, "cannot signal the launcher (process %d): %v; run the command as the user who started the cluster", pid, err)
 		}
 	}
 	if running() {
 		_ = p.Signal(syscall.SIGCONT) // in case it is suspended
 	}
+
 	for running() {
 		if !wait.Sleep(ctx, pollInterval) {
 			return message.Errorf(message.Timeout, "the launcher (process %d) is still stopping; run `dmalloc down` again to keep waiting", pid)

@@ -26,6 +26,7 @@ func (c *Claim) OpenLog() (*Log, error) {
 	return l, l.open()
 }
 
+// open opens the log file in place of the current one, and directs crash reports to it.
 func (l *Log) open() error {
 	f, err := l.dir.OpenFile(logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -38,13 +39,23 @@ func (l *Log) open() error {
 	return debug.SetCrashOutput(f, debug.CrashOptions{})
 }
 
+// Write appends to the log. It rotates the log first if p would make it exceed maxLog.
 func (l *Log) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if info, err := l.file.Stat(); err == nil && info.Size()+int64(len(p)) > maxLog {
-		if l.dir.Rename(logFile, logFile+".1") != nil || l.open() != nil {
-			_ = l.file.Truncate(0) // keep the bound even so
+	info, err := l.file.Stat()
+	if err == nil && info.Size()+int64(len(p)) > maxLog {
+		if err := l.rotate(); err != nil {
+			_ = l.file.Truncate(0) // stay within the limit anyway
 		}
 	}
 	return l.file.Write(p)
+}
+
+// rotate makes the current file the previous one, and starts a new file. l.mu is held.
+func (l *Log) rotate() error {
+	if err := l.dir.Rename(logFile, logFile+".1"); err != nil {
+		return err
+	}
+	return l.open()
 }
