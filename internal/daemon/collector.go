@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// collector configures the process's garbage collector. The runtime collects without pause while the live heap is near or above
+// collector configures the process's garbage collector. The runtime collects continuously while the live heap is near or above
 // its soft memory limit, so collector raises the limit as far as is necessary to leave space for some garbage.
 type collector struct {
 	// ballast keeps the garbage collector from running all the time while the heap is small. It is never touched, so it takes no
@@ -27,6 +27,7 @@ const (
 	runtimeMargin = 3
 )
 
+// processCollector returns the process's only collector, and creates it on first use.
 var processCollector = sync.OnceValue(func() *collector {
 	c := &collector{ballast: make([]byte, 64<<20), limit: math.MaxInt64}
 	c.afterCollection()
@@ -50,16 +51,34 @@ func (c *collector) afterCollection() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.applyLimit()
-	runtime.AddCleanup(new(*byte), (*collector).afterCollection, c) // objects without pointers may share an allocation
+
+	// The cleanup of an unreachable object runs after the next collection. The object is a pointer, because small objects without
+	// pointers may share an allocation with live ones.
+	runtime.AddCleanup(new(*byte), (*collector).afterCollection, c)
 }
 
 // applyLimit passes the limit to the runtime. c.mu is held.
 func (c *collector) applyLimit() {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/memory/classes/total:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/gc/scan/heap:bytes"},
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"},
+	}
 	metrics.Read(samples)
-	value := func(i int) uint64 { return samples[i].Value.Uint64() }
-	live, scanned, overhead := value(0), value(1), value(2)-value(3)-value(4)-value(5)
-	least := overhead + (live+max(live/liveDivisor, scanned/scanDivisor))*100/(100-runtimeMargin)
-	debug.SetMemoryLimit(int64(min(max(c.limit, least), math.MaxInt64)))
+	live := samples[0].Value.Uint64()
+	scanned := samples[1].Value.Uint64()
+	total := samples[2].Value.Uint64()
+	released := samples[3].Value.Uint64()
+	free := samples[4].Value.Uint64()
+	objects := samples[5].Value.Uint64()
+
+	overhead := total - released - free - objects // stacks, metadata and fragmentation
+	garbage := max(live/liveDivisor, scanned/scanDivisor)
+	needed := overhead + (live+garbage)*100/(100-runtimeMargin)
+
+	limit := max(c.limit, needed)
+	debug.SetMemoryLimit(int64(min(limit, math.MaxInt64)))
 }

@@ -11,11 +11,12 @@ import (
 	"dmalloc/message"
 )
 
-// A copy of a data directory lacks the votes and writes that the original recorded later. The directory refuses a boot number
-// that does not grow, but that is too weak for a service: every restart raises the number, until a copy has overtaken the
-// original. So a node compares the cluster's record with the last start that these files have announced (DAEMON5).
+// A copy of a data directory lacks the votes and writes that the original recorded later, so it must not run. The directory refuses
+// a boot number that does not increase, but that is not enough under a service manager: every restart raises the copy's number,
+// until it has overtaken the original's. A node therefore compares the cluster's record with the last start that these files have
+// announced (DAEMON5).
 
-// starts is the part of join.json that tells a data directory from its older copies.
+// starts is the part of join.json that distinguishes a data directory from its older copies.
 type starts struct {
 	Boot      uint64 `json:"boot,omitempty"`      // of the last start without a launcher
 	Announced uint64 `json:"announced,omitempty"` // the last boot number that may have been sent to the directory
@@ -42,6 +43,7 @@ func (s *standalone) refuseCopy(ctx context.Context) error {
 	if s.me.Outdated {
 		return s.outdatedError()
 	}
+
 	own, err := s.certificate(s.me.ID)
 	if err != nil {
 		return err
@@ -49,9 +51,14 @@ func (s *standalone) refuseCopy(ctx context.Context) error {
 	prober := discovery.Prober{TLS: client.Options{Certs: own}.TLS(), Guard: s.guard, Keys: s.keys()}
 	addresses := slices.Concat(s.seeds(), s.me.Known)
 	slices.Sort(addresses)
-	for _, a := range s.askMembers(ctx, prober, slices.Compact(addresses)) {
-		if n := a.Report.Node; n.ID == s.me.ID && n.Incarnation == s.me.Incarnation {
-			return message.Errorf(message.InvalidArgument, "%s holds the files of node %s, which is already running at %s; do not copy a data directory, but start a new node with an empty one", s.Node.Dir, n.ID, a.Address)
+	addresses = slices.Compact(addresses)
+
+	for _, a := range s.askMembers(ctx, prober, addresses) {
+		n := a.Report.Node
+		if n.ID == s.me.ID && n.Incarnation == s.me.Incarnation {
+			return message.Errorf(message.InvalidArgument,
+				"%s holds the files of node %s, which is already running at %s; do not copy a data directory, but start a new node with an empty one",
+				s.Node.Dir, n.ID, a.Address)
 		}
 		for _, recorded := range a.Report.Recorded {
 			if err := s.compare(recorded); err != nil {
@@ -62,19 +69,29 @@ func (s *standalone) refuseCopy(ctx context.Context) error {
 	return nil
 }
 
-// askMembers returns the answers of this cluster's members.
-func (s *standalone) askMembers(ctx context.Context, prober discovery.Prober, addresses []string) (members []founding.Answer) {
+// askMembers probes the addresses concurrently, and returns the answers of this cluster's members.
+func (s *standalone) askMembers(
+	ctx context.Context,
+	prober discovery.Prober,
+	addresses []string,
+) (members []founding.Answer) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers := make(chan founding.Answer, len(addresses))
 	for _, address := range addresses {
 		go func() { answers <- prober.Probe(ctx, address) }() // the loop below waits for it
 	}
+
 	for range addresses {
-		if a := <-answers; a.Report != nil && a.Report.Cluster == s.me.Settings.Cluster {
-			if members = append(members, a); len(members) == 1 {
-				defer time.AfterFunc(stragglerTime, cancel).Stop()
-			}
+		a := <-answers
+		isMember := a.Report != nil && a.Report.Cluster == s.me.Settings.Cluster
+		if !isMember {
+			continue
+		}
+		members = append(members, a)
+		if len(members) == 1 {
+			stragglers := time.AfterFunc(stragglerTime, cancel)
+			defer stragglers.Stop()
 		}
 	}
 	return members
@@ -85,21 +102,29 @@ func (s *standalone) compare(recorded message.Node) error {
 	s.mu.Lock()
 	own := message.Node{ID: s.me.ID, Incarnation: s.me.Incarnation, Boot: s.me.Announced}
 	s.mu.Unlock()
-	if recorded.ID != own.ID || recorded.Gone || discovery.Compare(recorded, own) <= 0 {
+
+	sameNode := recorded.ID == own.ID && !recorded.Gone
+	outdated := sameNode && discovery.Compare(recorded, own) > 0
+	if !outdated {
 		return nil
 	}
+
 	if err := s.update(func(m *membership) { m.Outdated = true }); err != nil {
 		s.Log.Warn("failed to mark the data directory as outdated", "error", err)
 	}
 	return s.outdatedError()
 }
 
-// beforeAnnouncing is node.Config.CheckLastStart.
+// beforeAnnouncing implements node.Config.CheckLastStart. It refuses outdated files, and otherwise saves the boot number that the
+// node is about to announce.
 func (s *standalone) beforeAnnouncing(recorded message.Node) error {
 	if err := s.compare(recorded); err != nil {
 		return err
 	}
-	return s.update(func(m *membership) { m.Boot, m.Announced = m.current, m.current })
+	return s.update(func(m *membership) {
+		m.Boot = m.current
+		m.Announced = m.current
+	})
 }
 
 func (s *standalone) outdatedError() error {

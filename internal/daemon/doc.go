@@ -10,10 +10,13 @@
 // A standalone node stores the outcome in join.json (membership.go). With that file, it starts immediately, and package
 // discovery looks for the others.
 //
+// An empty node is one whose data directory belongs to no cluster yet. Its nonce is a random number that identifies that
+// directory. A node's boot number counts its starts. "The directory" by itself is the replicated cluster metadata.
+//
 //	DAEMON1  The nonce is synced before the node answers anybody, and its ID and incarnation before it creates a log.
-//	DAEMON2  A node whose join.json says that it has run does not start without its other files. It would vote again
-//	    without its log.
-//	DAEMON3  A node with data never exits because its peers are away.
+//	DAEMON2  A node whose join.json says that it has run does not start without its other files. Without its log, it
+//	    could vote twice in a Raft term.
+//	DAEMON3  A node with data never exits because its peers are unreachable.
 //	DAEMON4  A node that joined a cluster with tokens does not start without tokens.
 //	DAEMON5  A node stores a boot number before it announces that start. If the directory has a later one, the files are an
 //	    older copy, and never start again (copies.go).

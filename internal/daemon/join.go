@@ -24,17 +24,21 @@ const (
 // join handles --join. A new node must be admitted. A member only checks that the cluster is still its own and copies
 // its settings. If no node answers, the member starts with its stored settings (DAEMON3).
 func (s *standalone) join(ctx context.Context) error {
-	member, limit, preferred := s.me.ID != message.NoNode, joinTime, message.NodeID(0)
+	member := s.me.ID != message.NoNode
+	timeout := joinTime
+	preferred := message.NodeID(0)
 	if member {
-		limit, preferred = checkTime, s.me.ID
+		timeout = checkTime
+		preferred = s.me.ID
 	}
 	own, _, err := s.provisional(preferred)
 	if err != nil {
 		return err
 	}
-	short, cancel := context.WithTimeout(ctx, limit)
+
+	short, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	c, at, err := s.connect(short, own)
+	c, address, err := s.connect(short, own)
 	if err != nil {
 		if !member || message.CodeOf(err) == message.Forbidden {
 			return err
@@ -46,26 +50,30 @@ func (s *standalone) join(ctx context.Context) error {
 		return nil
 	}
 	defer c.Close()
-	if err := s.followGuard(short, at, own); err != nil {
+	if err := s.followGuard(short, address, own); err != nil {
 		return err
 	}
+
 	d, err := c.Directory(short)
 	if !member {
 		if err != nil {
 			return err
 		}
 		var record *founding.Record
-		if r := (discovery.Prober{TLS: own.TLS(), Keys: s.keys()}).Probe(short, at).Report; r != nil {
-			record = r.Record
+		prober := discovery.Prober{TLS: own.TLS(), Keys: s.keys()}
+		if report := prober.Probe(short, address).Report; report != nil {
+			record = report.Record
 		}
 		if err := s.admit(short, c, d, record); err != nil {
-			return fmt.Errorf("join the cluster at %s: %w", at, err)
+			return fmt.Errorf("join the cluster at %s: %w", address, err)
 		}
 		return nil
 	}
+
 	if s.me.Settings.Cluster != d.Settings.Cluster {
-		return message.Errorf(message.InvalidArgument, "%s belongs to node %s of cluster %s, but the node at %s is in cluster %s; choose another directory, or join through a node of the original cluster",
-			s.Node.Dir, s.me.ID, s.me.Settings.Cluster, at, d.Settings.Cluster)
+		return message.Errorf(message.InvalidArgument,
+			"%s belongs to node %s of cluster %s, but the node at %s is in cluster %s; choose another directory, or join through a node of the original cluster",
+			s.Node.Dir, s.me.ID, s.me.Settings.Cluster, address, d.Settings.Cluster)
 	}
 	if n := d.Node(s.me.ID); n != nil && n.Gone {
 		return s.removedError()
@@ -75,25 +83,31 @@ func (s *standalone) join(ctx context.Context) error {
 	return nil
 }
 
-// connect tries the addresses of --join, and then those that were known at the last start.
+// connect tries the addresses of --join, and then those that were known at the last start. It also returns the address of the node
+// that answered. If both attempts fail, it returns the error of the first.
 func (s *standalone) connect(ctx context.Context, own client.Options) (*client.Conn, string, error) {
-	c, at, err := s.Connect(ctx, strings.Join(s.Join, ","), own)
+	c, address, err := s.Connect(ctx, strings.Join(s.Join, ","), own)
 	if err != nil && len(s.me.Known) > 0 {
-		if c, at, err := s.Connect(ctx, strings.Join(s.me.Known, ","), own); err == nil {
-			return c, at, nil
+		knownConn, knownAddress, knownErr := s.Connect(ctx, strings.Join(s.me.Known, ","), own)
+		if knownErr == nil {
+			return knownConn, knownAddress, nil
 		}
 	}
-	return c, at, err
+	return c, address, err
 }
 
 // admit asks the directory to assign this node a new ID.
-func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Directory, record *founding.Record) (err error) {
+func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Directory, record *founding.Record) error {
+	// Predict the ID: the next unused one, unless an earlier attempt was already admitted.
 	me := s.me
-	me.ID, me.Memory = message.NodeID(len(d.Nodes)), s.Settings.Memory
-	if i := slices.IndexFunc(d.Nodes, func(n message.Node) bool { return n.Key == me.Key }); i >= 0 {
+	me.ID = message.NodeID(len(d.Nodes))
+	me.Memory = s.Settings.Memory
+	hasOurKey := func(n message.Node) bool { return n.Key == me.Key }
+	if i := slices.IndexFunc(d.Nodes, hasOurKey); i >= 0 {
 		me.ID = d.Nodes[i].ID
 	}
 	me.adopt(d, record)
+
 	// IDs are never reused, so refuse what is known to fail before taking one.
 	if _, err := s.settingsFor(me); err != nil {
 		return err
@@ -101,15 +115,26 @@ func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Direc
 	if _, err := s.certificate(me.ID); err != nil {
 		return err
 	}
+
 	if err := s.me.save(s.Node.Dir); err != nil { // DAEMON1
 		return err
 	}
-	if me.ID, err = c.Admit(ctx, message.Node{ID: message.NoNode, Host: s.Host, Zone: s.Node.Zone, Memory: me.Memory, Key: me.Key}); err != nil {
+	var err error
+	me.ID, err = c.Admit(ctx, message.Node{
+		ID:     message.NoNode,
+		Host:   s.Host,
+		Zone:   s.Node.Zone,
+		Memory: me.Memory,
+		Key:    me.Key,
+	})
+	if err != nil {
 		return err
 	}
-	if s.found, err = c.Directory(ctx); err != nil {
+	s.found, err = c.Directory(ctx)
+	if err != nil {
 		return err
 	}
+
 	s.me = me
 	s.Log.Info("joined the cluster as a new node", "cluster", me.Settings.Cluster, "node", me.ID)
 	return s.me.save(s.Node.Dir)
@@ -122,7 +147,8 @@ func (m *membership) adopt(d *message.Directory, record *founding.Record) {
 		m.Record = *record
 	} else {
 		m.Record = founding.Record{Settings: d.Settings}
-		for _, n := range d.Nodes[:min(d.Settings.Nodes, len(d.Nodes))] {
+		founders := d.Nodes[:min(d.Settings.Nodes, len(d.Nodes))]
+		for _, n := range founders {
 			m.Hosts = append(m.Hosts, n.Host)
 		}
 	}
@@ -131,8 +157,11 @@ func (m *membership) adopt(d *message.Directory, record *founding.Record) {
 
 // follow copies the data format, and the settings that may change at each start, from a member's directory.
 func (m *membership) follow(d *message.Directory) {
-	to, from := &m.Settings, d.Settings
-	to.ReplaceAfter, to.Cache, to.WriteBack, to.Runs, to.Acks = from.ReplaceAfter, from.Cache, from.WriteBack, from.Runs, from.Acks
+	m.Settings.ReplaceAfter = d.Settings.ReplaceAfter
+	m.Settings.Cache = d.Settings.Cache
+	m.Settings.WriteBack = d.Settings.WriteBack
+	m.Settings.Runs = d.Settings.Runs
+	m.Settings.Acks = d.Settings.Acks
 	m.format = d.Format()
 }
 
@@ -142,11 +171,13 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 	if own.Certs != nil {
 		return nil
 	}
+
 	t, err := transport.New(transport.Config{Self: message.NoNode, Keys: s.keys()})
 	if err != nil {
 		return err
 	}
 	defer t.Close()
+
 	peer, err := t.Identify(ctx, address)
 	switch {
 	case err != nil:
@@ -155,12 +186,16 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 		if s.guard != nil {
 			s.Log.Warn("the cluster has no tokens, so --token-file protects only this node's HTTP port; start the cluster with --token-file to protect the message ports")
 		}
-		s.guard, s.me.Guarded = nil, false
+		s.guard = nil
+		s.me.Guarded = false
 		return nil
 	case peer.Guard == nil && len(s.guard.Keys()) == 0:
 		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token with full access)", address)
 	}
-	s.guard, s.me.Guarded = auth.NewGuard(slices.Concat(s.Node.Tokens, peer.Guard.Tokens())), true
+
+	tokens := slices.Concat(s.Node.Tokens, peer.Guard.Tokens())
+	s.guard = auth.NewGuard(tokens)
+	s.me.Guarded = true
 	if s.Node.Tokens == nil {
 		s.Node.Tokens = peer.Guard.Tokens()
 	}
@@ -169,19 +204,25 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 
 // awaitGuard waits until it can fetch the cluster's tokens from a peer (DAEMON4).
 func (s *standalone) awaitGuard(ctx context.Context) error {
-	for waiting := (progress{s: s}); s.Node.Certs == ""; {
+	if s.Node.Certs != "" {
+		return nil
+	}
+
+	waiting := progress{s: s}
+	for {
 		for _, address := range slices.Concat(s.seeds(), s.me.Known) {
 			if address == s.ports.messages.Addr().String() {
 				continue
 			}
-			if err := s.followGuard(ctx, address, client.Options{}); message.CodeOf(err) != message.Unavailable {
+			err := s.followGuard(ctx, address, client.Options{})
+			if message.CodeOf(err) != message.Unavailable {
 				return err
 			}
 		}
+
 		waiting.report("the cluster requires tokens, and no peer is up to share them; --token-file lets this node start first", false)
 		if !wait.Sleep(ctx, longestPause) {
 			return ctx.Err()
 		}
 	}
-	return nil
 }

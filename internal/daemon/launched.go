@@ -21,111 +21,81 @@ import (
 // faults from in, and writes events to out. It reports an error as an event, and also returns it.
 func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufio.Reader, out io.Writer) error {
 	limitThreads(cfg.Spill)
-	tell := func(e launcher.Event) { _ = json.NewEncoder(out).Encode(e) }
-	fail := func(err error) error {
-		tell(launcher.Event{Event: launcher.Failed, Code: message.CodeOf(err).String(), Message: err.Error()})
-		return Failure{err}
-	}
+	l := &launcherLink{in: in, out: out}
 	if err := cfg.Guarded(); err != nil {
-		_ = fail(err)
-		return err
+		_ = l.fail(err)
+		return err // not a Failure, because the configuration is invalid
 	}
 	own, err := loadCertificate(cfg.Certs, cfg.ID)
 	if err != nil {
-		return fail(fmt.Errorf("--certs: %w", err))
+		return l.fail(fmt.Errorf("--certs: %w", err))
 	}
-	at, err := openPorts("node "+cfg.ID.String(), cfg.Listen, cfg.HTTPListen, cfg.Advertise)
+
+	// Report this node's addresses, and wait for those of the others.
+	ports, err := openPorts("node "+cfg.ID.String(), cfg.Listen, cfg.HTTPListen, cfg.Advertise)
 	if err != nil {
-		return fail(err)
+		return l.fail(err)
 	}
-	tell(launcher.Event{Event: launcher.Listening, Address: at.messages.Addr().String(), HTTP: at.http.Addr().String()})
-	failPower := node.WatchPower(cfg.Dir, cfg.Temporary)
-	// next reads the next line that is not a power failure.
-	next := func() (launcher.NodeInput, error) {
-		line, err := readLauncherInput(in)
-		if err == nil && line.PowerFails {
-			if err := failPower(); err != nil {
-				_ = fail(err)
-			}
-			_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-			select {}
-		}
-		return line, err
-	}
-	first, err := next()
+	l.send(launcher.Event{
+		Event:   launcher.Listening,
+		Address: ports.messages.Addr().String(),
+		HTTP:    ports.http.Addr().String(),
+	})
+	l.failPower = node.WatchPower(cfg.Dir, cfg.Temporary)
+	first, err := l.receive()
 	if err != nil {
-		return fail(fmt.Errorf("wait for peer addresses: %w", err))
+		return l.fail(fmt.Errorf("wait for peer addresses: %w", err))
 	}
+
 	guard := auth.NewGuard(cfg.Tokens)
-	c := p.nodeConfig(cfg, at, own, guard)
-	c.Peers, c.Faults = first.Peers.Peers, injected(first.Peers)
-	work := make(chan string, 1)
-	c.Progress = func(text string) {
-		select {
-		case work <- text:
-		default: // the launcher is not reading
-		}
-	}
-	go func() { // ends with the process: nothing else can end a write that the launcher does not read
-		for text := range work {
-			tell(launcher.Event{Event: launcher.Advanced, Message: text})
-		}
-	}()
+	c := p.nodeConfig(cfg, ports, own, guard)
+	c.Peers = first.Peers.Peers
+	c.Faults = injected(first.Peers)
+	c.Progress = l.progressReporter()
 	n, err := node.Start(c)
 	if err != nil {
-		return fail(err)
+		return l.fail(err)
 	}
 	defer n.Close()
+
 	var pipe *launcher.Pipe
 	if cfg.ForwardRequests {
 		pipe = launcher.NewPipe()
 		n.SetLauncher(pipe.Call)
 		go func() { // ends with the process: nothing else can end a write that the launcher does not read
 			for e := range pipe.Events() {
-				tell(e)
+				l.send(e)
 			}
 		}()
 	} else {
 		n.SetLauncher(nil)
 	}
-	byHand := cfg.Control == "" && !cfg.ForwardRequests
-	if byHand {
-		defer openControlSocket(cfg, at, guard).Close()
+
+	// A node whose configuration a user has supplied has no host agent to open its control socket, and outlives its input.
+	startedByUser := cfg.Control == "" && !cfg.ForwardRequests
+	if startedByUser {
+		socket := openControlSocket(cfg, ports, guard)
+		defer socket.Close()
 	}
-	took := func(p launcher.Peers) { tell(launcher.Event{Event: launcher.Faulted, FaultVersion: p.FaultVersion}) }
-	took(first.Peers)
-	ended := make(chan error, 1)
-	go func() { // ends with standard input, which ends with the process or its launcher
-		for {
-			line, err := next()
-			if err != nil {
-				ended <- err
-				return
-			}
-			if line.Answer != nil && pipe != nil {
-				pipe.DeliverReply(*line.Answer)
-				continue
-			}
-			n.SetPeers(line.Peers.Peers, line.Down)
-			n.SetFaults(injected(line.Peers))
-			took(line.Peers)
-		}
-	}()
+
+	l.acknowledgeFaults(first.Peers)
+	inputEnded := make(chan error, 1)
+	go func() { inputEnded <- l.applyInput(n, pipe) }() // ends with standard input, which ends with the process or its launcher
 	ready := make(chan error, 1)
 	go func() { ready <- n.Ready(ctx) }() // ends with ctx
+
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case err := <-n.Failed():
-			return fail(err)
+			return l.fail(err)
 		case err := <-ready:
 			if err == nil {
-				tell(launcher.Event{Event: launcher.Ready})
+				l.send(launcher.Event{Event: launcher.Ready})
 			}
-		case err := <-ended:
-			if errors.Is(err, io.EOF) && byHand {
-				ended = nil
+		case err := <-inputEnded:
+			if errors.Is(err, io.EOF) && startedByUser {
 				continue
 			}
 			return nil // the launcher is gone
@@ -133,7 +103,77 @@ func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufi
 	}
 }
 
-// injected returns the faults that a line of peers has for this node.
+// launcherLink is a node's end of its connection to the launcher, which exchanges lines of JSON.
+type launcherLink struct {
+	in        *bufio.Reader
+	out       io.Writer
+	failPower func() error // drops the node's unsynced data; set before the first receive
+}
+
+// send writes an event. It ignores errors, because the end of the input shows that the launcher is gone.
+func (l *launcherLink) send(e launcher.Event) {
+	_ = json.NewEncoder(l.out).Encode(e)
+}
+
+// fail reports an error to the launcher, and returns it as a Failure.
+func (l *launcherLink) fail(err error) error {
+	l.send(launcher.Event{Event: launcher.Failed, Code: message.CodeOf(err).String(), Message: err.Error()})
+	return Failure{err}
+}
+
+// acknowledgeFaults tells the launcher that the node has applied the faults in p.
+func (l *launcherLink) acknowledgeFaults(p launcher.Peers) {
+	l.send(launcher.Event{Event: launcher.Faulted, FaultVersion: p.FaultVersion})
+}
+
+// receive reads the launcher's next line. If that asks for a power failure, receive kills the process and does not return.
+func (l *launcherLink) receive() (launcher.NodeInput, error) {
+	line, err := readLauncherInput(l.in)
+	if err == nil && line.PowerFails {
+		if err := l.failPower(); err != nil {
+			_ = l.fail(err)
+		}
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+		select {}
+	}
+	return line, err
+}
+
+// progressReporter returns a function that reports the progress of a long-running task to the launcher, and never blocks.
+func (l *launcherLink) progressReporter() func(text string) {
+	work := make(chan string, 1)
+	go func() { // ends with the process: nothing else can end a write that the launcher does not read
+		for text := range work {
+			l.send(launcher.Event{Event: launcher.Advanced, Message: text})
+		}
+	}()
+	return func(text string) {
+		select {
+		case work <- text:
+		default: // the launcher is not reading
+		}
+	}
+}
+
+// applyInput passes the launcher's peer lists and faults to n, and its replies to pipe, which may be nil. It returns the error that
+// ends the input.
+func (l *launcherLink) applyInput(n *node.Node, pipe *launcher.Pipe) error {
+	for {
+		line, err := l.receive()
+		if err != nil {
+			return err
+		}
+		if line.Answer != nil && pipe != nil {
+			pipe.DeliverReply(*line.Answer)
+			continue
+		}
+		n.SetPeers(line.Peers.Peers, line.Down)
+		n.SetFaults(injected(line.Peers))
+		l.acknowledgeFaults(line.Peers)
+	}
+}
+
+// injected returns the injected faults that a peer list carries for this node.
 func injected(p launcher.Peers) faults.View {
 	if p.Faults == nil {
 		return faults.View{}

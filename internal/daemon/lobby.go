@@ -20,25 +20,34 @@ import (
 // lobby serves the ports of a node that has no cluster yet. It answers the peers' surveys and a supervisor's probes, and
 // tells clients what the node is waiting for.
 type lobby struct {
-	report    founding.Report
-	step      atomic.Pointer[founding.Step] // the last one
+	report    founding.Report               // what the node tells its peers about itself
+	step      atomic.Pointer[founding.Step] // the outcome of the latest survey
 	transport *transport.Transport
 	http      *http.Server
 	tasks     sync.WaitGroup
 }
 
-// openLobby begins to answer. id is that of the certificate in o.
+// openLobby starts to serve the node's ports. id is the node that the certificate in o was issued for.
 func (s *standalone) openLobby(report founding.Report, id message.NodeID, o client.Options) (*lobby, error) {
 	l := &lobby{report: report}
 	l.step.Store(&founding.Step{Why: "it is looking for its peers"})
+
 	messages, err := s.ports.messages.duplicate()
 	if err != nil {
 		return nil, err
 	}
-	if l.transport, err = transport.New(transport.Config{Self: id, Listener: messages, TLS: o.TLS(), Guard: s.guard, Handle: l.handle}); err != nil {
+	l.transport, err = transport.New(transport.Config{
+		Self:     id,
+		Listener: messages,
+		TLS:      o.TLS(),
+		Guard:    s.guard,
+		Handle:   l.handle,
+	})
+	if err != nil {
 		_ = messages.Close()
 		return nil, err
 	}
+
 	pages, err := s.ports.http.duplicate()
 	if err != nil {
 		_ = l.transport.Close()
@@ -47,25 +56,34 @@ func (s *standalone) openLobby(report founding.Report, id message.NodeID, o clie
 	if o.Certs != nil {
 		pages = tls.NewListener(pages, o.Certs.Server())
 	}
-	l.http = &http.Server{Handler: http.HandlerFunc(serveProbes), ReadTimeout: 5 * time.Second, WriteTimeout: 5 * time.Second, ErrorLog: log.New(io.Discard, "", 0)}
+	l.http = &http.Server{
+		Handler:      http.HandlerFunc(serveProbes),
+		ReadTimeout:  5 * time.Second,
+		WriteTimeout: 5 * time.Second,
+		ErrorLog:     log.New(io.Discard, "", 0),
+	}
 	l.http.SetKeepAlivesEnabled(false)             // the next request may be for the node
 	l.tasks.Go(func() { _ = l.http.Serve(pages) }) // ends with close
 	return l, nil
 }
 
+// handle answers a peer's survey, and refuses every other request.
 func (l *lobby) handle(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
-	report, step := l.report, l.step.Load()
+	report := l.report
+	step := l.step.Load()
 	if m.Op != message.PEER {
 		reply(m.Answer(message.Unavailable, "the node has no cluster yet: "+step.Why))
 		return
 	}
+
 	a := m.Answer(message.Done, "")
 	report.Seen = step.Seen
 	a.Data = message.JSON(report)
 	reply(a)
 }
 
-// serveProbes checks no token, so it reveals nothing about the peers.
+// serveProbes answers HTTP requests: the node is alive, but not ready. It checks no token, so it must reveal
+// nothing about the peers.
 func serveProbes(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
@@ -73,6 +91,7 @@ func serveProbes(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, `{"ok":true}`)
 		return
 	}
+
 	w.Header().Set("Retry-After", "1")
 	w.WriteHeader(http.StatusServiceUnavailable)
 	fmt.Fprintf(w, `{"error":{"code":%q,"message":"not ready: the node has no cluster yet; its log says what it is waiting for"}}`+"\n", message.Unavailable)
@@ -83,7 +102,7 @@ func (l *lobby) close() {
 	_ = l.transport.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	if l.http.Shutdown(ctx) != nil {
+	if err := l.http.Shutdown(ctx); err != nil {
 		_ = l.http.Close()
 	}
 	l.tasks.Wait()
@@ -95,8 +114,8 @@ const repeatAfter = time.Minute
 // progress reports what a node is waiting for, without filling the log.
 type progress struct {
 	s    *standalone
-	last string
-	at   time.Time
+	last string    // the reason that was logged last
+	at   time.Time // when that was
 }
 
 // report logs the reason why, unless it was logged recently. conflict means that the operator has to act.
@@ -104,7 +123,9 @@ func (p *progress) report(why string, conflict bool) {
 	if why == p.last && time.Since(p.at) < repeatAfter {
 		return
 	}
-	p.last, p.at = why, time.Now()
+
+	p.last = why
+	p.at = time.Now()
 	if conflict {
 		p.s.Log.Error("cannot form a cluster", "reason", why)
 	} else {

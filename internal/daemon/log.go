@@ -54,15 +54,16 @@ type logHandler struct {
 	slog.Handler
 	launched bool
 	repeats  *repeats // nil keeps every line
-	part     string
-	attrs    string // of WithAttrs, as a part of the key for repeats
+	part     string   // the attribute "part", which names the component that logs
+	attrs    string   // all attributes from WithAttrs, for the key that identifies a repeated line
 }
 
 func (h *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	next := *h
 	next.Handler = h.Handler.WithAttrs(attrs)
 	for _, a := range attrs {
-		if next.attrs += " " + a.String(); a.Key == "part" {
+		next.attrs += " " + a.String()
+		if a.Key == "part" {
 			next.part = a.Value.String()
 		}
 	}
@@ -75,15 +76,21 @@ func (h *logHandler) WithGroup(name string) slog.Handler {
 	return &next
 }
 
+// level returns the level at which a record is logged. It demotes the warnings that would be noise.
 func (h *logHandler) level(level slog.Level) slog.Level {
 	switch {
 	case level != slog.LevelWarn:
-	case h.launched && (h.part == events.Part || h.part == audit.Part):
+	case h.launched && h.logsEvents():
 		return slog.LevelInfo // they would bury the cause of a failure, and the launcher reports events itself
 	case !h.launched && strings.HasPrefix(h.part, "raft/"):
 		return slog.LevelDebug // Dragonboat warns about every vote and every message to a node that is down
 	}
 	return level
+}
+
+// logsEvents reports whether h belongs to the event log or the audit log.
+func (h *logHandler) logsEvents() bool {
+	return h.part == events.Part || h.part == audit.Part
 }
 
 func (h *logHandler) Enabled(ctx context.Context, level slog.Level) bool {
@@ -92,8 +99,9 @@ func (h *logHandler) Enabled(ctx context.Context, level slog.Level) bool {
 
 func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
 	r.Level = h.level(r.Level)
+
 	// Events are changes, so none is a repetition. Package audit limits its own lines.
-	if h.repeats != nil && r.Level >= slog.LevelWarn && h.part != events.Part && h.part != audit.Part {
+	if h.repeats != nil && r.Level >= slog.LevelWarn && !h.logsEvents() {
 		key := r.Message + h.attrs
 		r.Attrs(func(a slog.Attr) bool {
 			key += " " + a.String()
@@ -123,17 +131,22 @@ type repeats struct {
 	seen map[string]*repeat
 }
 
+// repeat is the history of one line.
 type repeat struct {
-	logged, last time.Time
-	dropped      int
+	logged  time.Time // when it was last logged
+	last    time.Time // when it last occurred
+	dropped int       // occurrences since it was last logged
 }
 
 // admit reports whether a line is to be logged, and how often it has been dropped since the last time.
 func (p *repeats) admit(key string, now time.Time) (dropped int, keep bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if r := p.seen[key]; r != nil {
-		if now.Sub(r.last) < repeatGap && now.Sub(r.logged) < remindEvery {
+		recurring := now.Sub(r.last) < repeatGap
+		reminderDue := now.Sub(r.logged) >= remindEvery
+		if recurring && !reminderDue {
 			r.last = now
 			r.dropped++
 			return 0, false
@@ -154,8 +167,10 @@ func CaptureStderr(log *slog.Logger) error {
 		return fmt.Errorf("capture standard error: %w", err)
 	}
 	os.Stderr = w
+
 	go func() { // ends with the process
-		for lines := bufio.NewReader(r); ; {
+		lines := bufio.NewReader(r)
+		for {
 			line, _, err := lines.ReadLine() // a long line comes in pieces
 			if err != nil {
 				return

@@ -45,15 +45,21 @@ type membership struct {
 func readMembership(dir string) (membership, error) {
 	var nonce [8]byte
 	_, _ = rand.Read(nonce[:]) // it never fails
-	m := membership{Key: binary.LittleEndian.Uint64(nonce[:]) | 1, ID: message.NoNode}
-	if launcher.IsLauncherDirectory(dir) {
-		return m, message.Errorf(message.InvalidArgument, "%s holds a whole cluster of `dmalloc up`; pass the directory of one node, such as %s", dir, filepath.Join(dir, "node-0"))
+	m := membership{
+		Key: binary.LittleEndian.Uint64(nonce[:]) | 1, // never 0
+		ID:  message.NoNode,
 	}
+	if launcher.IsLauncherDirectory(dir) {
+		return m, message.Errorf(message.InvalidArgument,
+			"%s holds a whole cluster of `dmalloc up`; pass the directory of one node, such as %s", dir, filepath.Join(dir, "node-0"))
+	}
+
 	stored, err := node.ReadStored(dir)
-	hasFiles := stored != nil
 	if err != nil {
 		return m, failureIfDisk(err, err)
 	}
+	hasFiles := stored != nil
+
 	path := filepath.Join(dir, membershipFile)
 	switch b, err := os.ReadFile(path); {
 	case errors.Is(err, fs.ErrNotExist):
@@ -61,28 +67,39 @@ func readMembership(dir string) (membership, error) {
 		return m, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err))
 	default:
 		m = membership{}
-		if err := text.UnmarshalJSON(b, &m); err != nil || m.Key == 0 {
+		err := text.UnmarshalJSON(b, &m)
+		if err != nil || m.Key == 0 {
 			return m, message.Errorf(message.InvalidArgument, "%s is corrupt (%v); restore it from a backup or choose another directory", path, err)
 		}
 	}
+
 	switch {
 	case m.Started && !hasFiles: // DAEMON2
-		return m, message.Errorf(message.Corrupt, "the files of node %s in %s are missing, except for %s; restore them, or run `revive %[1]s --wipe`", m.ID, dir, membershipFile)
+		return m, message.Errorf(message.Corrupt,
+			"the files of node %s in %s are missing, except for %s; restore them, or run `revive %[1]s --wipe`",
+			m.ID, dir, membershipFile)
 	case m.ID == message.NoNode && hasFiles: // a launcher has run this node
 		var ok bool
-		if m.Settings, m.Hosts, ok, err = launcher.Origin(dir); err == nil && !ok {
-			err = message.Errorf(message.Corrupt, "%s has the files of node %s, but neither %s nor cluster.json; restore that file, or run `revive %[2]s --wipe`", dir, stored.ID, membershipFile)
+		m.Settings, m.Hosts, ok, err = launcher.Origin(dir)
+		if err == nil && !ok {
+			err = message.Errorf(message.Corrupt,
+				"%s has the files of node %s, but neither %s nor cluster.json; restore that file, or run `revive %[2]s --wipe`",
+				dir, stored.ID, membershipFile)
 		}
 		m.ID = stored.ID
 	}
+
 	var boot uint64
 	if hasFiles {
-		m.Incarnation, m.format, boot = stored.Incarnation, stored.Format, stored.Boot
+		m.Incarnation = stored.Incarnation
+		m.format = stored.Format
+		boot = stored.Boot
 	}
 	m.starts = m.next(boot)
 	return m, err
 }
 
+// save replaces join.json in dir. It derives Known from Nodes.
 func (m membership) save(dir string) error {
 	if len(m.Nodes) > 0 {
 		m.Known = nil
@@ -92,6 +109,7 @@ func (m membership) save(dir string) error {
 			}
 		}
 	}
+
 	path := filepath.Join(dir, membershipFile)
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err == nil {
@@ -107,24 +125,43 @@ func (m membership) save(dir string) error {
 // which release deletes.
 func lockDirectory(dir string) (path string, release func(), err error) {
 	if dir == "" {
-		if path, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
-			return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", platform.ExplainSandbox(os.TempDir(), err)))
-		}
-		disk := powerfs.WatchTemporary(path)
-		return path, func() { disk.Close(); _ = os.RemoveAll(path) }, nil
+		return temporaryDirectory()
 	}
-	if path, err = filepath.Abs(dir); err == nil {
+
+	path, err = filepath.Abs(dir)
+	if err == nil {
 		err = os.MkdirAll(path, 0o700)
 	}
-	lock, got := flock.New(filepath.Join(path, "join.lock")), false
+	lock := flock.New(filepath.Join(path, "join.lock"))
+	locked := false
 	if err == nil {
-		got, err = lock.TryLock()
+		locked, err = lock.TryLock()
 	}
+
 	if err != nil {
-		return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot use the data directory: %v; choose a writable directory", platform.ExplainSandbox(path, err)))
+		explained := message.Errorf(message.InvalidArgument,
+			"cannot use the data directory: %v; choose a writable directory", platform.ExplainSandbox(path, err))
+		return "", nil, failureIfDisk(err, explained)
 	}
-	if !got {
+	if !locked {
 		return "", nil, message.Errorf(message.InvalidArgument, "%s is in use by another node; stop that node or choose another directory", path)
 	}
 	return path, func() { _ = lock.Unlock() }, nil
+}
+
+// temporaryDirectory creates a temporary data directory, which release deletes.
+func temporaryDirectory() (path string, release func(), err error) {
+	path, err = os.MkdirTemp("", "dmalloc-*")
+	if err != nil {
+		explained := message.Errorf(message.InvalidArgument,
+			"cannot create a temporary directory: %v; set TMPDIR or use --data", platform.ExplainSandbox(os.TempDir(), err))
+		return "", nil, failureIfDisk(err, explained)
+	}
+
+	disk := powerfs.WatchTemporary(path)
+	release = func() {
+		disk.Close()
+		_ = os.RemoveAll(path)
+	}
+	return path, release, nil
 }

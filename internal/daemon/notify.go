@@ -23,10 +23,10 @@ type Notifier struct {
 	log          *slog.Logger
 	readyTimeout time.Duration
 
-	mu       sync.Mutex // guards what follows, and orders the messages
-	timer    *time.Timer
-	ready    bool
-	stopping bool
+	mu       sync.Mutex  // guards what follows, and orders the messages
+	timer    *time.Timer // reports readiness after readyTimeout
+	ready    bool        // readiness has been reported
+	stopping bool        // Stopping has been called
 }
 
 // NewNotifier returns a notifier for the value of NOTIFY_SOCKET. If that is empty, the notifier does nothing.
@@ -34,7 +34,7 @@ func NewNotifier(socket string, log *slog.Logger) *Notifier {
 	return &Notifier{socket: socket, log: log, readyTimeout: startTimeout}
 }
 
-// Status is a [Config.Status]. It reports readiness when it is told to, or startTimeout after its first call.
+// Status implements [Config.Status]. It reports readiness when ready is set, or at the latest startTimeout after its first call.
 func (n *Notifier) Status(text string, ready bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -61,24 +61,31 @@ func (n *Notifier) Stopping() {
 	}
 }
 
-// statusLine keeps text on one line, because it may quote a peer, and a second line would be another assignment.
+// statusLine returns the STATUS line for text. It removes control characters, because text may quote a peer, and the service manager
+// would read a second line as another variable.
 func statusLine(text string) string {
 	runes := []rune(text)
-	return "STATUS=" + strings.Map(func(r rune) rune {
+	shortened := string(runes[:min(len(runes), maxStatus)])
+	controlToSpace := func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
 		}
 		return r
-	}, string(runes[:min(len(runes), maxStatus)])) + "\n"
+	}
+	return "STATUS=" + strings.Map(controlToSpace, shortened) + "\n"
 }
 
+// send sends lines to the service manager. If ready is set, it also reports readiness, but only once and not after Stopping. n.mu is
+// held.
 func (n *Notifier) send(lines string, ready bool) {
-	if ready = ready && !n.ready && !n.stopping; ready {
+	becomesReady := ready && !n.ready && !n.stopping
+	if becomesReady {
 		lines += "READY=1\n"
 	}
 	if n.socket == "" || lines == "" {
 		return
 	}
+
 	c, err := net.Dial("unixgram", n.socket) // package net handles the @ of an abstract socket
 	if err == nil {
 		defer c.Close()
@@ -89,5 +96,5 @@ func (n *Notifier) send(lines string, ready bool) {
 		n.log.Warn("cannot notify the service manager", "error", err)
 		return
 	}
-	n.ready = n.ready || ready
+	n.ready = n.ready || becomesReady
 }

@@ -26,27 +26,36 @@ const (
 	lookupTimeout = 3 * time.Second
 )
 
-// ParseAddress returns HOST:PORT in its canonical spelling, with the usual port if there is none.
+// ParseAddress returns HOST:PORT in its canonical spelling, with the default port if there is none.
 func ParseAddress(text string) (string, error) {
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
-		host, port = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"), strconv.Itoa(launcher.DefaultPort)
+		host = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
+		port = strconv.Itoa(launcher.DefaultPort)
 	}
-	number, err := strconv.ParseUint(port, 10, 16)
-	ip, notIP := netip.ParseAddr(host)
-	if notIP == nil {
+	number, portErr := strconv.ParseUint(port, 10, 16)
+
+	var validHost bool
+	if ip, err := netip.ParseAddr(host); err == nil {
 		host = ip.Unmap().String()
+		// An IPv6 zone may be any text, but with a bracket in it the result could not be split again.
+		validHost = !strings.ContainsAny(host, "[]")
 	} else {
 		host = strings.ToLower(host)
+		validHost = !strings.ContainsFunc(host, invalidInHostName)
 	}
-	strange := func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || strings.ContainsRune(".-_", r))
-	}
-	// An IPv6 zone may be any text, but with a bracket in it the result could not be split again.
-	if err != nil || strings.ContainsAny(host, "[]") || notIP != nil && strings.ContainsFunc(host, strange) {
+
+	if portErr != nil || !validHost {
 		return "", message.Errorf(message.InvalidArgument, "invalid address %s: expected HOST:PORT, such as alpha:%d", message.Quote(text), launcher.DefaultPort)
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(number, 10)), nil
+}
+
+// invalidInHostName reports whether r cannot occur in a lowercase host name.
+func invalidInHostName(r rune) bool {
+	letter := 'a' <= r && r <= 'z'
+	digit := '0' <= r && r <= '9'
+	return !letter && !digit && !strings.ContainsRune(".-_", r)
 }
 
 // ParsePeers parses the value of --peers, and sorts it. The founders' IDs are their positions in the result.
@@ -55,9 +64,11 @@ func ParsePeers(text string) ([]string, error) {
 	if len(peers) == 0 || len(peers) > message.MaxNodes {
 		return nil, message.Errorf(message.InvalidArgument, "the list has %d addresses, but needs 1 to %d, such as alpha:7000,beta:7000,gamma:7000", len(peers), message.MaxNodes)
 	}
+
 	for i, given := range peers {
 		var err error
-		if peers[i], err = ParseAddress(given); err != nil {
+		peers[i], err = ParseAddress(given)
+		if err != nil {
 			return nil, err
 		}
 		if !dialable(peers[i]) {
@@ -71,35 +82,47 @@ func ParsePeers(text string) ([]string, error) {
 	return peers, nil
 }
 
-func portOf(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }
+// portOf returns the port of HOST:PORT.
+func portOf(address string) string {
+	return address[strings.LastIndexByte(address, ':')+1:]
+}
 
+// dialable reports whether an address has a specific host and port, so that others can connect to it.
 func dialable(address string) bool {
 	return !unspecified(founding.HostOf(address)) && portOf(address) != "0"
 }
 
-func loopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
+// loopback reports whether a host is localhost or a loopback address. It resolves no names.
+func loopback(host string) bool {
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
 
-// placement is where a node listens, and what it is called.
-type placement struct{ listen, advertise, http, host string }
+// placement holds a node's addresses.
+type placement struct {
+	listen    string // where the message port listens
+	advertise string // where other nodes reach the message port
+	http      string // where the HTTP port listens
+	host      string // the default name of the node's failure domain
+}
 
 // place fills in the addresses that the configuration leaves open.
 func (s *standalone) place(ctx context.Context) (p placement, err error) {
-	for _, a := range []struct {
-		flag, given string
-		to          *string
-	}{{"--listen", s.Listen, &p.listen}, {"--advertise", s.Advertise, &p.advertise}} {
-		if a.given != "" {
-			if *a.to, err = ParseAddress(a.given); err != nil {
-				return p, message.Errorf(message.InvalidArgument, "%s: %v", a.flag, err)
-			}
-		}
+	p.listen, err = parseAddressFlag("--listen", s.Listen)
+	if err != nil {
+		return p, err
+	}
+	p.advertise, err = parseAddressFlag("--advertise", s.Advertise)
+	if err != nil {
+		return p, err
 	}
 	if p.advertise != "" && !dialable(p.advertise) {
-		return p, message.Errorf(message.InvalidArgument, "invalid --advertise %s: expected the specific HOST:PORT at which other nodes can reach this node", s.Advertise)
+		return p, message.Errorf(message.InvalidArgument,
+			"invalid --advertise %s: expected the specific HOST:PORT at which other nodes can reach this node", s.Advertise)
 	}
 	if _, _, err := net.SplitHostPort(s.HTTP); s.HTTP != "" && err != nil {
 		return p, message.Errorf(message.InvalidArgument, "invalid --http %s: expected HOST:PORT, such as 127.0.0.1:8000", s.HTTP)
 	}
+
 	if len(s.Peers) > 0 {
 		p.advertise, err = s.ownEntry(ctx, p.listen, p.advertise)
 	} else if p.advertise == "" {
@@ -109,47 +132,74 @@ func (s *standalone) place(ctx context.Context) (p placement, err error) {
 		return p, err
 	}
 	p.listen = bindAddress(ctx, p.listen, p.advertise)
-	p.host, p.http = founding.HostOf(p.advertise), cmp.Or(s.HTTP, "127.0.0.1:0")
+
+	p.host = founding.HostOf(p.advertise)
 	if loopback(p.host) {
 		p.host = "localhost"
 	} else if own, err := os.Hostname(); err == nil && len(s.Join) > 0 {
 		p.host = own
 	}
-	if port, _ := strconv.Atoi(portOf(p.listen)); s.HTTP == "" && len(s.Peers) > 0 && port+httpOffset <= 65535 {
-		p.http = net.JoinHostPort("127.0.0.1", strconv.Itoa(port+httpOffset))
+
+	// With --peers, the default HTTP port follows from the message port. Otherwise it is any free port.
+	p.http = cmp.Or(s.HTTP, "127.0.0.1:0")
+	messagePort, _ := strconv.Atoi(portOf(p.listen))
+	httpPort := messagePort + httpOffset
+	if s.HTTP == "" && len(s.Peers) > 0 && httpPort <= 65535 {
+		p.http = net.JoinHostPort("127.0.0.1", strconv.Itoa(httpPort))
 	}
 	return p, nil
+}
+
+// parseAddressFlag is ParseAddress for the value of a flag, which may be empty.
+func parseAddressFlag(flag, value string) (string, error) {
+	if value == "" {
+		return "", nil
+	}
+	address, err := ParseAddress(value)
+	if err != nil {
+		return "", message.Errorf(message.InvalidArgument, "%s: %v", flag, err)
+	}
+	return address, nil
 }
 
 // ownHost returns the founders' name for this machine, or "" if none of them runs here. It is usually an address, not the hostname.
 func ownHost(ctx context.Context, hosts []string, isLocal func(netip.Addr) bool) string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
+
 	for _, host := range hosts {
-		if all, _ := lookUp(ctx, host); !loopback(host) && slices.ContainsFunc(all, isLocal) {
+		addresses, _ := lookUp(ctx, host)
+		if !loopback(host) && slices.ContainsFunc(addresses, isLocal) {
 			return host
 		}
 	}
 	return ""
 }
 
-// bindAddress returns the address to listen on. A name is no good for that where it leads to loopback, as a Debian host's
-// own name does, or where it does not resolve yet, as a new pod's name does. Such a node listens on all interfaces.
+// bindAddress returns the address to listen on. A name is unsuitable if it resolves to loopback, as a Debian host's own name does,
+// or if it does not resolve yet, as with a new pod's name. The node then listens on all interfaces.
 func bindAddress(ctx context.Context, listen, advertise string) string {
-	on := cmp.Or(listen, advertise)
-	host := founding.HostOf(on)
-	ip, notIP := netip.ParseAddr(host)
+	explicit := listen != ""
+	address := cmp.Or(listen, advertise)
+	host := founding.HostOf(address)
+	ip, err := netip.ParseAddr(host)
+	isIP := err == nil
+
 	switch {
-	case unspecified(host) || loopback(host), notIP == nil && (listen != "" || localhost.Address(ip)):
-		return on
-	case notIP != nil && listen != "":
-		if all, err := lookUp(ctx, host); err == nil && !slices.ContainsFunc(all, netip.Addr.IsLoopback) {
-			return on
+	case unspecified(host) || loopback(host):
+		return address
+	case isIP && (explicit || localhost.Address(ip)):
+		return address
+	case !isIP && explicit:
+		resolved, err := lookUp(ctx, host)
+		if err == nil && !slices.ContainsFunc(resolved, netip.Addr.IsLoopback) {
+			return address
 		}
 	}
-	return ":" + portOf(on)
+	return ":" + portOf(address)
 }
 
+// lookUp resolves a host, with a time limit.
 func lookUp(ctx context.Context, host string) ([]netip.Addr, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -172,7 +222,9 @@ func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (st
 	case slices.Contains(s.Peers, listen):
 		return listen, nil
 	}
-	for waiting := (progress{s: s}); ; {
+
+	waiting := progress{s: s}
+	for {
 		mine, unresolved := localEntries(ctx, s.Peers, listen)
 		switch {
 		case len(mine) == 1:
@@ -184,35 +236,47 @@ func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (st
 		case len(unresolved) == 0:
 			return "", message.Errorf(message.InvalidArgument, "no entry of --peers %s is an address of this node; add it to the list, or name its entry with --advertise", list)
 		}
-		waiting.report(fmt.Sprintf("this node is not in --peers, unless it is one of the names that do not resolve (%s); --advertise avoids the lookup", strings.Join(unresolved, ", ")), false)
+
+		why := fmt.Sprintf("this node is not in --peers, unless it is one of the names that do not resolve (%s); --advertise avoids the lookup",
+			strings.Join(unresolved, ", "))
+		waiting.report(why, false)
 		if !wait.Sleep(ctx, time.Second) {
 			return "", ctx.Err()
 		}
 	}
 }
 
-// localEntries returns the peers that lead to listen, or to this machine if listen names no host.
+// localEntries returns the peers that resolve to listen, or to this machine if listen names no host. If it had to use the name
+// server, it also returns the names that do not resolve.
 func localEntries(ctx context.Context, peers []string, listen string) (mine, unresolved []string) {
 	ours := localhost.Address
 	if host := founding.HostOf(listen); !unspecified(host) {
 		bound, _ := lookUp(ctx, host)
 		ours = func(a netip.Addr) bool { return slices.Contains(bound, a) }
 	}
+
 	if listen != "" {
 		peers = slices.DeleteFunc(slices.Clone(peers), func(p string) bool { return portOf(p) != portOf(listen) })
 	}
+
 	// Try what needs no name server first: it is enough on most hosts, and cannot be slow.
 	for _, p := range peers {
 		host := founding.HostOf(p)
-		ip, notIP := netip.ParseAddr(host)
-		short, _, _ := strings.Cut(host, ".")
-		if notIP == nil && ours(ip) || notIP != nil && (localhost.Name(host) || localhost.Name(short)) {
+		var local bool
+		if ip, err := netip.ParseAddr(host); err == nil {
+			local = ours(ip)
+		} else {
+			short, _, _ := strings.Cut(host, ".")
+			local = localhost.Name(host) || localhost.Name(short)
+		}
+		if local {
 			mine = append(mine, p)
 		}
 	}
 	if len(mine) > 0 {
 		return mine, nil
 	}
+
 	for _, p := range peers {
 		all, err := lookUp(ctx, founding.HostOf(p))
 		if err != nil {
@@ -233,6 +297,7 @@ func (s *standalone) routeToCluster(ctx context.Context, listen string) (string,
 		}
 		return listen, nil
 	}
+
 	var failure error
 	for _, address := range slices.Concat(s.Join, s.me.Known) {
 		if u, err := url.Parse(address); err == nil && u.Host != "" {
@@ -242,6 +307,7 @@ func (s *standalone) routeToCluster(ctx context.Context, listen string) (string,
 		if err != nil {
 			return "", message.Errorf(message.InvalidArgument, "--join: %v; run `nodes` to list the addresses", err)
 		}
+
 		host := founding.HostOf(address)
 		if loopback(host) {
 			return net.JoinHostPort(host, "0"), nil
@@ -250,11 +316,16 @@ func (s *standalone) routeToCluster(ctx context.Context, listen string) (string,
 		c, err := dialer.DialContext(ctx, "udp", address) // sends nothing: the kernel only chooses a route
 		if err == nil {
 			defer c.Close()
-			return net.JoinHostPort(founding.HostOf(c.LocalAddr().String()), "0"), nil
+			source := founding.HostOf(c.LocalAddr().String())
+			return net.JoinHostPort(source, "0"), nil
 		}
-		failure = cmp.Or(failure, error(message.Errorf(message.Unavailable, "cannot reach a node at %s: %v", address, cause(err))))
+		if failure == nil {
+			failure = message.Errorf(message.Unavailable, "cannot reach a node at %s: %v", address, cause(err))
+		}
 	}
-	for _, n := range s.me.Nodes { // DAEMON3
+
+	// There is no route. A member still starts, on its last known address (DAEMON3).
+	for _, n := range s.me.Nodes {
 		if n.ID == s.me.ID && n.Address != "" {
 			return net.JoinHostPort(founding.HostOf(n.Address), "0"), nil
 		}

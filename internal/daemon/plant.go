@@ -24,7 +24,14 @@ func Plant(name string) error {
 	}
 
 	packages := []func(name string) bool{
-		owner.Plant, node.Plant, company.Plant, transport.Plant, client.Plant, launcher.Plant, logfile.Plant, disk.Plant,
+		owner.Plant,
+		node.Plant,
+		company.Plant,
+		transport.Plant,
+		client.Plant,
+		launcher.Plant,
+		logfile.Plant,
+		disk.Plant,
 	}
 	for _, plant := range packages {
 		if plant(name) {

@@ -13,6 +13,7 @@ type port struct {
 	advertised string
 }
 
+// address is a HOST:PORT that implements net.Addr.
 type address string
 
 func (a address) Network() string { return "tcp" }
@@ -43,22 +44,27 @@ func (p ports) close() {
 // openPorts opens the node's message port and HTTP port. If an address is a wildcard (all interfaces) and advertiseHost is not
 // empty, that port advertises advertiseHost as its host. nodeName identifies the node in error messages.
 func openPorts(nodeName, messageAddress, httpAddress, advertiseHost string) (p ports, err error) {
-	if p.messages, err = listen(nodeName, "messages", messageAddress, advertiseHost); err != nil {
+	p.messages, err = listen(nodeName, "messages", messageAddress, advertiseHost)
+	if err != nil {
 		return p, err
 	}
-	if p.http, err = listen(nodeName, "HTTP", httpAddress, advertiseHost); err != nil {
+	p.http, err = listen(nodeName, "HTTP", httpAddress, advertiseHost)
+	if err != nil {
 		_ = p.messages.Close()
 	}
 	return p, err
 }
 
+// listen opens one port, as described for openPorts. protocol is used only in errors.
 func listen(nodeName, protocol, listenAddress, advertiseHost string) (port, error) {
 	l, err := localhost.Listen(listenAddress)
 	if err != nil {
 		return port{}, message.Errorf(message.InvalidArgument, "%s cannot listen on %s for %s: %v", nodeName, listenAddress, protocol, cause(err))
 	}
-	p := port{l.(*net.TCPListener), l.Addr().String()}
-	if host, number, _ := net.SplitHostPort(p.advertised); advertiseHost != "" && unspecified(host) {
+
+	p := port{TCPListener: l.(*net.TCPListener), advertised: l.Addr().String()}
+	host, number, _ := net.SplitHostPort(p.advertised)
+	if advertiseHost != "" && unspecified(host) {
 		p.advertised = net.JoinHostPort(advertiseHost, number)
 	}
 	return p, nil

@@ -40,8 +40,8 @@ func (f Failure) Unwrap() error { return f.error }
 // failureIfDisk makes err a Failure if its cause is a disk that is full, read-only or failing, which may recover. A wrong path or
 // owner remains a mistake in the configuration (DAEMON6).
 func failureIfDisk(cause, err error) error {
-	for _, passing := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
-		if errors.Is(cause, passing) {
+	for _, transient := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
+		if errors.Is(cause, transient) {
 			return Failure{err}
 		}
 	}
@@ -60,13 +60,16 @@ func abortOnCrash() {
 
 // limitThreads sets GOMAXPROCS, unless the environment does.
 func limitThreads(spill string) {
-	if n, _ := strconv.Atoi(os.Getenv("GOMAXPROCS")); n <= 0 {
-		runtime.GOMAXPROCS(threadsFor(runtime.GOMAXPROCS(0), runtime.NumCPU(), spill != "")) // Go's default follows the cgroup's CPU limit
+	if n, _ := strconv.Atoi(os.Getenv("GOMAXPROCS")); n > 0 {
+		return
 	}
+	allowed := runtime.GOMAXPROCS(0) // Go's default follows the cgroup's CPU limit
+	threads := threadsFor(allowed, runtime.NumCPU(), spill != "")
+	runtime.GOMAXPROCS(threads)
 }
 
-// threadsFor returns the GOMAXPROCS of a node that may use some of a machine's processors. It is higher with --spill, because a
-// thread that is blocked in a page fault counts as running.
+// threadsFor returns the GOMAXPROCS of a node whose CPU quota is allowed, on a machine with the given number of processors. It is
+// higher with --spill, because a thread that is blocked in a page fault counts as running.
 func threadsFor(allowed, processors int, spill bool) int {
 	switch {
 	case !spill:
@@ -101,35 +104,81 @@ func loadCertificate(dir string, id message.NodeID) (*certs.Config, error) {
 // nodeConfig logs the start of a node, and returns the part of its configuration that does not depend on how it learns about
 // its peers.
 func (p Process) nodeConfig(c launcher.NodeConfig, at ports, own *certs.Config, guard *auth.Guard) node.Config {
-	p.Log.Info("starting node", "version", p.Version, "node", c.ID, "cluster", c.Settings.Cluster, "address", at.messages.Addr().String(),
-		"listen", at.messages.TCPListener.Addr().String(), "http", at.http.Addr().String(), "tls", own != nil, "data", c.Dir, "pid", os.Getpid())
-	if warning := MemoryWarning(os.DirFS("/"), cmp.Or(c.Memory, c.Settings.Memory), c.Spill); warning != "" {
+	p.Log.Info("starting node",
+		"version", p.Version,
+		"node", c.ID,
+		"cluster", c.Settings.Cluster,
+		"address", at.messages.Addr().String(),
+		"listen", at.messages.TCPListener.Addr().String(),
+		"http", at.http.Addr().String(),
+		"tls", own != nil,
+		"data", c.Dir,
+		"pid", os.Getpid(),
+	)
+
+	memory := cmp.Or(c.Memory, c.Settings.Memory)
+	if warning := MemoryWarning(os.DirFS("/"), memory, c.Spill); warning != "" {
 		p.Log.Warn(warning)
 	}
+
 	return node.Config{
-		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Zone: c.Zone, Dir: c.Dir, Spill: c.Spill, Memory: c.Memory,
-		Listener: at.messages, HTTP: at.http, Control: c.Control,
-		Certs: own, Tokens: c.Tokens, Guard: guard, Origins: c.Origins, PublicURLs: c.PublicURLs, Pagers: c.Pagers, Debug: c.Debug,
-		Version: p.Version, Log: p.Log, Journal: p.Journal, SetGCLimits: collectWithin, AlignTimers: true,
-		ReadCPU: func() cgroup.CPU { return cgroup.ReadCPU(os.DirFS("/"), uint64(os.Getpid())) },
+		ID:          c.ID,
+		Incarnation: c.Incarnation,
+		Join:        c.Join,
+		Settings:    c.Settings,
+		Hosts:       c.Hosts,
+		Host:        c.Host,
+		Zone:        c.Zone,
+		Dir:         c.Dir,
+		Spill:       c.Spill,
+		Memory:      c.Memory,
+
+		Listener: at.messages,
+		HTTP:     at.http,
+		Control:  c.Control,
+
+		Certs:      own,
+		Tokens:     c.Tokens,
+		Guard:      guard,
+		Origins:    c.Origins,
+		PublicURLs: c.PublicURLs,
+		Pagers:     c.Pagers,
+		Debug:      c.Debug,
+
+		Version:     p.Version,
+		Log:         p.Log,
+		Journal:     p.Journal,
+		SetGCLimits: collectWithin,
+		AlignTimers: true,
+		ReadCPU:     func() cgroup.CPU { return cgroup.ReadCPU(os.DirFS("/"), uint64(os.Getpid())) },
 	}
 }
 
 // openControlSocket lets `dmalloc run` reach a node that has no host agent. If that fails, it returns nil: the node serves
-// everything else, and `dmalloc run` reports the problem. The node's mapd survives a crash of this process.
+// everything else, and `dmalloc run` reports the problem. The node's mapd (its shared memory daemon) survives a
+// crash of this process.
 func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Activator {
 	address := at.messages.Addr().String()
-	b := ctlsock.Config{Cluster: c.Settings.Cluster, Node: c.ID, Listen: at.messages.TCPListener.Addr().String(), Certs: c.Certs, Tokens: guard.Tokens(), Outlive: true,
-		NodeState: string(message.JSON(launcher.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}))}
-	if address != b.Listen {
-		b.AdvertiseHost, _, _ = net.SplitHostPort(address)
+	peers := launcher.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}
+	config := ctlsock.Config{
+		Cluster:   c.Settings.Cluster,
+		Node:      c.ID,
+		Listen:    at.messages.TCPListener.Addr().String(),
+		Certs:     c.Certs,
+		Tokens:    guard.Tokens(),
+		Outlive:   true,
+		NodeState: string(message.JSON(peers)),
 	}
-	p, _ := ctlsock.Listen(b)
-	p.SetAddress(address)
-	return p
+	if address != config.Listen {
+		config.AdvertiseHost, _, _ = net.SplitHostPort(address)
+	}
+
+	socket, _ := ctlsock.Listen(config)
+	socket.SetAddress(address)
+	return socket
 }
 
-// cause drops the operation and the address, which a network error repeats.
+// cause returns the cause of a network error, without the operation and the address, which the caller's message already has.
 func cause(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err

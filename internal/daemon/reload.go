@@ -15,50 +15,76 @@ import (
 // reloadOnSignal reads the certificates and the token file again at each signal, until ctx ends. If a file is invalid, the node
 // keeps what it has.
 func (s *standalone) reloadOnSignal(ctx context.Context, n *node.Node, own *certs.Config, mapd *ctlsock.Activator) {
-	for inFile := s.Node.Tokens; ; {
+	fileTokens := s.Node.Tokens
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.Reload:
 		}
+
 		if own != nil {
-			if err := own.Reload(); err != nil {
-				s.Log.Error("cannot reload the certificates; the previous ones stay in use", "error", err)
-			} else {
-				s.Log.Info("certificates reloaded", "expires", own.Expires())
-			}
+			s.reloadCertificates(own)
 		}
+
 		if s.ReadTokens == nil {
 			if s.guard != nil {
 				s.Log.Warn("cannot reload the tokens, because they came from a peer; restart the node, or give it --token-file")
 			}
 			continue
 		}
-		tokens, err := s.ReadTokens()
-		all := withInherited(tokens, inFile, s.guard.Tokens())
-		if err == nil && own == nil && len(s.guard.Keys()) > 0 && len(auth.NewGuard(all).Keys()) == 0 {
-			err = errors.New("the file has no token with full access, which the nodes need to reach each other")
-		}
-		if err == nil {
-			err = n.SetTokens(tokens)
-		}
+		tokens, err := s.reloadTokens(n, own, mapd, fileTokens)
 		if err != nil {
 			s.Log.Error("cannot reload the tokens; the previous ones stay in use", "error", err)
 			continue
 		}
-		inFile = tokens
-		s.guard.Replace(all)
-		mapd.Update(func(c *ctlsock.Config) { c.Tokens = s.guard.Tokens() })
+		fileTokens = tokens
 		s.Log.Info("tokens reloaded", "tokens", len(tokens))
 	}
 }
 
-// withInherited returns the tokens of a file, followed by those in use that the file has never governed. A node that joined got
-// those from a peer, and may need them to reach other hosts.
-func withInherited(file, previous, inUse [][]byte) [][]byte {
-	governed := map[auth.Key]bool{}
-	for _, t := range slices.Concat(file, previous) {
-		governed[auth.Key(t[:sha256.Size])] = true
+// reloadCertificates reads the node's certificates again, and logs the outcome.
+func (s *standalone) reloadCertificates(own *certs.Config) {
+	if err := own.Reload(); err != nil {
+		s.Log.Error("cannot reload the certificates; the previous ones stay in use", "error", err)
+		return
 	}
-	return slices.Concat(file, slices.DeleteFunc(inUse, func(t []byte) bool { return governed[auth.Key(t[:sha256.Size])] }))
+	s.Log.Info("certificates reloaded", "expires", own.Expires())
+}
+
+// reloadTokens reads the token file, applies its tokens and returns them. previous holds the tokens that the file had before.
+func (s *standalone) reloadTokens(
+	n *node.Node,
+	own *certs.Config,
+	mapd *ctlsock.Activator,
+	previous [][]byte,
+) ([][]byte, error) {
+	tokens, err := s.ReadTokens()
+	all := withInherited(tokens, previous, s.guard.Tokens())
+	if err != nil {
+		return nil, err
+	}
+
+	nodesUseTokens := own == nil && len(s.guard.Keys()) > 0
+	if nodesUseTokens && len(auth.NewGuard(all).Keys()) == 0 {
+		return nil, errors.New("the file has no token with full access, which the nodes need to reach each other")
+	}
+
+	if err := n.SetTokens(tokens); err != nil {
+		return nil, err
+	}
+	s.guard.Replace(all)
+	mapd.Update(func(c *ctlsock.Config) { c.Tokens = s.guard.Tokens() })
+	return tokens, nil
+}
+
+// withInherited returns the tokens of a file, followed by the tokens in use that are neither in the file nor in its previous
+// version. A node that joined got those from a peer, and may need them to reach other hosts.
+func withInherited(file, previous, inUse [][]byte) [][]byte {
+	fromFile := map[auth.Key]bool{}
+	for _, t := range slices.Concat(file, previous) {
+		fromFile[auth.Key(t[:sha256.Size])] = true
+	}
+	inherited := slices.DeleteFunc(inUse, func(t []byte) bool { return fromFile[auth.Key(t[:sha256.Size])] })
+	return slices.Concat(file, inherited)
 }

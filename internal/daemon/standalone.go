@@ -32,27 +32,33 @@ type Config struct {
 
 	Listen    string // message port; "" derives it from the advertised address
 	Advertise string // where the others reach the message port; "" derives it from Listen or Peers
-	HTTP      string
+	HTTP      string // HTTP port; "" chooses one on loopback
 	Host      string // failure domain; "" derives it from the advertised address
-	Drills    bool
+	Drills    bool   // allow faults that can damage data
 
 	// Node has the directories, the certificates and the HTTP options. The daemon fills in the node's identity and addresses.
 	Node launcher.NodeConfig
+
 	// Settings has the cluster's settings that were asked for. Zero fields keep their stored or default values.
 	Settings launcher.Config
+
 	// Token is a token without scopes that this node presents to others, or "".
 	Token string
+
 	// Reload receives a value when the node is to read its certificates and its token file again.
 	Reload <-chan os.Signal
+
 	// ReadTokens reads the token file. It is nil if the node has none.
 	ReadTokens func() ([][]byte, error)
 
 	// Connect reaches a cluster through one of Join, and returns the message address of the node that answered.
 	Connect func(ctx context.Context, address string, o client.Options) (*client.Conn, string, error)
+
 	// Out receives a line when the node listens, is ready, and has left the cluster.
 	Out io.Writer
-	// Status is told what the node is doing, for a service manager. ready means that a start has finished, or that it
-	// depends on other hosts from now on.
+
+	// Status reports what the node is doing to a service manager. ready means that the start has finished, or that it now
+	// depends on other hosts.
 	Status func(text string, ready bool)
 }
 
@@ -61,10 +67,10 @@ type standalone struct {
 	Process
 	Config
 	ports ports
-	guard *auth.Guard
+	guard *auth.Guard        // checks callers' tokens; nil if none are required
 	found *message.Directory // fetched from a member during this start; nil if none was queried
 
-	usesHostname bool // Host is the default of a node with --join
+	usesHostname bool // Host defaults to this machine's hostname, as it does with --join
 
 	mu sync.Mutex // guards me once the node runs
 	me membership
@@ -82,6 +88,7 @@ func (p Process) Standalone(ctx context.Context, cfg Config) error {
 	return withoutLauncher(err)
 }
 
+// run locks the data directory, opens the ports, determines the node's identity, and then runs the node.
 func (s *standalone) run(ctx context.Context) (err error) {
 	temporary := s.Node.Dir == ""
 	dir, release, err := lockDirectory(s.Node.Dir)
@@ -93,7 +100,9 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	if warning := launcher.VolatileWarning(dir); warning != "" && !temporary {
 		s.Log.Warn(warning)
 	}
-	if s.me, err = readMembership(dir); err != nil {
+
+	s.me, err = readMembership(dir)
+	if err != nil {
 		return err
 	}
 	if s.me.Removed {
@@ -104,10 +113,12 @@ func (s *standalone) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	if err := s.openPorts(ctx); err != nil {
 		return err
 	}
 	defer s.ports.close()
+
 	switch {
 	case len(s.Join) > 0:
 		err = s.join(ctx)
@@ -119,31 +130,40 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if s.me.Settings, err = s.settingsFor(s.me); err != nil {
+
+	s.me.Settings, err = s.settingsFor(s.me)
+	if err != nil {
 		return err
 	}
-	if s.usesHostname { // the node records its host at each start, and gets no replicas before the first
-		s.Host = cmp.Or(ownHost(ctx, s.me.Hosts, localhost.Address), s.Host)
+	if s.usesHostname {
+		// Prefer the founders' name for this machine. The node records its host at each start, and gets no replicas before it has.
+		founderHost := ownHost(ctx, s.me.Hosts, localhost.Address)
+		s.Host = cmp.Or(founderHost, s.Host)
 	}
 	return s.serve(ctx)
 }
 
+// openPorts determines the node's addresses and its host name, and starts to listen.
 func (s *standalone) openPorts(ctx context.Context) error {
 	at, err := s.place(ctx)
 	if err != nil {
 		return err
 	}
-	s.Node.Listen, s.Node.HTTPListen = at.listen, at.http
+	s.Node.Listen = at.listen
+	s.Node.HTTPListen = at.http
 	if err := s.Node.Guarded(); err != nil {
 		return err
 	}
-	if s.ports, err = openPorts("the node", at.listen, at.http, founding.HostOf(at.advertise)); err != nil {
+
+	s.ports, err = openPorts("the node", at.listen, at.http, founding.HostOf(at.advertise))
+	if err != nil {
 		return err
 	}
 	s.ports.messages.advertise(at.advertise)
 	if !unspecified(founding.HostOf(at.http)) {
 		s.ports.http.advertise(at.http) // by its name, which is what a certificate lists
 	}
+
 	s.usesHostname = s.Host == "" && len(s.Join) > 0 && !loopback(at.host)
 	s.Host = cmp.Or(s.Host, at.host)
 	return nil
@@ -153,14 +173,17 @@ func (s *standalone) openPorts(ctx context.Context) error {
 func (s *standalone) settingsFor(me membership) (message.Settings, error) {
 	asked := s.Settings
 	asked.Data = s.Node.Dir
-	return asked.Resume(me.Settings, max(me.Settings.Version, me.format))
+	format := max(me.Settings.Version, me.format)
+	return asked.Resume(me.Settings, format)
 }
 
 func (s *standalone) removedError() error {
-	return message.Errorf(message.InvalidArgument, "node %s has been removed from the cluster, so its files in %s cannot be reused; choose another directory to join as a new node", s.me.ID, s.Node.Dir)
+	return message.Errorf(message.InvalidArgument,
+		"node %s has been removed from the cluster, so its files in %s cannot be reused; choose another directory to join as a new node",
+		s.me.ID, s.Node.Dir)
 }
 
-// update changes join.json.
+// update applies a change to the node's membership, and saves it in join.json.
 func (s *standalone) update(change func(*membership)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,8 +195,9 @@ func (s *standalone) update(change func(*membership)) error {
 // do for that, so it takes the preferred one only if this host has it.
 func (s *standalone) provisional(preferred message.NodeID) (o client.Options, id message.NodeID, err error) {
 	if s.Node.Certs != "" {
-		if here := certs.NodesIn(s.Node.Certs); len(here) > 0 && !slices.Contains(here, preferred) {
-			preferred = here[0]
+		available := certs.NodesIn(s.Node.Certs)
+		if len(available) > 0 && !slices.Contains(available, preferred) {
+			preferred = available[0]
 		}
 	}
 	o.Token = s.Token
@@ -191,31 +215,52 @@ func (s *standalone) serve(ctx context.Context) error {
 	if err := me.save(s.Node.Dir); err != nil { // DAEMON1
 		return err
 	}
-	s.Node.ID, s.Node.Incarnation, s.Node.Settings, s.Node.Hosts = me.ID, me.Incarnation, me.Settings, me.Hosts
+
+	s.Node.ID = me.ID
+	s.Node.Incarnation = me.Incarnation
+	s.Node.Settings = me.Settings
+	s.Node.Hosts = me.Hosts
 	s.Node.Memory = s.Settings.Memory
-	s.Node.Join = me.Incarnation > 0 || int(me.ID) >= me.Settings.Nodes
+	addedLater := int(me.ID) >= me.Settings.Nodes
+	s.Node.Join = me.Incarnation > 0 || addedLater
+
 	c := s.nodeConfig(s.Node, s.ports, own, s.guard)
-	c.Host, c.JoinDirectory, c.Founders, c.Drills = s.Host, s.found, me.Founders, s.Drills
+	c.Host = s.Host
+	c.JoinDirectory = s.found
+	c.Founders = me.Founders
+	c.Drills = s.Drills
 	c.CheckLastStart = s.beforeAnnouncing
-	c.Discovery = &discovery.Peers{Seeds: s.seeds(), Known: me.Nodes, Store: func(nodes []message.Node) error {
-		return s.update(func(m *membership) { m.Nodes = nodes })
-	}}
+	c.Discovery = &discovery.Peers{
+		Seeds: s.seeds(),
+		Known: me.Nodes,
+		Store: func(nodes []message.Node) error {
+			return s.update(func(m *membership) { m.Nodes = nodes })
+		},
+	}
+
 	n, err := node.Start(c)
 	if err != nil {
 		return Failure{err}
 	}
 	defer n.Close()
-	if err := s.update(func(m *membership) { m.Started, m.Boot = true, m.current }); err != nil {
+	err = s.update(func(m *membership) {
+		m.Started = true
+		m.Boot = m.current
+	})
+	if err != nil {
 		return Failure{err}
 	}
+
 	mapd := openControlSocket(s.Node, s.ports, s.guard)
 	defer mapd.Detach() // a node that has failed is restarted, so its programs continue
 	n.SetLauncher(nil)
+
 	scheme := "http"
 	if own != nil {
 		scheme = "https"
 	}
-	fmt.Fprintf(s.Out, "node %s of cluster %s: messages at %s, HTTP at %s://%s\n", me.ID, me.Settings.Cluster, s.ports.messages.Addr(), scheme, s.ports.http.Addr())
+	fmt.Fprintf(s.Out, "node %s of cluster %s: messages at %s, HTTP at %s://%s\n",
+		me.ID, me.Settings.Cluster, s.ports.messages.Addr(), scheme, s.ports.http.Addr())
 	s.Status(fmt.Sprintf("node %s is catching up", me.ID), false)
 
 	var tasks sync.WaitGroup
@@ -224,6 +269,7 @@ func (s *standalone) serve(ctx context.Context) error {
 	defer cancel()
 	tasks.Go(func() { s.awaitReady(ctx, n, me) })
 	tasks.Go(func() { s.reloadOnSignal(ctx, n, own, mapd) })
+
 	select {
 	case <-ctx.Done():
 		tasks.Wait()
@@ -243,23 +289,27 @@ const rejoinTimeout = 2 * time.Second
 
 // awaitReady reports when the node has caught up.
 func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership) {
-	if n.Ready(ctx) != nil {
+	if err := n.Ready(ctx); err != nil {
 		return
 	}
+
 	short, cancel := context.WithTimeout(ctx, rejoinTimeout)
 	defer cancel()
-	if n.Rejoin(short) != nil {
+	if err := n.Rejoin(short); err != nil {
 		if ctx.Err() != nil {
 			return
 		}
 		s.Log.Info("waiting for a majority of the nodes, or copying data from them")
 		s.Status(fmt.Sprintf("node %s is waiting for a majority of the other nodes, or copying data from them", me.ID), true)
-		if n.Rejoin(ctx) != nil {
+		if err := n.Rejoin(ctx); err != nil {
 			return
 		}
 	}
-	if d, err := n.Heap().Directory(ctx); err == nil && s.Settings.IgnoredReplicas(d) != "" {
-		s.Log.Warn("ignoring an option", "reason", s.Settings.IgnoredReplicas(d))
+
+	if d, err := n.Heap().Directory(ctx); err == nil {
+		if reason := s.Settings.IgnoredReplicas(d); reason != "" {
+			s.Log.Warn("ignoring an option", "reason", reason)
+		}
 	}
 	s.Log.Info("node is ready", "node", me.ID)
 	fmt.Fprintf(s.Out, "node %s is ready\n", me.ID)
@@ -270,6 +320,7 @@ func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership
 func (s *standalone) drain(n *node.Node, id message.NodeID, mapd *ctlsock.Activator) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+
 	begin := time.Now()
 	s.Log.Info("draining before shutdown")
 	s.Status(fmt.Sprintf("node %s is shutting down", id), false)
@@ -283,6 +334,7 @@ func (s *standalone) drain(n *node.Node, id message.NodeID, mapd *ctlsock.Activa
 	default:
 		s.Log.Info("drained", "took", took)
 	}
+
 	s.handOverPages(ctx, mapd)
 }
 
@@ -344,5 +396,5 @@ func withoutLauncher(err error) error {
 	if text == err.Error() {
 		return err
 	}
-	return Failure{rewordedError{err, text}}
+	return Failure{rewordedError{error: err, text: text}}
 }
