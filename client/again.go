@@ -95,7 +95,7 @@ func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message
 
 // releaseSeq releases the sequence number of m. If the outcome is unknown and Again can retry m, it keeps m as in doubt instead.
 func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown bool) {
-	retriable := unknown && m.Op.Spec().InDoubt && !h.seqs.Pinned
+	retriable := unknown && m.Op.Spec().InDoubt && !h.seqs.Keyed
 	if !retriable {
 		h.seqs.End(m.Seq)
 		return

@@ -104,14 +104,14 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 				continue
 			case message.Unavailable, message.Timeout:
 				// A keyed request must not move: a retry after the company has a leader again would allocate a second time.
-				if rpc.IsDefinite(err) && ctx.Err() == nil && !h.seqs.Pinned {
+				if rpc.IsDefinite(err) && ctx.Err() == nil && !h.seqs.Keyed {
 					continue
 				}
 			}
 			return a, err
 		}
 
-		if h.seqs.Pinned {
+		if h.seqs.Keyed {
 			return message.Allocation{}, cmp.Or(alarm, h.keyedTooLarge(size))
 		}
 
@@ -171,11 +171,11 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 
 	h.assignSeq(m)
 	got := h.run(short, c, m)
-	_, pinned := rpc.Pinned(ctx) // the node's answer is then final
+	_, fixed := rpc.FixedNode(ctx) // the node's answer is then final
 
 	// If the request certainly was not applied, the caller may try another company.
 	code := message.CodeOf(got.err)
-	if !pinned && !got.mayBeApplied {
+	if !fixed && !got.mayBeApplied {
 		companyFailed := code == message.Unavailable || (code == message.Timeout && ctx.Err() == nil)
 		if companyFailed {
 			h.releaseSeq(c, m, false)
@@ -184,12 +184,12 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 		}
 	}
 
-	if !pinned && got.err != nil && ctx.Err() == nil && code != message.Canceled {
+	if !fixed && got.err != nil && ctx.Err() == nil && code != message.Canceled {
 		// Only the shortened timeout has expired, so continue the same request under the same sequence number.
 		got = h.resume(ctx, c, m, got.mayBeApplied)
 	}
 
-	if !pinned && message.CodeOf(got.err) == message.Unavailable { // this request cannot move, but the next one can
+	if !fixed && message.CodeOf(got.err) == message.Unavailable { // this request cannot move, but the next one can
 		h.avoid(c, avoidAfterDoubt)
 	}
 	h.releaseSeq(c, m, got.inDoubt())

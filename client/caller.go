@@ -53,7 +53,7 @@ func (c caller) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
 
 func (c caller) Leaders() *rpc.LeaderCache                      { return c.h.leaders }
 func (c caller) Holder() message.NodeID                         { return c.h.holder() }
-func (c caller) Repeatable() bool                               { return c.h.seqs.Pinned }
+func (c caller) Repeatable() bool                               { return c.h.seqs.Keyed }
 func (c caller) LastHeard(n message.NodeID) time.Time           { return c.h.cfg.Carrier.Heard(n) }
 func (c caller) Free(ctx context.Context, a message.Addr) error { return c.h.Free(ctx, a) }
 

@@ -183,7 +183,7 @@ func Connect(
 	if err != nil {
 		return nil, err
 	}
-	t.Pin(cluster)
+	t.RequireCluster(cluster)
 	return connect(t, d, home, nil, states, faults, o)
 }
 

@@ -92,7 +92,7 @@ func allocateNamed(ctx context.Context, h *Heap, size uint64, o MallocOptions) (
 	}
 
 	// The lookup reports a taken name even in a full heap. A keyed request must skip it: the name may be that of its first attempt.
-	if !h.seqs.Pinned {
+	if !h.seqs.Keyed {
 		a, err := h.Named(ctx, o.Name)
 		switch message.CodeOf(err) {
 		case message.Done:

@@ -85,7 +85,7 @@ func (f ForNodes) TakeScheduledSnapshot(ctx context.Context, s message.Schedule)
 	return snapshots.TakeScheduled(ctx, f.h.SnapshotClient, s)
 }
 
-// AbortRestore aborts an abandoned restore and releases its hold on a company, unless the restore has committed.
+// AbortRestore aborts an abandoned restore and releases its freeze on a company, unless the restore has committed.
 func (f ForNodes) AbortRestore(ctx context.Context, company message.CompanyID, generation, token uint64) error {
 	return snapshots.AbortRestore(ctx, f.h.SnapshotClient, company, generation, token)
 }

@@ -104,7 +104,7 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 	}
 
 	// A keyed write may be retried at any node, and a write with a receipt must be provable, so both go through the log.
-	needsLog := r.h.seqs.Pinned || r.m.Flags&message.Receipt != 0
+	needsLog := r.h.seqs.Keyed || r.m.Flags&message.Receipt != 0
 	absorb := l.WriteBack && r.m.Op == message.WRITE && !needsLog
 	if absorb {
 		value := r.m.Value

@@ -69,7 +69,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	k.dir.Store(d)
 	k.trace.Store(h.trace.Load())
 	k.seqs.Reset()
-	k.seqs.Pinned = repeatable
+	k.seqs.Keyed = repeatable
 	k.freeSpace.Repeatable = repeatable
 	k.freeSpace.Learn(d)
 	return k

@@ -102,7 +102,7 @@ func (h *Heap) preallocates() bool { return h.directory().Settings.Runs > 0 }
 // takePreallocated gets a preallocated block from the user's node, if one is available immediately. A keyed request must go through
 // the log instead, so that its reply is remembered. So must a step of a longer command, because only a company checks its fence.
 func (h *Heap) takePreallocated(ctx context.Context, size uint64) (message.Allocation, bool) {
-	needsLog := h.seqs.Pinned || multistep.From(ctx) != nil
+	needsLog := h.seqs.Keyed || multistep.From(ctx) != nil
 	if size > message.MaxRunSize || needsLog || !h.preallocates() {
 		return message.Allocation{}, false
 	}

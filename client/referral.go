@@ -22,7 +22,7 @@ type sendFunc func(context.Context, message.CompanyID, *message.Message) (*messa
 // fenceIfKeyed stops a keyed allocation at a restore. That discards the stored replies which have led it to a company, so a retry
 // would not find what it allocates there afterwards.
 func fenceIfKeyed(ctx context.Context, h *Heap) context.Context {
-	if h.seqs.Pinned {
+	if h.seqs.Keyed {
 		return multistep.Begin(ctx)
 	}
 	return ctx
@@ -37,7 +37,7 @@ func (h *Heap) sendReferable(
 	size uint64,
 	send sendFunc,
 ) (*message.Message, error) {
-	if !h.seqs.Pinned {
+	if !h.seqs.Keyed {
 		return send(ctx, c, m)
 	}
 

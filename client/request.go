@@ -245,7 +245,7 @@ func (r *request) runConfined(ctx context.Context) (end result, over bool) {
 		return result{}, false
 	}
 
-	reply, sent, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m, earlier)
+	reply, sent, err := rpc.AskFixedNode(ctx, caller{r.h}, n, r.m, earlier)
 	return result{m: reply, err: err, mayBeApplied: earlier || sent}, true
 }
 

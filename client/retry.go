@@ -43,8 +43,8 @@ import (
 // while a recent attempt to it is in flight (tooSoonToResend). The rounds go on until the context ends, or until isHopeless.
 //
 // Every attempt has the same sequence number, so the company applies at most one. Three kinds of retries are elsewhere. A request
-// that the user has confined to one node follows rpc.AskPinned, and a message about a node itself follows Heap.call. After a final
-// refusal such as Elsewhere, OutOfMemory or Conflict, the caller may send a new request, with a new sequence number.
+// that the user has confined to one node follows rpc.AskFixedNode, and a message about a node itself follows Heap.call. After a
+// final refusal such as Elsewhere, OutOfMemory or Conflict, the caller may send a new request, with a new sequence number.
 
 const (
 	maxRedirects          = 3           // that are followed in a row

@@ -6,7 +6,7 @@ import "sync"
 
 // sequenceNumbers issues a client's sequence numbers, and tracks the lowest unfinished one. Companies may forget the replies below it.
 type sequenceNumbers struct {
-	Pinned    bool // low stays 1, so that all replies are kept: another process may retry the requests
+	Keyed     bool // low stays 1, so that all replies are kept: another process may retry the requests
 	mu        sync.Mutex
 	next      uint64
 	low       uint64
@@ -37,7 +37,7 @@ func (s *sequenceNumbers) Begin() (seq, low uint64) {
 	if s.kept != 0 && seq-s.kept > retainFor {
 		s.finish(s.kept)
 	}
-	if s.Pinned {
+	if s.Keyed {
 		return seq, 1
 	}
 	return seq, s.low
@@ -109,7 +109,7 @@ func (s *sequenceNumbers) finish(seq uint64) {
 func (s *sequenceNumbers) Reuse(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.Pinned && seq == s.next-1 {
+	if s.Keyed && seq == s.next-1 {
 		s.next--
 	}
 }

@@ -31,7 +31,7 @@ type Session struct {
 	id          message.ClientID // the idempotency key of its commit
 	tx          *Tx
 	allocated   []message.Addr               // its allocations, which are freed unless it commits
-	held        uint64                       // the bytes of its buffered reads and writes
+	buffered    uint64                       // the bytes of its buffered reads and writes
 	sent        map[message.CompanyID]uint64 // a lower bound on the bytes that the commit sends to each company
 	inDoubt     bool                         // Commit was called, and its outcome is unknown
 	firstCommit time.Time                    // when Commit was first called
@@ -83,7 +83,7 @@ func (s *Session) Tx(ctx context.Context) (*Tx, error) {
 func (s *Session) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	tx, err := s.Tx(ctx)
 	if err == nil {
-		err = s.hold(len(p))
+		err = s.charge(len(p))
 	}
 	if err == nil {
 		err = tx.checkNotFreed(a, uint64(len(p)))
@@ -98,7 +98,7 @@ func (s *Session) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 func (s *Session) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 	tx, err := s.Tx(ctx)
 	if err == nil {
-		err = s.hold(len(p))
+		err = s.charge(len(p))
 	}
 	if err == nil {
 		err = s.checkChange(tx, "write", a, uint64(len(p)))
@@ -163,14 +163,14 @@ func (s *Session) Free(ctx context.Context, a message.Addr) error {
 	return tx.Free(a)
 }
 
-// hold charges n bytes against maxSessionBytes.
-func (s *Session) hold(n int) error {
-	if s.held+uint64(n) > maxSessionBytes {
+// charge counts n bytes against maxSessionBytes.
+func (s *Session) charge(n int) error {
+	if s.buffered+uint64(n) > maxSessionBytes {
 		return message.Errorf(message.InvalidArgument,
 			"the transaction already holds %s, and %s more would exceed its limit of %s of reads and writes; access large data outside transactions",
-			message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(maxSessionBytes))
+			message.SizeText(s.buffered), message.SizeText(uint64(n)), message.SizeText(maxSessionBytes))
 	}
-	s.held += uint64(n)
+	s.buffered += uint64(n)
 	return nil
 }
 

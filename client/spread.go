@@ -15,7 +15,7 @@ type unspreadKey struct{}
 // spreadsForHeadroom reports whether size should be spread, because it would nearly fill the company with the most free space
 // and spreading avoids that. For a large size it first asks the companies for their free space.
 func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
-	if size <= message.MaxData || h.seqs.Pinned || ctx.Value(unspreadKey{}) != nil {
+	if size <= message.MaxData || h.seqs.Keyed || ctx.Value(unspreadKey{}) != nil {
 		return false
 	}
 	heap := h.directory().Companies[1:]

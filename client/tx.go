@@ -521,7 +521,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 	var alarm error // the first refusal that a nearly full disk has caused
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.chooseCompany(size, tried)
-		if !ok && !tx.h.seqs.Pinned && size <= message.WindowSize { // the estimates may be out of date, so ask the others too
+		if !ok && !tx.h.seqs.Keyed && size <= message.WindowSize { // the estimates may be out of date, so ask the others too
 			c, ok = tx.h.emptiestCompany(0, tried)
 		}
 		if !ok && alarm != nil {

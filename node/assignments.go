@@ -30,7 +30,7 @@ type assignmentState struct {
 	mu           wait.Mutex               // serializes changes to the node's replicas; guards the maps, and the identity's records
 	removable    map[replicaKey]bool      // local replicas that their companies have confirmed to be non-members
 	failedStarts map[replicaKey]time.Time // when a replica last failed to start
-	sealing      map[replicaKey]bool      // seeded replicas whose first Raft snapshot is being taken
+	sealing      map[replicaKey]bool      // replicas whose initial state is being saved in a Raft snapshot
 
 	checkingMembership wait.SingleTask // the task of checkMembership
 }
@@ -112,15 +112,15 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	case founder != nil && founder.Replica == o.Replica:
 		assignment.Voting = true
 		assignment.Founders = c.Founders
-		assignment.Seeded = founder.From != 0 || c.Image != ""
+		assignment.HasInitialState = founder.From != 0 || c.Image != ""
 		if c.Image != "" {
-			pinned, err := n.snapshots.PinSeed(c, o.Replica)
-			if !pinned {
+			stored, err := n.snapshots.RetainInitialState(c, o.Replica)
+			if !stored {
 				return err
 			}
-			n.snapshots.AttachSeed(&assignment)
-		} else if assignment.Seeded && !n.owners.HasSeed(c.ID, o.Replica) { // the company must not start empty
-			return message.Errorf(message.Corrupt, "the initial state of company %s is missing; restore %s from a backup", c.ID, owner.SeedPath(n.cfg.Dir, c.ID, o.Replica))
+			n.snapshots.AttachInitialState(&assignment)
+		} else if assignment.HasInitialState && !n.owners.HasInitialState(c.ID, o.Replica) { // the company must not start empty
+			return message.Errorf(message.Corrupt, "the initial state of company %s is missing; restore %s from a backup", c.ID, owner.InitialStatePath(n.cfg.Dir, c.ID, o.Replica))
 		}
 		n.transfers.SchedulePreferred(c.ID)
 		return n.startReplica(assignment)
@@ -150,7 +150,7 @@ func (n *Node) dropUnassigned(d *message.Directory) {
 			continue
 		}
 
-		if !n.saveSeedIfNeeded(c, k) {
+		if !n.saveInitialStateIfNeeded(c, k) {
 			continue
 		}
 		if err := n.dropReplica(k); err != nil {
@@ -221,7 +221,7 @@ func (n *Node) dropReplica(k replicaRecord) error {
 		return err
 	}
 	n.forgetLeader(k.Company)
-	if err := n.removeSeed(k.Company, k.Replica); err != nil {
+	if err := n.removeInitialState(k.Company, k.Replica); err != nil {
 		return err
 	}
 

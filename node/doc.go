@@ -89,7 +89,7 @@
 //	own operations      operations.go (the list), status.go, diagnostics.go, verify.go, acks.go
 //	directory           directory.go (the cached copy), addresses.go
 //	applied entries     observe.go
-//	reconcile loop      reconcile.go; assignments.go and seeds.go (local replicas), transactions.go, orphaned_runs.go
+//	reconcile loop      reconcile.go; assignments.go and initialstates.go (local replicas), transactions.go, orphaned_runs.go
 //	failure detector    members.go
 //	HTTP                http.go, metrics.go
 //

@@ -15,19 +15,19 @@ const logReserve = 1 << 30
 // newSnapshots builds the service that stores and replicates snapshots.
 func (n *Node) newSnapshots() *snapshots.Service {
 	return snapshots.New(host{n}, snapshots.Config{
-		Reserve:          logReserve,
-		FreeSpace:        n.freeSpace,
-		HeapBytes:        cmp.Or(n.cfg.Memory, n.cfg.Settings.Memory),
-		Open:             n.open.Load,
-		Admitted:         n.startRecorded,
-		Started:          n.started,
-		Now:              n.now,
-		RefreshDirectory: n.refreshDirectory,
-		FreshDirectory:   n.freshDirectory,
-		Seeds:            n.snapshotSeeds,
-		SeedReady:        n.wakeReconciler,
-		Thresholds:       n.cfg.Settings.Thresholds,
-		SeedFetched: func(s snapshots.Seed, err error) {
+		Reserve:           logReserve,
+		FreeSpace:         n.freeSpace,
+		HeapBytes:         cmp.Or(n.cfg.Memory, n.cfg.Settings.Memory),
+		Open:              n.open.Load,
+		Admitted:          n.startRecorded,
+		Started:           n.started,
+		Now:               n.now,
+		RefreshDirectory:  n.refreshDirectory,
+		FreshDirectory:    n.freshDirectory,
+		InitialStates:     n.neededInitialStates,
+		InitialStateReady: n.wakeReconciler,
+		Thresholds:        n.cfg.Settings.Thresholds,
+		InitialStateFetched: func(s snapshots.InitialState, err error) {
 			n.recovery.SetStartError(s.Company, s.Replica, err)
 		},
 	})
@@ -61,9 +61,9 @@ func (n *Node) freeSpace() uint64 {
 	return free
 }
 
-// snapshotSeeds returns the local replicas that need a seed. It builds both lists under one lock, so a replica that is
-// starting appears in one of them and its seed is not collected.
-func (n *Node) snapshotSeeds(d *message.Directory) (seeds snapshots.Seeds) {
+// neededInitialStates returns the local replicas that need an initial state. It builds both lists under one lock, so a replica
+// that is starting appears in one of them and its initial state is not collected.
+func (n *Node) neededInitialStates(d *message.Directory) (states snapshots.InitialStates) {
 	n.assign.mu.Lock()
 	defer n.assign.mu.Unlock()
 
@@ -74,14 +74,14 @@ func (n *Node) snapshotSeeds(d *message.Directory) (seeds snapshots.Seeds) {
 		}
 		dropped := f.Replica <= n.identity.Dropped[c.ID]
 		if !dropped && n.identity.find(c.ID, f.Replica) == nil {
-			seeds.Pending = append(seeds.Pending, snapshots.Seed{Company: c.ID, Replica: f.Replica})
+			states.Pending = append(states.Pending, snapshots.InitialState{Company: c.ID, Replica: f.Replica})
 		}
 	}
 
 	for _, k := range n.identity.Replicas {
-		if k.Seeded {
-			seeds.InUse = append(seeds.InUse, snapshots.Seed{Company: k.Company, Replica: k.Replica})
+		if k.HasInitialState {
+			states.InUse = append(states.InUse, snapshots.InitialState{Company: k.Company, Replica: k.Replica})
 		}
 	}
-	return seeds
+	return states
 }

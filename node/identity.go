@@ -78,8 +78,8 @@ type replicaRecord struct {
 	// a learner.
 	Joined     bool   `json:"joined"`
 	Generation uint64 `json:"generation,omitempty"` // of the company
-	// Seeded means that the replica's initial state is in a seed, and no Raft snapshot contains that state yet.
-	Seeded bool `json:"seeded,omitempty"`
+	// HasInitialState means that the replica starts from an initial state that no Raft snapshot contains yet.
+	HasInitialState bool `json:"seeded,omitempty"`
 	// Removed means that the company has removed the replica, and its log is about to be deleted.
 	Removed bool `json:"removed,omitempty"`
 }

@@ -50,7 +50,7 @@ func (n *Node) arena() pagestore.Arena {
 
 // Cached is the cache of leased copies, as seen by the node's memory accounting.
 type Cached interface {
-	Held() uint64           // the bytes in the cache
+	CachedBytes() uint64    // the bytes in the cache
 	SetBudget(bytes uint64) // sets the size limit; must not block
 }
 
@@ -77,7 +77,7 @@ func (n *Node) memoryUse() message.MemoryUse {
 		u.Log += m.Log
 	}
 	if n.memory.cached != nil {
-		u.Cache = n.memory.cached.Held()
+		u.Cache = n.memory.cached.CachedBytes()
 	}
 
 	resident, mapped := platform.Resident()

@@ -11,8 +11,8 @@ import (
 
 type cached struct{ held, budget uint64 }
 
-func (c *cached) Held() uint64       { return c.held }
-func (c *cached) SetBudget(n uint64) { c.budget = n; c.held = min(c.held, n) }
+func (c *cached) CachedBytes() uint64 { return c.held }
+func (c *cached) SetBudget(n uint64)  { c.budget = n; c.held = min(c.held, n) }
 
 // The cache's budget shrinks as memory that cannot be evicted grows. The collector's limit excludes memory outside the Go heap.
 func TestMemoryTunerAdjustsLimits(t *testing.T) {

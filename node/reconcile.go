@@ -109,7 +109,7 @@ func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
 		return
 	}
 
-	n.lessor.EndAbandonedHold(r, n.snapshots.LastAwaited)
+	n.lessor.EndAbandonedFreeze(r, n.snapshots.LastAwaited)
 	n.transfers.ToPreferred(r)
 	n.transfers.FromSlowDisk(r)
 	n.placement.ReconcileCapacity(r)

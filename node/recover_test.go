@@ -101,8 +101,8 @@ func TestRecoveryStartsNewGeneration(t *testing.T) {
 		if !onlyNewGeneration(h) {
 			t.Error("a node still has a replica of the old generation")
 		}
-		if seeds, _ := filepath.Glob(filepath.Join(filepath.Dir(h.Dir(0)), "*", "seed-*")); len(seeds) > 0 {
-			t.Errorf("left over: %v", seeds)
+		if states, _ := filepath.Glob(filepath.Join(filepath.Dir(h.Dir(0)), "*", "seed-*")); len(states) > 0 {
+			t.Errorf("left over: %v", states)
 		}
 		if v, err := h.Heap().Verify(ctx, 1, false); err != nil || v[0].Wrong != "" || len(v[0].Owners) != 3 {
 			t.Errorf("%+v, %v", v, err)
@@ -128,14 +128,14 @@ func onlyNewGeneration(h *testcluster.Cluster) bool {
 	return true
 }
 
-// A founder that has lost its seed must not start with an empty state.
-func TestFounderNeedsSeed(t *testing.T) {
+// A founder that has lost its initial state must not start with an empty state.
+func TestFounderNeedsInitialState(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
 		n := h.Nodes[0]
 		n.AssignMu().Lock()
 		defer n.AssignMu().Unlock()
-		if n.Owners().HasSeed(1, 9) {
+		if n.Owners().HasInitialState(1, 9) {
 			t.Error("another replica of the company was accepted as a seed")
 		}
 		o := message.Owner{Node: n.Config().ID, Replica: 9}
@@ -147,7 +147,7 @@ func TestFounderNeedsSeed(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if !n.Owners().HasSeed(message.MaxCompany, 9) {
+		if !n.Owners().HasInitialState(message.MaxCompany, 9) {
 			t.Error("an existing seed was not found")
 		}
 	})

@@ -123,15 +123,15 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 		}
 
 		assignment := owner.Assignment{
-			Company:    k.Company,
-			Generation: k.Generation,
-			Replica:    k.Replica,
-			Voting:     !k.Joined,
-			Join:       k.Joined && !k.Started,
-			Seeded:     k.Seeded,
+			Company:         k.Company,
+			Generation:      k.Generation,
+			Replica:         k.Replica,
+			Voting:          !k.Joined,
+			Join:            k.Joined && !k.Started,
+			HasInitialState: k.HasInitialState,
 		}
-		if k.Seeded {
-			n.snapshots.AttachSeed(&assignment)
+		if k.HasInitialState {
+			n.snapshots.AttachInitialState(&assignment)
 		}
 		if founds {
 			for _, o := range c.Owners {
@@ -172,11 +172,11 @@ func (n *Node) startReplica(s owner.Assignment) error {
 
 	if n.identity.find(s.Company, s.Replica) == nil {
 		n.identity.Replicas = append(n.identity.Replicas, replicaRecord{
-			Company:    s.Company,
-			Generation: s.Generation,
-			Replica:    s.Replica,
-			Joined:     s.Join,
-			Seeded:     s.Seeded,
+			Company:         s.Company,
+			Generation:      s.Generation,
+			Replica:         s.Replica,
+			Joined:          s.Join,
+			HasInitialState: s.HasInitialState,
 		})
 		if err := n.identity.save(n.cfg.Dir); err != nil {
 			n.identity.forget(s.Company, s.Replica) // an unrecorded replica must not start
@@ -185,7 +185,7 @@ func (n *Node) startReplica(s owner.Assignment) error {
 	}
 
 	foundsGeneration := s.Generation > 0 && len(s.Founders) > 0
-	if s.Seeded || foundsGeneration {
+	if s.HasInitialState || foundsGeneration {
 		n.recovery.BeginGeneration(s.Company, s.Replica)
 	}
 	n.documents.ResetFeed(s.Company) // the feed may belong to an earlier replica on this node
@@ -195,7 +195,7 @@ func (n *Node) startReplica(s owner.Assignment) error {
 	}
 	if s.Company != 0 {
 		n.table.Attach(s.Company, pageTableSource{r})
-		n.receipts.Adopt(r) // from a seed
+		n.receipts.Adopt(r) // from an initial state
 	}
 	return n.markStarted(s.Company, s.Replica)
 }

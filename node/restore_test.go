@@ -92,10 +92,10 @@ func TestRestore(t *testing.T) {
 			t.Errorf("%s was allocated twice", next.Address)
 		}
 
-		// Every replica, including the followers, soon replaces its seed with a Raft snapshot, from which it can restart.
+		// Every replica, including the followers, soon replaces its initial state with a Raft snapshot, from which it can restart.
 		h.Wait("all seeds to be covered by Raft snapshots", func() bool {
 			for _, n := range h.Nodes {
-				if !seedsSettled(n) {
+				if !initialStatesSettled(n) {
 					return false
 				}
 			}
@@ -166,10 +166,10 @@ func undoUnloadable(t *testing.T, nodes int) {
 	})
 }
 
-// seedsSettled reports whether no local replica still depends on its seed, or waits to announce its generation. Until then, a replica
-// that had to lead next could not do so at once.
-func seedsSettled(n *node.Node) bool {
-	if n.HasSeededReplica() {
+// initialStatesSettled reports whether no local replica still depends on its initial state, or waits to announce its generation.
+// Until then, a replica that had to lead next could not do so at once.
+func initialStatesSettled(n *node.Node) bool {
+	if n.DependsOnInitialState() {
 		return false
 	}
 	mu := testcluster.Field[sync.Mutex](n, "recovery", "unannounced", "mu")

@@ -96,7 +96,7 @@ func (n *Node) openServices() (err error) {
 		FirstStart:      n.identity.Boot == 1,
 		Learn:           n.cfg.Settings.Learn,
 		ElectionTimeout: n.cfg.Settings.ElectionTimeout(),
-		Hold:            n.documents.Hold,
+		SuspendCache:    n.documents.SuspendCache,
 	})
 	n.placement = placement.New(host{n}, placement.Config{
 		Resources: n.resources,

@@ -20,7 +20,7 @@ import (
 // callHome sends a request to the user's node or, if that does not answer, to the next node that does. It probes a node that
 // has been quiet first, so that a dead node does not use up the timeout.
 func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout time.Duration) (*message.Message, error) {
-	if n, ok := rpc.Pinned(ctx); ok {
+	if n, ok := rpc.FixedNode(ctx); ok {
 		return rpc.AskNode(ctx, ac.backend, n, m)
 	}
 
@@ -123,10 +123,10 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 		}
 	})
 
-	_, pinned := rpc.Pinned(ctx)
+	_, fixed := rpc.FixedNode(ctx)
 	for _, n := range ac.backend.Directory().Present() {
 		answered := slices.ContainsFunc(all, func(s message.NodeStats) bool { return s.Node == n.ID })
-		if !pinned && !answered {
+		if !fixed && !answered {
 			listing.From(ctx).OmitNode(n.ID)
 		}
 	}

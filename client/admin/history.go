@@ -69,7 +69,7 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 		return election.Report{}, message.Errorf(message.Unavailable, "cannot list the elections: no node answered; run `status`")
 	}
 
-	if only, pinned := rpc.Pinned(ctx); pinned {
+	if only, fixed := rpc.FixedNode(ctx); fixed {
 		ac.backend.Notify(fmt.Sprintf("showing only what node %s has seen", only))
 	} else if len(silent) > 0 {
 		ac.backend.Notify(rpc.Nodes(silent) + " did not answer, so some elections or votes may be missing")

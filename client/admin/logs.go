@@ -22,7 +22,9 @@ import (
 // OnNode returns a context in which a Heap sends its requests for memory and keys to one node, without redirects or failover. They
 // fail with Unavailable unless that node leads their company. SQL, Log, Stats and the election history come from that node alone.
 // Names and tables are looked up as usual.
-func OnNode(ctx context.Context, node message.NodeID) context.Context { return rpc.Pin(ctx, node) }
+func OnNode(ctx context.Context, node message.NodeID) context.Context {
+	return rpc.WithFixedNode(ctx, node)
+}
 
 func noSuchCompany(d *message.Directory, company message.CompanyID) error {
 	return message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
@@ -258,7 +260,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 func (ac AdminClient) assignLogSources(
 	ctx context.Context, d *message.Directory, company message.CompanyID, all bool,
 ) (map[message.NodeID][]message.CompanyID, error) {
-	pinnedNode, pinned := rpc.Pinned(ctx)
+	fixedNode, fixed := rpc.FixedNode(ctx)
 	sources := ac.logSources(ctx, d)
 
 	byNode := map[message.NodeID][]message.CompanyID{}
@@ -269,7 +271,7 @@ func (ac AdminClient) assignLogSources(
 		}
 		source, found := sources[c.ID]
 		if found {
-			if !source.leads() && !pinned {
+			if !source.leads() && !fixed {
 				notes = append(notes, fmt.Sprintf(
 					"company %s has no reachable leader; showing the copy of node %s, which may be behind", c.ID, source.node))
 			}
@@ -278,11 +280,11 @@ func (ac AdminClient) assignLogSources(
 		}
 
 		switch {
-		case all && pinned: // one node need not have every company
+		case all && fixed: // one node need not have every company
 		case all:
 			notes = append(notes, fmt.Sprintf("company %s is missing, because all its owners are unreachable", c.ID))
-		case pinned:
-			return nil, message.Errorf(message.Unavailable, "node %s is unreachable, or has no replica of company %s", pinnedNode, c.ID)
+		case fixed:
+			return nil, message.Errorf(message.Unavailable, "node %s is unreachable, or has no replica of company %s", fixedNode, c.ID)
 		default:
 			return nil, message.Errorf(message.Unavailable,
 				"all owners of company %s (%s) are unreachable; restart one of them", c.ID, rpc.Nodes(c.OwnerNodes()))
@@ -292,8 +294,8 @@ func (ac AdminClient) assignLogSources(
 		return nil, cmp.Or(ctx.Err(), error(message.Errorf(message.Unavailable, "no node is reachable")))
 	}
 
-	if pinned {
-		notes = []string{fmt.Sprintf("showing the copy of node %s, which may be behind", pinnedNode)}
+	if fixed {
+		notes = []string{fmt.Sprintf("showing the copy of node %s, which may be behind", fixedNode)}
 	}
 	if len(notes) > 0 {
 		ac.backend.Notify(strings.Join(notes, "; "))

@@ -31,7 +31,7 @@ type poller struct {
 	admin        AdminClient
 	ctx          context.Context
 	interval     time.Duration // between two pictures if nothing changes, and between two queries to the launcher
-	hold         time.Duration // how long a node may hold a poll; a paused node is noticed pulseGrace later
+	pollTime     time.Duration // how long a node may hold a poll; a paused node is noticed pulseGrace later
 	tasks        sync.WaitGroup
 	changed      chan struct{} // signals a state change, as opposed to new metrics
 	responded    chan struct{} // signals that a node or the launcher has answered or proved unreachable
@@ -59,9 +59,9 @@ func newPoller(ctx context.Context, ac AdminClient) *poller {
 
 	// In a large cluster, each node is polled less often, so that a viewer gets about 100 replies per pulseInterval.
 	nodes := len(ac.backend.Directory().Present())
-	p.hold = max(pulseInterval/2, time.Duration(nodes)*pulseInterval/100)
-	p.interval = max(pulseInterval, p.hold)
-	p.reports.Fresh = (p.hold + pulseGrace + rpc.Slack(ac.backend)).Milliseconds()
+	p.pollTime = max(pulseInterval/2, time.Duration(nodes)*pulseInterval/100)
+	p.interval = max(pulseInterval, p.pollTime)
+	p.reports.Fresh = (p.pollTime + pulseGrace + rpc.Slack(ac.backend)).Milliseconds()
 	return p
 }
 
@@ -93,7 +93,7 @@ func (p *poller) pollNode(n message.NodeID) {
 		if d := p.admin.backend.Directory().Node(n); d == nil || d.Gone {
 			return
 		}
-		_, version, err := p.pulse(n, seen, p.hold)
+		_, version, err := p.pulse(n, seen, p.pollTime)
 		if p.ctx.Err() != nil {
 			return
 		}

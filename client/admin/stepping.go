@@ -80,7 +80,7 @@ func (ac AdminClient) FindProposal(
 // Steered returns a context in which a Heap calls choose before it sends a change to a company. If choose returns a node, the
 // change goes only there, and is sent only once.
 func Steered(
-	ctx context.Context, choose func(m *message.Message, pinned message.NodeID) (message.NodeID, error),
+	ctx context.Context, choose func(m *message.Message, fixed message.NodeID) (message.NodeID, error),
 ) context.Context {
 	return rpc.Steer(ctx, choose)
 }

@@ -76,7 +76,7 @@ func TestTornFile(t *testing.T) {
 func TestDamagedFile(t *testing.T) {
 	b := written(t)
 	last := bytes.LastIndex(b, []byte(recordMagic))
-	mended := 0
+	repaired := 0
 	for at := len(version1); at < last; at += 13 {
 		bad := bytes.Clone(b)
 		bad[at] ^= 0x10
@@ -92,7 +92,7 @@ func TestDamagedFile(t *testing.T) {
 			t.Fatalf("byte %d of %d with Repair: %v", at, len(b), err)
 		}
 		if d, err := c.Document(list); err == nil {
-			mended = max(mended, len(d.Entries))
+			repaired = max(repaired, len(d.Entries))
 		}
 		if old, err := os.ReadFile(path + ".damaged"); err != nil || !bytes.Equal(old, bad) {
 			t.Fatalf("the damaged file is not kept: %v", err)
@@ -102,8 +102,8 @@ func TestDamagedFile(t *testing.T) {
 			t.Fatalf("after the repair: %v", err)
 		}
 	}
-	if mended < 4 {
-		t.Errorf("a repaired file has %d entries at most, and one of 5 was damaged", mended)
+	if repaired < 4 {
+		t.Errorf("a repaired file has %d entries at most, and one of 5 was damaged", repaired)
 	}
 }
 

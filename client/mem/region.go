@@ -39,12 +39,12 @@ type Region struct {
 	explicit error   // see Explicit
 	opens    int     // the calls of Open that have not been closed; guarded by regions
 
-	acquireSlot chan struct{} // allows one Acquire at a time (MEM2)
-	held        chan hold     // passes that Acquire's range to Release
+	acquireSlot chan struct{}    // allows one Acquire at a time (MEM2)
+	copied      chan copiedRange // passes that Acquire's range to Release
 }
 
-// hold is a range that an explicit Acquire has copied into this process.
-type hold struct {
+// copiedRange is a range that an explicit Acquire has copied into this process.
+type copiedRange struct {
 	conn         *ctlsock.Conn
 	offset, size uint64
 	mode         Mode
@@ -98,7 +98,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 		file:        reply.FDs[0],
 		opens:       1,
 		acquireSlot: make(chan struct{}, 1),
-		held:        make(chan hold, 1),
+		copied:      make(chan copiedRange, 1),
 	}
 	actualSize := reply.Args[2]
 
@@ -190,7 +190,7 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 
 	mode &= Write
 	if r.explicit != nil {
-		return r.copyIn(ctx, hold{offset: offset, size: size, mode: mode})
+		return r.copyIn(ctx, copiedRange{offset: offset, size: size, mode: mode})
 	}
 
 	// Fast path: fault the pages in directly. That cannot be interrupted, so ctx must be one that never ends.
@@ -203,14 +203,14 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 }
 
 // copyIn is Acquire for a region without page faults (MEM2). It copies the range into this process and makes it accessible.
-func (r *Region) copyIn(ctx context.Context, h hold) error {
+func (r *Region) copyIn(ctx context.Context, h copiedRange) error {
 	select {
 	case r.acquireSlot <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
-	q := r.request(ctlsock.Hold, h.offset, h.size, uint64(h.mode)|ctlsock.Copy)
+	q := r.request(ctlsock.Pin, h.offset, h.size, uint64(h.mode)|ctlsock.Copy)
 	conn, reply, err := ctlsock.Begin(ctx, r.socket, q)
 	if err == nil {
 		err = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ|unix.PROT_WRITE)
@@ -228,7 +228,7 @@ func (r *Region) copyIn(ctx context.Context, h hold) error {
 		_ = unix.Mprotect(r.pages(h.offset, h.size), unix.PROT_READ) // it has just succeeded for the same pages
 	}
 	h.conn = conn
-	r.held <- h
+	r.copied <- h
 	return nil
 }
 
@@ -241,9 +241,9 @@ func (r *Region) Release(ctx context.Context) error {
 		return nil
 	}
 
-	var h hold
+	var h copiedRange
 	select {
-	case h = <-r.held:
+	case h = <-r.copied:
 	default:
 		return message.Errorf(message.InvalidArgument, "no part of the region at %s has been acquired", r.address)
 	}

@@ -102,10 +102,10 @@ func (pc PagerClient) PollPager(ctx context.Context, namespace string, token uin
 			return Batch{}, err
 		}
 
-		// The broker holds one poll for at most MaxHold, so a longer wait takes several.
+		// The broker holds one poll for at most MaxWait, so a longer wait takes several.
 		q.Cursor = r.Cursor
 		empty := len(r.Calls) == 0 && !r.Reset
-		if empty && q.Wait > paging.MaxHold {
+		if empty && q.Wait > paging.MaxWait {
 			q.Add = nil // the broker has them now
 			continue
 		}

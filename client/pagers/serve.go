@@ -206,7 +206,7 @@ func (t *term) poll(ctx context.Context) error {
 			unreported = slices.Collect(maps.Keys(t.watched))
 		}
 		next.Cursor = b.Cursor
-		next.Wait = paging.MaxHold
+		next.Wait = paging.MaxWait
 
 		if !bytes.Equal(b.Options, t.options) {
 			t.options = b.Options
@@ -320,7 +320,7 @@ func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err e
 
 // answer sends a handler's results to the cluster, and logs failures. If the document is invalid, it fails the call instead.
 func (t *term) answer(ctx context.Context, c *Call, d *document.Document, refusal error) {
-	ctx, cancel := context.WithDeadline(ctx, c.Deadline.Add(paging.MaxHold))
+	ctx, cancel := context.WithDeadline(ctx, c.Deadline.Add(paging.MaxWait))
 	defer cancel()
 	err := t.client.AnswerPager(ctx, t.namespace, t.lock.Token(), c.Handle, d, refusal)
 	if message.CodeOf(err) == message.InvalidArgument {

@@ -15,7 +15,7 @@ type Backend interface {
 	// SaveMapped writes the dirty pages of mapped allocations in these companies to the log. It reports whether there were
 	// mappings and all of them were saved.
 	SaveMapped(ctx context.Context, companies []message.Company) bool
-	// HeldNames returns the names in d that belong in a snapshot of these companies, which must be held.
+	// HeldNames returns the names in d that belong in a snapshot of these companies, which must be frozen.
 	HeldNames(ctx context.Context, d *message.Directory, companies []message.Company) ([]message.Name, error)
 	// RegisterAddresses lists, in order, every register that has been written, and possibly some that are being written.
 	// With Unavailable, it returns those that it found.

@@ -31,11 +31,11 @@ type CreateResult struct {
 }
 
 const (
-	maxCutAttempts    = 8
-	maxHoldMS         = 1000            // a hold expires after this many milliseconds, even if this process dies
-	holdTimeout       = 5 * time.Second // a company may have no leader
-	retryBackoff      = 20 * time.Millisecond
-	holdUntilReleased = 0 // the duration of a hold that does not expire
+	maxCutAttempts      = 8
+	maxFreezeMS         = 1000            // a freeze expires after this many milliseconds, even if this process dies
+	freezeTimeout       = 5 * time.Second // a company may have no leader
+	retryBackoff        = 20 * time.Millisecond
+	freezeUntilReleased = 0 // the duration of a freeze that does not expire
 )
 
 // Snap takes a snapshot of the whole heap as of one instant between the call and its return. When it returns, the snapshot
@@ -132,13 +132,13 @@ type consistentCut struct {
 	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut; set by persist
 	tables       []message.Table              // those of dir that were not being dropped; set by persist
 	registers    capturedRegisters
-	stopPolls    func() // ends the polls that keep the hold of a restore
+	stopPolls    func() // ends the polls that keep the freeze of a restore
 }
 
-// cut holds (blocks writes in) all companies and, once all are held, has each capture its state. The states belong to one
-// instant only if every hold lasted until then; otherwise cut retries.
+// cut freezes (blocks writes in) all companies and, once all are frozen, has each capture its state. The states belong to one
+// instant only if every freeze lasted until then; otherwise cut retries.
 //
-// cutStep is message.SnapCapture, which ends the holds, or message.SnapCaptureHeld, which keeps them for a restore. irregular is
+// cutStep is message.SnapCapture, which ends the freezes, or message.SnapCaptureHeld, which keeps them for a restore. irregular is
 // message.SnapIrregular or 0.
 func (sc SnapshotClient) cut(
 	ctx context.Context,
@@ -151,10 +151,10 @@ func (sc SnapshotClient) cut(
 			return s, nil
 		}
 
-		// Dirty pages of mapped allocations may be what prevents the hold.
+		// Dirty pages of mapped allocations may be what prevents the freeze.
 		code := message.CodeOf(err)
-		holdRefused := len(s.unreachable) > 0 || code == message.Leased
-		if try == 1 && holdRefused && sc.backend.SaveMapped(ctx, s.companies) {
+		freezeRefused := len(s.unreachable) > 0 || code == message.Leased
+		if try == 1 && freezeRefused && sc.backend.SaveMapped(ctx, s.companies) {
 			continue
 		}
 		if try == maxCutAttempts || ctx.Err() != nil || !isRetryable(code) {
@@ -169,17 +169,17 @@ func isRetryable(code message.Code) bool {
 	return code == message.Stale || code == message.Busy || code == message.Leased
 }
 
-// tryCut is one attempt of cut. After a failure it releases the holds.
+// tryCut is one attempt of cut. After a failure it releases the freezes.
 func (sc SnapshotClient) tryCut(
 	ctx context.Context,
 	cutStep, irregular uint64,
 	without []message.CompanyID,
 ) (s consistentCut, err error) {
-	hold, cancel := sc.holdContext(ctx)
+	freeze, cancel := sc.freezeContext(ctx)
 	defer cancel()
-	defer func() { err = explainHoldTimeout(ctx, err, sc.holdSlack()) }()
+	defer func() { err = explainFreezeTimeout(ctx, err, sc.freezeSlack()) }()
 
-	s.dir, err = sc.backend.Decided(hold)
+	s.dir, err = sc.backend.Decided(freeze)
 	if err != nil {
 		return s, err
 	}
@@ -201,59 +201,59 @@ func (sc SnapshotClient) tryCut(
 	s.stopPolls = func() {}
 
 	begin := time.Now()
-	holdMS := uint64(min(maxHoldMS+sc.holdSlack().Milliseconds(), message.MaxLease))
+	freezeMS := uint64(min(maxFreezeMS+sc.freezeSlack().Milliseconds(), message.MaxLease))
 	if cutStep == message.SnapCaptureHeld {
-		// This hold does not expire. The polls tell the nodes that its client is still alive.
-		holdMS = holdUntilReleased
+		// This freeze does not expire. The polls tell the nodes that its client is still alive.
+		freezeMS = freezeUntilReleased
 		mon := sc.monitor(ctx, s.dir.Present(), task{id: noSnapshot, token: s.token})
 		s.stopPolls = mon.stop
 	}
 
-	err = sc.broadcastStep(hold, &s, message.SnapHold, holdMS)
+	err = sc.broadcastStep(freeze, &s, message.SnapHold, freezeMS)
 	if err == nil {
-		err = sc.settlePrepared(hold, s)
+		err = sc.settlePrepared(freeze, s)
 	}
 	if err == nil {
-		err = sc.readMetadata(hold, &s)
+		err = sc.readMetadata(freeze, &s)
 	}
 	s.at = time.Now()
 	if err == nil {
-		err = sc.broadcastStep(hold, &s, cutStep, 0)
+		err = sc.broadcastStep(freeze, &s, cutStep, 0)
 	}
 
 	s.waited = time.Since(begin)
 	if err != nil {
 		s.stopPolls()
-		sc.releaseHold(ctx, s)
+		sc.releaseFreeze(ctx, s)
 	}
 	return s, err
 }
 
-// holdSlack returns how much longer the steps of a hold may take in a slow cluster.
-func (sc SnapshotClient) holdSlack() time.Duration { return 4 * rpc.Slack(sc.backend) }
+// freezeSlack returns how much longer the steps of a freeze may take in a slow cluster.
+func (sc SnapshotClient) freezeSlack() time.Duration { return 4 * rpc.Slack(sc.backend) }
 
-// holdContext limits an attempt to pause writes to holdTimeout, or to the caller's step timeout if that is shorter.
-func (sc SnapshotClient) holdContext(ctx context.Context) (context.Context, context.CancelFunc) {
+// freezeContext limits an attempt to pause writes to freezeTimeout, or to the caller's step timeout if that is shorter.
+func (sc SnapshotClient) freezeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	step, endStep := wait.Step(ctx)
-	hold, cancel := context.WithTimeout(step, holdTimeout+sc.holdSlack())
-	return hold, func() {
+	freeze, cancel := context.WithTimeout(step, freezeTimeout+sc.freezeSlack())
+	return freeze, func() {
 		cancel()
 		endStep()
 	}
 }
 
-// explainHoldTimeout rewords a timeout that occurred while the caller's context still had time. It comes from holdContext,
+// explainFreezeTimeout rewords a timeout that occurred while the caller's context still had time. It comes from freezeContext,
 // which the caller can only shorten, so the usual advice to allow more time would mislead.
-func explainHoldTimeout(caller context.Context, err error, slack time.Duration) error {
+func explainFreezeTimeout(caller context.Context, err error, slack time.Duration) error {
 	if caller.Err() != nil || message.CodeOf(err) != message.Timeout {
 		return err
 	}
-	cause, _, _ := strings.Cut(err.Error(), "; ") // the rest is the outcome of the hold request, and that advice
+	cause, _, _ := strings.Cut(err.Error(), "; ") // the rest is the outcome of the freeze request, and that advice
 	return message.Errorf(message.Timeout, "could not pause writes in all companies within the timeout or the fixed limit of %v: %s; "+
-		"nothing was changed; run `status` to check the cluster, then try again", (holdTimeout + slack).Truncate(time.Second), cause)
+		"nothing was changed; run `status` to check the cluster, then try again", (freezeTimeout + slack).Truncate(time.Second), cause)
 }
 
-// readMetadata reads the directory again while the companies are held, so that names and tables belong to the same instant
+// readMetadata reads the directory again while the companies are frozen, so that names and tables belong to the same instant
 // as the data.
 func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) error {
 	d, err := sc.backend.Decided(ctx)
@@ -269,15 +269,15 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 	return err
 }
 
-// releaseHold releases the hold in all companies, even if ctx has ended.
-func (sc SnapshotClient) releaseHold(ctx context.Context, s consistentCut) {
-	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), sc.backend, maxHoldMS*time.Millisecond)
+// releaseFreeze releases the freeze in all companies, even if ctx has ended.
+func (sc SnapshotClient) releaseFreeze(ctx context.Context, s consistentCut) {
+	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), sc.backend, maxFreezeMS*time.Millisecond)
 	defer cancel()
-	_ = sc.broadcastStep(ctx, &s, message.SnapRelease, 0) // on failure, the cluster ends the hold
+	_ = sc.broadcastStep(ctx, &s, message.SnapRelease, 0) // on failure, the cluster ends the freeze
 }
 
 // broadcastStep sends one step of SNAP to all companies in parallel, and updates s.inDoubt and s.unreachable. length is the
-// duration of a hold, in milliseconds.
+// duration of a freeze, in milliseconds.
 func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, step, length uint64) error {
 	companies := s.companies
 	errs := make([]error, len(companies))
@@ -327,8 +327,8 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 	return nil
 }
 
-// settlePrepared commits or aborts the transactions that were prepared when the companies were held. No transaction begins
-// or commits while all companies are held.
+// settlePrepared commits or aborts the transactions that were prepared when the companies were frozen. No transaction begins
+// or commits while all companies are frozen.
 func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) error {
 	return wait.Each(s.inDoubt, func(c message.CompanyID) error {
 		a, err := sc.backend.Do(ctx, c, message.New(message.LOOK))

@@ -4,7 +4,7 @@ package snapshots
 
 import "dmalloc/message"
 
-// restoreCut is how Restore cuts the companies. With the planted bug the holds end with the cut, so a write between the cut and
+// restoreCut is how Restore cuts the companies. With the planted bug the freezes end with the cut, so a write between the cut and
 // the directory's commit is in no snapshot (Q4).
 var restoreCut uint64 = message.SnapCaptureHeld
 

@@ -53,11 +53,11 @@ func (c capturedRegisters) close() {
 // captureRegisters reads every register and uploads the values to one node, from which the other owners of the directory
 // fetch them. The caller must close the result. In a format whose snapshots have no registers, it reads nothing.
 func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegisters, err error) {
-	deciding, cancel := sc.holdContext(ctx)
+	deciding, cancel := sc.freezeContext(ctx)
 	defer cancel()
 	d, err := sc.backend.Decided(deciding)
 	if err != nil || directory.CanSnapRegisters(d) != nil {
-		return c, explainHoldTimeout(ctx, err, sc.holdSlack())
+		return c, explainFreezeTimeout(ctx, err, sc.freezeSlack())
 	}
 
 	addresses, err := sc.backend.RegisterAddresses(ctx)

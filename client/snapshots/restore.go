@@ -143,7 +143,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, err
 	}
 
-	// Companies that fail to start cannot be held, and have no writes to save.
+	// Companies that fail to start cannot be frozen, and have no writes to save.
 	failed, _ := failedToStart(d, sc.nodeStatuses(ctx, d))
 	if err := sc.preflush(ctx, failed); err != nil {
 		return r, err
@@ -183,11 +183,11 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	}
 	defer s.stopPolls()
 	if s.dir.Epoch != d.Epoch {
-		sc.releaseHold(ctx, s)
+		sc.releaseFreeze(ctx, s)
 		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
 	}
 
-	// Save the held state as the undo snapshot.
+	// Save the frozen state as the undo snapshot.
 	s.registers = registers
 	undo := message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0}
 	r.Undo, err = sc.persist(ctx, &s, undo)
@@ -205,7 +205,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		err = sc.recordStart(ctx, d, *plan)
 	}
 	if err != nil {
-		sc.releaseHold(ctx, s)
+		sc.releaseFreeze(ctx, s)
 		return r, err
 	}
 
@@ -270,8 +270,8 @@ func (sc SnapshotClient) preflush(ctx context.Context, without []message.Company
 	return err
 }
 
-// commitRestore commits the plan in the directory. If the directory refuses it, the holds are released. If the outcome is
-// unknown, the companies stay held until the directory answers.
+// commitRestore commits the plan in the directory. If the directory refuses it, the freezes are released. If the outcome is
+// unknown, the companies stay frozen until the directory answers.
 func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, plan message.Restore) error {
 	err := sc.addToList(ctx, message.RESTORE, plan)
 	if err == nil {
@@ -293,7 +293,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 	if isListed(d.Snapshots, plan.Undo.ID) {
 		return nil // it committed, but the reply was lost
 	}
-	sc.releaseHold(ctx, s)
+	sc.releaseFreeze(ctx, s)
 	return err
 }
 
@@ -467,7 +467,7 @@ func (sc SnapshotClient) planRestore(
 				wait.Report(ctx, "waiting for node %s to fetch or verify the snapshot", n)
 			}
 		}
-		if time.Since(advanced) >= foundersTimeout+sc.holdSlack() {
+		if time.Since(advanced) >= foundersTimeout+sc.freezeSlack() {
 			if err != nil {
 				return r, err
 			}
@@ -604,8 +604,8 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 	return nil
 }
 
-// AbortRestore aborts an abandoned restore and releases its hold on a company. The directory refuses that restore from then
-// on. If it has already committed, the hold stays, because the company continues in a new generation.
+// AbortRestore aborts an abandoned restore and releases its freeze on a company. The directory refuses that restore from then
+// on. If it has already committed, the freeze stays, because the company continues in a new generation.
 func AbortRestore(ctx context.Context, sc SnapshotClient, company message.CompanyID, generation, token uint64) error {
 	if err := sc.fenceRestores(ctx, ""); err != nil {
 		return err

@@ -68,20 +68,20 @@ func TestChooseFounders(t *testing.T) {
 }
 
 // The hold has its own time limit, so its timeout must not advise the caller to allow more time.
-func TestHoldTimeoutDoesNotAdviseMoreTime(t *testing.T) {
+func TestFreezeTimeoutDoesNotAdviseMoreTime(t *testing.T) {
 	expired, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	timeout := rpc.Expired(expired, "waiting for company 1", "the outcome is unknown")
 
-	err := explainHoldTimeout(t.Context(), timeout, 0)
+	err := explainFreezeTimeout(t.Context(), timeout, 0)
 	if text := err.Error(); message.CodeOf(err) != message.Timeout || strings.Contains(text, rpc.AllowMoreTime) ||
 		!strings.Contains(text, "fixed limit of 5s: timed out while waiting for company 1; nothing was changed") {
 		t.Errorf("the hold timed out: %v", err)
 	}
-	if err := explainHoldTimeout(expired, timeout, 0); !errors.Is(err, timeout) || !strings.Contains(err.Error(), rpc.AllowMoreTime) {
+	if err := explainFreezeTimeout(expired, timeout, 0); !errors.Is(err, timeout) || !strings.Contains(err.Error(), rpc.AllowMoreTime) {
 		t.Errorf("the caller timed out: %v", err)
 	}
-	if err := explainHoldTimeout(t.Context(), nil, 0); err != nil {
+	if err := explainFreezeTimeout(t.Context(), nil, 0); err != nil {
 		t.Errorf("no error: %v", err)
 	}
 }

@@ -72,7 +72,7 @@ type tellerProcess struct {
 	out *bufio.Scanner
 }
 
-func openDesk(t *testing.T, task string) *tellerProcess {
+func startTeller(t *testing.T, task string) *tellerProcess {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env, cmd.Stderr = append(os.Environ(), tellerVariable+"="+task), os.Stderr
@@ -151,23 +151,23 @@ func TestBankKeepsItsSum(t *testing.T) {
 			t.Fatalf("%s: the total is %d, but %d was deposited (error: %v)", when, total, want, err)
 		}
 	}
-	desks := make([]*tellerProcess, 3)
-	for i := range desks {
-		desks[i] = openDesk(t, task)
-		defer func() { desks[i].kill() }()
+	tellers := make([]*tellerProcess, 3)
+	for i := range tellers {
+		tellers[i] = startTeller(t, task)
+		defer func() { tellers[i].kill() }()
 	}
 	for _, fault := range [][2]string{{"kill 0", "revive 0"}, {"partition 1|0,2", "heal"}, {"kill 2", "revive 2"}} {
 		for _, line := range fault {
 			l.must(line)
-			for i := range desks {
-				desks[i].awaitCommit(t)
-				desks[i].kill()
+			for i := range tellers {
+				tellers[i].awaitCommit(t)
+				tellers[i].kill()
 				count(line)
-				desks[i] = openDesk(t, task)
+				tellers[i] = startTeller(t, task)
 			}
 		}
 	}
-	for _, d := range desks {
+	for _, d := range tellers {
 		d.awaitCommit(t)
 		d.kill()
 	}

@@ -50,7 +50,7 @@ func TestRestoreWhileTheDirectoryKeepsChanging(t *testing.T) {
 			})
 			holds := 0
 			restored := ok(admin.Restore(wait.WithProgress(load, func(format string, args ...any) {
-				if fmt.Sprintf(format, args...) == testcluster.RestoreHeld {
+				if fmt.Sprintf(format, args...) == testcluster.RestoreFrozen {
 					holds++
 					time.Sleep(3 * time.Second) // longer than the pause of one poll
 				}
@@ -67,7 +67,7 @@ func TestRestoreWhileTheDirectoryKeepsChanging(t *testing.T) {
 				}
 			}
 
-			check(t, c.KillRestore(ctx, restored.Undo.ID, testcluster.RestoreHeld))
+			check(t, c.KillRestore(ctx, restored.Undo.ID, testcluster.RestoreFrozen))
 			makeTable(ctx, t, h, "after") // the pause ends without its client
 		})
 	}

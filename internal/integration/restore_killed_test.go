@@ -32,7 +32,7 @@ func TestKilledRestoreReleasesWrites(t *testing.T) {
 			_, err := h.FetchAdd(ctx, x.Address, 1)
 			return err
 		}
-		check(t, c.KillRestore(ctx, ok(h.Snap(ctx, ""))(t).ID, testcluster.RestoreHeld))
+		check(t, c.KillRestore(ctx, ok(h.Snap(ctx, ""))(t).ID, testcluster.RestoreFrozen))
 		if err := write(1500 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "restore has paused writes") { // KillRestore returns 1 s after the kill
 			t.Errorf("a blocked write: %v", err)
 		}
@@ -58,7 +58,7 @@ func TestSlowRestoreSucceeds(t *testing.T) {
 			h := c.Dial(0)
 			var attempts atomic.Int32
 			ok(h.Restore(wait.WithProgress(ctx, func(format string, args ...any) {
-				if format == "%s" && args[0] == testcluster.RestoreHeld {
+				if format == "%s" && args[0] == testcluster.RestoreFrozen {
 					attempts.Add(1)
 					c.Clients.Stall(stalls)
 					time.Sleep(6 * time.Second)

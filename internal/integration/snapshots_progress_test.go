@@ -14,7 +14,7 @@ import (
 )
 
 // SNAPSHOTS6: while the client of a restore waits for a slow node, the others keep its cut and its hold. Without its polls, both end.
-func TestPollsKeepCutAndHold(t *testing.T) {
+func TestPollsKeepCutAndFreeze(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1)
 		ctx, heap := t.Context(), h.Heap()

@@ -9,20 +9,20 @@ import (
 
 // The operations of an agentRequest.
 const (
-	opHome    = "home"    // lock Dir, which must not hold another cluster's files, or create a temporary directory; returns Dir
-	opStart   = "start"   // start a node in Dir with the configuration Line; returns Pid
-	opSend    = "send"    // send a node the peer list Line, replacing any that is still queued
-	opAnswer  = "answer"  // send a node a Line that is never replaced: the reply to a request, or a power failure
-	opSignal  = "signal"  // send a node Signal: KILL, STOP or CONT
-	opCorrupt = "corrupt" // flip bits in the files in Dir, chosen by Seed; returns Flips
-	opAside   = "aside"   // move a node's Dir aside; returns the new name, or "" if Dir does not exist
-	opCopy    = "copy"    // write Copy into the directory of each node, including nodes that start later
-	opRemove  = "remove"  // stop a node's process, if any, with SIGTERM and then SIGKILL, and delete its Dir
-	opStop    = "stop"    // stop all nodes and remove temporary files
-	opUnmap   = "unmap"   // make each mapd save its shared pages and fetch back its private ones
-	opMachine = "machine" // simulate for a node's mapd that Signal was sent to its whole machine
-	opPlace   = "place"   // return the local Address from which this host reaches one of the hosts in To
-	opReach   = "reach"   // connect to each address in To; returns Failures
+	opOpenRoot = "home"    // lock Dir, which must not hold another cluster's files, or create a temporary directory; returns Dir
+	opStart    = "start"   // start a node in Dir with the configuration Line; returns Pid
+	opSend     = "send"    // send a node the peer list Line, replacing any that is still queued
+	opAnswer   = "answer"  // send a node a Line that is never replaced: the reply to a request, or a power failure
+	opSignal   = "signal"  // send a node Signal: KILL, STOP or CONT
+	opCorrupt  = "corrupt" // flip bits in the files in Dir, chosen by Seed; returns Flips
+	opAside    = "aside"   // move a node's Dir aside; returns the new name, or "" if Dir does not exist
+	opCopy     = "copy"    // write Copy into the directory of each node, including nodes that start later
+	opRemove   = "remove"  // stop a node's process, if any, with SIGTERM and then SIGKILL, and delete its Dir
+	opStop     = "stop"    // stop all nodes and remove temporary files
+	opUnmap    = "unmap"   // make each mapd save its shared pages and fetch back its private ones
+	opMachine  = "machine" // simulate for a node's mapd that Signal was sent to its whole machine
+	opPlace    = "place"   // return the local Address from which this host reaches one of the hosts in To
+	opReach    = "reach"   // connect to each address in To; returns Failures
 )
 
 // agentRequest is a line from the launcher to a host agent. Field comments name the operations that use the field.

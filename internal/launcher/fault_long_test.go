@@ -24,8 +24,8 @@ func TestFaultsReachNodes(t *testing.T) {
 	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 3})
 	ctx := testContext(t)
-	home := tempClusterDirs(t, tmp)[0]
-	dir := func(id string) string { return filepath.Join(home, "node-"+id) }
+	root := tempClusterDirs(t, tmp)[0]
+	dir := func(id string) string { return filepath.Join(root, "node-"+id) }
 	view := func(id string) faults.View {
 		if v := peersOf(dir(id)).Faults; v != nil {
 			return *v
@@ -97,12 +97,12 @@ func TestFaultsReachNodes(t *testing.T) {
 func TestFaultWithUnresponsiveNode(t *testing.T) {
 	tmp := setUpProcesses(t)
 	l := start(t, Config{Nodes: 2})
-	home := tempClusterDirs(t, tmp)[0]
-	if err := os.WriteFile(filepath.Join(home, "node-1", "deaf"), nil, 0o600); err != nil {
+	root := tempClusterDirs(t, tmp)[0]
+	if err := os.WriteFile(filepath.Join(root, "node-1", "deaf"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	injectFault(t, l, "clock 0 +2s", 0)
-	if p := peersOf(filepath.Join(home, "node-0")); p.Faults == nil || p.FaultVersion != 1 {
+	if p := peersOf(filepath.Join(root, "node-0")); p.Faults == nil || p.FaultVersion != 1 {
 		t.Errorf("node 0 was told %+v", p)
 	}
 	ctx, cancel := context.WithCancel(testContext(t))

@@ -25,7 +25,7 @@ const (
 	stopGracePeriod  = 3 * time.Second        // between SIGTERM and SIGKILL
 	pipeDrainTimeout = 300 * time.Millisecond // for the output of a process that has ended
 	pauseTimeout     = 5 * time.Second        // for every thread of a process to stop after SIGSTOP
-	homeLockTimeout  = 4 * time.Second        // for the nodes of a launcher that has just died to exit
+	rootLockTimeout  = 4 * time.Second        // for the nodes of a launcher that has just died to exit
 	maxReports       = 1024                   // queued reports; when the queue is full, the nodes' output blocks
 )
 
@@ -75,7 +75,7 @@ func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	h.closeSockets()
 	h.killAll()
 	h.tasks.Wait()
-	err := h.releaseHome()
+	err := h.releaseRoot()
 	select {
 	case <-written:
 	case <-time.After(pipeDrainTimeout):
@@ -104,7 +104,7 @@ func (h *hostAgent) serve(ctx context.Context, requests <-chan agentRequest) {
 // hostAgent manages the node processes of one host. Other goroutines use only its channels; the remaining fields belong to the
 // goroutine that handles requests.
 type hostAgent struct {
-	home      string                    // the parent of the node directories
+	root      string                    // the parent of the node directories
 	temp      bool                      // home is removed on exit
 	stateCopy string                    // the copy of cluster.json for the nodes' directories; empty: none
 	lock      *flock.Flock              // on home
@@ -190,20 +190,20 @@ func (h *hostAgent) read(in io.Reader, requests chan<- agentRequest) {
 // handle executes a request and replies to it.
 func (h *hostAgent) handle(req agentRequest) {
 	handlers := map[string]func(agentRequest) (agentReport, error){
-		opHome:    h.openHome,
-		opStart:   h.start,
-		opSend:    h.send,
-		opAnswer:  h.send,
-		opSignal:  h.signal,
-		opAside:   h.setAside,
-		opCorrupt: h.corrupt,
-		opCopy:    h.updateCopies,
-		opRemove:  h.remove,
-		opStop:    h.stop,
-		opPlace:   h.findAddress,
-		opReach:   h.probe,
-		opUnmap:   h.unmap,
-		opMachine: h.signalMapd,
+		opOpenRoot: h.openRoot,
+		opStart:    h.start,
+		opSend:     h.send,
+		opAnswer:   h.send,
+		opSignal:   h.signal,
+		opAside:    h.setAside,
+		opCorrupt:  h.corrupt,
+		opCopy:     h.updateCopies,
+		opRemove:   h.remove,
+		opStop:     h.stop,
+		opPlace:    h.findAddress,
+		opReach:    h.probe,
+		opUnmap:    h.unmap,
+		opMachine:  h.signalMapd,
 	}
 
 	var r agentReport
@@ -224,49 +224,49 @@ func (h *hostAgent) handle(req agentRequest) {
 	h.report(r)
 }
 
-// openHome creates or reuses the parent of the node directories, and locks it. The lock keeps a second host agent out until the
+// openRoot creates or reuses the parent of the node directories, and locks it. The lock keeps a second host agent out until the
 // first one's nodes have exited, even if their launcher was just killed. The lock file is named after the host, because hosts may
 // share a file system.
-func (h *hostAgent) openHome(req agentRequest) (agentReport, error) {
-	home := req.Dir
-	if home == "" {
+func (h *hostAgent) openRoot(req agentRequest) (agentReport, error) {
+	root := req.Dir
+	if root == "" {
 		var err error
-		home, err = os.MkdirTemp("", "dmalloc-*")
+		root, err = os.MkdirTemp("", "dmalloc-*")
 		if err != nil {
 			return agentReport{}, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
 		}
-	} else if err := os.MkdirAll(home, 0o700); err != nil {
-		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v; choose a writable directory", home, err)
+	} else if err := os.MkdirAll(root, 0o700); err != nil {
+		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v; choose a writable directory", root, err)
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), homeLockTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), rootLockTimeout)
 	defer cancel()
-	lock := flock.New(filepath.Join(home, "warden-"+req.Host+".lock"))
+	lock := flock.New(filepath.Join(root, "warden-"+req.Host+".lock"))
 	locked, err := lock.TryLockContext(ctx, 10*time.Millisecond)
 	if !locked {
 		if err == nil || errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("it is still in use by the nodes of another launcher; stop that launcher first")
 		}
-		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", home, err)
+		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", root, err)
 	}
 
-	err = checkSameCluster(home, req.Cluster, req.Host, req.Fresh)
+	err = checkSameCluster(root, req.Cluster, req.Host, req.Fresh)
 	if err == nil && req.Fresh {
-		err = moveUnfinished(home)
+		err = moveUnfinished(root)
 	}
 	if err != nil {
 		_ = lock.Unlock()
 		return agentReport{}, err
 	}
 
-	h.home = home
+	h.root = root
 	h.temp = req.Temp
 	h.lock = lock
 	h.stateCopy = req.Copy
 	if req.Temp {
-		return agentReport{Dir: home}, nil
+		return agentReport{Dir: root}, nil
 	}
-	return agentReport{Dir: home, Warning: VolatileWarning(home), Stored: storedNodes(home)}, nil
+	return agentReport{Dir: root, Warning: VolatileWarning(root), Stored: storedNodes(root)}, nil
 }
 
 // send executes opSend and opAnswer, which queue a line for a node's standard input.
@@ -395,7 +395,7 @@ waiting:
 	}
 
 	h.killAll()
-	return agentReport{}, h.releaseHome()
+	return agentReport{}, h.releaseRoot()
 }
 
 // killAll sends every node SIGKILL, and waits until all have exited.
@@ -408,11 +408,11 @@ func (h *hostAgent) killAll() {
 	}
 }
 
-// releaseHome removes the directory if it is temporary, and releases the lock.
-func (h *hostAgent) releaseHome() error {
+// releaseRoot removes the directory if it is temporary, and releases the lock.
+func (h *hostAgent) releaseRoot() error {
 	var err error
-	if h.temp && h.home != "" {
-		if err = os.RemoveAll(h.home); err != nil {
+	if h.temp && h.root != "" {
+		if err = os.RemoveAll(h.root); err != nil {
 			err = fmt.Errorf("remove the temporary directory: %w", err)
 		}
 	}

@@ -17,11 +17,11 @@ import (
 func TestHostAgentRejectsBadRequests(t *testing.T) {
 	tmp := setUpProcesses(t)
 	w := startTestAgent(t)
-	home := w.call(agentRequest{Do: opHome, Temp: true, Host: "a"})
-	if names := tempClusterDirs(t, tmp); home.Code != "" || !slices.Equal(names, []string{home.Dir}) {
-		t.Fatalf("%+v, there is %v", home, names)
+	root := w.call(agentRequest{Do: opOpenRoot, Temp: true, Host: "a"})
+	if names := tempClusterDirs(t, tmp); root.Code != "" || !slices.Equal(names, []string{root.Dir}) {
+		t.Fatalf("%+v, there is %v", root, names)
 	}
-	dir := filepath.Join(home.Dir, "node-1")
+	dir := filepath.Join(root.Dir, "node-1")
 	if r := w.startNode(dir, 1); r.Code != "" || !running(r.Pid) {
 		t.Fatalf("%+v", r)
 	}
@@ -38,7 +38,7 @@ func TestHostAgentRejectsBadRequests(t *testing.T) {
 		{agentRequest{Do: opSignal, Node: 1, Run: 2, Signal: "KILL"}, message.AlreadyDead},
 		{agentRequest{Do: opSignal, Node: 9, Run: 1, Signal: "KILL"}, message.AlreadyDead},
 		{agentRequest{Do: opSend, Node: 1, Run: 2, Line: "{}"}, message.AlreadyDead},
-		{agentRequest{Do: opHome, Dir: "/proc/nowhere"}, message.InvalidArgument},
+		{agentRequest{Do: opOpenRoot, Dir: "/proc/nowhere"}, message.InvalidArgument},
 	} {
 		if r := w.call(c.order); r.Code != c.code.String() || r.Text == "" {
 			t.Errorf("%+v was answered %+v; want %s", c.order, r, c.code)
@@ -57,8 +57,8 @@ func TestHostAgentRejectsBadRequests(t *testing.T) {
 func TestHostAgentDoesNotBlockOnNode(t *testing.T) {
 	tmp := setUpProcesses(t)
 	w := startTestAgent(t)
-	home := w.call(agentRequest{Do: opHome, Temp: true, Host: "a"}).Dir
-	dir := filepath.Join(home, "node-1")
+	root := w.call(agentRequest{Do: opOpenRoot, Temp: true, Host: "a"}).Dir
+	dir := filepath.Join(root, "node-1")
 	pid := w.startNode(dir, 1).Pid
 	if r := w.call(agentRequest{Do: opSignal, Node: 1, Run: 1, Signal: "STOP"}); r.Code != "" {
 		t.Fatalf("%+v", r)
@@ -94,8 +94,8 @@ func TestHostAgentCleansUpOnExit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			tmp := setUpProcesses(t)
 			w := startTestAgent(t)
-			home := w.call(agentRequest{Do: opHome, Temp: true, Host: "a"}).Dir
-			dir := filepath.Join(home, "node-1")
+			root := w.call(agentRequest{Do: opOpenRoot, Temp: true, Host: "a"}).Dir
+			dir := filepath.Join(root, "node-1")
 			if err := os.MkdirAll(dir, 0o700); err != nil {
 				t.Fatal(err)
 			}
@@ -117,17 +117,17 @@ func TestHostAgentsShareDirectory(t *testing.T) {
 	setUpProcesses(t)
 	data := t.TempDir()
 	first, second := startTestAgent(t), startTestAgent(t)
-	if r := first.call(agentRequest{Do: opHome, Dir: data, Host: "a"}); r.Code != "" {
+	if r := first.call(agentRequest{Do: opOpenRoot, Dir: data, Host: "a"}); r.Code != "" {
 		t.Fatalf("%+v", r)
 	}
-	if r := second.call(agentRequest{Do: opHome, Dir: data, Host: "b"}); r.Code != "" {
+	if r := second.call(agentRequest{Do: opOpenRoot, Dir: data, Host: "b"}); r.Code != "" {
 		t.Errorf("hosts that share a file system: %+v", r)
 	}
-	if r := second.call(agentRequest{Do: opHome, Dir: data, Host: "a"}); r.Code == "" || !strings.Contains(r.Text, "another launcher") {
+	if r := second.call(agentRequest{Do: opOpenRoot, Dir: data, Host: "a"}); r.Code == "" || !strings.Contains(r.Text, "another launcher") {
 		t.Errorf("%+v", r)
 	}
 	_ = first.in.Close()
-	if r := second.call(agentRequest{Do: opHome, Dir: data, Host: "a"}); r.Code != "" {
+	if r := second.call(agentRequest{Do: opOpenRoot, Dir: data, Host: "a"}); r.Code != "" {
 		t.Errorf("%+v", r)
 	}
 	_ = second.in.Close()

@@ -34,7 +34,7 @@ type Launcher struct {
 	faultVersion  uint64                      // incremented with each change of faults
 	nodes         []*member                   // sorted by ID; the IDs may have gaps
 	agents        map[string]*agentConn       // by host
-	homes         map[string]string           // by host: the parent of its node directories
+	roots         map[string]string           // by host: the parent of its node directories
 	stored        map[string][]message.NodeID // by host: the nodes whose files it had when its host agent started
 	hostAddresses map[string]string           // by host: how other hosts reach it, if the hostfile does not determine that
 	events        eventLog
@@ -73,7 +73,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		store:         s,
 		requests:      newRequestTable(),
 		agents:        map[string]*agentConn{},
-		homes:         map[string]string{},
+		roots:         map[string]string{},
 		stored:        map[string][]message.NodeID{},
 		hostAddresses: map[string]string{},
 		leaving:       map[message.NodeID]*removal{},
@@ -212,8 +212,8 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	for _, id := range ids {
 		host := located[id]
 		m := &member{id: id, host: host, state: Dead, since: time.Now(), reason: "not started yet"}
-		if home := l.homes[host]; home != "" {
-			m.dir = filepath.Join(home, "node-"+id.String())
+		if root := l.roots[host]; root != "" {
+			m.dir = filepath.Join(root, "node-"+id.String())
 		}
 		m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allLocal)
 		if err != nil {
@@ -280,7 +280,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	l.mu.Lock()
 	a := l.agents[host]
 	closing := l.closing
-	home := l.homes[host]
+	root := l.roots[host]
 	fresh := l.state.Restoring && !l.state.Formed
 	l.mu.Unlock()
 	if a != nil || closing {
@@ -299,10 +299,10 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	dir := l.store.dir
 	temp := l.store.dir == ""
 	if temp {
-		dir = home // reuse the previous host agent's directory, which may still hold its nodes' files
+		dir = root // reuse the previous host agent's directory, which may still hold its nodes' files
 	}
 	r, err := a.call(ctx, agentRequest{
-		Do:      opHome,
+		Do:      opOpenRoot,
 		Dir:     dir,
 		Temp:    temp,
 		Fresh:   fresh,
@@ -323,7 +323,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	closing = l.closing
 	if !closing {
 		l.agents[host] = a
-		l.homes[host] = r.Dir
+		l.roots[host] = r.Dir
 		l.stored[host] = r.Stored
 		for _, m := range l.nodes {
 			if m.host == host {
@@ -589,10 +589,10 @@ func (l *Launcher) close() error {
 	}
 
 	l.tasks.Wait()
-	for host, home := range l.homes {
+	for host, root := range l.roots {
 		// A host agent that was killed could not remove its temporary directory.
 		if l.store.dir == "" && isLocal(host) {
-			all = errors.Join(all, os.RemoveAll(home))
+			all = errors.Join(all, os.RemoveAll(root))
 		}
 	}
 	l.store.close()

@@ -63,8 +63,8 @@ func TestFiveNodes(t *testing.T) {
 	if len(ports) != 10 {
 		t.Errorf("10 ports, but they are %v", ports)
 	}
-	home := tempClusterDirs(t, tmp)[0]
-	c := nodeConfig(t, filepath.Join(home, "node-3"))
+	root := tempClusterDirs(t, tmp)[0]
+	c := nodeConfig(t, filepath.Join(root, "node-3"))
 	if c.ID != 3 || c.Join || !c.Temporary || c.Settings.Nodes != 5 || c.Settings.Companies != 5 || len(c.Settings.Cluster) != 16 || len(c.Hosts) != 5 {
 		t.Errorf("%+v", c)
 	}
@@ -344,15 +344,15 @@ func TestCloseInterruptsRevive(t *testing.T) {
 	if err := l.Kill(ctx, 1); err != nil {
 		t.Fatal(err)
 	}
-	home := tempClusterDirs(t, tmp)[0]
+	root := tempClusterDirs(t, tmp)[0]
 	for _, name := range []string{"slow", "stubborn"} {
-		if err := os.WriteFile(filepath.Join(home, "node-1", name), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(root, "node-1", name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	result := make(chan error, 1)
 	go func() { result <- l.Revive(ctx, 1, false, nil) }()
-	eventually(t, "the stubborn node listens", func() bool { return peersOf(filepath.Join(home, "node-1")).Peers != nil && state(l, 1).Pid != 0 })
+	eventually(t, "the stubborn node listens", func() bool { return peersOf(filepath.Join(root, "node-1")).Peers != nil && state(l, 1).Pid != 0 })
 	pids := pidsOf(l)
 	if err := l.Close(); err != nil {
 		t.Fatal(err)

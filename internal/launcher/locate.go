@@ -96,7 +96,7 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 		}
 	}
 
-	hasFiles := func(id message.NodeID) bool { return l.holds(hosts[id], id) }
+	hasFiles := func(id message.NodeID) bool { return l.hasFilesOf(hosts[id], id) }
 	missing := slices.DeleteFunc(slices.Clone(founders), hasFiles)
 	for _, id := range missing {
 		old := l.state.Hosts[id]
@@ -104,7 +104,7 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 			continue
 		}
 
-		holder := slices.IndexFunc(used, func(host string) bool { return l.holds(host, id) })
+		holder := slices.IndexFunc(used, func(host string) bool { return l.hasFilesOf(host, id) })
 		if holder >= 0 {
 			return message.Errorf(message.InvalidArgument,
 				"the files of node %s are on host %s, but the hostfile places the node on %s; list the hosts in their original order, with the same slots",
@@ -130,7 +130,7 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 // locateAdded finds the host of a node that `node add` started, which has no fixed place in the hostfile. renamed is the new
 // name of its last host, if that is known.
 func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string, listed []string) (string, error) {
-	if renamed != "" && l.holds(renamed, a.ID) {
+	if renamed != "" && l.hasFilesOf(renamed, a.ID) {
 		return renamed, nil
 	}
 	isLastHost := func(host string) bool { return machineKey(host) == machineKey(a.Host) }
@@ -151,7 +151,7 @@ func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string
 	_ = l.startAgents(ctx, listed) // a host that fails holds nothing
 	holders := map[string]bool{}
 	for _, host := range listed {
-		if l.holds(host, a.ID) {
+		if l.hasFilesOf(host, a.ID) {
 			holders[host] = true
 		}
 	}
@@ -168,23 +168,23 @@ func (l *Launcher) hasAgent(host string) bool {
 	return l.agents[host] != nil
 }
 
-// holds reports whether a host had a node's files when its host agent started.
-func (l *Launcher) holds(host string, id message.NodeID) bool {
+// hasFilesOf reports whether a host had a node's files when its host agent started.
+func (l *Launcher) hasFilesOf(host string, id message.NodeID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Contains(l.stored[host], id)
 }
 
 // storedNodes lists the nodes that have files in a data directory.
-func storedNodes(home string) (ids []message.NodeID) {
-	entries, _ := os.ReadDir(home) // starting a node reports the error
+func storedNodes(root string) (ids []message.NodeID) {
+	entries, _ := os.ReadDir(root) // starting a node reports the error
 	for _, e := range entries {
 		digits, isNode := strings.CutPrefix(e.Name(), "node-")
 		id, err := strconv.ParseUint(digits, 10, 16)
 		if !isNode || err != nil {
 			continue
 		}
-		if hasNodeFiles(filepath.Join(home, e.Name())) {
+		if hasNodeFiles(filepath.Join(root, e.Name())) {
 			ids = append(ids, message.NodeID(id))
 		}
 	}

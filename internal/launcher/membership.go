@@ -263,8 +263,8 @@ func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, err
 		listen:     listen,
 		httpListen: httpListen,
 	}
-	if home := l.homes[a.Host]; home != "" {
-		m.dir = filepath.Join(home, "node-"+id.String())
+	if root := l.roots[a.Host]; root != "" {
+		m.dir = filepath.Join(root, "node-"+id.String())
 	}
 	l.nodes = append(l.nodes, m)
 	slices.SortFunc(l.nodes, func(a, b *member) int { return int(a.id) - int(b.id) })

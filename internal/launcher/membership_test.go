@@ -28,7 +28,7 @@ func (r *fakeRegistry) Directory(context.Context) (*message.Directory, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i, n := range r.d.Nodes { // as the directory's leader does
-		r.d.Nodes[i].Gone = n.Gone || n.Leaving && !ring.Holds(r.d, n.ID)
+		r.d.Nodes[i].Gone = n.Gone || n.Leaving && !ring.HasReplica(r.d, n.ID)
 	}
 	return r.d.Clone(), nil
 }

@@ -375,7 +375,7 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	}
 
 	k.setActivity(words)
-	k.hold(ctx, p.Duration)
+	k.awaitFaultEnd(ctx, p.Duration)
 
 	healCtx, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
 	defer cancel()
@@ -420,9 +420,9 @@ func (l *Launcher) fingerprint() (all []string) {
 	return append(all, fmt.Sprint(l.faultVersion))
 }
 
-// hold waits until a fault has lasted for its duration, a user wants to inject a fault, or more nodes are down than the cluster
-// tolerates.
-func (k *monkey) hold(ctx context.Context, duration time.Duration) {
+// awaitFaultEnd waits until a fault has lasted for its duration, a user wants to inject a fault, or more nodes are down than the
+// cluster tolerates.
+func (k *monkey) awaitFaultEnd(ctx context.Context, duration time.Duration) {
 	deadline := time.Now().Add(duration)
 	for {
 		left := time.Until(deadline)

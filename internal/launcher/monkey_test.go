@@ -33,7 +33,7 @@ func TestUserFaultPreemptsMonkey(t *testing.T) {
 	k.faultLock <- struct{}{} // the monkey has a fault in progress
 	users := make(chan func(), 1)
 	go func() { users <- l.preemptMonkey(t.Context()) }()
-	k.hold(t.Context(), time.Hour)
+	k.awaitFaultEnd(t.Context(), time.Hour)
 	select {
 	case <-users:
 		t.Fatal("the user did not wait until all was healed")

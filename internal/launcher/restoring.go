@@ -18,10 +18,10 @@ func (l *Launcher) Restored() error {
 
 // moveUnfinished moves aside the node directories of an unfinished restore. It does not delete them, because a client may have
 // written to those nodes. The new names do not begin with "node-", so a salvage does not mix them with the new cluster.
-func moveUnfinished(home string) error {
-	for _, id := range storedNodes(home) {
+func moveUnfinished(root string) error {
+	for _, id := range storedNodes(root) {
 		name := "node-" + id.String()
-		_, err := moveAside(filepath.Join(home, name), filepath.Join(home, "unfinished-"+name))
+		_, err := moveAside(filepath.Join(root, name), filepath.Join(root, "unfinished-"+name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // hosts may share the directory
 			return message.Errorf(message.InvalidArgument, "cannot move the files of an unfinished restore aside: %v; choose another directory", err)
 		}

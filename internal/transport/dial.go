@@ -316,7 +316,7 @@ func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error)
 	if err := t.checkListenerCertificate(nc, got.hello); err != nil {
 		return listenerHello{}, err
 	}
-	if want := t.pinned.Load(); want != 0 && got.cluster != want {
+	if want := t.onlyCluster.Load(); want != 0 && got.cluster != want {
 		return listenerHello{}, fmt.Errorf("%w: %016x instead of %016x", ErrOtherCluster, got.cluster, want)
 	}
 	otherNode := h.to != message.NoNode && got.from != h.to
@@ -330,12 +330,12 @@ func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error)
 	return got, nil
 }
 
-// ErrOtherCluster is the cause of a failed connection to a node outside the cluster that was pinned.
+// ErrOtherCluster is the cause of a failed connection to a node outside the required cluster.
 var ErrOtherCluster = errors.New("the address now belongs to another cluster")
 
-// Pin makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot be used for that, because a
-// client that sends the cluster's ID acts as the launcher.
-func (t *Transport) Pin(cluster uint64) { t.pinned.Store(cluster) }
+// RequireCluster makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot be used for that,
+// because a client that sends the cluster's ID acts as the launcher.
+func (t *Transport) RequireCluster(cluster uint64) { t.onlyCluster.Store(cluster) }
 
 // Identity is a node's identity, as returned by Identify.
 type Identity struct {

@@ -75,7 +75,7 @@
 //	    that prove a key (package auth), whichever side dialed. Authentication is part of the handshake of TRANSPORT3.
 //	TRANSPORT12 A peer whose token or certificate has a limited role is a client, whatever its hello claims, and receives no
 //	    tokens. Handle gets only those of its requests that Message.Needs allows, even if a node has relayed them.
-//	TRANSPORT13 After Pin, a client sends no request to a node of another cluster.
+//	TRANSPORT13 After RequireCluster, a client sends no request to a node of another cluster.
 //	TRANSPORT14 A connection is closed within 10 s after the peer's machine has stopped answering (package deadpeer). Every dial
 //	    resolves the peer's name again.
 //	TRANSPORT15 A client relays only through a node of its cluster, and only until the destination's own address works. If that

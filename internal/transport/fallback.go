@@ -39,15 +39,16 @@ const (
 func (r reach) isDirect() bool { return r == reachDirect || r == reachAssumed }
 
 // SetSeeds gives a client the addresses that lead to any node of its cluster, such as those of port forwards and load balancers.
-// The first is preferred. Call Pin or Enter first.
+// The first is preferred. Call RequireCluster or Enter first.
 func (t *Transport) SetSeeds(addresses []string) {
 	if len(addresses) > 0 {
 		t.seeds.Store(&addresses)
 	}
 }
 
-// Enter is Identify for a new client. It pins the node's cluster and keeps the connection, because the next one to this address
-// may lead to another node. For the same reason, a slow connection is hedged: a load balancer may have chosen a hung node.
+// Enter is Identify for a new client. It calls RequireCluster with the node's cluster, and keeps the connection, because the next
+// one to this address may lead to another node. For the same reason, a slow connection is hedged: a load balancer may have chosen
+// a hung node.
 func (t *Transport) Enter(ctx context.Context, address string) (Identity, error) {
 	type entry struct {
 		*conn
@@ -63,7 +64,7 @@ func (t *Transport) Enter(ctx context.Context, address string) (Identity, error)
 
 	c := first.conn
 	id := first.id
-	t.Pin(id.Cluster)
+	t.RequireCluster(id.Cluster)
 	c.link.peer.Store(&Peer{Address: address, seed: true})
 	c.link.dialers[classMessage].adopt(t.ctx, nil, c)
 	return id, nil

@@ -136,7 +136,7 @@ type Transport struct {
 	pending     *pendingTable
 	handshakes  auth.Pending               // accepted connections whose handshake is in progress
 	keys        atomic.Pointer[[]auth.Key] // besides those of the Guard, which may change
-	pinned      atomic.Uint64              // the only cluster that a client connects to; 0 means any
+	onlyCluster atomic.Uint64              // the only cluster that a client connects to; 0 means any
 	seeds       atomic.Pointer[[]string]   // see SetSeeds; nil if there are none
 	inside      atomic.Bool                // some node has been reached at its own address
 	batch       replyBatch

@@ -183,7 +183,7 @@ func isLearningCluster(d *message.Directory) bool {
 
 // removalFinished reports whether a node of a learning cluster has no replicas left, and company 1 has settled on its new owners.
 func removalFinished(d *message.Directory, id message.NodeID) bool {
-	return !ring.Holds(d, id) && !d.Companies[1].Changing()
+	return !ring.HasReplica(d, id) && !d.Companies[1].Changing()
 }
 
 // afterJoin returns the end of the message of `node add`: what the node will own. d may be nil or out of date.

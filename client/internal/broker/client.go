@@ -17,7 +17,7 @@ import (
 
 const (
 	// replyTimeout is the time after which a silent broker is assumed to have been replaced.
-	replyTimeout = paging.MaxHold + time.Second
+	replyTimeout = paging.MaxWait + time.Second
 	backoff      = 20 * time.Millisecond
 )
 

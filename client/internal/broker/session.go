@@ -87,7 +87,7 @@ func (s *Session) Run(ctx context.Context) {
 		}
 	}
 
-	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), paging.MaxHold)
+	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), paging.MaxWait)
 	defer cancel()
 	withdraw := paging.Request{Namespace: s.namespace, Session: q.Session, Seq: q.Seq + 1, End: true}
 	_, _ = s.client.Ask(end, message.PagerWatch, withdraw) // on failure, the registration expires

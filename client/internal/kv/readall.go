@@ -19,11 +19,11 @@ import (
 // transactions, so the views hold each key exactly once.
 
 const (
-	// firstLockLimit ends an attempt that cannot lock or pin some company, so that writers in the others go on. It doubles with
-	// each attempt, for clusters with slow links.
+	// firstLockLimit ends an attempt that cannot lock some company or open its view, so that writers in the others go on. It
+	// doubles with each attempt, for clusters with slow links.
 	firstLockLimit = time.Second
-	// pinBackoff is the mean pause between attempts.
-	pinBackoff = 100 * time.Millisecond
+	// openViewsBackoff is the mean pause between attempts.
+	openViewsBackoff = 100 * time.Millisecond
 	// parallelReads is the number of pages that are requested at once.
 	parallelReads = 2
 	// maxRestarts is how often a read begins again because a node lost its view.
@@ -54,7 +54,7 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 	}
 	for restarts := 0; ; restarts++ {
 		sink.Reset()
-		v := &pinnedViews{st: st, schema: s, nodes: map[message.CompanyID]message.NodeID{}}
+		v := &tableViews{st: st, schema: s, nodes: map[message.CompanyID]message.NodeID{}}
 		fence := st.Directory().Fence()
 		err := v.open(multistep.Begin(ctx), patience)
 		if err == nil {
@@ -98,8 +98,8 @@ type lostView struct{ error }
 
 func (e lostView) Unwrap() error { return e.error }
 
-// pinnedViews are the views of one table in all its companies.
-type pinnedViews struct {
+// tableViews are the views of one table in all its companies.
+type tableViews struct {
 	st     *Store
 	schema *Schema
 	token  uint64 // identifies the views of one attempt
@@ -109,7 +109,7 @@ type pinnedViews struct {
 }
 
 // request returns a PIN message for one step.
-func (v *pinnedViews) request(c message.CompanyID, step uint64, data []byte) *message.Message {
+func (v *tableViews) request(c message.CompanyID, step uint64, data []byte) *message.Message {
 	m := message.New(message.PIN)
 	m.Company = c
 	m.Token = v.token
@@ -119,7 +119,7 @@ func (v *pinnedViews) request(c message.CompanyID, step uint64, data []byte) *me
 }
 
 // open opens the views, and retries until all of them show the same instant.
-func (v *pinnedViews) open(caller context.Context, patience time.Duration) error {
+func (v *tableViews) open(caller context.Context, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(caller, patience)
 	defer cancel()
 	for limit := firstLockLimit + 3*rpc.Slack(v.st); ; limit = min(2*limit, patience) {
@@ -134,7 +134,7 @@ func (v *pinnedViews) open(caller context.Context, patience time.Duration) error
 		}
 
 		v.token = rand.Uint64() // a delayed request of an earlier attempt must not replace a view of this one
-		ok, err := v.pinAll(ctx, r, limit)
+		ok, err := v.openAll(ctx, r, limit)
 		if ok {
 			ok, err = v.confirm(ctx)
 			if ok || err != nil {
@@ -157,7 +157,7 @@ func (v *pinnedViews) open(caller context.Context, patience time.Duration) error
 		}
 
 		v.close(ctx)
-		if !wait.Sleep(ctx, rand.N(2*pinBackoff)) {
+		if !wait.Sleep(ctx, rand.N(2*openViewsBackoff)) {
 			if err == nil || caller.Err() != nil {
 				err = rpc.Expired(ctx, "locking the table", "nothing was changed")
 			}
@@ -166,8 +166,8 @@ func (v *pinnedViews) open(caller context.Context, patience time.Duration) error
 	}
 }
 
-// pinAll opens the views. ok is false if they may not belong to one instant.
-func (v *pinnedViews) pinAll(ctx context.Context, r Range, limit time.Duration) (ok bool, err error) {
+// openAll opens the views. ok is false if they may not belong to one instant.
+func (v *tableViews) openAll(ctx context.Context, r Range, limit time.Duration) (ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	companies := v.schema.CompanyIDs()
@@ -177,7 +177,7 @@ func (v *pinnedViews) pinAll(ctx context.Context, r Range, limit time.Duration) 
 		checks.add(c, whole)
 	}
 
-	pin := func() (rangeChecks, error) {
+	openViews := func() (rangeChecks, error) {
 		return checks, wait.Each(companies, func(c message.CompanyID) error {
 			return awaitPrepared(ctx, func() error {
 				a, err := v.st.SendTxPart(ctx, c, v.request(c, message.PinOpen, checks[c]))
@@ -192,14 +192,14 @@ func (v *pinnedViews) pinAll(ctx context.Context, r Range, limit time.Duration) 
 	}
 
 	if len(companies) == 1 { // one view is atomic
-		_, err = pin()
+		_, err = openViews()
 		return err == nil, err
 	}
-	return v.st.readLocked(ctx, v.schema, r, pin)
+	return v.st.readLocked(ctx, v.schema, r, openViews)
 }
 
 // confirm checks that the table was not being dropped when the views were opened, and that it had no other companies.
-func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
+func (v *tableViews) confirm(ctx context.Context) (ok bool, err error) {
 	s := v.schema
 	err = wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
 		marker, err := v.st.ReadKey(ctx, c, s.MarkerKey())
@@ -229,7 +229,7 @@ func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
 }
 
 // read takes pages from all views in turn, which keeps each of them from expiring.
-func (v *pinnedViews) read(ctx context.Context, patience time.Duration, sink RowSink) error {
+func (v *tableViews) read(ctx context.Context, patience time.Duration, sink RowSink) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
@@ -258,7 +258,7 @@ func (v *pinnedViews) read(ctx context.Context, patience time.Duration, sink Row
 }
 
 // page returns the rows that begin at from. next is nil at the end, and with an error.
-func (v *pinnedViews) page(
+func (v *tableViews) page(
 	caller context.Context,
 	c message.CompanyID,
 	from []byte,
@@ -286,7 +286,7 @@ func (v *pinnedViews) page(
 }
 
 // close releases the views, even if ctx has ended. Those that it misses expire.
-func (v *pinnedViews) close(ctx context.Context) {
+func (v *tableViews) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 	defer cancel()
 

@@ -97,15 +97,15 @@ func Broadcast(ctx context.Context, c Caller, op message.Op, f func(n message.No
 	BroadcastMessage(ctx, c, message.New(op), f)
 }
 
-// BroadcastMessage is Broadcast for a request with arguments. With a pinned context, both ask only that node.
+// BroadcastMessage is Broadcast for a request with arguments. With a fixed node in ctx, both ask only that node.
 func BroadcastMessage(ctx context.Context, c Caller, m *message.Message, f func(n message.NodeID, a *message.Message)) {
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex
 	)
-	only, pinned := Pinned(ctx)
+	only, fixed := FixedNode(ctx)
 	for _, n := range c.Directory().Present() {
-		if pinned && n.ID != only {
+		if fixed && n.ID != only {
 			continue
 		}
 		wg.Go(func() {

@@ -80,20 +80,20 @@ func refuse(code message.Code, format string, args ...any) Result {
 
 // Applied describes the effects of one entry.
 type Applied struct {
-	Results  []Result          // Results[i] is for message i of the batch
-	Changed  []message.Addr    // start addresses of added, removed or changed records; may have duplicates
-	Log      []message.LogLine // operations that took effect, for display
-	Leases   []LeaseEvent      // in order of occurrence
-	Term     uint64            // the term of a new leader, if the entry records one
-	Leader   message.NodeID    // that leader's node
-	Held     bool              // a hold began or ended
-	Mapped   bool              // a mapping began, changed or ended
-	Cuts     []Moment          // snapshots that were captured under a hold
-	Leaves   []ReceiptLeaf     // leaves appended to the receipt tree, in order
-	Index    uint64            // the entry's index
-	NoWaiter bool              // set by the caller: no client waits here, so results may omit what only a reply needs
-	Keys     []KeyChange       // in order of occurrence
-	MoreKeys bool              // Keys is incomplete, because the entry changed more keys than a feed can hold
+	Results       []Result          // Results[i] is for message i of the batch
+	Changed       []message.Addr    // start addresses of added, removed or changed records; may have duplicates
+	Log           []message.LogLine // operations that took effect, for display
+	Leases        []LeaseEvent      // in order of occurrence
+	Term          uint64            // the term of a new leader, if the entry records one
+	Leader        message.NodeID    // that leader's node
+	FreezeChanged bool              // a freeze began or ended
+	Mapped        bool              // a mapping began, changed or ended
+	Cuts          []Moment          // snapshots that were captured under a freeze
+	Leaves        []ReceiptLeaf     // leaves appended to the receipt tree, in order
+	Index         uint64            // the entry's index
+	NoWaiter      bool              // set by the caller: no client waits here, so results may omit what only a reply needs
+	Keys          []KeyChange       // in order of occurrence
+	MoreKeys      bool              // Keys is incomplete, because the entry changed more keys than a feed can hold
 }
 
 // entry is the Raft entry that is being applied.
@@ -232,9 +232,9 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 
 	a.reset(len(b.Messages))
 	a.Index = index
-	if c.hold.until != 0 && c.clock >= c.hold.until { // HOLD4
-		c.hold = hold{}
-		a.Held = true
+	if c.freeze.until != 0 && c.clock >= c.freeze.until { // HOLD4
+		c.freeze = writeFreeze{}
+		a.FreezeChanged = true
 	}
 
 	e := &entry{index: index, node: b.Node, format: b.Format, now: b.Now, Applied: a}
@@ -308,7 +308,7 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		*r = *invalid
 	} else if denied := c.checkAccessOnApply(e, m); denied != nil {
 		*r = *denied
-	} else if held := c.checkHold(m); held != nil {
+	} else if held := c.checkFreeze(m); held != nil {
 		*r = *held
 	} else if renamed := c.checkNames(m); renamed != nil {
 		*r = *renamed

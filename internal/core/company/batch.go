@@ -119,7 +119,7 @@ func (c *Company) element(e *entry, m *message.Message, x *message.Element) Resu
 	case m.Op == message.FREE && c.cfg.contains(m.Address):
 		// Spanning, preallocated and named allocations are skipped: freeing them involves other companies, a run or the directory.
 		r, ok := c.recordContaining(m.Address)
-		ordinary := ok && !r.home && r.mark == noMark
+		ordinary := ok && !r.isHome && r.mark == noMark
 		if ordinary && c.Tag(m.Address) == 0 {
 			return c.free(e, m)
 		}

@@ -10,8 +10,8 @@ import (
 
 const pageMask = message.PageSize - 1
 
-// pagesHeld returns the bytes of all pages that overlap an extent backed here. No other page can exist (COMPANY3).
-func (c *Company) pagesHeld() uint64 { return c.cfg.windowSize() - c.space.Whole() - c.unbacked }
+// pageBytes returns the bytes of all pages that overlap an extent backed here. No other page can exist (COMPANY3).
+func (c *Company) pageBytes() uint64 { return c.cfg.windowSize() - c.space.Whole() - c.unbacked }
 
 // pageBudget returns the capacity, rounded up to whole pages.
 func (c *Company) pageBudget() uint64 { return (c.cfg.Capacity + pageMask) &^ pageMask }
@@ -20,7 +20,7 @@ func (c *Company) pageBudget() uint64 { return (c.cfg.Capacity + pageMask) &^ pa
 func remaining(limit, used uint64) uint64 { return limit - min(limit, used) }
 
 // pagesLeft is how many bytes of pages may still come into use, if keys are ignored.
-func (c *Company) pagesLeft() uint64 { return remaining(c.pageBudget(), c.pagesHeld()) }
+func (c *Company) pagesLeft() uint64 { return remaining(c.pageBudget(), c.pageBytes()) }
 
 // bytesLeft is how much of the capacity is not allocated, if keys are ignored.
 func (c *Company) bytesLeft() uint64 { return remaining(c.cfg.Capacity, c.charged) }
@@ -61,7 +61,7 @@ func (c *Company) largestAllocation(format int) uint64 {
 
 // ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
 func (c *Company) ClampCapacity(to uint64, format int) uint64 {
-	minPages := c.pagesHeld()
+	minPages := c.pageBytes()
 	if format >= message.KeyCostsFormat {
 		minPages = min(minPages, c.pageBudget())
 	}

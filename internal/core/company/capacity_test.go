@@ -27,7 +27,7 @@ func TestSmallAllocationsHoldPages(t *testing.T) {
 		}
 	}
 	s := d.Status()
-	if s.Used != pages*small || s.Resident != pages*message.PageSize || s.Held != s.Resident || s.LargestFree != message.PageSize-small {
+	if s.Used != pages*small || s.Resident != pages*message.PageSize || s.PageBytes != s.Resident || s.LargestFree != message.PageSize-small {
 		t.Fatalf("%+v", s)
 	}
 	if r := d.do(malloc(message.PageSize)); r.Code != message.OutOfMemory || r.Value != s.LargestFree {
@@ -55,7 +55,7 @@ func TestHomesHoldTheirFirstBlock(t *testing.T) {
 		m.Txn.Seq, m.Size, m.Value = 1, 100*message.PageSize, 3*message.PageSize
 		m.Blocks = []message.Block{{Size: 97 * message.PageSize, Company: 2, Behind: message.CompanyID(2).Base() + message.PageSize}}
 	}))
-	if s := d.Status(); r.Code != message.Done || s.Held != 3*message.PageSize || s.LargestFree != message.PageSize {
+	if s := d.Status(); r.Code != message.Done || s.PageBytes != 3*message.PageSize || s.LargestFree != message.PageSize {
 		t.Fatalf("%+v %+v", r, s)
 	}
 	if err := d.Verify(); err != nil {

@@ -374,7 +374,7 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 	if freesRunBlock {
 		return c.checkReportOverdue(r)
 	}
-	ordinary := r.state == message.Allocated && !r.home && r.mark == noMark
+	ordinary := r.state == message.Allocated && !r.isHome && r.mark == noMark
 	if x.Kind == message.FreeBlock && !ordinary {
 		refused := refuse(message.Unsupported, "the allocation at %s cannot be freed in a transaction: it spans companies, or was handed out a moment ago; free it by itself",
 			x.Address)

@@ -42,7 +42,7 @@ func (c *Company) gapLimit() uint64 {
 
 // NeedsCompaction reports, in constant time, whether the leader should begin a pass.
 func (c *Company) NeedsCompaction() bool {
-	return c.hold.token == 0 && c.tables.space.Free() >= c.gapLimit()
+	return c.freeze.token == 0 && c.tables.space.Free() >= c.gapLimit()
 }
 
 // Compaction yields the COMPACT requests of one pass. The caller applies each before it takes the next. view calls its argument with

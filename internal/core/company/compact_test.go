@@ -50,7 +50,7 @@ func (x *compacted) remove(key string) {
 // step applies a COMPACT, checks COMPACT1 and COMPACT2, and returns the bytes that it released.
 func (x *compacted) step(m *message.Message) uint64 {
 	d := x.leader
-	held, inUse, largest, rows := d.pagesHeld(), d.inUse(), d.Status().LargestFree, d.Keys("", "z", 1<<20)
+	held, inUse, largest, rows := d.pageBytes(), d.inUse(), d.Status().LargestFree, d.Keys("", "z", 1<<20)
 	x.replica.doIn(message.LatestFormat, m)
 	d.next++
 	a := d.Apply(d.next, &message.Batch{Format: message.LatestFormat, Messages: []*message.Message{m}})
@@ -58,10 +58,10 @@ func (x *compacted) step(m *message.Message) uint64 {
 	if a.Results[0].Code != message.Done || len(a.Keys)+len(a.Log)+len(a.Leaves) > 0 || !slices.EqualFunc(rows, d.Keys("", "z", 1<<20), same) {
 		x.Fatalf("COMPACT1: %+v", a)
 	}
-	if d.pagesHeld() > held || d.inUse() > inUse || d.Status().LargestFree < largest {
-		x.Fatalf("COMPACT2: %d bytes were held and %d in use, and now %d and %d", held, inUse, d.pagesHeld(), d.inUse())
+	if d.pageBytes() > held || d.inUse() > inUse || d.Status().LargestFree < largest {
+		x.Fatalf("COMPACT2: %d bytes were held and %d in use, and now %d and %d", held, inUse, d.pageBytes(), d.inUse())
 	}
-	return held - d.pagesHeld()
+	return held - d.pageBytes()
 }
 
 // pass runs a pass if one is due, and calls between after each step.

@@ -80,7 +80,7 @@ type Company struct {
 	clients    clients                        // stored replies, for deduplication
 	ended      endedTxns                      // tombstones of transactions
 	leader     leaderInfo
-	hold       hold                       // the write freeze for a heap snapshot
+	freeze     writeFreeze                // the write freeze for a heap snapshot
 	tags       tags                       // the names of allocations
 	tables     tables                     // keys, and the space for their values
 	live       liveLog                    // versions of live documents that may have been lost
@@ -140,7 +140,7 @@ type Status struct {
 	LargestFree uint64 // the largest MALLOC that would succeed now
 	Count       uint64 // allocations whose home is here
 	Resident    uint64 // bytes of the pages that exist
-	Held        uint64 // bytes of the pages that overlap an extent backed here and so may exist, capped at the capacity
+	PageBytes   uint64 // bytes of the pages that overlap an extent backed here and so may exist, capped at the capacity
 	Index       uint64 // the last applied entry
 	Leases      uint64 // active leases
 }
@@ -156,7 +156,7 @@ func (c *Company) StatusIn(format int) Status {
 		LargestFree: c.largestAllocation(format),
 		Count:       c.count,
 		Resident:    c.pages.Resident(),
-		Held:        min(c.pagesHeld(), c.pageBudget()),
+		PageBytes:   min(c.pageBytes(), c.pageBudget()),
 		Index:       c.index,
 		Leases:      uint64(c.leases.Len()),
 	}
@@ -189,7 +189,7 @@ func (c *Company) extent(r record) Extent {
 	if r.linked() {
 		t := c.linkAt(r.at)
 		x.Txn = t.txn
-		x.Home = t.home
+		x.Home = t.start
 		x.HomeCompany = t.company
 	}
 	if r.isAllocation() {
@@ -251,7 +251,7 @@ func (c *Company) Pending() []Pending {
 				State:       r.state,
 				Address:     c.addr(t.at),
 				HomeCompany: t.company,
-				Home:        t.home,
+				Home:        t.start,
 				Blocks:      append([]message.Block(nil), t.blocks...),
 			})
 		}

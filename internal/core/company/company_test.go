@@ -92,13 +92,13 @@ func TestConfigs(t *testing.T) {
 func TestLargestFreeIsExact(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 10*message.PageSize + 100})}
 	for _, size := range []uint64{1, 5000, 17, 4096} {
-		room := d.Status().LargestFree
-		if r := d.do(malloc(room + 1)); r.Code != message.OutOfMemory || r.Value != room {
-			t.Fatalf("%d bytes with room for %d: %v", room+1, room, r)
+		spare := d.Status().LargestFree
+		if r := d.do(malloc(spare + 1)); r.Code != message.OutOfMemory || r.Value != spare {
+			t.Fatalf("%d bytes with room for %d: %v", spare+1, spare, r)
 		}
-		r := d.do(malloc(room))
+		r := d.do(malloc(spare))
 		if r.Code != message.Done {
-			t.Fatalf("%d bytes with room for %d: %v", room, room, r)
+			t.Fatalf("%d bytes with room for %d: %v", spare, spare, r)
 		}
 		d.do(free(r.Address))
 		if r := d.do(malloc(size)); r.Code != message.Done {
@@ -266,12 +266,12 @@ func TestCapacity(t *testing.T) {
 		return d.do(msg(message.CAPACITY, func(m *message.Message) { m.Value = to })).Value
 	}
 	a := d.do(malloc(10 * message.PageSize))
-	for _, row := range []struct{ to, want, room uint64 }{
+	for _, row := range []struct{ to, want, spare uint64 }{
 		{0, 10 * message.PageSize, 0}, {message.PageSize, 10 * message.PageSize, 0}, {12 * message.PageSize, 12 * message.PageSize, 2 * message.PageSize},
 		{1<<64 - 1, message.WindowSize - message.PageSize, message.WindowSize - 11*message.PageSize}, {11 * message.PageSize, 11 * message.PageSize, message.PageSize},
 	} {
-		if got, s := set(row.to), d.Status(); got != row.want || s.Capacity != row.want || s.LargestFree != row.room {
-			t.Errorf("capacity %d: %d, and %+v; want %d with room for %d", row.to, got, s, row.want, row.room)
+		if got, s := set(row.to), d.Status(); got != row.want || s.Capacity != row.want || s.LargestFree != row.spare {
+			t.Errorf("capacity %d: %d, and %+v; want %d with room for %d", row.to, got, s, row.want, row.spare)
 		}
 		if err := d.Verify(); err != nil {
 			t.Fatal(err)

@@ -17,7 +17,7 @@
 //  1. ApplyTo advances the company's clock by the entry's elapsed time, and calls applyOnce for each message.
 //  2. applyOnce looks for a stored reply (clients.go, replies.go). If the message is a retry, that reply is its result.
 //  3. execute checks the arguments (arguments.go), the caller's access (access.go), whether the company is frozen for a snapshot
-//     (hold.go), and the names that the request relies on (namecheck.go). It then calls the function in the table operations.
+//     (freeze.go), and the names that the request relies on (namecheck.go). It then calls the function in the table operations.
 //  4. applyOnce stores the Result for retries, unless it is a transient refusal. The owner makes the reply with Result.AnswerTo.
 //
 // For a MALLOC, step 3 calls malloc (memory.go):

@@ -197,11 +197,11 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 // prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 	maxKeys := limit * c.reapBatch()
-	if c.hold.token != 0 {
-		if c.hold.until == 0 {
+	if c.freeze.token != 0 {
+		if c.freeze.until == 0 {
 			return nil
 		}
-		maxKeys = 1 // it will be refused, but only entries advance the clock that ends an abandoned hold (HOLD4)
+		maxKeys = 1 // it will be refused, but only entries advance the clock that ends an abandoned freeze (HOLD4)
 	}
 
 	n := 0

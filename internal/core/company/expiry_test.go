@@ -134,7 +134,7 @@ func TestPreparedTransactionsAndDeadlines(t *testing.T) {
 }
 
 // Nothing expires in a held company. If the client of a snapshot dies, the refused removals advance the clock that ends its hold.
-func TestExpiryWaitsForHold(t *testing.T) {
+func TestExpiryWaitsForFreeze(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	d.mustAt(t, noon, changeOf(expiring("a", 1)), message.Done)
 	d.mustAt(t, 0, snap(message.SnapHold, 7, 3), message.Done)

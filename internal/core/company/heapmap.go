@@ -117,7 +117,7 @@ func (c *Company) rangeOf(r record) heapmap.Range {
 		x.BlockBytes = c.backed(r)
 		if r.linked() {
 			link := c.linkAt(r.at)
-			x.Home, x.Parts = link.home, link.blocks
+			x.Home, x.Parts = link.start, link.blocks
 		}
 	}
 	return x

@@ -93,7 +93,7 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p.index = 0
 	p.leader = leaderInfo{node: message.NoNode}
 	p.leases = leases.New()
-	p.hold = hold{}
+	p.freeze = writeFreeze{}
 	p.omitScratch()
 	p.maps = newMaps()
 	p.evicted = nil

@@ -51,7 +51,7 @@ func keyCost[K string | []byte](key K) uint64 {
 func (c *Company) reserveSize() uint64 { return max(c.cfg.Capacity/reserveShare, minReserve) }
 
 // inUse returns the memory of the keys and of the pages that hold data. Free pages inside arenas are zero, so they take none.
-func (c *Company) inUse() uint64 { return c.pagesHeld() - c.tables.space.Whole() + c.tables.keyBytes }
+func (c *Company) inUse() uint64 { return c.pageBytes() - c.tables.space.Whole() + c.tables.keyBytes }
 
 // leftByKeys is how many more bytes of pages the keys allow. Without keys, the other checks of the capacity are the stricter ones.
 func (c *Company) leftByKeys(format int) uint64 {
@@ -175,7 +175,7 @@ func (c *Company) onlyCoordinates(items []message.Item) bool {
 
 // fitsReserve reports whether a new arena stays within the capacity and the reserve together.
 func (c *Company) fitsReserve(size uint64) bool {
-	return c.pagesHeld()+size <= c.pageBudget()+c.reserveSize()
+	return c.pageBytes()+size <= c.pageBudget()+c.reserveSize()
 }
 
 // fitsInPlace reports whether the value of a SetKey fits where the key's present value is.

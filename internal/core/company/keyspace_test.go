@@ -36,8 +36,8 @@ func (d *driver) fillUp() {
 			n++
 		}
 	}
-	for room := d.Status().LargestFree; room > 0; room = d.Status().LargestFree {
-		d.doIn(6, malloc(room))
+	for spare := d.Status().LargestFree; spare > 0; spare = d.Status().LargestFree {
+		d.doIn(6, malloc(spare))
 	}
 }
 
@@ -206,7 +206,7 @@ func TestReserveIsBounded(t *testing.T) {
 		t.Fatalf("the reserve took %d values of %d bytes", prepared, size)
 	}
 	d.reload(t)
-	if r := d.doIn(6, msg(message.CAPACITY, func(m *message.Message) { m.Value = capacity })); r.Value != capacity || d.Status().Held > capacity {
+	if r := d.doIn(6, msg(message.CAPACITY, func(m *message.Message) { m.Value = capacity })); r.Value != capacity || d.Status().PageBytes > capacity {
 		t.Errorf("the capacity is now %d: %+v", r.Value, d.Status())
 	}
 	if r := d.doIn(6, prepareOf(100, setValue("old11", size-9000))); r.Code != message.Done {

@@ -34,8 +34,8 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	if version > beforeRuns {
 		c.loadRuns(r, version)
 	}
-	if version > beforeHolds {
-		c.loadHold(r, version)
+	if version > beforeFreezes {
+		c.loadFreeze(r, version)
 	}
 
 	if version > beforeChanges {
@@ -80,15 +80,15 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	return c, nil
 }
 
-// loadHold reads the hold, and the flag that says whether an allocation has ever had its own acks setting.
-func (c *Company) loadHold(r *reader, version uint64) {
-	c.hold = hold{
+// loadFreeze reads the freeze, and the flag that says whether an allocation has ever had its own acks setting.
+func (c *Company) loadFreeze(r *reader, version uint64) {
+	c.freeze = writeFreeze{
 		token: r.num(math.MaxUint64, "hold"),
 		until: r.num(math.MaxUint64, "end of a hold"),
 	}
 	customAcks := r.num(1, "custom acks flag") == 1
 
-	versionTooHigh := version == beforeChanges && c.hold.token == 0 && !customAcks
+	versionTooHigh := version == beforeChanges && c.freeze.token == 0 && !customAcks
 	flagMissing := c.customAcks && !customAcks // a record or a reply that was loaded earlier has a setting
 	if r.err == nil && (versionTooHigh || flagMissing) {
 		r.fail("the hold and the custom acks flag are inconsistent with version %d", version)
@@ -145,7 +145,7 @@ func (c *Company) loadLinks(r *reader) map[uint32]*txnLink {
 		t := &txnLink{txn: r.txn()}
 		at := r.num(c.maxRecords(), "address of a transaction link")
 		t.company = message.CompanyID(r.num(message.MaxCompany, "company of a transaction link"))
-		t.home = message.Addr(r.num(math.MaxUint64, "home of a transaction link"))
+		t.start = message.Addr(r.num(math.MaxUint64, "home of a transaction link"))
 		t.blocks = loadBlocks(r)
 
 		if r.err == nil && (txns[t.txn] || at < next || at >= c.maxRecords()) {
@@ -186,7 +186,7 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 		at += r.num(c.maxRecords(), "address of a record")
 		x := record{size: r.num(message.WindowSize, "size of a record")}
 		kind := r.byte()
-		if version > beforeHolds && kind&acksBit != 0 {
+		if version > beforeFreezes && kind&acksBit != 0 {
 			kind &^= acksBit
 			x.acks = message.Acks(r.byte())
 			if x.acks == message.AcksDefault || !x.acks.Valid() {
@@ -197,7 +197,7 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 
 		x.at = uint32(at)
 		x.state = message.State(kind & (1<<markShift - 1))
-		x.home = kind&homeBit != 0
+		x.isHome = kind&homeBit != 0
 		x.mark = mark((kind &^ homeBit) >> markShift)
 		if r.err != nil {
 			return
@@ -215,11 +215,11 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 		t := links[x.at]
 		hasLink := t != nil
 		hasBlocks := hasLink && len(t.blocks) > 0
-		if x.linked() != hasLink || x.home != hasBlocks {
+		if x.linked() != hasLink || x.isHome != hasBlocks {
 			r.fail("the record at %s does not match its transaction link", c.addr(x.at))
 			return
 		}
-		if x.home && t.blocks[0].Size > x.size {
+		if x.isHome && t.blocks[0].Size > x.size {
 			r.fail("the home block at %s is larger than its allocation", c.addr(x.at))
 			return
 		}
@@ -238,8 +238,8 @@ func (r record) validInSnapshot() bool {
 	case r.state == message.Free || r.state > message.Tabled || r.mark > lastMark:
 		return false
 	case r.mark != noMark: // a block of a run
-		return r.state == message.Allocated && !r.home
-	case r.home:
+		return r.state == message.Allocated && !r.isHome
+	case r.isHome:
 		return r.isAllocation()
 	}
 	return r.state != message.Freeing // only a home can be freeing
@@ -297,7 +297,7 @@ func loadReply(r *reader, version uint64) (seq uint64, a Result) {
 		a.Token = r.num(math.MaxUint64, "token of a reply")
 		a.Length = r.num(math.MaxUint64, "length of a reply")
 	}
-	if version > beforeHolds {
+	if version > beforeFreezes {
 		a.Acks = message.Acks(r.num(uint64(message.AcksAll), "acks of a reply"))
 	}
 	if version > beforeChanges {
@@ -395,7 +395,7 @@ func (c *Company) loadRuns(r *reader, version uint64) {
 	}
 
 	empty := c.lastRun == 0 && c.settled.Len() == 0
-	if r.err == nil && version == beforeHolds && empty {
+	if r.err == nil && version == beforeFreezes && empty {
 		r.fail("version %d requires preallocated runs, but there are none", version)
 	}
 }

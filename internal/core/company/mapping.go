@@ -185,7 +185,7 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	case r.size < message.PageSize || r.mark != noMark:
 		return nil, wrong("the allocation at %s has %s and no page of its own, so it cannot be mapped; allocate at least 4KiB, or use map NAME SIZE",
 			c.addr(r.at), message.SizeText(r.size))
-	case r.home:
+	case r.isHome:
 		return nil, wrong("the allocation at %s spans companies, so it cannot be mapped; use several smaller ones, or start the cluster with more --memory",
 			c.addr(r.at))
 	case c.maps.Len() >= message.MaxMappings:
@@ -260,7 +260,7 @@ func (c *Company) endMapping(e *entry, x *message.Mapping) {
 
 	if x.Unlinked == "" {
 		c.maps.Delete(x)
-	} else if c.hold.token == 0 {
+	} else if c.freeze.token == 0 {
 		// If a lease prevents this, `maps` still lists the mapping.
 		c.free(e, &message.Message{Op: message.FREE, Address: x.Address})
 	}

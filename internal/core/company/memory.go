@@ -106,7 +106,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		return Result{Address: start, Size: r.size}
 	}
 
-	if !r.home {
+	if !r.isHome {
 		c.removeRecord(r)
 		c.logChange(e, m, start, r.size)
 		return Result{Address: start, Size: r.size, Acks: r.acks}
@@ -175,7 +175,7 @@ func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *R
 	}
 
 	// A home stores only the first block. For other bytes, it tells the client where the blocks are.
-	if r.home {
+	if r.isHome {
 		if t := c.linkAt(r.at); into+n > t.blocks[0].Size {
 			x := refuse(message.Elsewhere, "of the allocation at %s company %s has the first %d bytes; %d bytes at %s lie behind the other blocks",
 				start, c.cfg.ID, t.blocks[0].Size, n, m.Address)

@@ -315,7 +315,7 @@ func (m *model) compareReads(t *rapid.T, c *Company) {
 	if !slices.Equal(listed, m.sorted()) {
 		t.Fatalf("TABLE lists %v, want %v", listed, m.sorted())
 	}
-	if s := c.Status(); s.Resident > s.Held || s.Held != uint64(len(m.pages(0, 0)))*message.PageSize || s.LargestFree > 0 && !m.fits(block.Footprint(s.LargestFree)) {
+	if s := c.Status(); s.Resident > s.PageBytes || s.PageBytes != uint64(len(m.pages(0, 0)))*message.PageSize || s.LargestFree > 0 && !m.fits(block.Footprint(s.LargestFree)) {
 		t.Fatalf("status %+v; the pages in use have %d bytes", s, len(m.pages(0, 0))*message.PageSize)
 	}
 	if s := c.Status(); s.Used != uint64(resident) || s.Count != uint64(len(m.live)) {

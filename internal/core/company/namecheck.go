@@ -23,7 +23,7 @@ func (c *Company) checkNames(m *message.Message) *Result {
 func (c *Company) describeNamed(reply *message.Message, a message.Addr) {
 	r, _ := c.recordAt(c.at(a))
 	reply.Size = r.size
-	if r.home {
+	if r.isHome {
 		reply.Txn = c.linkAt(r.at).txn
 	}
 }

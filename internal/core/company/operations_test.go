@@ -41,8 +41,8 @@ const (
 
 // decisions records, for each logged operation, the outcome of the rules that are code and not columns of a table.
 var decisions = map[message.Op]struct {
-	whileHeld  frequency // Company.checkHold lets it through while the company is held for a snapshot (HOLD1)
-	takesSpace frequency // SpaceFor expects it to lower the company's free space
+	whileFrozen frequency // Company.checkFreeze lets it through while the company is frozen for a snapshot (HOLD1)
+	takesSpace  frequency // SpaceFor expects it to lower the company's free space
 }{
 	message.MALLOC:         {never, always},
 	message.FREE:           {never, never},
@@ -111,8 +111,8 @@ func TestEveryLoggedOperationIsDecided(t *testing.T) {
 		if !listed {
 			continue
 		}
-		if got := probe(op, func(m *message.Message) bool { return d.checkHold(m) == nil }); got != want.whileHeld {
-			t.Errorf("a held company accepts %s %s, want %s; see Company.still", op, got, want.whileHeld)
+		if got := probe(op, func(m *message.Message) bool { return d.checkFreeze(m) == nil }); got != want.whileFrozen {
+			t.Errorf("a held company accepts %s %s, want %s; see Company.still", op, got, want.whileFrozen)
 		}
 		if got := probe(op, func(m *message.Message) bool { return SpaceFor(m) > 0 }); got != want.takesSpace {
 			t.Errorf("%s takes space %s, want %s; see SpaceFor", op, got, want.takesSpace)

@@ -63,7 +63,7 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	switch {
 	case !allocated || uint64(m.Address-x.Address) >= r.size:
 		x = c.nothingAt(m.Op, m.Address)
-	case r.home:
+	case r.isHome:
 		x.Txn = c.linkAt(r.at).txn
 	}
 

@@ -8,12 +8,12 @@ import (
 
 // record is an extent that is not free. There may be millions, so it has only 16 bytes; transaction fields are in its txnLink.
 type record struct {
-	at    uint32 // start, in units of Alignment from the window's base
-	state message.State
-	home  bool // the home extent of an allocation that spans companies
-	mark  mark // the state of a preallocated or unconfirmed block
-	acks  message.Acks
-	size  uint64 // the requested size; for a home, that of the whole allocation
+	at     uint32 // start, in units of Alignment from the window's base
+	state  message.State
+	isHome bool // the home extent of an allocation that spans companies
+	mark   mark // the state of a preallocated or unconfirmed block
+	acks   message.Acks
+	size   uint64 // the requested size; for a home, that of the whole allocation
 }
 
 // txnLink links an extent to its transaction. It is immutable, because snapshots share it.
@@ -21,7 +21,7 @@ type txnLink struct {
 	txn     message.Txn
 	at      uint32
 	company message.CompanyID // the home company
-	home    message.Addr      // first address of the allocation; 0 while the extent is only reserved
+	start   message.Addr      // first address of the allocation; 0 while the extent is only reserved
 	blocks  []message.Block   // at the home: all blocks, its own first
 }
 
@@ -31,7 +31,7 @@ func linkTxnLess(a, b *txnLink) bool  { return a.txn.Less(b.txn) }
 
 // linked reports whether the record has a txnLink.
 func (r record) linked() bool {
-	return r.home || r.state == message.Reserved || r.state == message.Part
+	return r.isHome || r.state == message.Reserved || r.state == message.Part
 }
 
 // isAllocation reports whether the record is an allocation that users see, with its home here.
@@ -98,7 +98,7 @@ func (c *Company) ascend(from message.Addr, f func(record) bool) {
 
 // backed returns how many bytes of the record are stored in this company.
 func (c *Company) backed(r record) uint64 {
-	if r.home {
+	if r.isHome {
 		return c.linkAt(r.at).blocks[0].Size
 	}
 	return r.size
@@ -106,7 +106,7 @@ func (c *Company) backed(r record) uint64 {
 
 // blocks returns the blocks of an allocation. The caller must not change the slice.
 func (c *Company) blocks(r record) []message.Block {
-	if r.home {
+	if r.isHome {
 		return c.linkAt(r.at).blocks
 	}
 	return []message.Block{singleBlock(c.cfg.ID, c.addr(r.at), r.size)}

@@ -13,11 +13,11 @@ func checkRefresh(t *rapid.T, d *driver, keys []string, is func(key string) (val
 		_, version := is(key)
 		list = append(list, message.Item{Kind: message.CheckKey, Key: []byte(key), Value: []uint64{version, 0, message.AnyOther}[i%3]})
 	}
-	for _, room := range []uint64{0, 1, 500, message.MaxData} {
+	for _, spare := range []uint64{0, 1, 500, message.MaxData} {
 		for rest := list; len(rest) > 0; {
-			r := d.Read(msg(message.REFRESH, func(m *message.Message) { m.Data, m.Size = items(rest...), room }))
+			r := d.Read(msg(message.REFRESH, func(m *message.Message) { m.Data, m.Size = items(rest...), spare }))
 			rows, err := message.ParseRefreshRows(r.Data, r.Value)
-			if r.Status != message.Done || err != nil || r.Value == 0 || r.Length != d.tables.newest || room > 0 && r.Value > 1 && uint64(len(r.Data)) > room {
+			if r.Status != message.Done || err != nil || r.Value == 0 || r.Length != d.tables.newest || spare > 0 && r.Value > 1 && uint64(len(r.Data)) > spare {
 				t.Fatalf("%s %s: %d of %d items in %d bytes: %v", r.Status, r.Text, r.Value, len(rest), len(r.Data), err)
 			}
 			for i, x := range rest[:r.Value] {
@@ -29,7 +29,7 @@ func checkRefresh(t *rapid.T, d *driver, keys []string, is func(key string) (val
 					}
 					rows = rows[1:]
 				case x.Value == version:
-				case len(rows) == 0 || rows[0].Item != uint64(i) || rows[0].Version != version || room > 0 && string(rows[0].Value) != value:
+				case len(rows) == 0 || rows[0].Item != uint64(i) || rows[0].Version != version || spare > 0 && string(rows[0].Value) != value:
 					t.Fatalf("%s is %q at version %d, but the rows are %+v", x.Key, value, version, rows)
 				default:
 					rows = rows[1:]

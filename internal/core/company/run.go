@@ -474,7 +474,7 @@ func (c *Company) verifyRuns() (err error) {
 		}
 		for i, at := range x.blocks[x.next:] {
 			r, ok := c.recordAt(at)
-			plainBlock := r.size == x.size && r.state == message.Allocated && !r.home
+			plainBlock := r.size == x.size && r.state == message.Allocated && !r.isHome
 			isOpen := r.mark == open || r.mark == dropped
 			shouldBeOpen := i+x.next < x.end
 			if !ok || !plainBlock || r.mark == noMark || isOpen != shouldBeOpen {

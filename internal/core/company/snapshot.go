@@ -21,7 +21,7 @@ const (
 	beforeFormat6   = 6 // and has none of the state that format 6 added
 	beforeMaps      = 5 // and has no mappings
 	beforeChanges   = 4 // and has no tables, receipts, prepared transactions or decisions
-	beforeHolds     = 3 // and is not held, and has never had custom acks
+	beforeFreezes   = 3 // and is not frozen, and has never had custom acks
 	beforeRuns      = 2 // and has never had a run
 	beforeLeases    = 1 // the version without leases, which is read but no longer written
 )
@@ -42,7 +42,7 @@ type Snapshot struct {
 	runs       ordered.Tree[*run]
 	settled    ordered.Tree[settledSession]
 	lastRun    uint64
-	hold       hold
+	freeze     writeFreeze
 	tags       tags
 	customAcks bool
 	keys       *keytree.Tree
@@ -84,7 +84,7 @@ func (c *Company) capture() *Snapshot {
 		runs:       ordered.Clone(c.runs),
 		settled:    ordered.Clone(c.settled),
 		lastRun:    c.lastRun,
-		hold:       c.hold,
+		freeze:     c.freeze,
 		tags:       c.tags.clone(),
 		customAcks: c.customAcks,
 		keys:       c.tables.keys.Snapshot(),
@@ -119,7 +119,7 @@ func (s *Snapshot) ForNewLog() *Snapshot {
 //	links by address, records by address, clients by last use, ended transactions by age: a count, then each
 //	the last token; leases by address and token: a count, then each
 //	from version 3 on: the last run number; runs by node and number, settled sessions by node: a count, then each
-//	from version 4 on: the hold's token and deadline; the custom acks flag. Replies have the acks setting of their allocation, and
+//	from version 4 on: the freeze's token and deadline; the custom acks flag. Replies have the acks setting of their allocation, and
 //	    so do records with custom acks
 //	from version 5 on: the newest key version; keys; prepared transactions and decisions, by transaction: a count, then each; the
 //	    receipt tree's cluster, generation and edge. Replies have their leaf
@@ -165,8 +165,8 @@ func (s *Snapshot) writeState(w *writer) {
 	if s.version() > beforeRuns {
 		s.writeRuns(w)
 	}
-	if s.version() > beforeHolds {
-		w.num(s.hold.token, s.hold.until, boolToUint(s.customAcks))
+	if s.version() > beforeFreezes {
+		w.num(s.freeze.token, s.freeze.until, boolToUint(s.customAcks))
 	}
 	if s.version() > beforeChanges {
 		s.writeChanges(w)
@@ -211,12 +211,12 @@ func (s *Snapshot) version() uint64 {
 		return beforeFormat6
 	case s.prepared.Len()+s.decided.Len() > 0 || s.newest > 0 || s.receipts.edge.Size() > 0:
 		return beforeMaps
-	case s.hold.token != 0 || s.customAcks:
+	case s.freeze.token != 0 || s.customAcks:
 		return beforeChanges
 	case s.lastRun == 0 && s.settled.Len() == 0:
 		return beforeRuns
 	}
-	return beforeHolds
+	return beforeFreezes
 }
 
 // writeChanges writes the keys, the prepared transactions and the decisions.
@@ -295,7 +295,7 @@ func (s *Snapshot) writeLinks(w *writer) {
 	w.num(uint64(s.links.Len()))
 	ordered.Ascend(s.links, func(t *txnLink) bool {
 		w.txn(t.txn)
-		w.num(uint64(t.at), uint64(t.company), uint64(t.home), uint64(len(t.blocks)))
+		w.num(uint64(t.at), uint64(t.company), uint64(t.start), uint64(len(t.blocks)))
 		writeBlocks(w, t.blocks)
 		w.mark()
 		return w.err == nil
@@ -322,7 +322,7 @@ func (s *Snapshot) writeRecords(w *writer) {
 			r.mark = noMark // loadTags restores it
 		}
 		kind := byte(r.state) | byte(r.mark)<<markShift
-		if r.home {
+		if r.isHome {
 			kind |= homeBit
 		}
 
@@ -358,7 +358,7 @@ func (s *Snapshot) writeClients(w *writer) {
 			writeBlocks(w, r.Blocks)
 			w.num(r.Token, r.Length)
 
-			if s.version() > beforeHolds {
+			if s.version() > beforeFreezes {
 				w.num(uint64(r.Acks))
 			}
 			if s.version() > beforeChanges {

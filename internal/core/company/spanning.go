@@ -22,7 +22,7 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 	}
 	if t, ok := c.linkOf(m.Txn); ok { // a repeated request
 		r, _ := c.recordAt(t.at)
-		if r.home || r.size != m.Size || uint64(t.company) != m.Value {
+		if r.isHome || r.size != m.Size || uint64(t.company) != m.Value {
 			return *wrong("transaction %s has %d bytes of home %s at %s already; it cannot reserve %d of home %d, a company holds one extent of a transaction",
 				m.Txn, r.size, t.company, c.addr(t.at), m.Size, m.Value)
 		}
@@ -57,7 +57,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		if r.mark == unconfirmed {
 			return c.awaitName(r.at)
 		}
-		if r.home { // a repeated request
+		if r.isHome { // a repeated request
 			return c.commitResult(r)
 		}
 		return *wrong("company %s holds a part of transaction %s and cannot be its home", c.cfg.ID, m.Txn)
@@ -85,8 +85,8 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 		next += message.Addr(b.Size)
 	}
 
-	r := record{at: c.at(a), state: message.Allocated, home: true, acks: c.requestedAcks(m), size: m.Size}
-	t := &txnLink{txn: m.Txn, at: r.at, company: c.cfg.ID, home: a, blocks: blocks}
+	r := record{at: c.at(a), state: message.Allocated, isHome: true, acks: c.requestedAcks(m), size: m.Size}
+	t := &txnLink{txn: m.Txn, at: r.at, company: c.cfg.ID, start: a, blocks: blocks}
 	if hasName(e, m) {
 		return c.prepareNamed(e, m, r, t)
 	}
@@ -97,7 +97,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 
 func (c *Company) commitResult(r record) Result {
 	t := c.linkAt(r.at)
-	return Result{Address: t.home, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
+	return Result{Address: t.start, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
 }
 
 // confirm applies CONFIRM, which turns a reservation into a part.
@@ -111,14 +111,14 @@ func (c *Company) confirm(e *entry, m *message.Message) Result {
 	r, _ := c.recordAt(t.at)
 	a := c.addr(t.at)
 	switch {
-	case r.home:
+	case r.isHome:
 		return *wrong("company %s is the home of transaction %s; confirm at the companies of the other blocks", c.cfg.ID, m.Txn)
-	case r.state == message.Part && t.home != m.Address:
-		return *wrong("the part of transaction %s is confirmed for the allocation at %s, not %s", m.Txn, t.home, m.Address)
+	case r.state == message.Part && t.start != m.Address:
+		return *wrong("the part of transaction %s is confirmed for the allocation at %s, not %s", m.Txn, t.start, m.Address)
 	case r.state == message.Reserved:
 		r.state = message.Part
 		c.records.ReplaceOrInsert(r)
-		c.putLink(&txnLink{txn: t.txn, at: t.at, company: t.company, home: m.Address})
+		c.putLink(&txnLink{txn: t.txn, at: t.at, company: t.company, start: m.Address})
 		c.logChange(e, m, a, r.size)
 	}
 	return Result{Address: a, Size: r.size, Txn: m.Txn}
@@ -138,7 +138,7 @@ func (c *Company) abort(e *entry, m *message.Message) Result {
 
 	r, _ := c.recordAt(t.at)
 	if r.state != message.Reserved {
-		return *wrong("transaction %s is %s here and cannot be aborted; free the allocation at %s", m.Txn, r.state, t.home)
+		return *wrong("transaction %s is %s here and cannot be aborted; free the allocation at %s", m.Txn, r.state, t.start)
 	}
 	return c.freeTxnExtent(e, m, r)
 }
@@ -178,10 +178,10 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	}
 
 	r, _ := c.recordAt(t.at)
-	if !r.home && t.company == c.cfg.ID { // a reservation that no TakeBlock has used in time
+	if !r.isHome && t.company == c.cfg.ID { // a reservation that no TakeBlock has used in time
 		return c.freeTxnExtent(e, m, r)
 	}
-	if !r.home {
+	if !r.isHome {
 		return *wrong("company %s holds a part of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, t.company)
 	}
 	if r.mark == unconfirmed { // the outcome depends on the directory
@@ -200,8 +200,8 @@ func (c *Company) drop(e *entry, m *message.Message) Result {
 	}
 
 	r, _ := c.recordAt(t.at)
-	if r.home {
-		return *wrong("company %s is the home of transaction %s; free the allocation at %s", c.cfg.ID, m.Txn, t.home)
+	if r.isHome {
+		return *wrong("company %s is the home of transaction %s; free the allocation at %s", c.cfg.ID, m.Txn, t.start)
 	}
 	return c.freeTxnExtent(e, m, r)
 }
@@ -218,9 +218,9 @@ func (c *Company) finish(e *entry, m *message.Message) Result {
 	}
 
 	r, _ := c.recordAt(t.at)
-	if r.state != message.Freeing || t.home != m.Address {
+	if r.state != message.Freeing || t.start != m.Address {
 		return *wrong("transaction %s is %s here for the allocation at %s, not being freed at %s; free it first",
-			m.Txn, r.state, t.home, m.Address)
+			m.Txn, r.state, t.start, m.Address)
 	}
 	return c.freeTxnExtent(e, m, r)
 }

@@ -212,7 +212,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 	case m.Status == message.Done:
 		answer = c.confirmNamed(e, p, r)
 	default:
-		if r.home { // OUTCOME now reports an abort, which releases the reservations in other companies
+		if r.isHome { // OUTCOME now reports an abort, which releases the reservations in other companies
 			c.ended.add(c.linkAt(r.at).txn, c.clock)
 		}
 		c.removeRecord(r)
@@ -240,7 +240,7 @@ func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 		Data:   []byte(p.Name),
 	}
 	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
-	if r.home {
+	if r.isHome {
 		request.Op = message.COMMIT
 		request.Value = c.backed(r)
 		answer = c.commitResult(r)

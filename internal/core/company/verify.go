@@ -107,8 +107,8 @@ func (c *Company) verifyRecords() (err error) {
 	case !countersMatch || overCapacity:
 		err = defect("COMPANY2: used %d (%d), charged %d (%d) of %d, allocations %d (%d)",
 			c.used, used, c.charged, charged, c.cfg.Capacity, c.count, count)
-	case held != c.pagesHeld() || c.pages.Resident() > held:
-		err = defect("COMPANY2: %d bytes of pages are in use (%d), %d exist", c.pagesHeld(), held, c.pages.Resident())
+	case held != c.pageBytes() || c.pages.Resident() > held:
+		err = defect("COMPANY2: %d bytes of pages are in use (%d), %d exist", c.pageBytes(), held, c.pages.Resident())
 	}
 
 	for x := range c.space.All() {
@@ -141,11 +141,11 @@ func (c *Company) verifyLinks() (err error) {
 			err = defect("COMPANY4: the link of transaction %s at %s has no extent", t.txn, c.addr(t.at))
 		case c.ended.has(t.txn):
 			err = defect("COMPANY5: transaction %s has ended but is still linked to %s", t.txn, c.addr(t.at))
-		case r.home:
+		case r.isHome:
 			err = c.verifyHome(r, t)
 		case !c.validPartLink(r, t):
 			err = defect("COMPANY4: the %s extent of %s at %s has the home %s in company %s",
-				r.state, t.txn, c.addr(t.at), t.home, t.company)
+				r.state, t.txn, c.addr(t.at), t.start, t.company)
 		}
 		return err == nil
 	})
@@ -160,7 +160,7 @@ func (c *Company) validPartLink(r record, t *txnLink) bool {
 	if t.company == c.cfg.ID && r.state != message.Reserved { // only a reservation for a TakeBlock has its home here
 		return false
 	}
-	knowsHome := t.home != 0
+	knowsHome := t.start != 0
 	return knowsHome == (r.state == message.Part)
 }
 
@@ -173,11 +173,11 @@ func (c *Company) verifyHome(r record, t *txnLink) error {
 	}
 
 	first := t.blocks[0]
-	homeIsHere := t.home == a && t.company == c.cfg.ID
+	homeIsHere := t.start == a && t.company == c.cfg.ID
 	storedHere := first.Behind == a && first.Company == c.cfg.ID
 	if !homeIsHere || !storedHere {
 		return defect("COMPANY4: the home block at %s records home %s in company %s, with backing address %s",
-			a, t.home, t.company, first.Behind)
+			a, t.start, t.company, first.Behind)
 	}
 
 	next := a
@@ -282,7 +282,7 @@ func (c *Company) String() string {
 		}
 		if r.linked() {
 			t := c.linkAt(r.at)
-			fmt.Fprintf(&b, " txn %s home %s in company %s", t.txn, t.home, t.company)
+			fmt.Fprintf(&b, " txn %s home %s in company %s", t.txn, t.start, t.company)
 			for _, k := range t.blocks {
 				fmt.Fprintf(&b, "\n    %s %d in company %s behind %s", k.Address, k.Size, k.Company, k.Behind)
 			}
@@ -328,8 +328,8 @@ func (c *Company) String() string {
 	})
 
 	b.WriteString(c.describeTags())
-	if c.hold.token != 0 {
-		fmt.Fprintf(&b, "held by %d until %d\n", c.hold.token, c.hold.until)
+	if c.freeze.token != 0 {
+		fmt.Fprintf(&b, "held by %d until %d\n", c.freeze.token, c.freeze.until)
 	}
 	if n := c.receipts.edge.Size(); n > 0 {
 		fmt.Fprintf(&b, "receipts %s", c.receipts.checkpoint(c.cfg.ID).Text())

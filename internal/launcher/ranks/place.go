@@ -24,11 +24,11 @@ func (c *coordinator) place(ctx context.Context, job Job) (err error) {
 	nodes := job.Nodes
 	if job.Spec.Threads {
 		// Rank 0 must run on this machine (RANKS5), so rotate a local node to the front.
-		home := slices.IndexFunc(nodes, func(n client.Node) bool { return remoteHost(n) == "" })
-		if home < 0 {
+		local := slices.IndexFunc(nodes, func(n client.Node) bool { return remoteHost(n) == "" })
+		if local < 0 {
 			return errors.New("--threads needs a node on this machine, where the program's files are; start one with `dmalloc node --join HOST:PORT`, or include it in --node")
 		}
-		nodes = slices.Concat(nodes[home:], nodes[:home])
+		nodes = slices.Concat(nodes[local:], nodes[:local])
 	}
 
 	for i := range job.Ranks {

@@ -22,16 +22,16 @@ struct part {
 	bool copied; /* the view has no userfaultfd, so dm_get and dm_put copy its pages */
 };
 
-/* A hold is a range of pages that this thread uses between dm_get and dm_put. */
-static __thread struct hold {
+/* A pin is a range of pages that this thread uses between dm_get and dm_put. */
+static __thread struct pin {
 	const void *p;
 	size_t size;
-	int socket; /* mapd holds the pages while this connection is open */
+	int socket; /* mapd pins the pages while this connection is open */
 	int flags;  /* WRITE and COPY */
-	struct hold *next;
-} *holds;
+	struct pin *next;
+} *pins;
 
-/* Without userfaultfd, pages are copied, and only one thread at a time may hold any. */
+/* Without userfaultfd, pages are copied, and only one thread at a time may pin any. */
 static pthread_mutex_t copying = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 
 const char *dm_error(void) {
@@ -178,20 +178,20 @@ static int on_pages(int (*call)(void *, size_t, int), const void *p, size_t size
 	return call((char *)p - before, ROUND(before + size, PAGE), how);
 }
 
-/* unprotect_holds makes the copies that this thread holds accessible. All other pages of such a view raise SIGSEGV. */
-static void unprotect_holds(void) {
-	for (struct hold *h = holds; h; h = h->next) {
+/* unprotect_pins makes the copies that this thread has pinned accessible. All other pages of such a view raise SIGSEGV. */
+static void unprotect_pins(void) {
+	for (struct pin *h = pins; h; h = h->next) {
 		if (h->flags & COPY) {
 			on_pages(mprotect, h->p, h->size, (h->flags & WRITE) ? PROT_READ | PROT_WRITE : PROT_READ);
 		}
 	}
 }
 
-static void end_hold(struct hold *h) {
+static void end_pin(struct pin *h) {
 	if (h->flags & COPY) {
 		on_pages(mprotect, h->p, h->size, PROT_NONE);
-		on_pages(madvise, h->p, h->size, holds ? MADV_NORMAL : MADV_DONTNEED); /* another hold may share a page */
-		unprotect_holds();
+		on_pages(madvise, h->p, h->size, pins ? MADV_NORMAL : MADV_DONTNEED); /* another pin may share a page */
+		unprotect_pins();
 		pthread_mutex_unlock(&copying);
 	}
 	close_fd(h->socket);
@@ -203,16 +203,16 @@ int dm_pin(const void *p, size_t size, int mode) {
 	if (find_part(p, size, &part) != 0) {
 		return -1;
 	}
-	struct hold *h = __libc_malloc(sizeof *h);
+	struct pin *h = __libc_malloc(sizeof *h);
 	if (!h) {
 		return -1;
 	}
-	*h = (struct hold){
+	*h = (struct pin){
 		.p = p,
 		.size = size,
 		.socket = -1,
 		.flags = (mode & WRITE) | (part.copied ? COPY : 0),
-		.next = holds,
+		.next = pins,
 	};
 
 	if (part.copied) {
@@ -220,18 +220,18 @@ int dm_pin(const void *p, size_t size, int mode) {
 		on_pages(mprotect, p, size, PROT_READ | PROT_WRITE);
 	}
 	struct call c = {
-		.request = {.op = HOLD, .args = {part.address, part.claim, part.offset, size, (uint64_t)h->flags}},
+		.request = {.op = PIN, .args = {part.address, part.claim, part.offset, size, (uint64_t)h->flags}},
 		.into = (void *)p,
 		.into_size = part.copied ? size : 0,
 	};
 	h->socket = ctl_begin(&c);
 	if (h->socket < 0) {
-		end_hold(h);
+		end_pin(h);
 		return -1;
 	}
 
-	holds = h;
-	unprotect_holds();
+	pins = h;
+	unprotect_pins();
 	return 0;
 }
 
@@ -252,8 +252,8 @@ int dm_get(const void *p, size_t size, int mode) {
 	return request(GET, p, size, mode & WRITE, 0);
 }
 
-/* With userfaultfd, dm_get creates no hold, so dm_put only checks its arguments. */
-static int put_without_hold(const void *p, size_t size) {
+/* With userfaultfd, dm_get creates no pin, so dm_put only checks its arguments. */
+static int put_without_pin(const void *p, size_t size) {
 	struct part part;
 	if (find_part(p, size, &part) != 0) {
 		return -1;
@@ -265,26 +265,26 @@ static int put_without_hold(const void *p, size_t size) {
 }
 
 int dm_put(const void *p, size_t size) {
-	struct hold **link = &holds;
+	struct pin **link = &pins;
 	while (*link && ((*link)->p != p || (*link)->size != size)) {
 		link = &(*link)->next;
 	}
-	struct hold *h = *link;
+	struct pin *h = *link;
 	if (!h) {
-		return put_without_hold(p, size);
+		return put_without_pin(p, size);
 	}
 	*link = h->next;
 
 	bool sends_copy = h->flags == (WRITE | COPY);
 	struct call c = {.request = {.op = PUT, .length = sends_copy ? (uint32_t)size : 0}, .data = p};
 	int result = ctl_exchange(h->socket, &c);
-	end_hold(h);
+	end_pin(h);
 	return result;
 }
 
-void holds_in_child(void) {
-	for (; holds; holds = holds->next) {
-		close_fd(holds->socket);
+void pins_in_child(void) {
+	for (; pins; pins = pins->next) {
+		close_fd(pins->socket);
 	}
 	copying = (pthread_mutex_t)PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 }
@@ -330,7 +330,7 @@ static int64_t change(uint32_t *word, uint32_t keep, uint32_t add) {
 			/* The failed exchange has updated old. */
 		}
 
-		/* After ESTALE, the hold had expired and nothing was stored, so the change is repeated. */
+		/* After ESTALE, the pin had expired and nothing was stored, so the change is repeated. */
 		if (dm_put(word, sizeof *word) == 0) {
 			return old;
 		}

@@ -2,4 +2,4 @@
 #pragma once
 #include "base.h"
 
-void holds_in_child(void); /* drops the holds that a child has inherited */
+void pins_in_child(void); /* drops the pins that a child has inherited */

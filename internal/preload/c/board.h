@@ -19,7 +19,7 @@ struct slot {
 
 struct board {
 	_Atomic uint64_t changes;
-	_Atomic uint64_t holding;
+	_Atomic uint64_t pinning;
 	_Alignas(4096) _Atomic uint32_t buckets[1 << BUCKET_BITS];
 	struct slot slots[1 << SLOT_BITS];
 };

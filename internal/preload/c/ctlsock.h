@@ -3,7 +3,7 @@
 #include "base.h"
 
 /* Operations. */
-enum { OPEN = 1, WATCH, GET, HOLD, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, STATUS };
+enum { OPEN = 1, WATCH, GET, PIN, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, STATUS };
 enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT, NOTIFY, ASLEEP }; /* on the line, without a reply */
 
 /* Flags. */

@@ -77,7 +77,7 @@ static void start_child(bool shares_files) {
 	}
 	views_in_child(shares_files);
 	if (!shares_files) {
-		holds_in_child();
+		pins_in_child();
 	}
 	board_in_child();
 	conditions_in_child();

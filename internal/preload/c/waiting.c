@@ -166,9 +166,9 @@ static bool tell(uint32_t op, const struct object *o, uint64_t a, uint64_t b) {
 }
 
 int object_sleep(const struct object *o, _Atomic uint32_t *bucket, uint32_t ticket, const struct limit *l) {
-	/* mapd must hear of the sleep if it is holding a page for this node's threads, or if the lock's holder is on another node. */
-	bool was_holding = board->holding && atomic_exchange(&board->holding, 0);
-	if (was_holding || (l->holder && !is_local_owner(l->holder))) {
+	/* mapd must hear of the sleep if it has pinned a page for this node's threads, or if the lock's holder is on another node. */
+	bool was_pinning = board->pinning && atomic_exchange(&board->pinning, 0);
+	if (was_pinning || (l->holder && !is_local_owner(l->holder))) {
 		uint64_t thread = (uint64_t)raw(SYS_gettid, 0);
 		tell(ASLEEP, o, thread, l->holder);
 	}

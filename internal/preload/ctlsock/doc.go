@@ -11,7 +11,7 @@
 //	       keep using it after changing its user ID.
 //	CTLSOCK2  Two locks on the socket's lock file show that an Activator is listening and that mapd is running. Checking either
 //	       therefore needs no connection, and does not start mapd.
-//	CTLSOCK3  A connection is stateless, except between Hold and Put. If it breaks, the client resends the request.
+//	CTLSOCK3  A connection is stateless, except between Pin and Put. If it breaks, the client resends the request.
 //	CTLSOCK4  A line (see line.go) is held open by mapd's supervisor, so it ends only when mapd has exited.
 //	CTLSOCK5  With Config.Outlive, mapd keeps running when its Activator is gone, and the node's next Activator adopts it (adopt.go).
 //	CTLSOCK6  The socket is in a directory that survives a logout and is the same for all of a user's sessions, if one is usable

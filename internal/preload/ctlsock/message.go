@@ -24,8 +24,8 @@ const (
 	Open   = iota + 1 // address, token, size, flags; data: the name. Returns address, token, size, a claim, the program's pid, and the memory's file
 	Watch             // …, the address of the program's mapping; with its userfaultfd
 	Get               // …, flags: fetch the pages to this node
-	Hold              // …, flags: fetch and pin them until Put, for at most HoldTime. With Copy, returns their contents
-	Put               // ends a Hold; data: the new contents, if the hold had Copy and Write
+	Pin               // …, flags: fetch and pin them until Put, for at most MaxPinTime. With Copy, returns their contents
+	Put               // ends a Pin; data: the new contents, if the Pin had Copy and Write
 	Sync              // …, flags: save the pages to the log
 	Fence             // check that this node's lease on the mapping is still valid
 	Wait              // …, value, milliseconds or -1: if the 4-byte word equals value, wait for Wake
@@ -64,7 +64,7 @@ const (
 // Flags of requests.
 const (
 	Write     = 1 << iota
-	Copy      // Hold: the program has no userfaultfd
+	Copy      // Pin: the program has no userfaultfd
 	Create    // Open: create the memory if it does not exist
 	Only      // Open: with Create, fail if it exists
 	Handle    // Open: return a handle, which has the attributes of the memory but cannot be read, written or mapped
@@ -77,10 +77,10 @@ const (
 )
 
 const (
-	// MaxData limits the data of a message, and thus the size of one Hold.
+	// MaxData limits the data of a message, and thus the size of one Pin.
 	MaxData = 64 << 20
-	// HoldTime is the longest time for which Hold pins pages.
-	HoldTime = time.Second
+	// MaxPinTime is the longest time for which Pin pins pages.
+	MaxPinTime = time.Second
 	// WaitUnit is the number of bytes for which Waited has one sum. It is the unit of the heap of dm_malloc.
 	WaitUnit = 64 << 10
 	headSize = 56

@@ -18,7 +18,7 @@ import (
 // cache is the write-back cache of one company's live documents. It serves requests only while this node leads the
 // company.
 //
-//	closed ──a request──▶ PAGEOUT reserves versions ──▶ open ──bypass, Hold──▶ closed: everything is in the log
+//	closed ──a request──▶ PAGEOUT reserves versions ──▶ open ──bypass, SuspendCache──▶ closed: everything is in the log
 type cache struct {
 	s *Service
 	r *owner.Replica
@@ -181,7 +181,7 @@ func (c *cache) serve(q *request) {
 
 // paused reports whether requests must wait for a change in the log, a leadership transfer or the node's shutdown.
 func (c *cache) paused() bool {
-	return c.bypassing > 0 || c.s.holds[c.r.ID].Load() > 0 || c.s.stopping.Load()
+	return c.bypassing > 0 || c.s.suspensions[c.r.ID].Load() > 0 || c.s.stopping.Load()
 }
 
 // leftCache reports whether an item's namespace stopped being live while its request was queued. Other requests now

@@ -27,8 +27,8 @@ type Service struct {
 	cachedBytes atomic.Int64 // size of all caches
 	stopping    atomic.Bool  // set by BeginShutdown
 	used        atomic.Bool  // a cache has been created
-	// holds counts the calls of Hold by company. It is not in the cache, which may be created during a hold.
-	holds [message.MaxCompany + 1]atomic.Int32
+	// suspensions counts the calls of SuspendCache by company. It is not in the cache, which may be created during a suspension.
+	suspensions [message.MaxCompany + 1]atomic.Int32
 
 	mu       sync.Mutex // guards what follows
 	caches   map[message.CompanyID]*cache

@@ -12,10 +12,10 @@ import (
 	"dmalloc/message"
 )
 
-// Hold prepares a leadership transfer (DOCUMENTS4). It stops serving a company's documents from memory, and returns when the dirty
-// ones are in the log. Requests are queued until the caller calls release, which it must do after an error, too.
-func (s *Service) Hold(ctx context.Context, id message.CompanyID) (release func(), err error) {
-	s.holds[id].Add(1)
+// SuspendCache prepares a leadership transfer (DOCUMENTS4). It stops serving a company's documents from memory, and returns when
+// the dirty ones are in the log. Requests are queued until the caller calls release, which it must do after an error, too.
+func (s *Service) SuspendCache(ctx context.Context, id message.CompanyID) (release func(), err error) {
+	s.suspensions[id].Add(1)
 	release = func() {
 		c := s.cacheOf(id)
 		if c != nil {
@@ -27,7 +27,7 @@ func (s *Service) Hold(ctx context.Context, id message.CompanyID) (release func(
 			c.unlock()
 		}
 
-		s.holds[id].Add(-1)
+		s.suspensions[id].Add(-1)
 		c = s.cacheOf(id) // a request may have created it just now
 		if c != nil {
 			c.mu.Lock()

@@ -89,7 +89,7 @@ func (c *cache) startWriteBack() {
 
 // finishWriteBack handles the reply a to the PAGEOUT m. undisturbed is true if no change bypassed the cache meanwhile.
 func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undisturbed bool) {
-	if a.Status != message.Done { // for example, held for a snapshot; the next PAGEOUT carries the same documents
+	if a.Status != message.Done { // for example, frozen for a snapshot; the next PAGEOUT carries the same documents
 		c.set.Failed()
 		c.retryAt = time.Now().Add(retryInterval)
 		c.s.kick()

@@ -12,7 +12,7 @@
 //	damage is found ─▶ reconcile ─▶ rewrite the chunks from other nodes, or from the heap               repair.go
 //
 // The service also receives snapshots from files (upload.go), serves `snap check` (check.go), supplies the initial
-// state of restored companies (seed.go), takes scheduled snapshots (schedule.go), writes them to files (backup.go) and
+// state of restored companies (initialstate.go), takes scheduled snapshots (schedule.go), writes them to files (backup.go) and
 // reports their failures (report.go). [Offline] and [Inspect] read the stores of stopped nodes.
 //
 //	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.

@@ -103,7 +103,7 @@ func (s *Service) reconcile() time.Duration {
 	return again
 }
 
-// collectGarbage deletes unlisted snapshots, abandoned cuts and unused seeds. It spares what was stored recently,
+// collectGarbage deletes unlisted snapshots, abandoned cuts and unused initial states. It spares what was stored recently,
 // which may not be listed yet (SNAPSHOTS2, SNAPSHOTS5).
 func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) error {
 	if err := s.resumeProtection(st); err != nil {
@@ -114,13 +114,13 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 		return err
 	}
 	s.expireProtection()
-	if err := s.reconcileSeeds(st, d, labels); err != nil {
+	if err := s.reconcileInitialStates(st, d, labels); err != nil {
 		return err
 	}
 
 	// Select the candidates, using the cached directory.
 	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool {
-		return strings.HasPrefix(l.Name, seedPrefix) || holdsListedSnapshot(d, l)
+		return strings.HasPrefix(l.Name, initialStatePrefix) || labelsListedSnapshot(d, l)
 	})
 	removals := s.planRemovals(labels) // before the check for protection, so that no new upload escapes both
 	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return s.isProtected(l.Name) })
@@ -135,7 +135,7 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 		return err
 	}
 	for _, l := range labels {
-		if !holdsListedSnapshot(d, l) {
+		if !labelsListedSnapshot(d, l) {
 			removals[l.Name].Do(func() { _, err = st.Remove(l.Name) })
 		}
 		if err != nil {
@@ -145,8 +145,8 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 	return nil
 }
 
-// holdsListedSnapshot reports whether l is the label of a snapshot that d lists.
-func holdsListedSnapshot(d *message.Directory, l chunkstore.Label) bool {
+// labelsListedSnapshot reports whether l is the label of a snapshot that d lists.
+func labelsListedSnapshot(d *message.Directory, l chunkstore.Label) bool {
 	id, isSnapshot := strings.CutPrefix(l.Name, snapshotPrefix)
 	return isSnapshot && isListed(d, id)
 }

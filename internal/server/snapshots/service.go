@@ -87,12 +87,12 @@ type Config struct {
 	// RefreshDirectory fetches the newest directory and waits for it.
 	RefreshDirectory func()
 
-	// Seeds returns the local replicas that need a seed under directory d.
-	Seeds func(d *message.Directory) Seeds
-	// SeedReady tells the node that a missing seed has arrived, so that it can start the replica.
-	SeedReady func()
-	// SeedFetched reports the result of each attempt to fetch a seed.
-	SeedFetched func(Seed, error)
+	// InitialStates returns the local replicas that need an initial state under directory d.
+	InitialStates func(d *message.Directory) InitialStates
+	// InitialStateReady tells the node that a missing initial state has arrived, so that it can start the replica.
+	InitialStateReady func()
+	// InitialStateFetched reports the result of each attempt to fetch an initial state.
+	InitialStateFetched func(InitialState, error)
 }
 
 // New returns the snapshot service of a node. It opens no files.

@@ -37,13 +37,13 @@ func (c *Call) enter() error {
 		return nil
 	}
 
-	if !r.conn.pin(c.credential) {
+	if !r.conn.protect(c.credential) {
 		return message.Errorf(message.Unavailable, "the connection was closed before the request started; nothing was changed")
 	}
 	if c.Route.Unlimited { // nothing limits these, so they must not keep a connection for a slow reader
-		c.W.unpinEarly = true
+		c.W.unprotectEarly = true
 	}
-	c.W.pinned = r.conn
+	c.W.protected = r.conn
 
 	// A stream counts as an open request only while its body arrives.
 	streamWithoutBody := c.Route.Streams && c.R.ContentLength == 0
@@ -69,7 +69,7 @@ func (c *Call) leave() {
 	}
 	c.memory.release()
 	c.slot.release()
-	c.W.unpin()
+	c.W.unprotect()
 	c.W.request = nil // the refusal of an evicted request can still be sent
 }
 

@@ -26,13 +26,13 @@ type connection struct {
 	identifying sync.Once
 	user        message.Caller // see localCaller
 
-	mu      sync.Mutex  // guards the fields below
-	token   *credential // of its last admitted request; nil if it has had none
-	since   time.Time   // when it was accepted, or when its last admitted request ended
-	pins    int         // requests in progress that keep it open
-	streams int
-	idle    bool // net/http has sent every response, and waits for another request
-	closed  bool
+	mu          sync.Mutex  // guards the fields below
+	token       *credential // of its last admitted request; nil if it has had none
+	since       time.Time   // when it was accepted, or when its last admitted request ended
+	protections int         // requests in progress that keep it open
+	streams     int
+	idle        bool // net/http has sent every response, and waits for another request
+	closed      bool
 }
 
 // connectionOf finds the connection under what net/http has accepted, or returns nil.
@@ -109,15 +109,15 @@ func (c *connection) state(now time.Time) (who identity, since time.Time, evicta
 
 	betweenRequests := c.idle && c.token != nil
 	pastGrace := now.Sub(c.since) >= connectionGrace
-	evictable = c.pins == 0 && (betweenRequests || pastGrace)
+	evictable = c.protections == 0 && (betweenRequests || pastGrace)
 	return identity{c.token, c.address}, c.since, evictable
 }
 
-// evict closes the connection, unless a request has pinned it meanwhile.
+// evict closes the connection, unless a request has protected it meanwhile.
 func (c *connection) evict() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pins > 0 {
+	if c.protections > 0 {
 		return false
 	}
 	c.closed = true
@@ -125,8 +125,8 @@ func (c *connection) evict() bool {
 	return true
 }
 
-// pin keeps the connection from being evicted until unpin. It reports false if the connection is already closed.
-func (c *connection) pin(token *credential) bool {
+// protect keeps the connection from being evicted until unprotect. It reports false if the connection is already closed.
+func (c *connection) protect(token *credential) bool {
 	if c == nil {
 		return true
 	}
@@ -135,18 +135,18 @@ func (c *connection) pin(token *credential) bool {
 	if c.closed {
 		return false
 	}
-	c.pins++
+	c.protections++
 	c.token = token
 	return true
 }
 
-func (c *connection) unpin() {
+func (c *connection) unprotect() {
 	if c == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pins--
+	c.protections--
 	c.since = time.Now()
 }
 

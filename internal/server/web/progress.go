@@ -98,9 +98,9 @@ type response struct {
 	Status  int               // 0 until the header is sent
 	begin   func(http.Header) // adds headers just before they are sent; may be nil
 
-	request    *request    // nil while no handler runs
-	pinned     *connection // the connection that the request protects from eviction; may be nil
-	unpinEarly bool        // the protection ends when the header is sent
+	request        *request    // nil while no handler runs
+	protected      *connection // the connection that the request protects from eviction; may be nil
+	unprotectEarly bool        // the protection ends when the header is sent
 }
 
 func newResponse(w http.ResponseWriter, stall time.Duration) *response {
@@ -116,9 +116,9 @@ func (a *response) extend() (now time.Time) {
 	return now
 }
 
-func (a *response) unpin() {
-	a.pinned.unpin()
-	a.pinned = nil
+func (a *response) unprotect() {
+	a.protected.unprotect()
+	a.protected = nil
 }
 
 func (a *response) Header() http.Header { return a.w.Header() }
@@ -132,8 +132,8 @@ func (a *response) WriteHeader(status int) {
 	if a.begin != nil {
 		a.begin(a.w.Header())
 	}
-	if a.unpinEarly {
-		a.unpin()
+	if a.unprotectEarly {
+		a.unprotect()
 	}
 	a.extend()
 	a.w.WriteHeader(status)

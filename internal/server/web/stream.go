@@ -106,7 +106,7 @@ func (s *Stream) End() { s.idle.Stop() }
 // ends: waiting would hold that memory too, and the client resumes from its last id.
 func (c *Call) WriteEvent(s *Stream, kind, id string, text []byte) (open bool, err error) {
 	if len(text) > smallEvent {
-		release, ok := c.s.watches.holdEvent(c.request.caller, text)
+		release, ok := c.s.watches.chargeEvent(c.request.caller, text)
 		if !ok {
 			return false, s.Send([]byte(": busy, this node is buffering too many large events for slow readers; reconnect\n\n"))
 		}

@@ -48,9 +48,9 @@ func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(
 	return release, nil
 }
 
-// holdEvent charges a caller for an event that its stream may be slow to send, until it calls release. The cost is twice the size of
-// the text, because the event also retains the document from which the text was made.
-func (b *watchBudget) holdEvent(who identity, text []byte) (release func(), ok bool) {
+// chargeEvent charges a caller for an event that its stream may be slow to send, until it calls release. The cost is twice the
+// size of the text, because the event also retains the document from which the text was made.
+func (b *watchBudget) chargeEvent(who identity, text []byte) (release func(), ok bool) {
 	return b.events.acquire(who, 0, []*byte{&text[0]}, func(*byte) int { return 2 * len(text) })
 }
 

@@ -144,7 +144,7 @@ func (r *run) restore(s snapshot) {
 func killedRestore(r *run) {
 	s := r.snapshot()
 	r.operate("kill a restore that holds the companies", func(ctx context.Context) error {
-		return r.KillRestore(ctx, s.id, testcluster.RestoreHeld)
+		return r.KillRestore(ctx, s.id, testcluster.RestoreFrozen)
 	})
 	r.pass(3*time.Second + r.lasts())
 

@@ -100,7 +100,7 @@ func (r *run) keepWriting(at message.Addr) (stop func()) {
 	writer.Go(func() {
 		for n := 0; wait.Sleep(ctx, 50*time.Millisecond); n++ {
 			value := fmt.Append(nil, n)
-			_, _ = conn.WriteAt(ctx, value, at) // the hold of a crashed client may refuse it
+			_, _ = conn.WriteAt(ctx, value, at) // the freeze of a crashed client may refuse it
 			_, _ = conn.WriteRegister(ctx, ownRegisters+1, value)
 		}
 	})

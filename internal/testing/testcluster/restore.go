@@ -12,7 +12,7 @@ import (
 
 // Progress reports of a restore.
 const (
-	RestoreHeld      = "saving the last changes" // all companies are held
+	RestoreFrozen    = "saving the last changes" // all companies are frozen
 	RestoreCommitted = "loading the data"        // the registers have yet to be written; omitted if the companies start at once
 )
 

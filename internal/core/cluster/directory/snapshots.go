@@ -31,7 +31,7 @@ func FinishesRestores(d *message.Directory) bool {
 }
 
 // PauseToken returns the token with which a client polls the nodes (KEPT) to pause the changes that yield to its restore. The
-// commit of a restore changes the token, which ends the pause. The token of a hold has one of the two lowest bits set.
+// commit of a restore changes the token, which ends the pause. The token of a freeze has one of the two lowest bits set.
 func PauseToken(d *message.Directory) uint64 { return d.Fence() << 2 }
 
 // YieldsToRestore reports whether op is a change by an application, which waits for a restore instead of invalidating its plan.

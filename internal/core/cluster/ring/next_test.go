@@ -541,7 +541,7 @@ func TestRemovalWhileTheReplacementIsDead(t *testing.T) {
 	join := Next(b.d, b.isDead)
 	b.apply(t, join)
 	b.dead[join.Move.Node], b.d.Nodes[0].Leaving = true, true
-	if b.settle(t); Holds(b.d, 0) {
+	if b.settle(t); HasReplica(b.d, 0) {
 		t.Errorf("node 0 still owns the companies %v", owned(b.d, 0))
 	}
 }

@@ -80,8 +80,8 @@ func ShardWithoutQuorum(
 	return nil, false
 }
 
-// Holds reports whether m is a replica of the shard in any group.
-func (p *Placement) Holds(shard int, m message.Member) bool {
+// HasReplica reports whether m is a replica of the shard in any group.
+func (p *Placement) HasReplica(shard int, m message.Member) bool {
 	for _, g := range p.groups[shard] {
 		for _, have := range g {
 			if have == m {

@@ -108,7 +108,7 @@ func TestPlace(t *testing.T) {
 		if moving := slices.Contains(before, old[2]); moving != p.Moving(s) || len(p.Groups(s)) != 1+map[bool]int{true: 1}[moving] {
 			t.Fatalf("shard %d on %v: moving is %v", s, before, p.Moving(s))
 		}
-		if p.Moving(s) && (!p.Holds(s, old[2]) || !p.Holds(s, next[2]) || !slices.Equal(nodesOf(p.Groups(s)[1]), nodesOf(before))) {
+		if p.Moving(s) && (!p.HasReplica(s, old[2]) || !p.HasReplica(s, next[2]) || !slices.Equal(nodesOf(p.Groups(s)[1]), nodesOf(before))) {
 			t.Fatalf("shard %d goes from %v to %v", s, before, p.Groups(s)[1])
 		}
 	}

@@ -98,8 +98,8 @@ func Left(id message.NodeID) message.Removal {
 	return message.Removal{Node: id, Done: true, Text: fmt.Sprintf("node %s has left", id)}
 }
 
-// Holds reports whether a node has a replica of a company or of registers, or is receiving one.
-func Holds(d *message.Directory, id message.NodeID) bool {
+// HasReplica reports whether a node has a replica of a company or of registers, or is receiving one.
+func HasReplica(d *message.Directory, id message.NodeID) bool {
 	return len(owned(d, id)) > 0 || storesRegisters(d, id)
 }
 

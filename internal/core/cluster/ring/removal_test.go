@@ -34,12 +34,12 @@ func TestRemovalChecksAndProgress(t *testing.T) {
 	for i := range d.Companies {
 		d.Companies[i].Owners = []message.Owner{{Node: 0, Replica: 1}}
 	}
-	if r := Removal(d, 2); !Holds(d, 2) || r.Text != "moving the registers off node 2" {
+	if r := Removal(d, 2); !HasReplica(d, 2) || r.Text != "moving the registers off node 2" {
 		t.Errorf("%+v", r)
 	}
 	d.Registers.Members = d.Registers.Members[:1]
 	d.Nodes[1].Gone, d.Nodes[2].Gone = true, true
-	if r := Removal(d, 2); Holds(d, 2) || !r.Done {
+	if r := Removal(d, 2); HasReplica(d, 2) || !r.Done {
 		t.Errorf("%+v", r)
 	}
 	refused(2, 0, "already left")

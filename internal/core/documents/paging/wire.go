@@ -17,8 +17,8 @@ const (
 	MaxDepth = 32
 	// MaxOpenCalls is the number of calls that a pager has open at most, including those that its handlers wait for.
 	MaxOpenCalls = MaxCalls * MaxDepth
-	// MaxHold is how long the broker holds a request before it replies that the work is still in progress.
-	MaxHold = time.Second
+	// MaxWait is how long the broker holds a request before it replies that the work is still in progress.
+	MaxWait = time.Second
 	// MaxIDs limits the document IDs in one message. That many fit even if JSON has to escape every byte.
 	MaxIDs = 1000
 	// MaxReason is the length in bytes after which the text of a rejection or a failure is cut off.

@@ -14,8 +14,8 @@ func NearlyFull(r message.ReplicaStatus) bool {
 		return false
 	}
 	mostlyUsed := r.Used*100 >= r.Capacity*ring.NearlyFullPercent
-	littleRoom := r.Room*100 < min(r.Capacity*(100-ring.NearlyFullPercent), message.MaxData*100)
-	return mostlyUsed || littleRoom
+	littleSpace := r.Room*100 < min(r.Capacity*(100-ring.NearlyFullPercent), message.MaxData*100)
+	return mostlyUsed || littleSpace
 }
 
 // capacities warns about nearly full companies. A table key belongs to a fixed company, so free space elsewhere does not help it.

@@ -104,7 +104,7 @@ func (ev *evaluator) nodes() {
 		answers = answers && state == "alive" // a reply may have been in flight when the process stopped
 		ev.states[n.ID] = state
 
-		if n.Leaving && !ring.Holds(ev.d, n.ID) {
+		if n.Leaving && !ring.HasReplica(ev.d, n.ID) {
 			ev.report.drained = append(ev.report.drained, n.ID)
 		}
 

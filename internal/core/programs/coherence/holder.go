@@ -64,8 +64,8 @@ func (h *Holder) State(page int) State { return h.table[page].State() }
 // Begun reports whether the home has finished recovery and grants pages.
 func (h *Holder) Begun() bool { return h.begun }
 
-// Holds counts the valid pages and the spares.
-func (h *Holder) Holds() (valid, spares int) {
+// PageCounts counts the valid pages and the spares.
+func (h *Holder) PageCounts() (valid, spares int) {
 	for _, e := range h.table {
 		if e.State().Valid() {
 			valid++

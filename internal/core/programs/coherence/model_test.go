@@ -311,7 +311,7 @@ func (n *machine) injectFault(deadly bool) {
 	case kind == 6 && deadly && n.rng.IntN(3) == 0:
 		n.accept()
 	default:
-		if valid, spares := n.holder.Holds(); valid+spares == 0 && n.epoch != 0 {
+		if valid, spares := n.holder.PageCounts(); valid+spares == 0 && n.epoch != 0 {
 			epoch := n.epoch
 			n.restart()
 			n.step(message.MapLeave, epoch, n.memberStep())

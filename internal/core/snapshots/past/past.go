@@ -232,7 +232,7 @@ func (h *Heap) Need(id message.CompanyID) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return state.Status().Held, nil
+	return state.Status().PageBytes, nil
 }
 
 // Capacity returns the capacity that a company had, which is an upper bound of Need. Unlike Need, it does not read all keys and

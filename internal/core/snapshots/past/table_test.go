@@ -81,7 +81,7 @@ func TestCapacityReadsNoKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := h.Capacity(1); err != nil || got < o.company.Status().Held {
+	if got, err := h.Capacity(1); err != nil || got < o.company.Status().PageBytes {
 		t.Errorf("got a capacity of %d: %v", got, err)
 	}
 }

@@ -21,7 +21,7 @@ const (
 type Load struct {
 	Company          message.CompanyID
 	Stored, Capacity uint64
-	Room             uint64 // the largest allocation that fits
+	LargestFree      uint64 // the largest allocation that fits
 	Refuses          bool   // it takes no keys although Stored is below Capacity, because its free space is fragmented
 	Blocked          bool   // changes are waiting for space in it
 }
@@ -189,8 +189,8 @@ func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
 	for _, to := range others {
 		wanted := surplus(part.Table, from.Company, to.Company, companies)
 		space := level(from, to)
-		if p.Overloaded && to.Roomy() { // the aim is to divide the requests, not the bytes
-			space = max(space, uint64(roomyShare*float64(to.Capacity))-to.Stored)
+		if p.Overloaded && to.HasAmpleSpace() { // the aim is to divide the requests, not the bytes
+			space = max(space, uint64(ampleSpaceShare*float64(to.Capacity))-to.Stored)
 		}
 		if wanted <= 0 || space == 0 {
 			continue

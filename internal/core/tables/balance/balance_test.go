@@ -57,7 +57,7 @@ func (h *heap) load(c int) (l Load, parts []Part) {
 		}
 		l.Stored, parts = l.Stored+p.total(), append(parts, p)
 	}
-	l.Room = l.Capacity - min(l.Capacity, l.Stored)
+	l.LargestFree = l.Capacity - min(l.Capacity, l.Stored)
 	return l, parts
 }
 
@@ -95,7 +95,7 @@ func (h *heap) settle(t *testing.T) (moves, slots int) {
 			}
 			before := from.Stored
 			from, _ = h.load(c)
-			if to, _ := h.load(int(m.To)); from.Stored < before && to.fill() > from.fill()+1e-9 && (h.widened == 0 || !to.Roomy()) {
+			if to, _ := h.load(int(m.To)); from.Stored < before && to.fill() > from.fill()+1e-9 && (h.widened == 0 || !to.HasAmpleSpace()) {
 				t.Fatalf("BALANCE1: %+v is fuller than %+v", to, from)
 			} else if to.Stored > to.Capacity || to.Refuses {
 				t.Fatalf("BALANCE3: the move does not fit into %+v", to)
@@ -208,8 +208,8 @@ func TestPackedTableSpreadsOnce(t *testing.T) {
 // Both companies have the same free space, so levelling them cannot help.
 func TestLargeChangeIsDiverted(t *testing.T) {
 	const free = 1 << 20
-	from := Load{Company: 1, Stored: 9 * free, Capacity: 10 * free, Room: free, Blocked: true}
-	to := Load{Company: 2, Stored: from.Stored, Capacity: from.Capacity, Room: free}
+	from := Load{Company: 1, Stored: 9 * free, Capacity: 10 * free, LargestFree: free, Blocked: true}
+	to := Load{Company: 2, Stored: from.Stored, Capacity: from.Capacity, LargestFree: free}
 	part := Part{Table: &message.Table{Companies: 2}, Bytes: slices.Repeat([]uint64{1}, 256), Waiting: make([]uint64, 256)}
 	policy := Policy{Companies: 2, InUse: 1, Packed: true}
 	part.Waiting[7], part.Waiting[9] = free*3/4, free*3/4

@@ -11,10 +11,10 @@ const (
 	// A packed table spreads over all companies once it takes one packedDivisor-th of a company. Spreading later would move more
 	// keys, and leave more gaps that allocations cannot use.
 	packedDivisor = 4
-	// roomyShare is the fill up to which a company can take a packed table of any size without needing relief.
-	roomyShare = fullShare - 1.0/packedDivisor
-	// roomMargin exceeds the space that the placement record of a move can take.
-	roomMargin = 64 << 10
+	// ampleSpaceShare is the fill up to which a company can take a packed table of any size without needing relief.
+	ampleSpaceShare = fullShare - 1.0/packedDivisor
+	// placementMargin exceeds the space that the placement record of a move can take.
+	placementMargin = 64 << 10
 )
 
 // Policy holds the properties of a cluster that the rules depend on.
@@ -61,13 +61,13 @@ func (p Policy) maxSlots(from Load, part Part) int {
 	return (n + 1) / 2
 }
 
-// Roomy reports whether a company has enough space to start a packed table.
-func (l Load) Roomy() bool { return l.Free() > 0 && l.fill() <= roomyShare }
+// HasAmpleSpace reports whether a company has enough space to start a packed table.
+func (l Load) HasAmpleSpace() bool { return l.Free() > 0 && l.fill() <= ampleSpaceShare }
 
 // Start returns the company for a new packed table whose first company is not [Load.Roomy]: the first other that is, or else the
 // emptiest if that makes a difference. others must be in ascending order.
 func Start(first Load, others []Load) (message.CompanyID, bool) {
-	if i := slices.IndexFunc(others, Load.Roomy); i >= 0 {
+	if i := slices.IndexFunc(others, Load.HasAmpleSpace); i >= 0 {
 		return others[i].Company, true
 	}
 	for _, to := range byFill(others) {
@@ -81,7 +81,7 @@ func Start(first Load, others []Load) (message.CompanyID, bool) {
 // unblock is the rule for a company that has refused a change for lack of space.
 func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 	for _, to := range others {
-		roomier := to.Room > from.Room+roomMargin
+		roomier := to.LargestFree > from.LargestFree+placementMargin
 		// With a disk alarm, all companies refuse changes although they look empty, and no move would help.
 		mayHelp := roomier || from.Full()
 		if to.Free() == 0 || !mayHelp {
@@ -128,7 +128,7 @@ func (p Policy) divert(from Load, others []Load, part Part) (Move, bool) {
 		limit := p.maxSlots(from, part)
 		for _, slot := range part.Table.SlotsOf(from.Company) {
 			after := moved + part.Bytes[slot] + part.Waiting[slot]
-			fits := after+roomMargin <= min(to.Room, to.Free())
+			fits := after+placementMargin <= min(to.LargestFree, to.Free())
 			if part.Waiting[slot] == 0 || !fits || len(m.Slots) >= limit {
 				continue
 			}

@@ -206,8 +206,8 @@ func (b *Board) evict() {
 	}
 }
 
-// hold charges for a change that enters one of a watcher's queues. A change that several watchers hold is charged once.
-func (b *Board) hold(w *Watcher, c *Change) {
+// charge accounts for a change that enters one of a watcher's queues. A change that several watchers hold is charged once.
+func (b *Board) charge(w *Watcher, c *Change) {
 	w.bytes += entryCost + c.cost()
 	b.queued += entryCost
 	c.queues++
@@ -216,7 +216,7 @@ func (b *Board) hold(w *Watcher, c *Change) {
 	}
 }
 
-// release undoes hold.
+// release undoes charge.
 func (b *Board) release(w *Watcher, c *Change) {
 	w.bytes -= entryCost + c.cost()
 	b.queued -= entryCost
@@ -239,6 +239,6 @@ func (b *Board) keepNewest(w *Watcher, states *map[string]*Change, c *Change) (a
 		*states = map[string]*Change{}
 	}
 	(*states)[c.Key] = c
-	b.hold(w, c)
+	b.charge(w, c)
 	return old == nil
 }

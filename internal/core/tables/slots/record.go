@@ -131,12 +131,12 @@ func (r *Record) sameRoutes(other *Record) bool {
 // sameShare reports whether two records give company c the same keys.
 func (r *Record) sameShare(other *Record, c message.CompanyID) bool {
 	return slices.EqualFunc(r.slots, other.slots, func(x, y entry) bool {
-		return x.route() == y.route() || (!x.holds(c) && !y.holds(c))
+		return x.route() == y.route() || (!x.isStoredIn(c) && !y.isStoredIn(c))
 	})
 }
 
-// holds reports whether company c stores any keys of the slot.
-func (x entry) holds(c message.CompanyID) bool { return x.owner == c || x.target == c }
+// isStoredIn reports whether company c stores any keys of the slot.
+func (x entry) isStoredIn(c message.CompanyID) bool { return x.owner == c || x.target == c }
 
 // Doubts compares the record of company c, which may be nil, with the directory's definition of the table. It is for a company
 // that may have been rolled back. surplus lists the slots in which c may still have keys that it has given away. lacking counts
@@ -148,11 +148,11 @@ func Doubts(r *Record, t *message.Table, c message.CompanyID) (surplus []int, la
 	for slot, newest := range recordOf(t).merge(r).slots {
 		own := r.slots[slot]
 		moving := t.Move.Involves(c) && t.Move.Has(slot)
-		if own.holds(c) && (moving || !newest.holds(c)) {
+		if own.isStoredIn(c) && (moving || !newest.isStoredIn(c)) {
 			surplus = append(surplus, slot)
 		}
 		ownsWholeSlot := own.route() == entry{owner: c}
-		if (moving || newest.holds(c)) && !ownsWholeSlot {
+		if (moving || newest.isStoredIn(c)) && !ownsWholeSlot {
 			lacking++
 		}
 	}

@@ -22,7 +22,7 @@ const (
 func obsolete(d *message.Directory, lost map[message.NodeID]time.Duration) map[message.NodeID]string {
 	all := map[message.NodeID]string{}
 	for id, down := range lost {
-		if n := d.Node(id); n == nil || n.Gone || n.Leaving || ring.Holds(d, id) {
+		if n := d.Node(id); n == nil || n.Gone || n.Leaving || ring.HasReplica(d, id) {
 			continue
 		}
 		next, replaced := ring.Successor(d, id)

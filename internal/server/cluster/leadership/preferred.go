@@ -63,7 +63,7 @@ func (t *Transfers) BalanceInitial(ctx context.Context) {
 			preferredElsewhere := first.Node != t.host.ID() && !first.Joining
 			if r.Leads() && !ownedByMaster(t.host.Directory(), c) && preferredElsewhere {
 				mine++
-				transfers.Go(func() { _ = r.HandOver(ctx, first, election.Rebalance, t.cfg.Hold) }) // the next round retries a failure
+				transfers.Go(func() { _ = r.HandOver(ctx, first, election.Rebalance, t.cfg.SuspendCache) }) // the next round retries a failure
 			}
 		}
 

@@ -76,7 +76,7 @@ func (t *Transfers) transferAll(
 		transfers.Go(func() {
 			ctx, cancel := wait.Within(ctx, peerTimeout)
 			defer cancel()
-			_ = r.HandOver(ctx, to, election.Shutdown, t.cfg.Hold) // the next round tries again
+			_ = r.HandOver(ctx, to, election.Shutdown, t.cfg.SuspendCache) // the next round tries again
 		})
 	}
 	transfers.Wait()

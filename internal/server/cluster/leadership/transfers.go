@@ -26,8 +26,8 @@ type Config struct {
 	FirstStart      bool      // the node has not run from its data directory before
 	Learn           bool      // Settings.Learn: the node leaves the leadership where it is
 	ElectionTimeout time.Duration
-	// Hold writes a company's live documents back before a transfer, and keeps them clean until release is called.
-	Hold func(ctx context.Context, id message.CompanyID) (release func(), err error)
+	// SuspendCache writes a company's live documents back before a transfer, and keeps them clean until release is called.
+	SuspendCache func(ctx context.Context, id message.CompanyID) (release func(), err error)
 }
 
 // Transfers moves the leadership of the companies that this node leads to other owners.
@@ -119,7 +119,7 @@ func (t *Transfers) Start(r *owner.Replica, to message.Owner, cause string) {
 	t.host.Go(func() {
 		ctx, cancel := wait.Within(t.host.Context(), transferTimeout)
 		defer cancel()
-		_ = r.HandOver(ctx, to, cause, t.cfg.Hold)
+		_ = r.HandOver(ctx, to, cause, t.cfg.SuspendCache)
 	})
 }
 

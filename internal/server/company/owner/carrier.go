@@ -44,8 +44,8 @@ func (in *Inbox) acquire() *raftTransport {
 // ConnectionLost reports that a connection that carried Raft batches to or from a node has closed.
 func (in *Inbox) ConnectionLost(node message.NodeID) {
 	if t := in.transport.Load(); t != nil {
-		t.pacer.h.tracer.Local(trace.Disconnect, 0, 0, 0, node)
-		t.pacer.connectionLost(node)
+		t.scheduler.h.tracer.Local(trace.Disconnect, 0, 0, 0, node)
+		t.scheduler.connectionLost(node)
 	}
 }
 
@@ -66,7 +66,7 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		return
 	}
 
-	h := t.pacer.h
+	h := t.scheduler.h
 	if h.diverged(batch.Requests) {
 		return
 	}
@@ -80,7 +80,7 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	}
 
 	batch.Requests = filterMessages(batch.Requests, h.admit)
-	batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests)
+	batch.Requests = t.scheduler.filterIncoming(nodeAddr{from, incarnation}, batch.Requests)
 	if len(batch.Requests) > 0 {
 		t.messages(*batch)
 	}
@@ -129,14 +129,14 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 		return false
 	}
 
-	t.pacer.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
+	t.scheduler.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
 	if chunk.ChunkId > 0 {
 		id, _ := splitShard(chunk.ShardID)
 		bytesPerChunk := chunk.FileSize / max(1, chunk.ChunkCount)
-		t.pacer.h.meter.Advance(catchup.Receiving, id, bytesPerChunk*(chunk.ChunkId+1))
+		t.scheduler.h.meter.Advance(catchup.Receiving, id, bytesPerChunk*(chunk.ChunkId+1))
 	}
 	if chunk.IsLastChunk() {
-		defer t.pacer.h.noteArrivals(from, []pb.Message{{ShardID: chunk.ShardID}})
+		defer t.scheduler.h.noteArrivals(from, []pb.Message{{ShardID: chunk.ShardID}})
 	}
 	return t.chunks(*chunk)
 }
@@ -144,8 +144,8 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 // observe sees every Raft message that Dragonboat sends to a peer, or is about to receive from one. It must not block.
 func (t *raftTransport) observe(way trace.Way, peer message.NodeID, batch []pb.Message) {
 	t.votes.trace(batch)
-	t.pacer.h.record(batch, way == trace.Sent)
-	t.pacer.h.tracer.Messages(way, peer, batch)
+	t.scheduler.h.record(batch, way == trace.Sent)
+	t.scheduler.h.tracer.Messages(way, peer, batch)
 }
 
 // decodeBatch decodes a batch. The generated decoder may panic on malformed input, which decodeBatch turns into an error.
@@ -182,14 +182,14 @@ func (f *transportFactory) Create(
 ) raftio.ITransport {
 	h := f.h
 	return &raftTransport{
-		owner:    h.cfg,
-		guard:    h.guard,
-		traffic:  h.traffic,
-		votes:    h.votes,
-		pacer:    h.pacer,
-		cfg:      nh,
-		messages: messages,
-		chunks:   chunks,
+		owner:     h.cfg,
+		guard:     h.guard,
+		traffic:   h.traffic,
+		votes:     h.votes,
+		scheduler: h.scheduler,
+		cfg:       nh,
+		messages:  messages,
+		chunks:    chunks,
 	}
 }
 
@@ -201,14 +201,14 @@ func (f *transportFactory) Validate(address string) bool {
 
 // raftTransport implements Dragonboat's transport interface on top of a Sender and an Inbox.
 type raftTransport struct {
-	owner    Config
-	guard    *leaseGuard
-	traffic  *traffic
-	votes    *voteTracer
-	pacer    *pacer
-	cfg      config.NodeHostConfig
-	messages raftio.MessageHandler // passes a batch to Dragonboat
-	chunks   raftio.ChunkHandler   // passes a chunk of a snapshot to Dragonboat
+	owner     Config
+	guard     *leaseGuard
+	traffic   *traffic
+	votes     *voteTracer
+	scheduler *tickScheduler
+	cfg       config.NodeHostConfig
+	messages  raftio.MessageHandler // passes a batch to Dragonboat
+	chunks    raftio.ChunkHandler   // passes a chunk of a snapshot to Dragonboat
 
 	// gate is held for reading during a delivery. Dragonboat tears itself down once Close returns, so no delivery may still be
 	// running then.
@@ -220,7 +220,7 @@ var _ raftio.ITransport = (*raftTransport)(nil)
 
 // enter reports whether messages can be delivered. If so, the caller must call gate.RUnlock afterward.
 //
-// Deliveries nest: a message that wakes an idle replica makes the pacer deliver the missed ticks. A nested RLock would
+// Deliveries nest: a message that wakes an idle replica makes the tick scheduler deliver the missed ticks. A nested RLock would
 // deadlock with a waiting Close, so enter fails as soon as Close has begun.
 func (t *raftTransport) enter() bool {
 	if !t.gate.TryRLock() {
@@ -287,7 +287,7 @@ func isLocal(t pb.MessageType) bool {
 func (t *raftTransport) Name() string { return "dmalloc" }
 
 func (t *raftTransport) Start() error {
-	t.pacer.transport.Store(t)
+	t.scheduler.transport.Store(t)
 	t.owner.Inbox.transport.Store(t)
 	return nil
 }
@@ -330,10 +330,10 @@ func (c *connection) Close() {}
 // SendMessageBatch silently drops a batch that cannot be sent. After an error, Dragonboat would back off from the peer for longer
 // than the Sender needs to reconnect.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
-	b.Requests = c.t.pacer.h.withoutHeld(b.Requests)
-	c.t.pacer.observeOutgoing(c.to, b.Requests)
+	b.Requests = c.t.scheduler.h.withoutHeld(b.Requests)
+	c.t.scheduler.observeOutgoing(c.to, b.Requests)
 	b.Requests = filterMessages(b.Requests, c.allow)
-	b.Requests = c.t.pacer.h.deferNotices(c.to, b.Requests)
+	b.Requests = c.t.scheduler.h.deferNotices(c.to, b.Requests)
 	if len(b.Requests) == 0 {
 		return nil
 	}
@@ -357,7 +357,7 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 func (c *connection) allow(m *pb.Message) bool {
 	ok := c.t.guard.allow(m)
 	if !ok {
-		c.t.pacer.h.tracer.Messages(trace.Withheld, c.to.node, []pb.Message{*m})
+		c.t.scheduler.h.tracer.Messages(trace.Withheld, c.to.node, []pb.Message{*m})
 	}
 	return ok
 }
@@ -368,7 +368,7 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 		return fmt.Errorf("encode a snapshot chunk: %w", err)
 	}
 
-	if r := c.t.pacer.h.findReplica(chunk.ShardID, chunk.From); r != nil {
+	if r := c.t.scheduler.h.findReplica(chunk.ShardID, chunk.From); r != nil {
 		if err := r.awaitSnapshotStep(c.ctx, chunk.ReplicaID); err != nil {
 			return err
 		}
@@ -377,6 +377,6 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 	}
 
 	c.t.traffic.snapshot.Add(uint64(len(payload)))
-	c.t.pacer.h.tracer.Chunk(trace.Sent, c.t.owner.Node, c.to.node, &chunk)
+	c.t.scheduler.h.tracer.Chunk(trace.Sent, c.t.owner.Node, c.to.node, &chunk)
 	return c.t.owner.Carrier.SendChunk(c.ctx, c.to.node, c.to.incarnation, payload)
 }

@@ -35,7 +35,7 @@ func TestNothingIsDeliveredAfterClose(t *testing.T) {
 			<-release
 			delivered.Add(1)
 		}
-		tr := &raftTransport{pacer: emptyHost(Config{}).pacer, votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: testCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
+		tr := &raftTransport{scheduler: emptyHost(Config{}).scheduler, votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: testCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
 			messages: func(pb.MessageBatch) { handle() }, chunks: func(pb.Chunk) bool { handle(); return true }}
 		if err := tr.Start(); err != nil {
 			t.Fatal(err)
@@ -69,7 +69,7 @@ func TestInboxRefusesLocalMessageTypes(t *testing.T) {
 	for kind, crosses := range map[pb.MessageType]bool{pb.NoOP: true, pb.Heartbeat: true, pb.LocalTick: false, pb.Election: false, pb.CheckQuorum: false} {
 		var in Inbox
 		var delivered []pb.Message
-		tr := &raftTransport{pacer: emptyHost(Config{}).pacer, votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: testCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
+		tr := &raftTransport{scheduler: emptyHost(Config{}).scheduler, votes: &voteTracer{}, owner: Config{Settings: message.Settings{Cluster: testCluster}, Inbox: &in}, cfg: config.NodeHostConfig{DeploymentID: 7},
 			messages: func(b pb.MessageBatch) { delivered = append(delivered, b.Requests...) }}
 		if err := tr.Start(); err != nil {
 			t.Fatal(err)

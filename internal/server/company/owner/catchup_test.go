@@ -73,7 +73,7 @@ func TestStopWhileLoading(t *testing.T) {
 			t.Fatal(err)
 		}
 		loader := &endlessLoader{seqMachine: &seqMachine{}}
-		if r, err = h.Start(singleSeat(h), loader); err != nil {
+		if r, err = h.Start(singleAssignment(h), loader); err != nil {
 			t.Fatal(err)
 		}
 		waitUntil(t, "the snapshot is being loaded", loader.began.Load)

@@ -24,10 +24,10 @@ func finishes(t *testing.T, what string, f func()) {
 	}
 }
 
-// A message that wakes an idle replica makes the pacer deliver ticks while that message is still being delivered.
+// A message that wakes an idle replica makes the tick scheduler deliver ticks while that message is still being delivered.
 func TestCloseDuringNestedDelivery(t *testing.T) {
 	var in Inbox
-	tr := &raftTransport{pacer: emptyHost(Config{}).pacer, owner: Config{Inbox: &in},
+	tr := &raftTransport{scheduler: emptyHost(Config{}).scheduler, owner: Config{Inbox: &in},
 		messages: func(pb.MessageBatch) { t.Error("a tick was delivered after Close had begun") }}
 	if err := tr.Start(); err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestCloseDuringNestedDelivery(t *testing.T) {
 	for ; tr.gate.TryRLock(); runtime.Gosched() { // until Close waits for the outer delivery
 		tr.gate.RUnlock()
 	}
-	finishes(t, "the inner delivery", func() { tr.pacer.deliverLocal([]pb.Message{{Type: pb.LocalTick}}) })
+	finishes(t, "the inner delivery", func() { tr.scheduler.deliverLocal([]pb.Message{{Type: pb.LocalTick}}) })
 	outer.gate.RUnlock()
 	finishes(t, "Close", func() { <-closed })
 }

@@ -54,7 +54,7 @@ func startSingleNode(t *testing.T, state Machine) (*Host, *Replica) {
 		t.Fatal(err)
 	}
 	t.Cleanup(h.Close)
-	r, err := h.Start(singleSeat(h), state)
+	r, err := h.Start(singleAssignment(h), state)
 	if err != nil {
 		t.Fatal(err)
 	}

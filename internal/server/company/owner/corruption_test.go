@@ -71,7 +71,7 @@ func dataDirImages(t *testing.T) (ended, killed tree, next uint64) {
 				t.Fatalf("write %d: %s", next, code)
 			}
 			if next == 20 {
-				s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 5}, h.pacer.timeout(10*time.Second))
+				s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 5}, h.scheduler.timeout(10*time.Second))
 				if err != nil {
 					t.Fatal(err)
 				}

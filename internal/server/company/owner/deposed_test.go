@@ -31,7 +31,7 @@ func TestDeposedLeaderGetsNoLease(t *testing.T) {
 					<-release // the first leader gets no further reports
 				}
 			}
-			owners = append(owners, startOwner(t, cfg, founderSeat(3)))
+			owners = append(owners, startOwner(t, cfg, founderAssignment(3)))
 		}
 		first := int(<-elected)
 		old, others := owners[first], slices.Delete(slices.Clone(owners), first, first+1)

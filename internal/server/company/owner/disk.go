@@ -93,7 +93,7 @@ func (s *diskGuard) synced() {
 	}
 }
 
-// isSnapshot reports whether a file is a Raft snapshot or a seed.
+// isSnapshot reports whether a file is a Raft snapshot or an initial state.
 func isSnapshot(path string) bool {
 	return filepath.Ext(path) == ".gbsnap" || strings.HasPrefix(filepath.Base(path), "seed-")
 }

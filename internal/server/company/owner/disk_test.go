@@ -325,7 +325,7 @@ func childWorkload(h *Host, r *Replica, failed chan error) {
 		if seq != childWrites/2 {
 			continue
 		}
-		if s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, h.pacer.timeout(time.Second)); err == nil {
+		if s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, h.scheduler.timeout(time.Second)); err == nil {
 			select {
 			case <-s.ResultC():
 			case err := <-failed:

@@ -71,8 +71,8 @@
 // Only Apply refuses a request because of the company's state. Otherwise, a leader that has been deposed without knowing it could
 // refuse a request that is valid in its successor's state.
 //
-// Raft's ticks come from pacer.go, not from Dragonboat, and idle replicas get none. Every request to Dragonboat must therefore
-// run between beginRequest and endRequest, and take its timeout from ticks.go.
+// Raft's ticks come from tickscheduler.go, not from Dragonboat, and idle replicas get none. Every request to Dragonboat must
+// therefore run between beginRequest and endRequest, and take its timeout from ticks.go.
 //
 // # Goroutines
 //

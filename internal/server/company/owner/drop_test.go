@@ -33,7 +33,7 @@ func TestInterruptedDropResumes(t *testing.T) {
 				}
 			}
 			if snapshot {
-				s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, h.pacer.timeout(10*time.Second))
+				s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{}, h.scheduler.timeout(10*time.Second))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -38,7 +38,7 @@ func FuzzInbox(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var in Inbox
 		in.Batch(1, 2, payload) // there is no transport yet
-		tr := raftTransport{pacer: emptyHost(Config{}).pacer, votes: own.votes, owner: own.owner, cfg: own.cfg}
+		tr := raftTransport{scheduler: emptyHost(Config{}).scheduler, votes: own.votes, owner: own.owner, cfg: own.cfg}
 		inRange := func(shard uint64) bool { // the other bits of a shard ID hold the generation
 			id, _ := splitShard(shard)
 			return id <= message.MaxCompany

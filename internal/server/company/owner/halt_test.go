@@ -49,7 +49,7 @@ func TestOwnerStopsAtAnEntryItCannotApply(t *testing.T) {
 			if code := propose(r, 1, 0); code != message.Done {
 				t.Fatal(code)
 			}
-			if _, err := h.nh.Propose(r.session, entry, h.pacer.timeout(time.Minute)); err != nil {
+			if _, err := h.nh.Propose(r.session, entry, h.scheduler.timeout(time.Minute)); err != nil {
 				t.Fatal(err)
 			}
 			if code := propose(r, 2, 0); code == message.Done {

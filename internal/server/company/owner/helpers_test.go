@@ -111,12 +111,13 @@ func emptyHost(cfg Config) *Host {
 	cfg.Settings = singleNodeConfig("").Settings
 	cfg.Latency = latency.New(latency.Config{})
 	h := &Host{cfg: cfg}
-	h.pacer = newPacer(h)
+	h.scheduler = newTickScheduler(h)
 	return h
 }
 
-// singleSeat returns the seat of the only replica in a single-node cluster. It names a founder only if there is no log yet.
-func singleSeat(h *Host) Assignment {
+// singleAssignment returns the assignment of the only replica in a single-node cluster. It names a founder only if there is no
+// log yet.
+func singleAssignment(h *Host) Assignment {
 	s := Assignment{Company: 1, Replica: 1, Voting: true}
 	if _, ok := h.StoredReplicas()[1]; !ok {
 		s.Founders = []message.Founder{{Node: 0, Replica: 1}}
@@ -131,7 +132,7 @@ func openSingleNode(cfg Config) (*Host, *Replica, *seqMachine, error) {
 		return nil, nil, nil, err
 	}
 	state := &seqMachine{}
-	r, err := h.Start(singleSeat(h), state)
+	r, err := h.Start(singleAssignment(h), state)
 	if err != nil {
 		h.Close()
 		return nil, nil, nil, err

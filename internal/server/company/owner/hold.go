@@ -213,7 +213,7 @@ func (x *hold) take(id uint64) *heldMessage {
 
 // transmit sends a message that was queued. An error means that nothing was sent.
 func (r *Replica) transmit(p *heldMessage) error {
-	t := r.host.pacer.transport.Load()
+	t := r.host.scheduler.transport.Load()
 	if p.snapshot != nil {
 		p.snapshot <- true
 		return nil
@@ -228,7 +228,7 @@ func (r *Replica) transmit(p *heldMessage) error {
 
 	p.sent++
 	if p.sent == 1 {
-		t.pacer.observeOutgoing(p.to, b.Requests)
+		t.scheduler.observeOutgoing(p.to, b.Requests)
 		t.observe(trace.Sent, p.To, b.Requests)
 	}
 	return t.owner.Carrier.SendRaft(p.to.node, p.to.incarnation, parts...)

@@ -112,14 +112,14 @@ type Host struct {
 	disk   *diskGuard
 	origin uint64 // a random number that marks the batches of this process; never 0
 
-	clock   boottime.Clock
-	lease   time.Duration // the configured duration of a leader lease, counted from when its ReadIndex was requested
-	guard   *leaseGuard
-	traffic *traffic
-	meter   *catchup.Meter
-	votes   *voteTracer
-	pacer   *pacer
-	tracer  rafttrace.Tracer
+	clock     boottime.Clock
+	lease     time.Duration // the configured duration of a leader lease, counted from when its ReadIndex was requested
+	guard     *leaseGuard
+	traffic   *traffic
+	meter     *catchup.Meter
+	votes     *voteTracer
+	scheduler *tickScheduler
+	tracer    rafttrace.Tracer
 
 	// This node's owners, by company. Writers hold mu. Readers do not, because every request looks up its replica.
 	replicas [message.MaxCompany + 1]atomic.Pointer[Replica]
@@ -210,7 +210,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		}
 	}
 
-	h.tasks.Go(h.pacer.tickLoop)
+	h.tasks.Go(h.scheduler.tickLoop)
 	h.tasks.Go(h.longPromisesLoop)
 	h.tasks.Go(h.snapshotLoop)
 	h.tasks.Go(h.resignOnFailure)
@@ -261,7 +261,7 @@ func newHost(cfg Config, disk *diskGuard) (*Host, error) {
 	h.clock.Source = cfg.Uptime
 	h.held.Store(cfg.Held)
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
-	h.pacer = newPacer(h)
+	h.scheduler = newTickScheduler(h)
 	h.initTracer()
 	h.ctx, h.cancel = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Latency.Allowance))
 	h.lease = leaseDuration(cfg.Settings.ElectionTimeout())
@@ -278,7 +278,7 @@ func (h *Host) nodeHostConfig(cluster uint64, checked tanlog.Report) config.Node
 
 	return config.NodeHostConfig{
 		DeploymentID:        cluster,
-		RTTMillisecond:      uint64(h.pacer.ownTick.Milliseconds()),
+		RTTMillisecond:      uint64(h.scheduler.ownTick.Milliseconds()),
 		RaftAddress:         target(settings.Cluster, h.cfg.Node, h.cfg.Incarnation),
 		MaxSendQueueSize:    maxRaftQueue,
 		MaxReceiveQueueSize: maxRaftQueue,
@@ -351,16 +351,16 @@ func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
 
 // Assignment describes a replica that this node is to run.
 type Assignment struct {
-	Company    message.CompanyID
-	Generation uint64 // of the company
-	Replica    uint64
-	Founders   []message.Founder // the company's initial members; nil if the log already exists, or when joining
-	Join       bool              // the replica is being added to an existing company, and has no log yet
-	Voting     bool              // false while it catches up
-	Seeded     bool              // its log starts from the state in a seed; see seed.go
-	// Seed opens the seed. If it is nil, the seed is the file that WriteSeed wrote.
-	Seed func() (io.ReadCloser, error)
-	// Tree is the receipt tree that the company continues, if Seed is set.
+	Company         message.CompanyID
+	Generation      uint64 // of the company
+	Replica         uint64
+	Founders        []message.Founder // the company's initial members; nil if the log already exists, or when joining
+	Join            bool              // the replica is being added to an existing company, and has no log yet
+	Voting          bool              // false while it catches up
+	HasInitialState bool              // its log starts from an initial state; see initialstate.go
+	// OpenInitialState opens that state. If it is nil, the state is in the file that WriteInitialState wrote.
+	OpenInitialState func() (io.ReadCloser, error)
+	// Tree is the receipt tree that the company continues, if OpenInitialState is set.
 	Tree string
 }
 
@@ -392,8 +392,8 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 	}
 	h.SetReplicaNodes(assignment.Company, known)
 
-	if assignment.Seeded {
-		if err := h.loadSeed(assignment, state); err != nil {
+	if assignment.HasInitialState {
+		if err := h.loadInitialState(assignment, state); err != nil {
 			return nil, err
 		}
 	}

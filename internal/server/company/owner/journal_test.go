@@ -25,11 +25,11 @@ func openMany(t *testing.T, dir string, j Journal) (h *Host, all []*Replica, sta
 		t.Fatal(err)
 	}
 	for id := message.CompanyID(1); id <= journalCompanies; id++ {
-		seat, state := Assignment{Company: id, Replica: 1, Voting: true}, &seqMachine{}
+		assignment, state := Assignment{Company: id, Replica: 1, Voting: true}, &seqMachine{}
 		if _, kept := h.StoredReplicas()[id]; !kept {
-			seat.Founders = []message.Founder{{Node: 0, Replica: 1}}
+			assignment.Founders = []message.Founder{{Node: 0, Replica: 1}}
 		}
-		r, err := h.Start(seat, state)
+		r, err := h.Start(assignment, state)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -130,7 +130,7 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 func (r *Replica) renewIfDue(left time.Duration) {
 	lease := r.lease.Load()
 	expiresSoon := left < lease.length/2
-	if expiresSoon || (!lease.used.Load() && r.host.pacer.majorityIsFar()) {
+	if expiresSoon || (!lease.used.Load() && r.host.scheduler.majorityIsFar()) {
 		lease.used.Store(true)
 		wait.Signal(r.renewal) // does nothing if a signal is already pending
 	}
@@ -160,7 +160,7 @@ func (r *Replica) renewLoop() {
 		if !leased {
 			leased = r.confirmLeadership(r.lead.Load())
 		}
-		if leased && r.host.pacer.majorityIsFar() && time.Since(lastRead) < keepLeaseFor {
+		if leased && r.host.scheduler.majorityIsFar() && time.Since(lastRead) < keepLeaseFor {
 			due = time.After(max(untilDue(), minDistance))
 		}
 	}
@@ -184,7 +184,7 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 
 	r.beginRequest()
 	defer r.endRequest(false)
-	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(entryTimeout))
+	state, err := r.host.nh.ReadIndex(r.shard(), r.host.scheduler.timeout(entryTimeout))
 	if err != nil {
 		return false
 	}
@@ -225,7 +225,7 @@ func (r *Replica) readBatch(batch []request) {
 	begin := time.Now()
 	confirmed := plantedStale || r.confirmLeadership(l)
 	end := time.Now()
-	if r.lease.Load() != nil && r.host.pacer.majorityIsFar() {
+	if r.lease.Load() != nil && r.host.scheduler.majorityIsFar() {
 		wait.Signal(r.renewal)
 	}
 

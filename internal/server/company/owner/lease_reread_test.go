@@ -36,7 +36,7 @@ func TestReadsAreRepeatedIfLeaseEnds(t *testing.T) {
 	}
 	defer h.Close()
 	state := &readHookMachine{}
-	r, err := h.Start(singleSeat(h), state)
+	r, err := h.Start(singleAssignment(h), state)
 	if err != nil {
 		t.Fatal(err)
 	}

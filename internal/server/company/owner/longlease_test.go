@@ -25,7 +25,7 @@ func TestLongLeaseEndsBeforeAnElection(t *testing.T) {
 				for id := range message.NodeID(3) {
 					cfg := net.config(id, memdir.New(t))
 					cfg.Uptime = func() time.Duration { return time.Hour + time.Since(began) }
-					owners = append(owners, startOwner(t, cfg, founderSeat(3)))
+					owners = append(owners, startOwner(t, cfg, founderAssignment(3)))
 				}
 				old := commitAtLeader(t, owners, 1, 0)
 				others := slices.DeleteFunc(owners, func(o testOwner) bool { return o.Replica == old.Replica })
@@ -45,7 +45,7 @@ func TestLongLeaseEndsBeforeAnElection(t *testing.T) {
 				for i, o := range others {
 					if c.restart {
 						o.close()
-						others[i] = startOwner(t, o.host.cfg, founderSeat(3))
+						others[i] = startOwner(t, o.host.cfg, founderAssignment(3))
 					}
 				}
 				waitUntil(t, "a new leader", func() bool { return slices.ContainsFunc(others, testOwner.Leads) })

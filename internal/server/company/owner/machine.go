@@ -43,8 +43,8 @@ type Heap struct {
 
 func NewHeap(cfg company.Config) *Heap { return &Heap{company.New(cfg), cfg} }
 
-// Seed returns a snapshot from which a new log can start.
-func (h *Heap) Seed() io.WriterTo { return h.Company.Snapshot().ForNewLog() }
+// InitialState returns a snapshot from which a new log can start.
+func (h *Heap) InitialState() io.WriterTo { return h.Company.Snapshot().ForNewLog() }
 
 func (h *Heap) Snapshot() io.WriterTo { return h.Company.Snapshot() }
 
@@ -327,7 +327,7 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 
 // RecoverFromSnapshot replaces the state with a snapshot: the replica's own after a start, or one from the leader.
 func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-chan struct{}) error {
-	defer c.meter.Hold()()
+	defer c.meter.KeepBusy()()
 	c.backlog.Loading.Store(true)
 	defer c.backlog.Loading.Store(false)
 

@@ -163,7 +163,7 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 	defer r.endRequest(false)
 
 	deadline, _ := ctx.Deadline()
-	timeout := r.host.pacer.timeout(max(0, time.Until(deadline)))
+	timeout := r.host.scheduler.timeout(max(0, time.Until(deadline)))
 	var (
 		state *dragonboat.RequestState
 		err   error
@@ -211,7 +211,7 @@ func (r *Replica) SendHeartbeat(to message.Owner, incarnation uint64) {
 		To:      to.Replica,
 		Term:    raftTerm(l.term),
 	}
-	r.host.pacer.send(nodeAddr{to.Node, incarnation}, []pb.Message{heartbeat})
+	r.host.scheduler.send(nodeAddr{to.Node, incarnation}, []pb.Message{heartbeat})
 }
 
 // HasCapacity reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.

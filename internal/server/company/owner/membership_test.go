@@ -23,8 +23,8 @@ func TestHostStatusIsLinearAndReportsConfigChange(t *testing.T) {
 		defer h.Close()
 		start := func(from, to message.CompanyID) {
 			for id := from; id <= to; id++ {
-				seat := Assignment{Company: id, Replica: 1, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 1}}}
-				if _, err := h.Start(seat, &seqMachine{}); err != nil {
+				assignment := Assignment{Company: id, Replica: 1, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 1}}}
+				if _, err := h.Start(assignment, &seqMachine{}); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -80,7 +80,7 @@ type testOwner struct {
 }
 
 // startOwner opens a host and starts its replica. The replica's ID is the node's plus one.
-func startOwner(t *testing.T, cfg Config, seat Assignment) testOwner {
+func startOwner(t *testing.T, cfg Config, assignment Assignment) testOwner {
 	t.Helper()
 	h, err := Open(cfg)
 	if err != nil {
@@ -89,18 +89,18 @@ func startOwner(t *testing.T, cfg Config, seat Assignment) testOwner {
 	o := testOwner{state: &seqMachine{}, close: sync.OnceFunc(h.Close)}
 	t.Cleanup(o.close)
 	h.SetReplicaNodes(1, []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}})
-	seat.Company, seat.Replica = 1, uint64(cfg.Node)+1
-	if h.HasLog(1, 0, seat.Replica) {
-		seat.Founders = nil
+	assignment.Company, assignment.Replica = 1, uint64(cfg.Node)+1
+	if h.HasLog(1, 0, assignment.Replica) {
+		assignment.Founders = nil
 	}
-	if o.Replica, err = h.Start(seat, o.state); err != nil {
+	if o.Replica, err = h.Start(assignment, o.state); err != nil {
 		t.Fatal(err)
 	}
 	return o
 }
 
-// founderSeat returns the seat of a founder in a company with the given number of nodes.
-func founderSeat(nodes int) Assignment {
+// founderAssignment returns the assignment of a founder in a company with the given number of nodes.
+func founderAssignment(nodes int) Assignment {
 	s := Assignment{Voting: true}
 	for i := range nodes {
 		s.Founders = append(s.Founders, message.Founder{Node: message.NodeID(i), Replica: uint64(i) + 1, Incarnation: 1})

@@ -106,7 +106,7 @@ func (r *Replica) flushNotices() {
 	n.deferred = nil
 	n.mu.Unlock()
 	for _, x := range deferred {
-		r.host.pacer.send(x.to, []pb.Message{x.m})
+		r.host.scheduler.send(x.to, []pb.Message{x.m})
 	}
 }
 

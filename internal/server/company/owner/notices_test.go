@@ -87,7 +87,7 @@ func TestSnapshotStatusIsDeliveredWithBackoff(t *testing.T) {
 	h := emptyHost(Config{})
 	r := newReplica(h, Assignment{Company: 1, Replica: 1}, &machine{})
 	h.replicas[1].Store(r)
-	p, info := h.pacer, raftio.SnapshotInfo{ShardID: r.shard(), ReplicaID: 2}
+	p, info := h.scheduler, raftio.SnapshotInfo{ShardID: r.shard(), ReplicaID: 2}
 	election := time.Duration(p.times.Election) * p.times.Tick
 	for i, c := range []struct {
 		failed bool

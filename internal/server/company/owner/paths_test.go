@@ -17,7 +17,7 @@ import (
 
 // snapshotted creates a node whose log begins with a snapshot that holds write 1, and returns the snapshot's stored path.
 func snapshotted(t *testing.T, cfg Config) string {
-	o := startOwner(t, cfg, founderSeat(1))
+	o := startOwner(t, cfg, founderAssignment(1))
 	defer o.close()
 	commitAtLeader(t, []testOwner{o}, 1, 0)
 	if err := o.Seal(testContext(t)); err != nil {
@@ -84,7 +84,7 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 					}
 
 					cfg.Dir, cfg.Settings.Version = change(t, cfg.Dir), formats[1]
-					leader := startOwner(t, cfg, founderSeat(1))
+					leader := startOwner(t, cfg, founderAssignment(1))
 					commitAtLeader(t, []testOwner{leader}, 2, 0)
 					joiner := startOwner(t, net.config(1, memdir.New(t)), Assignment{Join: true})
 					members, err := leader.membership(testContext(t))

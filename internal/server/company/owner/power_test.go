@@ -119,7 +119,7 @@ func (w *crashNode) run(power bool) {
 		})
 	}
 	if w.rnd.IntN(3) == 0 { // crash during or after a snapshot
-		s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 10}, h.pacer.timeout(time.Second))
+		s, err := h.nh.RequestSnapshot(1, dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: 10}, h.scheduler.timeout(time.Second))
 		if err == nil && w.rnd.IntN(2) == 0 {
 			<-s.ResultC()
 		}

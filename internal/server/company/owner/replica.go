@@ -57,7 +57,7 @@ type Replica struct {
 	workers    sync.WaitGroup
 	stopped    chan struct{} // closed by stop
 	fragmented chan struct{} // capacity 1; wakes compactValuesLoop
-	paced      paceState
+	ticking    tickState
 
 	// Requests:
 	session         *client.Session // a no-op session: the company deduplicates requests itself
@@ -112,16 +112,16 @@ func newReplica(h *Host, assignment Assignment, m *machine) *Replica {
 		renewal:    make(chan struct{}, 1),
 		fragmented: make(chan struct{}, 1),
 	}
-	m.noteDeadline() // a state from a seed serves reads before it has applied an entry
+	m.noteDeadline() // an initial state serves reads before it has applied an entry
 
-	r.writes.roundTrip = h.pacer.roundTrip
+	r.writes.roundTrip = h.scheduler.roundTrip
 	r.writes.addWorker = r.startProposer
 	r.writes.inFlightBytes = &r.inFlightBytes
 
 	r.holdBegins.Store(new(make(chan struct{})))
 	r.acks.r = r
-	r.paced = paceState{
-		Replica:          quiesce.New(h.pacer.times),
+	r.ticking = tickState{
+		Replica:          quiesce.New(h.scheduler.times),
 		followers:        map[uint64]nodeAddr{},
 		snapshotFailures: map[uint64]int{},
 	}
@@ -287,7 +287,7 @@ func (r *Replica) propose(batch []request) {
 
 	r.setDeferNotices(r.mayDeferNotices(begin, batch))
 	r.beginRequest()
-	state, err := r.host.nh.Propose(r.session, entry, r.host.pacer.timeout(entryTimeout))
+	state, err := r.host.nh.Propose(r.session, entry, r.host.scheduler.timeout(entryTimeout))
 	defer r.endRequest(err != nil || len(entry) >= largeBatchBytes)
 	releaseEntryBuffer(entry) // Dragonboat has copied it
 	if err != nil {
@@ -451,7 +451,7 @@ func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool 
 
 	r.beginRequest()
 	defer r.endRequest(false)
-	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(timeout))
+	state, err := r.host.nh.ReadIndex(r.shard(), r.host.scheduler.timeout(timeout))
 	if err != nil {
 		return false
 	}

@@ -46,7 +46,7 @@ func startWithGap(t *testing.T, dir string, gap time.Duration, state Machine) (*
 	}
 	h.snapshotGap = gap
 	h.log.costly = nil // on a busy machine, the disk could count as slow and keep its log files longer
-	r, err := h.Start(singleSeat(h), state)
+	r, err := h.Start(singleAssignment(h), state)
 	if err != nil {
 		h.Close()
 		t.Fatal(err)
@@ -251,7 +251,7 @@ func TestFollowerCatchesUpAcrossARotation(t *testing.T) {
 		network := newTestNetwork(t)
 		var owners []testOwner
 		for id := range message.NodeID(3) {
-			owners = append(owners, startOwner(t, network.config(id, memdir.New(t)), founderSeat(3)))
+			owners = append(owners, startOwner(t, network.config(id, memdir.New(t)), founderAssignment(3)))
 		}
 		var leader testOwner
 		for seq := range uint64(100) {

@@ -80,7 +80,7 @@ func restartWithLargeRecord(t *testing.T, copies int, committed bool) {
 	for id, dir := range dirs {
 		cfg := net.config(message.NodeID(id), dir)
 		cfg.Files = disk
-		starts.Go(func() { owners[id] = startOwner(t, cfg, founderSeat(3)) })
+		starts.Go(func() { owners[id] = startOwner(t, cfg, founderAssignment(3)) })
 	}
 	starts.Wait()
 	defer func() { t.Logf("%d MiB were read from the logs", disk.bytes.Load()>>20) }()
@@ -96,7 +96,7 @@ func endLogWithLargeRecord(t *testing.T, id message.NodeID, dir string, committe
 	m.Seq, m.Data = 1, make([]byte, 1<<20)
 	cmd, err := (&message.Batch{Messages: []*message.Message{m}}).Append(nil)
 	must(t, err)
-	o := startOwner(t, newTestNetwork(t).config(id, dir), founderSeat(3))
+	o := startOwner(t, newTestNetwork(t).config(id, dir), founderAssignment(3))
 	defer o.close()
 	const founders, term = 3, 2 // each founder has an entry of term 1
 	replicate := pb.Message{Type: pb.Replicate, ShardID: 1, From: o.Replica.Replica%3 + 1, To: o.Replica.Replica, Term: term,
@@ -107,7 +107,7 @@ func endLogWithLargeRecord(t *testing.T, id message.NodeID, dir string, committe
 	log, err := o.host.nh.GetLogReader(1)
 	must(t, err)
 	waitUntil(t, "the entry is in the log", func() bool {
-		o.host.pacer.deliverLocal([]pb.Message{replicate})
+		o.host.scheduler.deliverLocal([]pb.Message{replicate})
 		_, last := log.GetRange()
 		return last > founders
 	})

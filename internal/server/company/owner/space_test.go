@@ -15,7 +15,7 @@ func TestSpaceIsCached(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	r, err := h.Start(singleSeat(h), NewHeap(company.Config{ID: 1, Capacity: 1 << 20}))
+	r, err := h.Start(singleAssignment(h), NewHeap(company.Config{ID: 1, Capacity: 1 << 20}))
 	if err != nil {
 		t.Fatal(err)
 	}

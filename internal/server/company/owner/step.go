@@ -102,8 +102,8 @@ func (r *Replica) allowBeats(on bool) {
 func (r *Replica) endTimer(ctx context.Context) {
 	s := r.settle(ctx)
 	r.allowBeats(true)
-	r.host.pacer.update(func(time.Duration) []pb.Message {
-		tick := r.tickMessage(r.paced.Ticks())
+	r.host.scheduler.update(func(time.Duration) []pb.Message {
+		tick := r.tickMessage(r.ticking.Ticks())
 		return slices.Repeat([]pb.Message{tick}, int(s.Ticks))
 	})
 }
@@ -160,7 +160,7 @@ func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 	var woken time.Time
 	pollStep(ctx, func() (running bool) {
 		if time.Since(woken) > wakePause { // without ticks, a replica needs some message after its start to make its first update
-			r.host.pacer.deliverLocal([]pb.Message{{Type: pb.NoOP, ShardID: r.shard(), From: r.Replica, To: r.Replica}})
+			r.host.scheduler.deliverLocal([]pb.Message{{Type: pb.NoOP, ShardID: r.shard(), From: r.Replica, To: r.Replica}})
 			woken = time.Now()
 		}
 

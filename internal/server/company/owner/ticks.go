@@ -10,23 +10,23 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// dragonboatTick is the period of Dragonboat's own ticker, which the pacer replaces. Two other things depend on that period, and
-// this file compensates for both. Dragonboat divides timeouts by it, and it waits for several ticks before it tells Raft the
-// result of sending a snapshot.
+// dragonboatTick is the period of Dragonboat's own ticker, which the tick scheduler replaces. Two other things depend on that
+// period, and this file compensates for both. Dragonboat divides timeouts by it, and it waits for several ticks before it tells
+// Raft the result of sending a snapshot.
 //
-// When that ticker does fire, it sets the clock for timeouts back until the pacer's next tick. A request at that moment may time
-// out at once, and is retried like any other.
+// When that ticker does fire, it sets the clock for timeouts back until the tick scheduler's next tick. A request at that moment
+// may time out at once, and is retried like any other.
 const dragonboatTick = 24 * time.Hour
 
 // timeout returns the timeout to pass to Dragonboat so that a request times out after d, or later if the ticks are stretched.
-func (p *pacer) timeout(d time.Duration) time.Duration {
+func (p *tickScheduler) timeout(d time.Duration) time.Duration {
 	ticks := d/p.times.Tick + 1
 	maxTicks := math.MaxInt64 / p.ownTick / 2 // so that the result does not overflow
 	return min(ticks, maxTicks) * p.ownTick
 }
 
 // scaleDeadline returns a context that ends with ctx, but whose Deadline is scaled for Dragonboat as in timeout.
-func (p *pacer) scaleDeadline(ctx context.Context) context.Context {
+func (p *tickScheduler) scaleDeadline(ctx context.Context) context.Context {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
 		return scaledContext{ctx, time.Now().Add(p.timeout(time.Until(deadline)) + p.ownTick/2)}
 	}
@@ -51,7 +51,7 @@ const maxBackoffDoublings = 5
 
 // snapshotSent schedules the result of sending a snapshot for delivery to Raft, which sends that follower nothing until then. The
 // delay is at least one election timeout, so that the follower can load the snapshot, or the cause of a failure can go away.
-func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
+func (p *tickScheduler) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 	r := p.h.replicaOfShard(info.ShardID)
 	if r == nil {
 		return
@@ -60,10 +60,10 @@ func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 	p.update(func(now time.Duration) []pb.Message {
 		pause := p.h.ElectionTimeout()
 		if failed {
-			pause <<= min(r.paced.snapshotFailures[info.ReplicaID], maxBackoffDoublings)
-			r.paced.snapshotFailures[info.ReplicaID]++
+			pause <<= min(r.ticking.snapshotFailures[info.ReplicaID], maxBackoffDoublings)
+			r.ticking.snapshotFailures[info.ReplicaID]++
 		} else {
-			delete(r.paced.snapshotFailures, info.ReplicaID)
+			delete(r.ticking.snapshotFailures, info.ReplicaID)
 		}
 
 		status := pb.Message{
@@ -79,7 +79,7 @@ func (p *pacer) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 }
 
 // appendStatuses removes the snapshot results that are due, and appends their messages. p.mu is held.
-func (p *pacer) appendStatuses(to []pb.Message, now time.Duration) []pb.Message {
+func (p *tickScheduler) appendStatuses(to []pb.Message, now time.Duration) []pb.Message {
 	p.statuses = slices.DeleteFunc(p.statuses, func(s snapshotStatus) bool {
 		if s.due <= now {
 			to = append(to, s.m)
@@ -100,11 +100,11 @@ func (e systemListener) SnapshotRecovered(info raftio.SnapshotInfo) {
 }
 
 func (e systemListener) SendSnapshotCompleted(info raftio.SnapshotInfo) {
-	e.h.pacer.snapshotSent(info, false)
+	e.h.scheduler.snapshotSent(info, false)
 }
 
 func (e systemListener) SendSnapshotAborted(info raftio.SnapshotInfo) {
-	e.h.pacer.snapshotSent(info, true)
+	e.h.scheduler.snapshotSent(info, true)
 }
 
 func (systemListener) NodeHostShuttingDown()                       {}

@@ -8,13 +8,13 @@ import (
 	"dmalloc/message"
 )
 
-// A request times out by the pacer's ticks, neither at once nor after days of Dragonboat's own ticker.
+// A request times out by the tick scheduler's ticks, neither at once nor after days of Dragonboat's own ticker.
 func TestDragonboatCountsTimeoutsInTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newTestNetwork(t)
 		var owners []testOwner
 		for id := range message.NodeID(3) {
-			owners = append(owners, startOwner(t, net.config(id, t.TempDir()), founderSeat(3)))
+			owners = append(owners, startOwner(t, net.config(id, t.TempDir()), founderAssignment(3)))
 		}
 		leader := commitAtLeader(t, owners, 1, 0)
 		net.isolated[leader.host.cfg.Node].Store(true)
@@ -23,7 +23,7 @@ func TestDragonboatCountsTimeoutsInTicks(t *testing.T) {
 
 		const timeout = 2 * time.Second
 		began := time.Now()
-		request, err := leader.host.nh.Propose(leader.session, []byte("never committed"), leader.host.pacer.timeout(timeout))
+		request, err := leader.host.nh.Propose(leader.session, []byte("never committed"), leader.host.scheduler.timeout(timeout))
 		if err != nil {
 			t.Fatal(err)
 		}

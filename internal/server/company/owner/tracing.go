@@ -63,7 +63,7 @@ func (in *Inbox) Dropped(from, to message.NodeID, parts [][]byte) {
 	if t == nil {
 		return
 	}
-	h := t.pacer.h
+	h := t.scheduler.h
 	if !h.tracer.On() && h.held.Load() == nil {
 		return
 	}

@@ -53,7 +53,7 @@ func (s *Service) SetStartError(id message.CompanyID, replica uint64, err error)
 }
 
 // Founder returns this node's entry among the founders of c, or nil. The founders are the initial members of the company's current
-// generation. Recovering or restoring a company starts a new generation: a new Raft group, whose initial state is in a seed.
+// generation. Recovering or restoring a company starts a new generation: a new Raft group, which starts from an initial state.
 func (s *Service) Founder(c *message.Company) *message.Founder {
 	i := slices.IndexFunc(c.Founders, func(f message.Founder) bool {
 		return f.Node == s.host.ID() && f.Incarnation == s.incarnation
@@ -99,11 +99,11 @@ func (s *Service) InCurrentGeneration(r *owner.Replica) bool {
 	return s.host.StartRecorded() && c != nil && c.Generation <= r.Generation
 }
 
-// RejectReusedGeneration refuses the hold of a restore, and returns true, if r has already issued versions from the generation that
-// the restore would start. An older client or format leaves a company in that state when it restores another cluster's snapshot.
-// The node first makes the directory skip that generation, so the client's next attempt succeeds.
+// RejectReusedGeneration refuses the freeze of a restore, and returns true, if r has already issued versions from the generation
+// that the restore would start. An older client or format leaves a company in that state when it restores another cluster's
+// snapshot. The node first makes the directory skip that generation, so the client's next attempt succeeds.
 func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, reply service.Reply) bool {
-	if m.Op != message.SNAP || m.Value != message.SnapHold || m.Length != 0 { // only the hold of a restore has no time limit
+	if m.Op != message.SNAP || m.Value != message.SnapHold || m.Length != 0 { // only the freeze of a restore has no time limit
 		return false
 	}
 

@@ -76,7 +76,7 @@ var steps = map[uint64]func(*namespace, *paging.Request) (paging.Reply, error){
 	message.PagerVerify: (*namespace).admitPush,
 }
 
-// serve handles a request, which it may hold for paging.MaxHold.
+// serve handles a request, which it may hold for paging.MaxWait.
 func (b *broker) serve(step uint64, data []byte) *paging.Reply {
 	var r paging.Reply
 	var n *namespace

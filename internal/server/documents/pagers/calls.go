@@ -153,7 +153,7 @@ func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
 	r := paging.Reply{Reset: !known && q.Cursor != ""}
 	hasNewCalls := len(n.calls) > 0 && n.calls[len(n.calls)-1].seq > after
 	if !r.Reset && q.Wait > 0 && !hasNewCalls {
-		n.await(n.posted, min(q.Wait, paging.MaxHold))
+		n.await(n.posted, min(q.Wait, paging.MaxWait))
 		var err error
 		n.unlocked(func() { err = n.verify(q.Token) }) // the pager may have lost its lock during the wait
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 
 const (
 	// abandonedAfter is the time without a request from its client after which a job is not started.
-	abandonedAfter = 3 * paging.MaxHold
+	abandonedAfter = 3 * paging.MaxWait
 	// Finished jobs are kept for clients that have missed the reply, up to maxResultBytes. Each counts as at least resultBytes.
 	maxResultBytes = 4 << 20
 	resultBytes    = 1 << 10
@@ -151,7 +151,7 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 		n.schedule(j.document)
 	}
 
-	n.await(j.done, paging.MaxHold)
+	n.await(j.done, paging.MaxWait)
 	switch {
 	case n.ctx.Err() != nil && (j.request != nil || j.err != nil):
 		return paging.Reply{}, n.replaced(j)

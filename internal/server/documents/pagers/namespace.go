@@ -17,7 +17,7 @@ const (
 	tickInterval = 250 * time.Millisecond
 	// takeoverGrace is how long calls wait for a standby after the lock was last found held, which each poll checks.
 	// When the polls stop, the ticks continue the checks.
-	takeoverGrace = paging.MaxHold + time.Second
+	takeoverGrace = paging.MaxWait + time.Second
 	// idleTimeout is how long a namespace's state outlasts its last request, unless a pager still holds the lock.
 	idleTimeout = time.Minute
 )
@@ -107,7 +107,7 @@ func (n *namespace) tick() {
 		}
 	}
 	busy := len(n.documents) > 0
-	silent := n.pager.serving() && time.Since(n.pager.seen) > paging.MaxHold // it may have crashed
+	silent := n.pager.serving() && time.Since(n.pager.seen) > paging.MaxWait // it may have crashed
 	n.mu.Unlock()
 
 	if busy || silent {
@@ -167,7 +167,7 @@ func (n *namespace) verify(token uint64) error {
 // findPager reads the lock unless a pager is known to be serving, because one may just have started.
 func (n *namespace) findPager() (err error) {
 	n.mu.Lock()
-	known := n.pager.serving() && time.Since(n.pager.seen) < paging.MaxHold
+	known := n.pager.serving() && time.Since(n.pager.seen) < paging.MaxWait
 	n.mu.Unlock()
 	if !known {
 		_, err = n.readLock()

@@ -74,7 +74,7 @@ func TestNestedCallsAreBounded(t *testing.T) {
 func TestNestedRequestsAreHeldSeparately(t *testing.T) {
 	s := &server{nested: make(chan struct{}, 1)} // the steps have no places
 	plain, nested := paging.Encode(&paging.Request{}), paging.Encode(&paging.Request{Parent: "x"})
-	if s.hold(message.PagerRead, plain) != nil || s.hold(message.PagerRead, nested) == nil || s.hold(message.PagerRead, nested) != nil {
+	if s.admit(message.PagerRead, plain) != nil || s.admit(message.PagerRead, nested) == nil || s.admit(message.PagerRead, nested) != nil {
 		t.Error("want exactly one place, for the nested request")
 	}
 }

@@ -11,15 +11,15 @@ import (
 	"dmalloc/message"
 )
 
-// maxHeld is the number of requests of each step that a node holds at a time. The steps are counted separately, so that waiting
+// maxPending is the number of requests of each step that a node holds at a time. The steps are counted separately, so that waiting
 // writers cannot keep out the answers that they wait for. If a step is at the limit, nested requests use a further allowance.
-const maxHeld = 2 * MaxJobs
+const maxPending = 2 * MaxJobs
 
 // server runs a broker while its node leads company 1.
 type server struct {
-	host   service.Host
-	held   [message.PagerVerify + 1]chan struct{} // a semaphore for each step
-	nested chan struct{}                          // a semaphore for the nested requests that exceed held
+	host     service.Host
+	admitted [message.PagerVerify + 1]chan struct{} // a semaphore for each step
+	nested   chan struct{}                          // a semaphore for the nested requests that exceed admitted
 
 	mu     sync.Mutex // guards the fields below
 	broker *broker    // nil until it is needed
@@ -31,9 +31,9 @@ type tenure struct{ generation, term uint64 }
 
 // New returns the service that handles PAGER.
 func New(host service.Host) service.Service {
-	s := &server{host: host, nested: make(chan struct{}, maxHeld)}
-	for i := range s.held {
-		s.held[i] = make(chan struct{}, maxHeld)
+	s := &server{host: host, nested: make(chan struct{}, maxPending)}
+	for i := range s.admitted {
+		s.admitted[i] = make(chan struct{}, maxPending)
 	}
 	return service.Service{
 		Name:     "pagers",
@@ -65,9 +65,9 @@ func (s *server) current(create bool) *broker {
 }
 
 func (s *server) handle(m *message.Message, reply service.Reply) {
-	if m.Company != message.LockCompany || m.Value >= uint64(len(s.held)) {
+	if m.Company != message.LockCompany || m.Value >= uint64(len(s.admitted)) {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf(
-			"PAGER requires company %s and a step below %d", message.LockCompany, len(s.held))))
+			"PAGER requires company %s and a step below %d", message.LockCompany, len(s.admitted))))
 		return
 	}
 	r := s.host.Route(m, reply)
@@ -89,16 +89,16 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 	}
 
 	step := m.Value
-	held := s.hold(step, m.Data)
-	if held == nil {
+	places := s.admit(step, m.Data)
+	if places == nil {
 		reply(m.Answer(message.Busy, fmt.Sprintf(
-			"node %s has reached its limit of %d pending pager requests", s.host.ID(), maxHeld)))
+			"node %s has reached its limit of %d pending pager requests", s.host.ID(), maxPending)))
 		return
 	}
 
 	data := bytes.Clone(m.Data) // a job outlasts its request
 	serve := func() {
-		defer func() { <-held }()
+		defer func() { <-places }()
 		out := b.serve(step, data)
 		a.Data = paging.Encode(out)
 		if out.Code != message.Done && b.ctx.Err() != nil {
@@ -109,16 +109,16 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 		reply(a)
 	}
 	if !s.host.Go(serve) {
-		<-held
+		<-places
 		reply(m.Answer(message.Unavailable, "the node is shutting down"))
 	}
 }
 
-// hold acquires a semaphore for a request, and returns it for the caller to release. It returns nil if the limit is reached.
-func (s *server) hold(step uint64, data []byte) chan struct{} {
+// admit acquires a semaphore for a request, and returns it for the caller to release. It returns nil if the limit is reached.
+func (s *server) admit(step uint64, data []byte) chan struct{} {
 	select {
-	case s.held[step] <- struct{}{}:
-		return s.held[step]
+	case s.admitted[step] <- struct{}{}:
+		return s.admitted[step]
 	default:
 	}
 

@@ -99,7 +99,7 @@ func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
 	if q.Seq == s.seq && nothingToDo && !created {
 		s.wakeUp()
 		s.wake = make(chan struct{})
-		n.await(s.wake, paging.MaxHold)
+		n.await(s.wake, paging.MaxWait)
 	}
 
 	r := paging.Reply{Epoch: s.epoch, Fresh: map[string]bool{}}

@@ -80,8 +80,8 @@ func (h *Holder) Status() message.CacheStatus {
 	}
 }
 
-// Held returns the size of the cached pages in bytes.
-func (h *Holder) Held() uint64 { return h.cache.Stats().Bytes }
+// CachedBytes returns the size of the cached pages in bytes.
+func (h *Holder) CachedBytes() uint64 { return h.cache.Stats().Bytes }
 
 // SetBudget limits the size of the cache. Dirty pages that must be evicted are written back in the background.
 func (h *Holder) SetBudget(bytes uint64) { h.flushInBackground(h.cache.SetBudget(bytes)) }

@@ -9,7 +9,7 @@
 //	blocked by   the lessor                                             waits    file
 //	a lease      sends REVOKE, and proposes EXPIRE on consent           200 ms   lessor.go
 //	a mapping    recalls the units in its response to a member's RENEW  2 s      recall.go, mappings.go
-//	a hold       waits until the snapshot or restore ends it (HOLD1)    2 s      hold.go
+//	a freeze     waits until the snapshot or restore ends it (HOLD1)    2 s      freeze.go
 //
 // After that time the client gets the refusal and retries. Requests that wait for the same leased pages are served in
 // order of arrival, and a new LEASE cannot overtake them.
@@ -23,5 +23,5 @@
 //   - A request that waited while the process stalled is checked with Host.RejectLate before it is submitted again.
 //
 // Nothing here is persistent: a new leader restarts all timers from the replicated state. There are two goroutines, one
-// for leases and holds and one for mappings. When the node stops, they reply to the requests that still wait.
+// for leases and freezes and one for mappings. When the node stops, they reply to the requests that still wait.
 package lessor

@@ -37,13 +37,13 @@ type companyLeases struct {
 	term      uint64 // the term in which this node leads; 0 on a follower
 	queue     leases.Queue
 	waiting   []*waiter
-	held      bool          // a snapshot or restore holds the company, so nothing may change
-	restore   restoreHold   // zero unless this node, as the leader, has seen a restore hold the company
-	blocked   []*waiter     // requests that wait for the hold to end
-	lastProbe time.Duration // when a blocked request was last retried to see whether the hold has ended
+	frozen    bool          // a snapshot or restore has frozen the company, so nothing may change
+	restore   restoreFreeze // zero unless this node, as the leader, has seen a restore freeze the company
+	blocked   []*waiter     // requests that wait for the freeze to end
+	lastProbe time.Duration // when a blocked request was last retried to see whether the freeze has ended
 }
 
-// waiter is a request that a lease, a mapping or a hold has blocked.
+// waiter is a request that a lease, a mapping or a freeze has blocked.
 type waiter struct {
 	replica  *owner.Replica
 	request  *message.Message
@@ -143,10 +143,10 @@ func (s *Lessor) stateOf(id message.CompanyID) *companyLeases {
 	return t
 }
 
-// applied follows grants, releases, holds and changes of leader. It runs on the company's apply goroutine.
+// applied follows grants, releases, freezes and changes of leader. It runs on the company's apply goroutine.
 func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
-	if id != 0 && a.Held {
-		s.refreshHold(id)
+	if id != 0 && a.FreezeChanged {
+		s.refreshFreeze(id)
 	}
 	changesLeases := len(a.Leases) > 0 || a.Term != 0
 	if id == 0 || !changesLeases {
@@ -184,7 +184,7 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 	s.wakeUp()
 }
 
-// restored reloads a company's leases and hold after a snapshot has replaced its state.
+// restored reloads a company's leases and freeze after a snapshot has replaced its state.
 func (s *Lessor) restored(id message.CompanyID) {
 	if id == 0 {
 		return
@@ -193,7 +193,7 @@ func (s *Lessor) restored(id message.CompanyID) {
 	s.mu.Lock()
 	s.stateOf(id).watch.Restored(all, s.now())
 	s.mu.Unlock()
-	s.refreshHold(id)
+	s.refreshFreeze(id)
 }
 
 // currentLeases returns the leases in the local replica of a company.
@@ -204,7 +204,7 @@ func (s *Lessor) currentLeases(id message.CompanyID) (all []leases.Lease) {
 	return all
 }
 
-// Do proposes m to r, or reads from r, and calls reply with the result. If a lease, a mapping or a hold blocks m, Do
+// Do proposes m to r, or reads from r, and calls reply with the result. If a lease, a mapping or a freeze blocks m, Do
 // retries it when the obstacle is gone, and replies with the refusal if that takes too long. Do does not block.
 func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
 	since := s.cfg.Stall.Now()
@@ -225,8 +225,8 @@ func (s *Lessor) handleResponse(
 	switch {
 	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isMapping(decodeLeases(a))):
 		s.waitForLeases(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
-	case blockedByHold(m, a):
-		s.waitForHold(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
+	case blockedByFreeze(m, a):
+		s.waitForFreeze(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
 	default:
 		reply(a)
 	}
@@ -498,7 +498,7 @@ func (s *Lessor) step() time.Duration {
 		s.retryAfterLeases(w)
 	}
 	for _, w := range afterHold {
-		s.retryAfterHold(w)
+		s.retryAfterFreeze(w)
 	}
 	for _, w := range refused {
 		s.refuse(w)
@@ -545,8 +545,8 @@ func (s *Lessor) retryAfterLeases(w *waiter) {
 		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
 		s.mu.Unlock()
 		s.wakeUp()
-		if blockedByHold(w.request, a) {
-			s.waitForHold(&waiter{replica: w.replica, request: w.request, reply: w.reply, arrived: w.arrived}, a)
+		if blockedByFreeze(w.request, a) {
+			s.waitForFreeze(&waiter{replica: w.replica, request: w.request, reply: w.reply, arrived: w.arrived}, a)
 			return
 		}
 		w.reply(a)

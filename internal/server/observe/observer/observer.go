@@ -34,7 +34,7 @@ func New(host Host, launcher *client.Control, link transport.Config) (*Observer,
 
 	d := host.Directory()
 	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // the node has validated it
-	t.Pin(cluster)
+	t.RequireCluster(cluster)
 	h, err := client.New(client.Config{
 		Carrier:   &carrier{host: host, link: t},
 		Home:      host.ID(),

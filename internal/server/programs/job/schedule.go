@@ -21,7 +21,7 @@ func Place(
 		held, load int
 	}
 
-	held := Holds(holders)
+	held := CountStored(holders)
 	var all []candidate
 	seen := make(map[message.NodeID]bool)
 	add := func(id message.NodeID) {
@@ -49,8 +49,8 @@ func Place(
 	return order
 }
 
-// Holds counts how many of the addresses each node holds. A node that is listed twice for one address counts once.
-func Holds(holders [][]message.NodeID) map[message.NodeID]int {
+// CountStored counts how many of the addresses each node holds. A node that is listed twice for one address counts once.
+func CountStored(holders [][]message.NodeID) map[message.NodeID]int {
 	held := make(map[message.NodeID]int)
 	for _, h := range holders {
 		for i, id := range h {

@@ -227,19 +227,19 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	stat := m.stats.Record(page, c.Pid, f, began)
 	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
 
-	// A waiting thread holds only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
+	// A waiting thread pins only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
 	// pages get both.
-	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
-	h := &hold{first: first, n: n, write: f.Write, thread: f.Thread}
+	m.release(func(h *pagePin) bool { return h.thread == f.Thread && h.first+h.n > first })
+	h := &pagePin{first: first, n: n, write: f.Write, thread: f.Thread}
 	w := &waiter{claim: c, thread: f.Thread, first: first, n: n, write: f.Write}
 	h.growing = n > 1
 	if h.growing {
-		w.hold = h
+		w.pin = h
 	}
 
 	w.then = func(err error) {
-		if m.locked && stat.HoldTime > 0 {
-			m.w.board.Holding.Store(1)
+		if m.locked && stat.PinTime > 0 {
+			m.w.board.Pinning.Store(1)
 		}
 		switch {
 		case err == nil:
@@ -256,13 +256,13 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		}
 
 		h.growing = false
-		if n > 1 || stat.HoldTime > 0 {
-			m.hold(h, stat.HoldTime)
+		if n > 1 || stat.PinTime > 0 {
+			m.pin(h, stat.PinTime)
 		}
 	}
 	m.wait(w)
 
-	if !alreadyWanted && stat.HoldTime == 0 { // the neighbors of a contended page are likely to be in use, too
+	if !alreadyWanted && stat.PinTime == 0 { // the neighbors of a contended page are likely to be in use, too
 		m.readAhead(c, page, f.Write)
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"dmalloc/message"
 )
 
-// This file keeps statistics of a node's faults on shared pages. They decide how long the node holds a contended page and
+// This file keeps statistics of a node's faults on shared pages. They decide how long the node pins a contended page and
 // which pages it fetches together, and the commands `page` and `hot` show them.
 
 const (
 	maxPageStats  = 4096                   // pages per memory for which fault statistics are kept
 	refaultWindow = 300 * time.Microsecond // a fault this soon after losing the page indicates thrashing
-	minHold       = 50 * time.Microsecond
-	maxHold       = time.Millisecond
+	minPinTime    = 50 * time.Microsecond
+	maxPinTime    = time.Millisecond
 
 	contendedRate = 4  // arrivals per second from which a page counts as contended
 	maxContended  = 32 // pages fetched together
@@ -37,9 +37,9 @@ type pageStat struct {
 	pid, thread  int               // of the last writer
 	offset       int               // in the page, of the last write
 	taken        time.Time         // when another node last took the page
-	// HoldTime is how long this node holds the page after it arrives, to limit thrashing. It doubles if a fault follows right
+	// PinTime is how long this node pins the page after it arrives, to limit thrashing. It doubles if a fault follows right
 	// after another node takes the page, and halves otherwise.
-	HoldTime time.Duration
+	PinTime time.Duration
 }
 
 // Record notes a fault that has to wait for its page.
@@ -63,11 +63,11 @@ func (all pageStats) Record(page, pid int, f uffd.Fault, now time.Time) *pageSta
 	}
 
 	if now.Sub(u.taken) < refaultWindow {
-		u.HoldTime = min(max(2*u.HoldTime, minHold), maxHold)
+		u.PinTime = min(max(2*u.PinTime, minPinTime), maxPinTime)
 	} else {
-		u.HoldTime /= 2
-		if u.HoldTime < minHold {
-			u.HoldTime = 0
+		u.PinTime /= 2
+		if u.PinTime < minPinTime {
+			u.PinTime = 0
 		}
 	}
 	return u
@@ -86,7 +86,7 @@ func (all pageStats) Taken(first, n int) {
 func (all pageStats) Woken(page int) {
 	if u := all[page]; u != nil {
 		u.taken = time.Time{}
-		u.HoldTime = 0
+		u.PinTime = 0
 	}
 }
 
@@ -100,7 +100,7 @@ func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
 	}
 
 	first, n = page, 1
-	if !write || all[page].HoldTime == 0 {
+	if !write || all[page].PinTime == 0 {
 		return first, n
 	}
 	for canAdd(first - 1) {

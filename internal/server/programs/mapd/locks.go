@@ -187,7 +187,7 @@ func (w *worker) Waiting(q *ctlsock.Message) {
 		})
 	default: // Asleep: the holder of the lock needs the page to release it
 		m.do(func() {
-			m.release(func(h *hold) bool {
+			m.release(func(h *pagePin) bool {
 				thread := int(q.Args[2])
 				return h.thread == thread && !h.growing
 			})

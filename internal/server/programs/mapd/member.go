@@ -168,7 +168,7 @@ func (m *memory) enter(v *message.Mapping) bool {
 	m.epoch = v.Epoch
 	m.links = map[message.NodeID]*link{}
 	m.home = nil
-	m.held = nil
+	m.deferred = nil
 
 	// Take the new links before releasing the old ones, so that connections to remaining members stay open.
 	for _, x := range v.Members {
@@ -205,8 +205,8 @@ func (m *memory) freeze() {
 	m.holder.Freeze()
 	m.until = 0
 	m.epoch = 0
-	m.held = nil
-	m.release(func(*hold) bool { return true })
+	m.deferred = nil
+	m.release(func(*pagePin) bool { return true })
 	m.rejoin()
 }
 
@@ -303,7 +303,7 @@ func (m *memory) serves() bool {
 // memory is being closed.
 func (m *memory) leave(err error) {
 	m.flushing = false
-	switch valid, spares := m.holder.Holds(); {
+	switch valid, spares := m.holder.PageCounts(); {
 	case !m.idle():
 	case valid+spares == 0:
 		m.fence("its node stopped")

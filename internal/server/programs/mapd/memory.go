@@ -81,8 +81,8 @@ type memory struct {
 	used      time.Time    // when a program last used it
 	shedAt    time.Time    // when shed last dropped the pages
 	waiters   []*waiter
-	holds     []*hold
-	held      []coherence.Message // messages that wait for holds to end
+	pins      []*pagePin
+	deferred  []coherence.Message // messages that wait for pins to end
 	lost      map[int]bool        // pages reported lost in this epoch
 	flushes   map[uint64]*flush
 	saving    bool      // a flush of the unsaved pages is running
@@ -219,9 +219,9 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 		if m.home != nil {
 			m.home.Handle(from, x)
 		}
-	case x.Kind.Takes() && m.blockedByHold(x):
+	case x.Kind.Takes() && m.blockedByPin(x):
 		x.Data = nil
-		m.held = append(m.held, x)
+		m.deferred = append(m.deferred, x)
 	case m.handle(x):
 		m.handled(x)
 	}

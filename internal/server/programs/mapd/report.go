@@ -58,7 +58,7 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 
 	for _, m := range w.all() {
 		m.do(func() {
-			valid, _ := m.holder.Holds()
+			valid, _ := m.holder.PageCounts()
 			x := message.Mapped{
 				Kind:      message.SharedMemory,
 				Address:   m.Address,

@@ -26,7 +26,7 @@ type programConn struct {
 	w   *worker
 	pid int
 	uid uint32
-	put func(data []byte) error // releases the connection's hold; nil if it has none
+	put func(data []byte) error // releases the connection's pin; nil if it has none
 }
 
 // request is a program's request for a byte range of a shared memory.
@@ -58,17 +58,17 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 	isFileOp := q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock
 	isFileNameOp := q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile
 	isRangeOp := q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put
-	holding := g.put != nil
+	hasPin := g.put != nil
 
 	switch {
-	case holding && q.Op == ctlsock.Put:
+	case hasPin && q.Op == ctlsock.Put:
 		err = g.put(q.Data)
 		g.put = nil
 	case isFileOp, q.Op == ctlsock.Waited:
 		return g.file(q)
 	case q.Op == ctlsock.Open, q.Op == ctlsock.Unlink, q.Op == ctlsock.NewArena, isFileNameOp:
 		return g.answerFromCluster(q)
-	case isRangeOp && !holding:
+	case isRangeOp && !hasPin:
 		a.Data, err = g.shared(q)
 	case q.Op == ctlsock.Device:
 		fd, err := uffd.OpenDevice()
@@ -141,8 +141,8 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 		return nil, r.watch(c, q)
 	case ctlsock.Get:
 		return nil, r.pages(&waiter{write: flags&ctlsock.Write != 0}, nil, func(done func(error)) { done(nil) })
-	case ctlsock.Hold:
-		return r.hold(&hold{
+	case ctlsock.Pin:
+		return r.pin(&pagePin{
 			first:   r.first,
 			write:   flags&ctlsock.Write != 0,
 			copied:  flags&ctlsock.Copy != 0,
@@ -232,8 +232,8 @@ func (r request) pages(w *waiter, timeout <-chan time.Time, arrived func(done fu
 	})
 }
 
-// hold answers Hold. It keeps the pages on this node until the program sends Put, and returns their contents if h.copied is set.
-func (r request) hold(h *hold) (data []byte, err error) {
+// pin answers Pin. It keeps the pages on this node until the program sends Put, and returns their contents if h.copied is set.
+func (r request) pin(h *pagePin) (data []byte, err error) {
 	m := r.m
 	if r.size > ctlsock.MaxData {
 		return nil, message.Errorf(message.InvalidArgument, "cannot hold %s in one call: the limit is %s",
@@ -241,24 +241,24 @@ func (r request) hold(h *hold) (data []byte, err error) {
 	}
 
 	put := func(data []byte) error {
-		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was partitioned; nothing was copied back; get the pages again", m.Address+message.Addr(r.offset), ctlsock.HoldTime))
+		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was partitioned; nothing was copied back; get the pages again", m.Address+message.Addr(r.offset), ctlsock.MaxPinTime))
 		m.do(func() {
 			m.expire()
-			stillHeld := slices.Contains(m.holds, h)
+			stillPinned := slices.Contains(m.pins, h)
 			copiesBack := h.write && h.copied && uint64(len(data)) == r.size
-			if stillHeld && copiesBack {
+			if stillPinned && copiesBack {
 				m.pages.Write(data, int(r.offset))
 			}
-			if m.release(func(x *hold) bool { return x == h }) {
+			if m.release(func(x *pagePin) bool { return x == h }) {
 				err = nil
 			}
 		})
 		return err
 	}
 
-	err = r.pages(&waiter{write: h.write, hold: h}, nil, func(done func(error)) {
+	err = r.pages(&waiter{write: h.write, pin: h}, nil, func(done func(error)) {
 		h.growing = false
-		m.hold(h, ctlsock.HoldTime)
+		m.pin(h, ctlsock.MaxPinTime)
 		if h.copied {
 			m.Protect(r.first, r.n)
 			data = m.pages.Read(make([]byte, r.size), int(r.offset))

@@ -119,9 +119,9 @@ func (r request) transfer(write bool, f func()) (done bool, err error) {
 	m := r.m
 	r.first = int(r.offset / pageSize)
 	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
-	h := &hold{first: r.first, write: write, growing: true}
-	defer m.do(func() { m.release(func(x *hold) bool { return x == h }) })
-	err = r.pages(&waiter{write: write, hold: h}, nil, func(finish func(error)) {
+	h := &pagePin{first: r.first, write: write, growing: true}
+	defer m.do(func() { m.release(func(x *pagePin) bool { return x == h }) })
+	err = r.pages(&waiter{write: write, pin: h}, nil, func(finish func(error)) {
 		if r.offset+r.size > m.Exact {
 			finish(message.Errorf(message.OutOfBounds, "the memory at %s was truncated", m.Address))
 			return

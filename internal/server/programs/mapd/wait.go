@@ -18,7 +18,7 @@ type waiter struct {
 	first, n int
 	done     int // how many of the pages have arrived
 	write    bool
-	hold     *hold // pins the pages that have arrived; if nil, other nodes may take them again
+	pin      *pagePin // pins the pages that have arrived; if nil, other nodes may take them again
 	then     func(error)
 }
 
@@ -28,8 +28,8 @@ func (w *waiter) isPoisonRetry() bool { return w.claim != nil && w.thread == 0 }
 // covers reports whether a page is in the waiter's range.
 func (w *waiter) covers(page int) bool { return uint(page-w.first) < uint(w.n) }
 
-// hold pins pages to this node for a limited time.
-type hold struct {
+// pagePin keeps pages on this node for a limited time.
+type pagePin struct {
 	first, n int
 	write    bool
 	copied   bool // a program works on a copy, so other local programs must not write
@@ -38,18 +38,18 @@ type hold struct {
 	timer    *time.Timer
 }
 
-func (h *hold) touches(first, n int) bool { return h.first < first+n && first < h.first+h.n }
+func (h *pagePin) touches(first, n int) bool { return h.first < first+n && first < h.first+h.n }
 
-// partialHoldTime is how long an incomplete hold may keep other nodes waiting for the pages that it has.
-const partialHoldTime = 100 * time.Millisecond
+// partialPinTime is how long an incomplete pin may keep other nodes waiting for the pages that it has.
+const partialPinTime = 100 * time.Millisecond
 
 // usable reports whether a program may access a page now.
 func (m *memory) usable(page int, write bool) bool {
 	if !m.holder.State(page).Allows(write) {
 		return false
 	}
-	conflicts := func(h *hold) bool { return h.copied && (write || h.write) && h.touches(page, 1) }
-	return !slices.ContainsFunc(m.holds, conflicts)
+	conflicts := func(h *pagePin) bool { return h.copied && (write || h.write) && h.touches(page, 1) }
+	return !slices.ContainsFunc(m.pins, conflicts)
 }
 
 // want requests pages for this node, unless it is leaving the memory.
@@ -76,16 +76,16 @@ func (m *memory) try(w *waiter) bool {
 		return true
 	}
 
-	if w.hold != nil && !slices.Contains(m.holds, w.hold) { // the hold is new or has expired, so start from the first page
+	if w.pin != nil && !slices.Contains(m.pins, w.pin) { // the pin is new or has expired, so start from the first page
 		w.done = 0
-		w.hold.n = 0
-		m.holds = append(m.holds, w.hold)
+		w.pin.n = 0
+		m.pins = append(m.pins, w.pin)
 	}
 	for w.done < w.n && m.usable(w.first+w.done, w.write) {
 		w.done++
 	}
-	if w.hold != nil {
-		w.hold.n = w.done
+	if w.pin != nil {
+		w.pin.n = w.done
 	}
 
 	switch page := w.first + w.done; {
@@ -101,37 +101,37 @@ func (m *memory) try(w *waiter) bool {
 	return false
 }
 
-// hold activates h, and releases it after d.
-func (m *memory) hold(h *hold, d time.Duration) {
-	if !slices.Contains(m.holds, h) {
-		m.holds = append(m.holds, h)
+// pin activates h, and releases it after d.
+func (m *memory) pin(h *pagePin, d time.Duration) {
+	if !slices.Contains(m.pins, h) {
+		m.pins = append(m.pins, h)
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(d, func() {
-		m.do(func() { m.release(func(x *hold) bool { return x.timer == timer }) })
+		m.do(func() { m.release(func(x *pagePin) bool { return x.timer == timer }) })
 	})
 	h.timer = timer
 }
 
-// blockedByHold reports whether a hold conflicts with a message that takes pages away.
-func (m *memory) blockedByHold(x coherence.Message) (blocked bool) {
-	for _, h := range m.holds {
+// blockedByPin reports whether a pin conflicts with a message that takes pages away.
+func (m *memory) blockedByPin(x coherence.Message) (blocked bool) {
+	for _, h := range m.pins {
 		overlaps := h.n > 0 && h.touches(x.First, x.Pages)
 		conflicts := h.write || x.Write || x.Kind == coherence.Drop
 		if overlaps && conflicts {
 			blocked = true
 			if h.growing && h.timer == nil {
-				m.hold(h, partialHoldTime)
+				m.pin(h, partialPinTime)
 			}
 		}
 	}
 	return blocked
 }
 
-// release ends the holds that over selects, and reports whether there were any. Other nodes are served before local waiters.
-func (m *memory) release(over func(*hold) bool) bool {
-	before := len(m.holds)
-	m.holds = slices.DeleteFunc(m.holds, func(h *hold) bool {
+// release ends the pins that over selects, and reports whether there were any. Other nodes are served before local waiters.
+func (m *memory) release(over func(*pagePin) bool) bool {
+	before := len(m.pins)
+	m.pins = slices.DeleteFunc(m.pins, func(h *pagePin) bool {
 		ended := over(h)
 		if ended && h.timer != nil {
 			h.timer.Stop()
@@ -139,13 +139,13 @@ func (m *memory) release(over func(*hold) bool) bool {
 		}
 		return ended
 	})
-	if len(m.holds) == before {
+	if len(m.pins) == before {
 		return false
 	}
 
-	held := m.held
-	m.held = nil
-	for _, x := range held {
+	deferred := m.deferred
+	m.deferred = nil
+	for _, x := range deferred {
 		m.receive(m.view.Home, x)
 	}
 	m.serve()

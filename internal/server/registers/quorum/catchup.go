@@ -67,7 +67,7 @@ func (k *Server) catchUp() {
 func (k *Server) peers() (all []message.Member) {
 	place := k.placement()
 	for s := range ring.Shards {
-		if !place.Holds(s, k.cfg.Self) {
+		if !place.HasReplica(s, k.cfg.Self) {
 			continue
 		}
 		for _, group := range place.Groups(s) {
@@ -170,7 +170,7 @@ func (k *Server) differingShards(ctx context.Context, peer message.Member, among
 	place := k.placement()
 	found := newShardSet()
 	for s := range ring.Shards {
-		if now.own[s] == now.theirs[s] || !place.Holds(s, k.cfg.Self) || !place.Holds(s, peer) {
+		if now.own[s] == now.theirs[s] || !place.HasReplica(s, k.cfg.Self) || !place.HasReplica(s, peer) {
 			continue
 		}
 		if among != nil {

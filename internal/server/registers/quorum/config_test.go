@@ -133,7 +133,7 @@ func TestSweeperKeepsWritesOfNewerEpoch(t *testing.T) {
 	var mine []uint64
 	place := ring.Place(with)
 	for a := uint64(0); len(mine) < 20; a++ {
-		if place.Holds(ring.Shard(message.RegisterID{Address: a}), member(0, 0)) {
+		if place.HasReplica(ring.Shard(message.RegisterID{Address: a}), member(0, 0)) {
 			mine = append(mine, a)
 		}
 	}

@@ -461,7 +461,7 @@ func (k *Server) readForReply(q registers.Request) (have disk.Record, err error)
 func (k *Server) handleInspect(m *message.Message, reply func(*message.Message)) {
 	id := m.Register()
 	place := k.placement()
-	if !place.Holds(ring.Shard(id), k.cfg.Self) {
+	if !place.HasReplica(ring.Shard(id), k.cfg.Self) {
 		replicas := formatGroups(place.Groups(ring.Shard(id)))
 		why := fmt.Sprintf("node %s is not a replica of %s; its replicas are %s", k.cfg.Self.Node, id, replicas)
 		reply(m.Answer(message.NotWritten, why))
@@ -686,5 +686,5 @@ func (k *Server) shardsToKeep() func(shard int) bool {
 		return func(int) bool { return true }
 	}
 	place := k.placement()
-	return func(shard int) bool { return place.Holds(shard, k.cfg.Self) }
+	return func(shard int) bool { return place.HasReplica(shard, k.cfg.Self) }
 }

@@ -276,7 +276,7 @@ func TestMove(t *testing.T) {
 	for id, k := range w.nodes {
 		want := 0
 		for a := range uint64(registers) {
-			if ring.Place(done).Holds(ring.Shard(message.RegisterID{Address: a}), member(id, 0)) {
+			if ring.Place(done).HasReplica(ring.Shard(message.RegisterID{Address: a}), member(id, 0)) {
 				want++
 			}
 		}
@@ -306,7 +306,7 @@ func TestMoveReplacesLostDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	for a := range uint64(60) {
-		if ring.Place(joint).Holds(ring.Shard(message.RegisterID{Address: a}), member(1, 1)) && w.storedTS(1, a) != 4 {
+		if ring.Place(joint).HasReplica(ring.Shard(message.RegisterID{Address: a}), member(1, 1)) && w.storedTS(1, a) != 4 {
 			t.Errorf("register %d is not on the new disk", a)
 		}
 	}

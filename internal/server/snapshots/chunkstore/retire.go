@@ -29,7 +29,7 @@ func (s *Store) Retire(dir string) error {
 // being read. Without it, Pebble's background work would change the files of the store that has taken over the old name.
 type movableFS struct {
 	vfs.FS
-	home string // the directory by which the store knows its files
+	nominal string // the directory by which the store knows its files
 
 	mu     sync.RWMutex // guards the fields below, and is held for as long as a path is in use
 	actual string       // the directory's current path
@@ -38,7 +38,7 @@ type movableFS struct {
 
 func newMovableFS(files vfs.FS, dir string) *movableFS {
 	home := files.PathJoin(dir)
-	return &movableFS{FS: files, home: home, actual: home}
+	return &movableFS{FS: files, nominal: home, actual: home}
 }
 
 // move renames the directory, and releases its lock.
@@ -56,7 +56,7 @@ func (m *movableFS) move(to string) error {
 
 // locate returns the current path of a file. m.mu is held.
 func (m *movableFS) locate(path string) string {
-	if rest, inside := strings.CutPrefix(path, m.home); inside {
+	if rest, inside := strings.CutPrefix(path, m.nominal); inside {
 		return m.actual + rest
 	}
 	return path

@@ -149,7 +149,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	files := newMovableFS(cfg.Files, cfg.Dir)
 	cfg.Files = files
-	cfg.Dir = files.home
+	cfg.Dir = files.nominal
 	cfg.PackSize = cmp.Or(cfg.PackSize, packBytes)
 	cfg.MinReclaim = cmp.Or(cfg.MinReclaim, minReclaimBytes)
 

@@ -179,7 +179,8 @@ func (l *Ledger) Sync(message.CompanyID) error {
 	return err
 }
 
-// Adopt takes over the tree of a replica whose state came from a snapshot or seed, and schedules the backfill of its leaves.
+// Adopt takes over the tree of a replica whose state came from a snapshot or an initial state, and schedules the backfill of its
+// leaves.
 func (l *Ledger) Adopt(r *owner.Replica) {
 	checkpoint, edge := treeHead(r)
 	if checkpoint.Size == 0 || checkpoint.Origin.Cluster != l.cluster { // a backup has the tree of its cluster, but not the leaves

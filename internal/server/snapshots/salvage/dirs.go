@@ -41,29 +41,29 @@ func (s *salvager) open(paths []string) error {
 		if err != nil {
 			return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", path, errors.Unwrap(err))
 		}
-		homes := []string{path}
+		candidates := []string{path}
 		for _, e := range entries {
 			if strings.HasPrefix(e.Name(), "node-") {
-				homes = append(homes, filepath.Join(path, e.Name()))
+				candidates = append(candidates, filepath.Join(path, e.Name()))
 			}
 		}
 
 		found := false
-		for _, home := range homes {
-			if err := s.lock(home); err != nil {
+		for _, candidate := range candidates {
+			if err := s.lock(candidate); err != nil {
 				return err
 			}
-			isNode := exists(filepath.Join(home, "raft")) || exists(filepath.Join(home, registerDir))
+			isNode := exists(filepath.Join(candidate, "raft")) || exists(filepath.Join(candidate, registerDir))
 			if !isNode {
 				continue
 			}
 			found = true
 
-			info, err := os.Stat(home)
+			info, err := os.Stat(candidate)
 			isSame := func(x fs.FileInfo) bool { return os.SameFile(x, info) }
 			if err == nil && !slices.ContainsFunc(seen, isSame) {
 				seen = append(seen, info)
-				s.dirs = append(s.dirs, &dataDir{path: home})
+				s.dirs = append(s.dirs, &dataDir{path: candidate})
 			}
 		}
 		if !found {

@@ -166,13 +166,13 @@ func (s *salvager) candidates(id message.CompanyID) []replica {
 	// A restore has discarded the older generations.
 	all = slices.DeleteFunc(all, func(r replica) bool { return r.Generation < c.Restored })
 
-	// A founder may have stopped before it had a log. It then has only its seed.
+	// A founder may have stopped before it had a log. It then has only its initial state.
 	for _, d := range s.dirs {
 		for _, f := range c.Founders {
 			if f.Node != d.identity.Node {
 				continue
 			}
-			if c.Image != "" || exists(owner.SeedPath(d.path, id, f.Replica)) {
+			if c.Image != "" || exists(owner.InitialStatePath(d.path, id, f.Replica)) {
 				all = append(all, replica{&owner.Stored{Company: id, Generation: c.Generation}, d})
 			}
 		}
@@ -210,7 +210,7 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 	if r := src.replica; r != nil {
 		c.generation = r.Generation
 		if r.Generation > 0 && !r.HasSnapshot() {
-			if err := s.loadSeed(c, r); err != nil {
+			if err := s.loadInitialState(c, r); err != nil {
 				return nil, err
 			}
 		}
@@ -226,7 +226,7 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 	}
 	c.format = s.format
 
-	if token, _ := c.Held(); token != 0 {
+	if token, _ := c.Frozen(); token != 0 {
 		m := message.New(message.SNAP)
 		m.Value = message.SnapRelease
 		m.Token = token
@@ -237,8 +237,8 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 	return c, s.decideNames(c)
 }
 
-// loadSeed loads the state from which a recovered or restored company's log starts.
-func (s *salvager) loadSeed(c *state, r *replica) error {
+// loadInitialState loads the state from which a recovered or restored company's log starts.
+func (s *salvager) loadInitialState(c *state, r *replica) error {
 	listed := s.directory.Company(c.id)
 	current := listed != nil && listed.Generation == r.Generation && len(listed.Founders) > 0
 	var in io.ReadCloser
@@ -249,9 +249,9 @@ func (s *salvager) loadSeed(c *state, r *replica) error {
 	case current && listed.Founders[0].From == 0:
 		return nil // the restored snapshot did not have this company
 	case current:
-		in, err = os.Open(owner.SeedPath(r.dir.path, c.id, listed.Founders[0].Replica))
+		in, err = os.Open(owner.InitialStatePath(r.dir.path, c.id, listed.Founders[0].Replica))
 	default:
-		in, err = os.Open(owner.SeedPath(r.dir.path, c.id, r.Replica))
+		in, err = os.Open(owner.InitialStatePath(r.dir.path, c.id, r.Replica))
 	}
 	if err != nil {
 		return fmt.Errorf("the initial state of generation %d is lost: %w", r.Generation, err)

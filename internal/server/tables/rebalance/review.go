@@ -197,7 +197,7 @@ func (s *Service) loads(
 			continue
 		}
 		if c.Leader != nil && (changing || len(c.Moves) == 0) {
-			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity, Room: c.Room})
+			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity, LargestFree: c.Room})
 		}
 	}
 	complete = len(others) == len(d.Companies)-2 // all but the directory and except

@@ -142,7 +142,7 @@ func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64
 	service.View(r, func(c *company.Company) {
 		status := c.StatusIn(d.Format())
 		l.Stored = c.Stored()
-		l.Room = status.LargestFree
+		l.LargestFree = status.LargestFree
 		index = status.Index
 	})
 	return l, index

@@ -28,7 +28,7 @@ func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 
 	first, _ := usage(d, r)
 	s.host.Submit(m, func(a *message.Message) {
-		if a.Status != message.Done || first.Roomy() {
+		if a.Status != message.Done || first.HasAmpleSpace() {
 			reply(a)
 			return
 		}

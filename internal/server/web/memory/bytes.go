@@ -436,11 +436,11 @@ func writeRange(c *web.Call, x message.Allocation, a message.Addr, length int64)
 	if length >= 0 && uint64(length) != part.Length {
 		return 0, 0, lengthMismatch(all[0], part.Length, uint64(length))
 	}
-	room := x.Size - uint64(a-x.Address)
-	if part.First >= room || part.Length > room-part.First {
+	remaining := x.Size - uint64(a-x.Address)
+	if part.First >= remaining || part.Length > remaining-part.First {
 		return 0, 0, message.Errorf(message.OutOfBounds,
 			"%s extends past the end of the allocation: %s is %d bytes long, with %d remaining from %s; nothing was changed",
-			web.FormatHeader("Content-Range", all[0]), x.Address, x.Size, room, a)
+			web.FormatHeader("Content-Range", all[0]), x.Address, x.Size, remaining, a)
 	}
 	return a + message.Addr(part.First), int64(part.Length), nil
 }

@@ -20,7 +20,7 @@ func TestMeterReportsOnlyLongWork(t *testing.T) {
 		if _, busy := m.State(); busy || len(reports) > 0 {
 			t.Fatalf("after short pieces of work, busy is %v and the reports are %q", busy, reports)
 		}
-		release := m.Hold()
+		release := m.KeepBusy()
 		for i := range uint64(5) {
 			m.Advance(Loading, 2, i<<30)
 			time.Sleep(reportInterval / 2)

@@ -34,7 +34,7 @@ type Meter struct {
 	advanced time.Time // the last call of Advance
 	reported time.Time // the last report, or else the start of the work
 	text     string    // of that report
-	held     int       // calls of Hold that have not been released
+	keptBusy int       // calls of KeepBusy that have not been released
 }
 
 // Advance records progress. amount is the number of entries left for Applying, of items done for Moving and Syncing, and
@@ -68,19 +68,19 @@ func (m *Meter) Advance(stage Stage, company message.CompanyID, amount uint64) {
 	}
 }
 
-// Hold keeps the meter busy until release is called, for work that has steps without measurable progress.
-func (m *Meter) Hold() (release func()) {
+// KeepBusy keeps the meter busy until release is called, for work that has steps without measurable progress.
+func (m *Meter) KeepBusy() (release func()) {
 	if m == nil {
 		return func() {}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.beginIfIdle(time.Now())
-	m.held++
+	m.keptBusy++
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.held--
+		m.keptBusy--
 		m.advanced = time.Now()
 	}
 }
@@ -93,7 +93,9 @@ func (m *Meter) beginIfIdle(now time.Time) {
 	}
 }
 
-func (m *Meter) busy(now time.Time) bool { return m.held > 0 || now.Sub(m.advanced) < 2*reportInterval }
+func (m *Meter) busy(now time.Time) bool {
+	return m.keptBusy > 0 || now.Sub(m.advanced) < 2*reportInterval
+}
 
 // State reports whether work is in progress, and describes it. text is empty during the first second.
 func (m *Meter) State() (text string, busy bool) {

@@ -335,7 +335,7 @@ func (s *Dispatcher) runLocally(
 		Job:    q.Job,
 		Node:   s.host.ID(),
 		Result: result,
-		Holds:  job.Holds(holders),
+		Holds:  job.CountStored(holders),
 		Millis: float64(time.Since(begin).Microseconds()) / 1000,
 	}
 	for i, bytes := range read {

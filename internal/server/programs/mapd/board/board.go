@@ -27,8 +27,8 @@ const (
 type Board struct {
 	// Changes increases when the answer to a program's UseLocks request may have changed.
 	Changes atomic.Uint64
-	// Holding is set when mapd starts to hold a contended page for a thread. The next thread to sleep clears it, and tells mapd.
-	Holding atomic.Uint64
+	// Pinning is set when mapd starts to pin a contended page for a thread. The next thread to sleep clears it, and tells mapd.
+	Pinning atomic.Uint64
 	_       [message.PageSize - 16]byte
 	buckets [1 << bucketBits]atomic.Uint32
 	slots   [1 << slotBits]slot

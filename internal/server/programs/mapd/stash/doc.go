@@ -15,5 +15,5 @@
 //	        time, and the server refuses them from any connection older than the last that sent one.
 //	STASH2  The server's slots are in a memory file, which survives a crash of mapd's worker. A new session has lost them all.
 //	STASH3  A server that is handing over refuses new pages. It is released once each client has said that it no longer needs its
-//	        pages, or has not asked for more time for holdTime.
+//	        pages, or has not asked for more time for handoverTimeout.
 package stash

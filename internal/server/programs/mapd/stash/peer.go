@@ -127,10 +127,10 @@ func (p *Peer) Ping() {
 // Leaving reports whether the node was handing over when it last answered a Ping.
 func (p *Peer) Leaving() bool { return p.leaving.Load() }
 
-// Hold asks a node that is handing over for more time: STASH3. The caller repeats it, so a failure does not matter.
-func (p *Peer) Hold() { _ = p.Put(nil) }
+// AskForTime asks a node that is handing over for more time: STASH3. The caller repeats it, so a failure does not matter.
+func (p *Peer) AskForTime() { _ = p.Put(nil) }
 
-// Release tells the node that it may stop. If that fails, the node stops after holdTime.
+// Release tells the node that it may stop. If that fails, the node stops after handoverTimeout.
 func (p *Peer) Release() { _ = p.call(&p.writer, request{op: drop}, nil, nil) }
 
 // call sends a request on a connection from a pool, reads the reply's pages into answer, and records whether the node answered.

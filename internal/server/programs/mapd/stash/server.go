@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	retention = time.Hour        // how long pages are stored for a node that sends no requests
-	holdTime  = 10 * time.Second // how long a handover waits for a node that does not ask for more time
+	retention       = time.Hour        // how long pages are stored for a node that sends no requests
+	handoverTimeout = 10 * time.Second // how long a handover waits for a node that does not ask for more time
 )
 
 // ServerHost is what a Server needs from mapd.
@@ -78,7 +78,7 @@ func (s *Server) Released() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n, x := range s.of {
-		stillNeeded := s.host.HandingOver(n) && time.Since(x.needed) < holdTime
+		stillNeeded := s.host.HandingOver(n) && time.Since(x.needed) < handoverTimeout
 		if stillNeeded && x.file.Stat().Blocks > 0 {
 			return false
 		}

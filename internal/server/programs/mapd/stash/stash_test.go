@@ -92,8 +92,8 @@ func TestHandover(t *testing.T) {
 		}{
 			{"put", 0, call(put, pages(2), 2), statusFull, false},
 			{"get", 0, call(get, nil, 1), statusOK, false},
-			{"ping", holdTime / 2, call(get, nil), statusLeaving, false},
-			{"ping of a version that cannot hand over", holdTime / 2, call(get, nil), statusLeaving, true},
+			{"ping", handoverTimeout / 2, call(get, nil), statusLeaving, false},
+			{"ping of a version that cannot hand over", handoverTimeout / 2, call(get, nil), statusLeaving, true},
 			{"hold", 0, call(put, nil), statusOK, false},
 			{"release", 0, call(drop, nil), statusOK, true},
 		} {

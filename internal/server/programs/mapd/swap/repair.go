@@ -55,7 +55,7 @@ func (s *Heaps) check(p *peer) {
 	switch {
 	case !p.Leaving() || p.Silent(0):
 	case s.needs(p.Node):
-		p.Hold()
+		p.AskForTime()
 	default:
 		p.Release()
 	}

@@ -5,40 +5,42 @@ import (
 	"dmalloc/message"
 )
 
-// This file implements holds (section 15 of package message). A hold freezes a company, which still serves reads. Holding all
+// This file implements write freezes (SnapHold in section 15 of package message). A frozen company still serves reads. Freezing all
 // companies and then cutting (capturing) each one yields a consistent snapshot of the heap.
 //
-//	HOLD1  A held company refuses changes with Busy and the hold's Token. They have no effect and may be retried. Leases can still
-//	    end, the leader can change, and the hold itself can end. The heaps of jobs, which a heap snapshot omits, can change too.
-//	HOLD2  A held company has no write-back lease and grants none, so it has every write that a lease holder has accepted.
-//	HOLD3  CUT succeeds only under the hold that it names, so nothing visible changes between HOLD and CUT. Transactions can only
-//	    end: those that were decided earlier, and those that will never commit.
-//	HOLD4  A hold ends with CUT, with LETGO, or when the company's clock reaches its deadline, if it has one.
+//	HOLD1  A frozen company refuses changes with Busy and the freeze's Token. They have no effect and may be retried. Leases can
+//	    still end, the leader can change, and the freeze itself can end. The heaps of jobs, which a heap snapshot omits, can
+//	    change too.
+//	HOLD2  A frozen company has no write-back lease and grants none, so it has every write that a lease holder has accepted.
+//	HOLD3  CUT succeeds only under the freeze that it names, so nothing visible changes between the freeze and CUT. Transactions can
+//	    only end: those that were decided earlier, and those that will never commit.
+//	HOLD4  A freeze ends with CUT, with LETGO, or when the company's clock reaches its deadline, if it has one.
 //	HOLD5  A cut has no prepared transactions, so its bytes and keys are what a reader would get.
 
-// hold is the state of a company's write freeze.
-type hold struct {
-	token uint64 // 0 if the company is not held
+// writeFreeze is the state of a company's write freeze.
+type writeFreeze struct {
+	token uint64 // 0 if the company is not frozen
 	until uint64 // deadline on the company's clock; 0 if there is none
 }
 
-// Moment is the snapshot that a CUT captured, with the token of its hold.
+// Moment is the snapshot that a CUT captured, with the token of its freeze.
 type Moment struct {
 	Token uint64
 	*Snapshot
 }
 
-// Held returns the current hold's token, or 0, and the milliseconds of the company's clock left until its deadline, or 0 if none.
-func (c *Company) Held() (token, left uint64) {
-	if c.hold.until > 0 {
-		left = c.hold.until - c.clock
+// Frozen returns the current freeze's token, or 0, and the milliseconds of the company's clock left until its deadline, or 0 if
+// none.
+func (c *Company) Frozen() (token, left uint64) {
+	if c.freeze.until > 0 {
+		left = c.freeze.until - c.clock
 	}
-	return c.hold.token, left
+	return c.freeze.token, left
 }
 
-// checkHold refuses a request that would change a held company: HOLD1.
-func (c *Company) checkHold(m *message.Message) *Result {
-	if c.hold.token == 0 {
+// checkFreeze refuses a request that would change a frozen company: HOLD1.
+func (c *Company) checkFreeze(m *message.Message) *Result {
+	if c.freeze.token == 0 {
 		return nil
 	}
 
@@ -65,32 +67,32 @@ func (c *Company) checkHold(m *message.Message) *Result {
 
 	r := refuse(message.Busy, "writes to company %s are paused for a snapshot; nothing was changed; try again shortly",
 		c.cfg.ID)
-	r.Token = c.hold.token
+	r.Token = c.freeze.token
 	return &r
 }
 
-// snap applies SNAP. Its Value is the step: begin a hold, capture the company, or release the hold.
+// snap applies SNAP. Its Value is the step: begin a freeze, capture the company, or release the freeze.
 func (c *Company) snap(e *entry, m *message.Message) Result {
-	held := c.hold.token != 0
+	frozen := c.freeze.token != 0
 	switch {
-	case held && c.hold.token != m.Token:
+	case frozen && c.freeze.token != m.Token:
 		r := refuse(message.Busy, "another snapshot of company %s is in progress; nothing was changed; try again shortly", c.cfg.ID)
-		r.Token = c.hold.token
+		r.Token = c.freeze.token
 		return r
 
-	case m.Value == message.SnapHold && !held:
+	case m.Value == message.SnapHold && !frozen:
 		if refused := c.checkWriteBacks(m); refused != nil {
 			return *refused
 		}
-		c.hold = hold{token: m.Token}
+		c.freeze = writeFreeze{token: m.Token}
 		if m.Length > 0 {
-			c.hold.until = c.clock + m.Length
+			c.freeze.until = c.clock + m.Length
 		}
 
 	case m.Value == message.SnapRelease:
-		c.hold = hold{}
+		c.freeze = writeFreeze{}
 
-	case !held:
+	case !frozen:
 		return refuse(message.Stale, "the hold of company %s has ended, so it may have changed since; nothing was done, hold it again",
 			c.cfg.ID)
 
@@ -100,7 +102,7 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 
 	case m.Value == message.SnapCapture || m.Value == message.SnapCaptureHeld:
 		if m.Value == message.SnapCapture {
-			c.hold = hold{}
+			c.freeze = writeFreeze{}
 		}
 		cut := Moment{m.Token, c.capture()}
 		cut.oneStream = e.format < message.KeyChunksFormat
@@ -108,12 +110,12 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		c.log(e, m, 0, 0)
 	}
 
-	e.Held = true
+	e.FreezeChanged = true
 	return WithView(Result{}, message.SnapReply{Step: m.Value, Token: m.Token, Prepared: uint64(c.prepared.Len())})
 }
 
-// checkWriteBacks refuses a hold while a lease holder or a mapping may have newer bytes than the company: HOLD2. A hold without a
-// deadline is for a restore, which frees every allocation (MAP3).
+// checkWriteBacks refuses a freeze while a lease holder or a mapping may have newer bytes than the company: HOLD2. A freeze
+// without a deadline is for a restore, which frees every allocation (MAP3).
 func (c *Company) checkWriteBacks(m *message.Message) *Result {
 	for _, x := range c.Mappings() {
 		if m.Length == 0 && x.Attended() {

@@ -18,15 +18,15 @@ import (
 	"dmalloc/message"
 )
 
-// pacer drives Raft's logical clock on this node. It has one timer for all replicas, and ticks only those that package quiesce
-// considers active. Dragonboat's own ticker cannot be paused, so it is set to fire once a day (ticks.go), and the pacer injects
-// its ticks through the transport.
+// tickScheduler drives Raft's logical clock on this node. It has one timer for all replicas, and ticks only those that package
+// quiesce considers active. Dragonboat's own ticker cannot be paused, so it is set to fire once a day (ticks.go), and the tick
+// scheduler injects its ticks through the transport.
 //
 // The leader of an idle (quiescent) group sends idle heartbeats. They are messages of type Quiesce, and never reach Dragonboat:
 //
 //	leader to follower  Term and Commit are set; Hint 1 requests a reply
 //	follower to leader  Term is 0; Reject is set if the follower refuses to become idle
-type pacer struct {
+type tickScheduler struct {
 	h         *Host
 	times     quiesce.Times
 	ownTick   time.Duration // dragonboatTick, except in tests
@@ -36,15 +36,15 @@ type pacer struct {
 	electing bool         // a replica had no leader at the last step; used only by step
 	distance atomic.Int64 // the round trip to a majority, as a time.Duration
 
-	mu       sync.Mutex       // guards the fields below, and Replica.paced of every replica
+	mu       sync.Mutex       // guards the fields below, and Replica.ticking of every replica
 	clock    time.Duration    // the time at the last step, by the clock that package quiesce sees
 	lastStep time.Duration    // the time of the last step, by coalesce.Now
 	allIdle  bool             // all replicas are idle, so the timer fires less often
 	statuses []snapshotStatus // results of sent snapshots that Raft has yet to receive
 }
 
-// paceState is the pacer's state for one replica.
-type paceState struct {
+// tickState is the tick scheduler's state for one replica.
+type tickState struct {
 	*quiesce.Replica
 	followers        map[uint64]nodeAddr // by replica ID
 	snapshotFailures map[uint64]int      // consecutive failures to send a snapshot, by follower
@@ -56,11 +56,11 @@ type nodeAddr struct {
 	incarnation uint64
 }
 
-func newPacer(h *Host) *pacer {
+func newTickScheduler(h *Host) *tickScheduler {
 	s := h.cfg.Settings
 	tick := time.Duration(s.Tick) * time.Millisecond
 	configuredOwnTick := time.Duration(s.Thresholds.DragonboatTickMS) * time.Millisecond
-	return &pacer{
+	return &tickScheduler{
 		h:        h,
 		wake:     make(chan struct{}, 1),
 		lastStep: coalesce.Now(),
@@ -77,12 +77,12 @@ func newPacer(h *Host) *pacer {
 
 // now converts a time from coalesce.Now to the clock of package quiesce. That clock skips the time by which a step is far overdue,
 // because a stalled process cannot tell whether its peers were silent. p.mu is held.
-func (p *pacer) now(at time.Duration) time.Duration {
+func (p *tickScheduler) now(at time.Duration) time.Duration {
 	return p.clock + min(at-p.lastStep, p.times.IdleStep()+p.times.Tick)
 }
 
 // tickLoop calls step until the Host is closed.
-func (p *pacer) tickLoop() {
+func (p *tickScheduler) tickLoop() {
 	timer := time.NewTimer(p.untilTick())
 	defer timer.Stop()
 	for {
@@ -97,12 +97,12 @@ func (p *pacer) tickLoop() {
 	}
 }
 
-func (p *pacer) untilTick() time.Duration {
+func (p *tickScheduler) untilTick() time.Duration {
 	return coalesce.Next(coalesce.Now()+p.times.Phase, p.times.Tick)
 }
 
 // step delivers the ticks and sends the idle heartbeats that are due. It returns the time until the next step.
-func (p *pacer) step() time.Duration {
+func (p *tickScheduler) step() time.Duration {
 	var ticks []pb.Message
 	idleBeats := map[nodeAddr][]pb.Message{}
 	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing)))
@@ -122,10 +122,10 @@ func (p *pacer) step() time.Duration {
 		}
 
 		l := r.lead.Load()
-		r.paced.SetTimeout(p.electionTimeout(l, now))
+		r.ticking.SetTimeout(p.electionTimeout(l, now))
 		p.electing = p.electing || !l.known
 
-		due := r.paced.Step(now, passed, l.mine)
+		due := r.ticking.Step(now, passed, l.mine)
 		ticks = r.appendTicks(ticks, due.Ticks)
 		for _, f := range due.IdleHeartbeats {
 			m := pb.Message{
@@ -139,10 +139,10 @@ func (p *pacer) step() time.Duration {
 			if due.Ask {
 				m.Hint = 1
 			}
-			to := r.paced.followers[f.Replica]
+			to := r.ticking.followers[f.Replica]
 			idleBeats[to] = append(idleBeats[to], m)
 		}
-		p.allIdle = p.allIdle && r.paced.Idle()
+		p.allIdle = p.allIdle && r.ticking.Idle()
 	}
 	ticks = p.appendStatuses(ticks, now)
 	allIdle := p.allIdle
@@ -159,7 +159,7 @@ func (p *pacer) step() time.Duration {
 }
 
 // electionTimeout returns the election timeout of a replica whose leader is l. A follower's is longer during Config.StartupGrace.
-func (p *pacer) electionTimeout(l *leadership, now time.Duration) time.Duration {
+func (p *tickScheduler) electionTimeout(l *leadership, now time.Duration) time.Duration {
 	timeout := p.h.cfg.Latency.Timeouts(l.node).Current
 	follows := l.known && !l.mine
 	if follows && now < p.h.cfg.StartupGrace {
@@ -168,10 +168,10 @@ func (p *pacer) electionTimeout(l *leadership, now time.Duration) time.Duration 
 	return timeout
 }
 
-// appendTicks appends messages for the last n ticks that package quiesce has granted the replica. The pacer's mu is held.
+// appendTicks appends messages for the last n ticks that package quiesce has granted the replica. The tick scheduler's mu is held.
 func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
 	for i := n - 1; i >= 0 && !r.Held(); i-- {
-		to = append(to, r.tickMessage(r.paced.Ticks()-uint64(i)))
+		to = append(to, r.tickMessage(r.ticking.Ticks()-uint64(i)))
 	}
 	return to
 }
@@ -182,7 +182,7 @@ func (r *Replica) tickMessage(number uint64) pb.Message {
 }
 
 // deliverLocal passes messages that originate on this node to Dragonboat.
-func (p *pacer) deliverLocal(msgs []pb.Message) {
+func (p *tickScheduler) deliverLocal(msgs []pb.Message) {
 	t := p.transport.Load()
 	if len(msgs) == 0 || t == nil {
 		return
@@ -195,7 +195,7 @@ func (p *pacer) deliverLocal(msgs []pb.Message) {
 }
 
 // send sends messages directly to another node, bypassing Dragonboat.
-func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
+func (p *tickScheduler) send(to nodeAddr, msgs []pb.Message) {
 	t := p.transport.Load()
 	msgs = p.h.withoutHeld(msgs)
 	if len(msgs) == 0 || t == nil || p.h.disk.failure() != nil {
@@ -212,7 +212,7 @@ func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
 }
 
 // update calls f with p.mu held, and then delivers the ticks that f returns. f reports events to package quiesce.
-func (p *pacer) update(f func(now time.Duration) []pb.Message) {
+func (p *tickScheduler) update(f func(now time.Duration) []pb.Message) {
 	p.mu.Lock()
 	ticks := f(p.now(coalesce.Now()))
 	p.mu.Unlock()
@@ -220,35 +220,35 @@ func (p *pacer) update(f func(now time.Duration) []pb.Message) {
 }
 
 // wakeIfActive returns the timer to the tick rate if r is active. p.mu is held.
-func (p *pacer) wakeIfActive(r *Replica) {
-	if p.allIdle && !r.paced.Idle() {
+func (p *tickScheduler) wakeIfActive(r *Replica) {
+	if p.allIdle && !r.ticking.Idle() {
 		p.allIdle = false
 		wait.Signal(p.wake)
 	}
 }
 
 // activate marks a replica as active, and appends the ticks that it has missed. p.mu is held.
-func (p *pacer) activate(r *Replica, now time.Duration, ticks []pb.Message) []pb.Message {
-	ticks = r.appendTicks(ticks, r.paced.Work(now))
+func (p *tickScheduler) activate(r *Replica, now time.Duration, ticks []pb.Message) []pb.Message {
+	ticks = r.appendTicks(ticks, r.ticking.Work(now))
 	p.wakeIfActive(r)
 	return ticks
 }
 
 // beginRequest keeps the replica active for a request to Dragonboat, until endRequest.
 func (r *Replica) beginRequest() {
-	p := r.host.pacer
+	p := r.host.scheduler
 	p.update(func(now time.Duration) []pb.Message {
 		defer p.wakeIfActive(r)
-		return r.appendTicks(nil, r.paced.Begin(now))
+		return r.appendTicks(nil, r.ticking.Begin(now))
 	})
 }
 
 // endRequest ends what beginRequest began. heavy means that the request may have made Raft rate-limit proposals.
 func (r *Replica) endRequest(heavy bool) {
-	p := r.host.pacer
+	p := r.host.scheduler
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	r.paced.End(heavy)
+	r.ticking.End(heavy)
 }
 
 // keepActive keeps the replica active for a while, as a finished request does.
@@ -291,7 +291,7 @@ func beatOf(m *pb.Message) quiesce.Beat {
 }
 
 // observeOutgoing reports the messages that Dragonboat sends to package quiesce.
-func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
+func (p *tickScheduler) observeOutgoing(to nodeAddr, batch []pb.Message) {
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for i := range batch {
 			m := &batch[i]
@@ -300,11 +300,11 @@ func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
 				continue
 			}
 			if m.Type == pb.Heartbeat {
-				r.paced.followers[m.To] = to
-				r.paced.Sent(m.To, beatOf(m))
+				r.ticking.followers[m.To] = to
+				r.ticking.Sent(m.To, beatOf(m))
 			}
 			if m.Type == pb.RequestVote {
-				r.paced.Election(m.Term)
+				r.ticking.Election(m.Term)
 			}
 			if !isRoutine(m) {
 				ticks = p.activate(r, now, ticks)
@@ -316,7 +316,7 @@ func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
 
 // filterIncoming reports another node's messages to package quiesce and handles the idle heartbeats among them. It returns the
 // messages for Dragonboat.
-func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
+func (p *tickScheduler) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 	var answers []pb.Message
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for i := range batch {
@@ -330,13 +330,13 @@ func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 			case m.Type == pb.Quiesce && m.Term != 0:
 				answers = r.handleIdleHeartbeat(now, m, answers)
 			case m.Type == pb.Quiesce && !m.Reject:
-				r.paced.Answered(m.From)
+				r.ticking.Answered(m.From)
 			case m.Type == pb.Heartbeat:
-				r.paced.Heartbeat(beatOf(m))
+				r.ticking.Heartbeat(beatOf(m))
 			case m.Type == pb.Replicate || m.Type == pb.InstallSnapshot:
-				r.paced.Heard()
+				r.ticking.Heard()
 			case m.Type == pb.RequestVote:
-				r.paced.Election(m.Term)
+				r.ticking.Election(m.Term)
 				ticks = p.activate(r, now, ticks)
 			case !isRoutine(m):
 				ticks = p.activate(r, now, ticks)
@@ -357,11 +357,11 @@ func withoutIdleHeartbeats(batch []pb.Message) []pb.Message {
 
 // handleIdleHeartbeat processes an idle heartbeat, and appends the reply if one is due. If Raft needs to hear from the leader, it
 // turns m into a regular heartbeat. That heartbeat has no commit index, because only the leader's Raft knows how much of this
-// follower's log matches its own. The pacer's mu is held.
+// follower's log matches its own. The tick scheduler's mu is held.
 func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers []pb.Message) []pb.Message {
 	l := r.lead.Load()
 	fromOwnLeader := l.known && !l.mine && raftTerm(l.term) == m.Term
-	passToRaft, reject := r.paced.IdleHeartbeat(now, beatOf(m), fromOwnLeader)
+	passToRaft, reject := r.ticking.IdleHeartbeat(now, beatOf(m), fromOwnLeader)
 
 	replyRequested := m.Hint != 0
 	if reject || replyRequested {
@@ -375,7 +375,7 @@ func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers 
 }
 
 // connectionLost handles the loss of a Raft connection to a node. When a node's process dies, its connections close at once.
-func (p *pacer) connectionLost(node message.NodeID) {
+func (p *tickScheduler) connectionLost(node message.NodeID) {
 	p.h.cfg.Latency.Disconnected(node)
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for _, r := range p.h.Replicas() {
@@ -385,7 +385,7 @@ func (p *pacer) connectionLost(node message.NodeID) {
 				ticks = p.activate(r, now, ticks) // it may have lost its majority
 			case l.known && l.node == node:
 				promiseLeft := p.h.guard.remaining(r.shard())
-				ticks = r.appendTicks(ticks, r.paced.LeaderDisconnected(now, promiseLeft))
+				ticks = r.appendTicks(ticks, r.ticking.LeaderDisconnected(now, promiseLeft))
 				p.wakeIfActive(r)
 			}
 		}
@@ -399,17 +399,17 @@ func (h *Host) ElectionTimeout() time.Duration {
 }
 
 // roundTrip returns the time in which the network carries an entry to a majority and back.
-func (p *pacer) roundTrip() time.Duration { return time.Duration(p.distance.Load()) }
+func (p *tickScheduler) roundTrip() time.Duration { return time.Duration(p.distance.Load()) }
 
 // majorityIsFar reports whether a round trip is so slow that a leader should keep its lease between reads.
-func (p *pacer) majorityIsFar() bool { return p.roundTrip() >= minDistance }
+func (p *tickScheduler) majorityIsFar() bool { return p.roundTrip() >= minDistance }
 
 // IdleReplicas returns the number of idle (quiescent) replicas.
 func (h *Host) IdleReplicas() (n int) {
-	h.pacer.mu.Lock()
-	defer h.pacer.mu.Unlock()
+	h.scheduler.mu.Lock()
+	defer h.scheduler.mu.Unlock()
 	for _, r := range h.Replicas() {
-		if r.paced.Idle() {
+		if r.ticking.Idle() {
 			n++
 		}
 	}
@@ -420,5 +420,5 @@ func (h *Host) IdleReplicas() (n int) {
 func (r *Replica) syncRequest(ctx context.Context, request func(context.Context) error) error {
 	r.beginRequest()
 	defer r.endRequest(false)
-	return request(r.host.pacer.scaleDeadline(ctx))
+	return request(r.host.scheduler.scaleDeadline(ctx))
 }

@@ -12,8 +12,8 @@ func snap(step, token, length uint64) *message.Message {
 	return msg(message.SNAP, func(m *message.Message) { m.Company, m.Value, m.Token, m.Length = 1, step, token, length })
 }
 
-// HOLD1 and HOLD3: nothing changes between the hold and its cut, and a refused request can be retried.
-func TestHoldBlocksChanges(t *testing.T) {
+// HOLD1 and HOLD3: nothing changes between the freeze and its cut, and a refused request can be retried.
+func TestFreezeBlocksChanges(t *testing.T) {
 	d, s := &driver{Company: newTest(1)}, image.NewMemStore()
 	a := d.do(malloc(100)).Address
 	before, _, err := d.Snapshot().WriteChunks(s, new(ChunkCache))
@@ -28,14 +28,14 @@ func TestHoldBlocksChanges(t *testing.T) {
 	for _, m := range []*message.Message{malloc(1), free(a), again, msg(message.ADD, func(m *message.Message) { m.Address, m.Value = a, 1 }), runOf(1, 1, 16, 2), snap(message.SnapCapture, 8, 0),
 		msg(message.LEASE, func(m *message.Message) { m.Final, m.Value, m.Address, m.Flags = 1, 1, a, message.Exclusive })} {
 		if r := d.do(m); r.Code != message.Busy || r.Token != 7 {
-			t.Errorf("%s in a held company: %+v", m.Op, r)
+			t.Errorf("%s in a frozen company: %+v", m.Op, r)
 		}
 	}
 	if c, err := Load(bytes.NewReader(save(t, d.Company)), Config{ID: 1, Capacity: testCapacity}); err != nil || c.String() != d.String() {
-		t.Fatalf("a held company loads as\n%s\n%v", c, err)
+		t.Fatalf("a frozen company loads as\n%s\n%v", c, err)
 	}
 	got := d.apply(1, read(a, 5), snap(message.SnapCapture, 7, 0), again)
-	if len(got.Cuts) != 1 || got.Cuts[0].Token != 7 || !got.Held || got.Results[2].Code != message.Done {
+	if len(got.Cuts) != 1 || got.Cuts[0].Token != 7 || !got.FreezeChanged || got.Results[2].Code != message.Done {
 		t.Fatalf("%+v", got)
 	}
 	if name, _, err := got.Cuts[0].WriteChunks(s, new(ChunkCache)); err != nil {
@@ -44,21 +44,21 @@ func TestHoldBlocksChanges(t *testing.T) {
 		t.Errorf("the cut includes a later change; the earlier root was %s", before)
 	}
 	if r := d.do(snap(message.SnapCapture, 7, 0)); r.Code != message.Stale {
-		t.Errorf("HOLD3: a cut without a hold: %+v", r)
+		t.Errorf("HOLD3: a cut without a freeze: %+v", r)
 	}
 }
 
-// HOLD4: a hold ends at its deadline, or on request.
-func TestHoldEnds(t *testing.T) {
+// HOLD4: a freeze ends at its deadline, or on request.
+func TestFreezeEnds(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	d.do(snap(message.SnapHold, 7, 1000))
-	if token, left := d.Held(); token != 7 || left != 1000 {
+	if token, left := d.Frozen(); token != 7 || left != 1000 {
 		t.Error(token, left)
 	}
 	if r := d.apply(999, malloc(1)).Results[0]; r.Code != message.Busy {
 		t.Error(r)
 	}
-	if got := d.apply(1, snap(message.SnapCapture, 7, 0), malloc(1)); got.Results[0].Code != message.Stale || got.Results[1].Code != message.Done || !got.Held || len(got.Cuts) > 0 {
+	if got := d.apply(1, snap(message.SnapCapture, 7, 0), malloc(1)); got.Results[0].Code != message.Stale || got.Results[1].Code != message.Done || !got.FreezeChanged || len(got.Cuts) > 0 {
 		t.Errorf("%+v", got)
 	}
 	d.do(snap(message.SnapHold, 8, 0))
@@ -68,13 +68,13 @@ func TestHoldEnds(t *testing.T) {
 	if got := d.apply(1, snap(message.SnapCaptureHeld, 8, 0), malloc(1), snap(message.SnapRelease, 8, 0), malloc(1)); len(got.Cuts) != 1 || got.Results[1].Code != message.Busy || got.Results[3].Code != message.Done {
 		t.Errorf("%+v", got)
 	}
-	if token, _ := d.Held(); token != 0 {
-		t.Error("it is still held")
+	if token, _ := d.Frozen(); token != 0 {
+		t.Error("it is still frozen")
 	}
 }
 
-// HOLD2: a company cannot be held while a write-back lease holder may have newer bytes.
-func TestHoldWaitsForWriteBack(t *testing.T) {
+// HOLD2: a company cannot be frozen while a write-back lease holder may have newer bytes.
+func TestFreezeWaitsForWriteBack(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
 	l := d.do(msg(message.LEASE, func(m *message.Message) {
@@ -93,8 +93,8 @@ func TestHoldWaitsForWriteBack(t *testing.T) {
 	}
 }
 
-// HOLD5: prepared transactions must end before a cut, and can end during the hold. No new ones are prepared meanwhile.
-func TestHoldWithPreparedTransactions(t *testing.T) {
+// HOLD5: prepared transactions must end before a cut, and can end during the freeze. No new ones are prepared meanwhile.
+func TestFreezeWithPreparedTransactions(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
 	write := message.Item{Kind: message.SetBytes, Address: a, Data: []byte("hello")}
@@ -112,7 +112,7 @@ func TestHoldWithPreparedTransactions(t *testing.T) {
 		t.Errorf("%+v %v", all, err)
 	}
 	if r := d.do(prepareMsg(2)); r.Code != message.Busy {
-		t.Errorf("a held company prepared a transaction: %+v", r)
+		t.Errorf("a frozen company prepared a transaction: %+v", r)
 	}
 	if r := d.do(snap(message.SnapCapture, 7, 0)); r.Code != message.Stale {
 		t.Errorf("a cut with a prepared transaction: %+v", r)

@@ -8,12 +8,13 @@ import (
 	"dmalloc/message"
 )
 
-// A seed holds the initial state of a replica that founds a new generation of its company: see package recovery. The identity
-// file records which replicas depend on a seed, until a Raft snapshot has replaced it.
+// A replica that founds a new generation of its company starts from an initial state: see package recovery. The identity
+// file records which replicas depend on an initial state, until a Raft snapshot has replaced it.
 
-// saveSeedIfNeeded reports whether a replica may be deleted now. If the company's new generation starts from that replica, it
-// first saves the replica's state as a seed. If the deletion has already begun, the seed was saved earlier.
-func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
+// saveInitialStateIfNeeded reports whether a replica may be deleted now. If the company's new generation starts from that
+// replica, it first saves the replica's state as an initial state. If the deletion has already begun, the initial state was saved
+// earlier.
+func (n *Node) saveInitialStateIfNeeded(c *message.Company, k replicaRecord) bool {
 	if c == nil || k.Removed {
 		return true
 	}
@@ -26,7 +27,7 @@ func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 		return true
 	}
 
-	err := n.owners.WriteSeed(c.ID, f.Replica)
+	err := n.owners.WriteInitialState(c.ID, f.Replica)
 	n.recovery.SetStartError(c.ID, f.Replica, err)
 	if err != nil {
 		n.cfg.Log.Error("failed to save a company's state for recovery", "company", c.ID, "replica", k.Replica, "error", err)
@@ -39,20 +40,20 @@ func (n *Node) saveSeedIfNeeded(c *message.Company, k replicaRecord) bool {
 // sealTimeout limits one attempt to write a company's whole state to a Raft snapshot.
 const sealTimeout = 10 * time.Minute
 
-// ensureSealed reports whether r is independent of its seed, so that other replicas may join from it. If not, it starts taking the
-// Raft snapshot that replaces the seed.
+// ensureSealed reports whether r is independent of its initial state, so that other replicas may join from it. If not, it starts
+// taking the Raft snapshot that replaces the initial state.
 func (n *Node) ensureSealed(r *owner.Replica) bool {
 	s := replicaKey{r.ID, r.Replica}
 	n.assign.mu.Lock()
 	k := n.identity.find(r.ID, r.Replica)
-	seeded := k != nil && k.Seeded
+	dependent := k != nil && k.HasInitialState
 	busy := n.assign.sealing[s]
-	if seeded {
+	if dependent {
 		n.assign.sealing[s] = true
 	}
 	n.assign.mu.Unlock()
-	if !seeded || busy {
-		return !seeded
+	if !dependent || busy {
+		return !dependent
 	}
 
 	n.spawn(func() {
@@ -60,7 +61,7 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 		defer cancel()
 		err := r.Seal(ctx)
 		if err == nil {
-			err = n.releaseSeed(r)
+			err = n.releaseInitialState(r)
 		}
 		if err != nil && n.ctx.Err() == nil {
 			n.cfg.Log.Warn("failed to take the first Raft snapshot of a new generation", "company", r.ID, "error", err)
@@ -74,27 +75,27 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 	return false
 }
 
-// releaseSeed deletes a seed once a Raft snapshot contains it. It updates the identity file first, because a restart would
-// otherwise look for the seed.
-func (n *Node) releaseSeed(r *owner.Replica) error {
+// releaseInitialState deletes an initial state once a Raft snapshot contains it. It updates the identity file first, because a
+// restart would otherwise look for the initial state.
+func (n *Node) releaseInitialState(r *owner.Replica) error {
 	n.assign.mu.Lock()
 	defer n.assign.mu.Unlock()
 	k := n.identity.find(r.ID, r.Replica)
 	if k == nil {
 		return nil
 	}
-	k.Seeded = false
+	k.HasInitialState = false
 	if err := n.identity.save(n.cfg.Dir); err != nil {
-		k.Seeded = true
+		k.HasInitialState = true
 		return err
 	}
-	return n.removeSeed(r.ID, r.Replica)
+	return n.removeInitialState(r.ID, r.Replica)
 }
 
-// removeSeed deletes a replica's seed, whether it is a file or a pinned snapshot of the heap.
-func (n *Node) removeSeed(id message.CompanyID, replica uint64) error {
-	if err := n.snapshots.UnpinSeed(id, replica); err != nil {
+// removeInitialState deletes a replica's initial state, whether it is a file or a retained snapshot of the heap.
+func (n *Node) removeInitialState(id message.CompanyID, replica uint64) error {
+	if err := n.snapshots.ReleaseInitialState(id, replica); err != nil {
 		return err
 	}
-	return n.owners.RemoveSeed(id, replica)
+	return n.owners.RemoveInitialState(id, replica)
 }

@@ -10,37 +10,37 @@ import (
 	"dmalloc/message"
 )
 
-// A hold is a write barrier: while a snapshot or restore holds a company, the company refuses changes (HOLD1). The leader
-// keeps those requests until the hold ends. Reads are not affected.
+// While a snapshot or restore keeps a company frozen, the company refuses changes (HOLD1). The leader
+// keeps those requests until the freeze ends. Reads are not affected.
 
 const (
-	holdWaitTimeout   = 2 * time.Second // how long a request waits for a hold; then its client retries
-	holdProbeInterval = 250 * time.Millisecond
-	maxBlocked        = 1 << 14 // per company
+	freezeWaitTimeout   = 2 * time.Second // how long a request waits for a freeze; then its client retries
+	freezeProbeInterval = 250 * time.Millisecond
+	maxBlocked          = 1 << 14 // per company
 )
 
-// blockedByHold reports whether a is the refusal of m by a held company.
-func blockedByHold(m, a *message.Message) bool {
+// blockedByFreeze reports whether a is the refusal of m by a frozen company.
+func blockedByFreeze(m, a *message.Message) bool {
 	return a.Status == message.Busy && a.Token != 0 && m.Op.Logged() && m.Op != message.SNAP
 }
 
-// waitForHold makes a request wait until its company accepts changes again.
-func (s *Lessor) waitForHold(w *waiter, a *message.Message) {
+// waitForFreeze makes a request wait until its company accepts changes again.
+func (s *Lessor) waitForFreeze(w *waiter, a *message.Message) {
 	w.refusal = a
-	w.deadline = s.now() + holdWaitTimeout
+	w.deadline = s.now() + freezeWaitTimeout
 	s.mu.Lock()
 	t := s.stateOf(w.replica.ID)
-	held := t.held
+	frozen := t.frozen
 	full := len(t.blocked) >= maxBlocked
 	long := t.restore.long()
-	if held && !full && !long {
+	if frozen && !full && !long {
 		t.blocked = append(t.blocked, w)
 	}
 	s.mu.Unlock()
 
 	switch {
-	case !held: // the hold ended after the refusal
-		s.retryAfterHold(w)
+	case !frozen: // the freeze ended after the refusal
+		s.retryAfterFreeze(w)
 	case long: // a request that timed out here could not name the cause
 		a.Text = "a snapshot restore has paused writes; nothing was changed; try again, or run `status`"
 		w.reply(a)
@@ -51,8 +51,8 @@ func (s *Lessor) waitForHold(w *waiter, a *message.Message) {
 	}
 }
 
-// retryAfterHold submits a request again that has waited for a hold.
-func (s *Lessor) retryAfterHold(w *waiter) {
+// retryAfterFreeze submits a request again that has waited for a freeze.
+func (s *Lessor) retryAfterFreeze(w *waiter) {
 	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
 		w.reply(late)
 		return
@@ -60,48 +60,48 @@ func (s *Lessor) retryAfterHold(w *waiter) {
 	s.Do(w.replica, w.request, w.reply)
 }
 
-// refreshHold reads from the local replica whether a company is held.
-func (s *Lessor) refreshHold(id message.CompanyID) {
+// refreshFreeze reads from the local replica whether a company is frozen.
+func (s *Lessor) refreshFreeze(id message.CompanyID) {
 	var token uint64
 	if r := s.host.Replica(id); r != nil {
-		service.View(r, func(c *company.Company) { token, _ = c.Held() })
+		service.View(r, func(c *company.Company) { token, _ = c.Frozen() })
 	}
 	s.mu.Lock()
 	t := s.stateOf(id)
-	t.held = token != 0
+	t.frozen = token != 0
 	if token != t.restore.token {
-		t.restore = restoreHold{}
+		t.restore = restoreFreeze{}
 	}
 	s.mu.Unlock()
 	s.wakeUp()
 }
 
-// A restore's hold has no deadline: it ends when the companies start a new generation. If the client that restores
-// disappears, the leaders end the hold. They first abort the restore in the directory, because a restore that completed
+// A restore's freeze has no deadline: it ends when the companies start a new generation. If the client that restores
+// disappears, the leaders end the freeze. They first abort the restore in the directory, because a restore that completed
 // later would discard the writes accepted in between.
 
 const (
-	longHold                = time.Second // from then on, the status and refusals report the hold
+	longFreeze              = time.Second // from then on, the status and refusals report the freeze
 	abandonedAfter          = 3 * time.Second
 	abandonedAfterIrregular = 30 * time.Second // see message.SnapIrregular
 	abortTimeout            = 5 * time.Second
 )
 
-// EndAbandonedHold aborts a restore that has held r's company for too long without a sign of life from its client. lastAwaited
+// EndAbandonedFreeze aborts a restore that has frozen r's company for too long without a sign of life from its client. lastAwaited
 // returns the time of the latest such sign. The node calls it periodically for each replica that it leads. It does not block.
-func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint64) time.Time) {
+func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uint64) time.Time) {
 	token, left := uint64(0), uint64(0)
-	service.View(r, func(c *company.Company) { token, left = c.Held() })
+	service.View(r, func(c *company.Company) { token, left = c.Frozen() })
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := &s.stateOf(r.ID).restore
 	if token == 0 || left > 0 {
-		*h = restoreHold{}
+		*h = restoreFreeze{}
 		return
 	}
 	if h.token != token {
-		*h = restoreHold{generation: r.Generation, token: token, since: time.Now(), tried: time.Now()}
+		*h = restoreFreeze{generation: r.Generation, token: token, since: time.Now(), tried: time.Now()}
 	}
 
 	limit := wait.Extend(s.host.Context(), abandonedAfter)
@@ -122,16 +122,16 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint6
 	})
 }
 
-// restoreHold records when this node first saw a hold without a deadline, and when it last tried to end it.
-type restoreHold struct {
+// restoreFreeze records when this node first saw a freeze without a deadline, and when it last tried to end it.
+type restoreFreeze struct {
 	generation, token uint64
 	since, tried      time.Time
 }
 
-// long reports whether the hold has lasted for longHold.
-func (h restoreHold) long() bool { return h.token != 0 && time.Since(h.since) >= longHold }
+// long reports whether the freeze has lasted for longFreeze.
+func (h restoreFreeze) long() bool { return h.token != 0 && time.Since(h.since) >= longFreeze }
 
-// Paused reports whether this node leads a company that a restore has held for more than a moment.
+// Paused reports whether this node leads a company that a restore has frozen for more than a moment.
 func (s *Lessor) Paused(id message.CompanyID) bool {
 	r := s.host.Replica(id)
 	s.mu.Lock()
@@ -144,14 +144,14 @@ func (s *Lessor) Paused(id message.CompanyID) bool {
 }
 
 // takeUnblocked removes the blocked requests to retry and those to refuse, and returns the time until the next check. An
-// expired hold ends only with the next log entry, so one request is retried periodically as a probe. The caller holds
+// expired freeze ends only with the next log entry, so one request is retried periodically as a probe. The caller holds
 // Lessor.mu.
 func (t *companyLeases) takeUnblocked(now time.Duration, leads bool) (again, refused []*waiter, wait time.Duration) {
 	wait = idleInterval
 	if len(t.blocked) == 0 {
 		return nil, nil, wait
 	}
-	if !t.held || t.restore.long() {
+	if !t.frozen || t.restore.long() {
 		again = t.blocked
 		t.blocked = nil
 		return again, nil, wait
@@ -168,10 +168,10 @@ func (t *companyLeases) takeUnblocked(now time.Duration, leads bool) (again, ref
 	clear(t.blocked[len(keep):])
 	t.blocked = keep
 
-	if len(keep) > 0 && now-t.lastProbe >= holdProbeInterval {
+	if len(keep) > 0 && now-t.lastProbe >= freezeProbeInterval {
 		t.lastProbe = now
 		again = keep[:1:1]
 		t.blocked = keep[1:]
 	}
-	return again, refused, holdProbeInterval
+	return again, refused, freezeProbeInterval
 }

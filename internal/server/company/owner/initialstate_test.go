@@ -20,8 +20,8 @@ import (
 	"dmalloc/message"
 )
 
-// Seed makes seqMachine a seeder.
-func (n *seqMachine) Seed() io.WriterTo {
+// InitialState makes seqMachine an initialStateSource.
+func (n *seqMachine) InitialState() io.WriterTo {
 	s := image(make([]byte, 8))
 	for _, seq := range n.seqs {
 		s = binary.LittleEndian.AppendUint64(s, seq)
@@ -29,9 +29,9 @@ func (n *seqMachine) Seed() io.WriterTo {
 	return s
 }
 
-// successorSeat returns the seat of the founder of company 1's next generation.
-func successorSeat() Assignment {
-	return Assignment{Company: 1, Generation: 1, Replica: 2, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 2, From: 1}}, Seeded: true}
+// successorAssignment returns the assignment of the founder of company 1's next generation.
+func successorAssignment() Assignment {
+	return Assignment{Company: 1, Generation: 1, Replica: 2, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 2, From: 1}}, HasInitialState: true}
 }
 
 func testContext(t testing.TB) context.Context {
@@ -40,8 +40,8 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// recoverCompany starts the next generation of company 1 as a node would. It saves the old replica's state as a seed, drops that
-// replica and starts the new one. It skips the steps that an earlier call has completed.
+// recoverCompany starts the next generation of company 1 as a node would. It saves the old replica's state as an initial state,
+// drops that replica and starts the new one. It skips the steps that an earlier call has completed.
 func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, error) {
 	h, err := Open(cfg)
 	if err != nil {
@@ -58,10 +58,10 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 			return fail(err)
 		}
 		awaitCaughtUp(t, old)
-		if err := h.WriteSeed(1, 2); err != nil {
+		if err := h.WriteInitialState(1, 2); err != nil {
 			return fail(err)
 		}
-		if err := h.saveSeed(1, removed, image("x")); err != nil {
+		if err := h.saveInitialState(1, removed, image("x")); err != nil {
 			return fail(err)
 		}
 	}
@@ -70,19 +70,19 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 			return fail(err)
 		}
 	}
-	seat, state := successorSeat(), &seqMachine{}
+	assignment, state := successorAssignment(), &seqMachine{}
 	if kept == 2 {
-		seat.Founders, seat.Seeded = nil, h.HasSeed(1, 2)
+		assignment.Founders, assignment.HasInitialState = nil, h.HasInitialState(1, 2)
 	}
-	r, err := h.Start(seat, state)
+	r, err := h.Start(assignment, state)
 	if err != nil {
 		return fail(err)
 	}
 	return h, r, state, nil
 }
 
-// A new generation has the survivor's state and higher terms. That also holds after restarts from the seed, and from the snapshot
-// that replaces the seed.
+// A new generation has the survivor's state and higher terms. That also holds after restarts from the initial state, and from the
+// snapshot that replaces the initial state.
 func TestNewGenerationKeepsState(t *testing.T) {
 	slow.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestNewGenerationKeepsState(t *testing.T) {
 				if first, _ := log.GetRange(); first <= 1 {
 					t.Errorf("the log begins at %d, and who joined would replay it", first)
 				}
-				if err := h.RemoveSeed(1, 2); err != nil || h.HasSeed(1, 2) {
+				if err := h.RemoveInitialState(1, 2); err != nil || h.HasInitialState(1, 2) {
 					t.Fatal("the seed is still there", err)
 				}
 			}
@@ -179,8 +179,8 @@ func (c *hookFS) OpenDir(name string) (vfs.File, error) {
 	return c.FS.OpenDir(name)
 }
 
-// A missing or corrupt seed is never treated as an empty state. A partly written one has only its temporary name.
-func TestDamagedSeed(t *testing.T) {
+// A missing or corrupt initial state is never treated as an empty state. A partly written one has only its temporary name.
+func TestDamagedInitialState(t *testing.T) {
 	dir := memdir.New(t)
 	h, err := Open(singleNodeConfig(dir))
 	if err != nil {
@@ -191,7 +191,7 @@ func TestDamagedSeed(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := h.Start(successorSeat(), &seqMachine{})
+		_, err := h.Start(successorAssignment(), &seqMachine{})
 		if message.CodeOf(err) != message.Corrupt {
 			t.Errorf("with %s: %v", name, err)
 		}
@@ -199,13 +199,13 @@ func TestDamagedSeed(t *testing.T) {
 	if _, ok := h.StoredReplicas()[1]; ok || h.Replica(1) != nil {
 		t.Error("it has begun")
 	}
-	if err := errors.Join(h.RemoveSeed(1, 2), h.RemoveSeed(1, 2)); err != nil || h.HasSeed(1, 2) {
+	if err := errors.Join(h.RemoveInitialState(1, 2), h.RemoveInitialState(1, 2)); err != nil || h.HasInitialState(1, 2) {
 		t.Error("removed twice", err)
 	}
 }
 
-// A replica that has started but not yet loaded its snapshot has an empty state, so no seed may be taken from it.
-func TestNoSeedBeforeTheSnapshotIsLoaded(t *testing.T) {
+// A replica that has started but not yet loaded its snapshot has an empty state, so no initial state may be taken from it.
+func TestNoInitialStateBeforeTheSnapshotIsLoaded(t *testing.T) {
 	c := &machine{id: 1, state: &seqMachine{}}
 	tail := func(uint64) (uint64, []pb.Entry) { return 21, nil }
 	if _, err := c.retire(tail); message.CodeOf(err) != message.Busy || c.retired {
@@ -238,19 +238,19 @@ func TestNoSeedBeforeTheSnapshotIsLoaded(t *testing.T) {
 	}
 	defer h.Close()
 	for ctx := testContext(t); ; {
-		if err = h.WriteSeed(1, 2); err == nil || ctx.Err() != nil {
+		if err = h.WriteInitialState(1, 2); err == nil || ctx.Err() != nil {
 			break
 		}
 		time.Sleep(time.Millisecond)
 	}
-	seed, state := successorSeat(), &seqMachine{}
-	if err != nil || h.loadSeed(seed, state) != nil || !slices.Equal(withoutZeros(state.seqs), want) {
+	assignment, state := successorAssignment(), &seqMachine{}
+	if err != nil || h.loadInitialState(assignment, state) != nil || !slices.Equal(withoutZeros(state.seqs), want) {
 		t.Errorf("the seed has %v, %v; want %v", state.seqs, err, want)
 	}
 }
 
 // The state never sees a change of membership, so its index is below that of a snapshot which ends with one. That is no gap.
-func TestSeedFromASnapshotThatEndsWithAMembershipChange(t *testing.T) {
+func TestInitialStateFromASnapshotThatEndsWithAMembershipChange(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			must := func(err error) {
@@ -278,7 +278,7 @@ func TestSeedFromASnapshotThatEndsWithAMembershipChange(t *testing.T) {
 				must(err)
 			}
 			time.Sleep(time.Second)
-			must(h.WriteSeed(1, 6))
+			must(h.WriteInitialState(1, 6))
 		})
 	}
 }

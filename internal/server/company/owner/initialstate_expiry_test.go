@@ -9,7 +9,7 @@ import (
 )
 
 // After a restore, a read can come before the first entry of the new log.
-func TestSeededReplicaKnowsDeadlines(t *testing.T) {
+func TestInitialStateHasDeadlines(t *testing.T) {
 	state := NewHeap(company.Config{ID: 1, Capacity: 1 << 20})
 	put, get := message.New(message.CHANGE), message.New(message.GET)
 	get.Data = []byte("a table's ID and a key")

@@ -20,44 +20,44 @@ import (
 	"dmalloc/message"
 )
 
-// A seed is the initial state of the replica that founds a company's next generation. It is a file next to the log, and goes
+// The replica that founds a company's next generation starts from an initial state. That is a file next to the log, and goes
 // through these steps:
 //
-//	WriteSeed  saves the surviving replica's state, including the unapplied tail of its log. It writes a temporary file, and
+//	Write      saves the surviving replica's state, including the unapplied tail of its log. It writes a temporary file, and
 //	           renames it once it is complete and synced.
-//	Drop       deletes the survivor and its log. The seed is now the only copy.
-//	Start      loads the seed as the founder's state, and the new log continues from there. Every start does so until Seal.
-//	           (A company that is restored from a snapshot of the heap reads its seed from there: see Assignment.Seed.)
+//	Drop       deletes the survivor and its log. The file is now the only copy.
+//	Start      loads the file as the founder's state, and the new log continues from there. Every start does so until Seal.
+//	           (A company that is restored from a snapshot of the heap reads its state from there: Assignment.OpenInitialState.)
 //	Seal       takes a Raft snapshot and compacts the start of the log. Only then may other replicas join, because one
-//	           that replayed the log from its first entry would miss the seed.
+//	           that replayed the log from its first entry would miss the initial state.
 //
 // After a crash, the node resumes from the previous step. That is safe because a file with its final name is complete, and
-// because loading the seed again before a snapshot yields the same state.
+// because loading the initial state again before a snapshot yields the same state.
 
-// seeder is a Machine from whose state a new log can start.
-type seeder interface {
-	Seed() io.WriterTo // the state, marked as preceding the first entry; must be called exclusively
+// initialStateSource is a Machine from whose state a new log can start.
+type initialStateSource interface {
+	InitialState() io.WriterTo // the state, marked as preceding the first entry; must be called exclusively
 }
 
-// SeedPath returns the path of a replica's seed file in a data directory.
-func SeedPath(dir string, id message.CompanyID, replica uint64) string {
+// InitialStatePath returns the path of a replica's initial state file in a data directory.
+func InitialStatePath(dir string, id message.CompanyID, replica uint64) string {
 	return filepath.Join(dir, fmt.Sprintf("seed-%s-%d", id, replica))
 }
 
-func (h *Host) seedPath(id message.CompanyID, replica uint64) string {
-	return SeedPath(h.cfg.Dir, id, replica)
+func (h *Host) initialStatePath(id message.CompanyID, replica uint64) string {
+	return InitialStatePath(h.cfg.Dir, id, replica)
 }
 
-// HasSeed reports whether a replica has a seed file.
-func (h *Host) HasSeed(id message.CompanyID, replica uint64) bool {
-	_, err := h.disk.fs.Stat(h.seedPath(id, replica))
+// HasInitialState reports whether a replica has a file with an initial state.
+func (h *Host) HasInitialState(id message.CompanyID, replica uint64) bool {
+	_, err := h.disk.fs.Stat(h.initialStatePath(id, replica))
 	return err == nil
 }
 
-// RemoveSeed deletes a replica's seed, if there is one.
-func (h *Host) RemoveSeed(id message.CompanyID, replica uint64) error {
+// RemoveInitialState deletes a replica's initial state, if there is one.
+func (h *Host) RemoveInitialState(id message.CompanyID, replica uint64) error {
 	return h.disk.run(func() error {
-		path := h.seedPath(id, replica)
+		path := h.initialStatePath(id, replica)
 		for _, name := range []string{path + ".tmp", path} {
 			if err := h.disk.fs.RemoveAll(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
@@ -67,9 +67,9 @@ func (h *Host) RemoveSeed(id message.CompanyID, replica uint64) error {
 	})
 }
 
-// WriteSeed saves the state of the company's running replica as the seed for another replica. The running replica applies no more
-// entries afterward.
-func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
+// WriteInitialState saves the state of the company's running replica as the initial state of another replica. The running replica
+// applies no more entries afterward.
+func (h *Host) WriteInitialState(id message.CompanyID, replica uint64) error {
 	r := h.Replica(id)
 	if r == nil {
 		return message.Errorf(message.Internal, "this node has no replica of company %s to start a new generation from", id)
@@ -80,15 +80,15 @@ func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 			return err
 		}
 		defer releaseSnapshot(state)
-		defer h.meter.Hold()()
-		return h.saveSeed(id, h.seedPath(id, replica), state)
+		defer h.meter.KeepBusy()()
+		return h.saveInitialState(id, h.initialStatePath(id, replica), state)
 	})
 }
 
-const seedBufferSize = 1 << 20
+const initialStateBufferSize = 1 << 20
 
-// saveSeed writes a file atomically and durably.
-func (h *Host) saveSeed(id message.CompanyID, path string, state io.WriterTo) error {
+// saveInitialState writes a file atomically and durably.
+func (h *Host) saveInitialState(id message.CompanyID, path string, state io.WriterTo) error {
 	f, err := h.disk.fs.Create(path + ".tmp")
 	if err != nil {
 		return fmt.Errorf("write the seed file: %w", err)
@@ -96,7 +96,7 @@ func (h *Host) saveSeed(id message.CompanyID, path string, state io.WriterTo) er
 
 	write := func(w io.Writer) error {
 		counted := &catchup.Stream{W: w, Meter: h.meter, Stage: catchup.Saving, Company: id}
-		out := bufio.NewWriterSize(counted, seedBufferSize)
+		out := bufio.NewWriterSize(counted, initialStateBufferSize)
 		if _, err := state.WriteTo(out); err != nil {
 			return err
 		}
@@ -117,27 +117,27 @@ func (h *Host) syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// loadSeed loads a replica's seed into state.
-func (h *Host) loadSeed(assignment Assignment, state Machine) error {
-	path := h.seedPath(assignment.Company, assignment.Replica)
+// loadInitialState loads a replica's initial state into state.
+func (h *Host) loadInitialState(assignment Assignment, state Machine) error {
+	path := h.initialStatePath(assignment.Company, assignment.Replica)
 	open := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
 	source := path
 	advice := "restore the file from a backup, because no other node has it"
-	restoring := assignment.Seed != nil
+	restoring := assignment.OpenInitialState != nil
 	if restoring {
-		open = assignment.Seed
+		open = assignment.OpenInitialState
 		source = "a snapshot"
 		advice = "if the other owners fail too, stop the applications and restore another snapshot, " +
 			"such as the undo snapshot in `snap ls`"
 	}
 
 	return h.disk.run(func() error {
-		defer h.meter.Hold()()
+		defer h.meter.KeepBusy()()
 		var install func()
 		f, err := open()
 		if err == nil {
 			counted := &catchup.Stream{R: f, Meter: h.meter, Stage: catchup.Loading, Company: assignment.Company}
-			install, err = state.Load(bufio.NewReaderSize(counted, seedBufferSize))
+			install, err = state.Load(bufio.NewReaderSize(counted, initialStateBufferSize))
 			err = errors.Join(err, f.Close())
 		}
 		if err != nil {
@@ -164,14 +164,14 @@ func (c *machine) noteSnapshot(index uint64) {
 	c.snapshotted = max(c.snapshotted, index)
 }
 
-// retire applies the tail of the log, stops the machine from applying further entries, and returns its state as a seed.
+// retire applies the tail of the log, stops the machine from applying further entries, and returns its state for a new log.
 //
 // It fails if there is a gap between the state and the log. That happens while Raft loads a snapshot in the background, after a
 // start or after receiving one from the leader. The state is then old or empty, and must not become the only copy.
 func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.Entry)) (io.WriterTo, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s, ok := c.state.(seeder)
+	s, ok := c.state.(initialStateSource)
 	if !ok {
 		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
 	}
@@ -200,7 +200,7 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 		c.state.ApplyTo(new(company.Applied), globalIndex(c.generation, entries[i].Index), b)
 	}
 	c.retired = true
-	return s.Seed(), nil
+	return s.InitialState(), nil
 }
 
 // command returns the proposed command of an entry, or nil if Raft created the entry itself.
@@ -236,8 +236,8 @@ func (r *Replica) unappliedEntries(applied uint64) (first uint64, all []pb.Entry
 	return first, all
 }
 
-// Seal takes a Raft snapshot that includes the seed, and waits until the first entry of the log has been compacted. The seed is
-// then no longer needed, and other replicas may join.
+// Seal takes a Raft snapshot that includes the initial state, and waits until the first entry of the log has been compacted. The
+// file is then no longer needed, and other replicas may join.
 func (r *Replica) Seal(ctx context.Context) error {
 	for {
 		log, err := r.host.nh.GetLogReader(r.shard())

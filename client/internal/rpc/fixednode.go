@@ -12,39 +12,39 @@ import (
 	"dmalloc/message"
 )
 
-type pinKey struct{}
+type fixedNodeKey struct{}
 
-// Pin returns a context whose requests go to one node, without redirects or failover.
-func Pin(ctx context.Context, n message.NodeID) context.Context {
-	return context.WithValue(ctx, pinKey{}, n)
+// WithFixedNode returns a context whose requests go to one node, without redirects or failover.
+func WithFixedNode(ctx context.Context, n message.NodeID) context.Context {
+	return context.WithValue(ctx, fixedNodeKey{}, n)
 }
 
-// Pinned returns the node of a context from Pin.
-func Pinned(ctx context.Context) (message.NodeID, bool) {
-	n, ok := ctx.Value(pinKey{}).(message.NodeID)
+// FixedNode returns the node of a context from WithFixedNode.
+func FixedNode(ctx context.Context) (message.NodeID, bool) {
+	n, ok := ctx.Value(fixedNodeKey{}).(message.NodeID)
 	return n, ok
 }
 
 type steerKey struct{}
 
-// Chooser selects the only node for a change, or NoNode for the usual routing. pinned is the node of [Pin], or NoNode.
-type Chooser = func(m *message.Message, pinned message.NodeID) (message.NodeID, error)
+// Chooser selects the only node for a change, or NoNode for the usual routing. fixed is the node of [WithFixedNode], or NoNode.
+type Chooser = func(m *message.Message, fixed message.NodeID) (message.NodeID, error)
 
 // Steer returns a context in which choose selects the node for each logged request.
 func Steer(ctx context.Context, choose Chooser) context.Context {
 	return context.WithValue(ctx, steerKey{}, choose)
 }
 
-// Confinement has what [Pin] and [Steer] have put into a context. The zero value confines no request.
+// Confinement has what [WithFixedNode] and [Steer] have put into a context. The zero value confines no request.
 type Confinement struct {
-	pinned bool
-	node   message.NodeID // if pinned
+	fixed  bool
+	node   message.NodeID // if fixed
 	choose Chooser        // may be nil
 }
 
 // ConfinementOf returns the confinement of the requests that are sent with ctx.
 func ConfinementOf(ctx context.Context) (c Confinement) {
-	c.node, c.pinned = Pinned(ctx)
+	c.node, c.fixed = FixedNode(ctx)
 	c.choose, _ = ctx.Value(steerKey{}).(Chooser)
 	return c
 }
@@ -52,7 +52,7 @@ func ConfinementOf(ctx context.Context) (c Confinement) {
 // OnlyNode returns the node to which a request is confined, or NoNode.
 func (c Confinement) OnlyNode(m *message.Message) (message.NodeID, error) {
 	n := message.NoNode
-	if c.pinned && Pins(m) {
+	if c.fixed && UsesFixedNode(m) {
 		n = c.node
 	}
 	if c.choose != nil && m.Op.Logged() {
@@ -61,19 +61,19 @@ func (c Confinement) OnlyNode(m *message.Message) (message.NodeID, error) {
 	return n, nil
 }
 
-// Pins reports whether a pin applies to a request. It does not apply to the lookups of names and tables that lead to a request,
-// because the node need not lead their companies too.
-func Pins(m *message.Message) bool {
+// UsesFixedNode reports whether a request goes to the fixed node. That excludes the lookups of names and tables that lead to a
+// request, because the node need not lead their companies too.
+func UsesFixedNode(m *message.Message) bool {
 	lookup := m.Company == 0 || m.Op == message.TAGS
 	return m.Op.Logged() || !lookup
 }
 
-// pinnedRetryDelay is how long AskPinned waits after a refusal that the same node can lift.
-const pinnedRetryDelay = 20 * time.Millisecond
+// fixedNodeRetryDelay is how long AskFixedNode waits after a refusal that the same node can lift.
+const fixedNodeRetryDelay = 20 * time.Millisecond
 
-// AskPinned is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error explains
-// that. sent is whether the request may have been applied.
-func AskPinned(
+// AskFixedNode is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error
+// explains that. sent is whether the request may have been applied.
+func AskFixedNode(
 	ctx context.Context,
 	c Caller,
 	n message.NodeID,
@@ -98,7 +98,7 @@ func AskPinned(
 		case err != nil:
 			return nil, false, message.Errorf(message.Unavailable, "node %s is unreachable; %s", n, outcome)
 		case isTemporary(m, a):
-			if !wait.Sleep(ctx, pinnedRetryDelay) {
+			if !wait.Sleep(ctx, fixedNodeRetryDelay) {
 				return nil, false, message.Errorf(message.Timeout, "node %s could not serve the request in time (%s); %s", n, a.Status, outcome)
 			}
 		case a.Status == message.Retry && m.Op.Logged():
