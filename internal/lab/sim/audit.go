@@ -15,13 +15,14 @@ func (w *world) addAllocation(h *allocation) {
 		if x.freeRequested {
 			continue
 		}
-		if h.at < x.at+message.Addr(x.size) && x.at < h.at+message.Addr(h.size) {
+		if overlap(h.at, h.size, x.at, x.size) {
 			w.fail("SIM3", h.name, "%d bytes at %s of %s overlap %d bytes at %s of %s", h.size, h.at, h.name, x.size, x.at, x.name)
 		}
 		for _, b := range h.blocks {
 			for _, y := range x.blocks {
-				if b.Company == y.Company && b.Behind < y.Behind+message.Addr(y.Size) && y.Behind < b.Behind+message.Addr(b.Size) {
-					w.fail("SIM3", h.name, "%d bytes at %s of %s share storage with %d bytes at %s of %s", b.Size, b.Behind, h.name, y.Size, y.Behind, x.name)
+				if b.Company == y.Company && overlap(b.Behind, b.Size, y.Behind, y.Size) {
+					w.fail("SIM3", h.name, "%d bytes at %s of %s share storage with %d bytes at %s of %s",
+						b.Size, b.Behind, h.name, y.Size, y.Behind, x.name)
 				}
 			}
 		}
@@ -36,11 +37,13 @@ func (w *world) audit() {
 		if !w.drain() { // abandoned edits may still arrive
 			return
 		}
-		if w.doc.healed = w.now; !w.settle("delivering the document to devices") {
+		w.doc.healed = w.now
+		if !w.settle("delivering the document to devices") {
 			return
 		}
 		w.doc.checkFinal()
 	}
+
 	final := map[*cell]uint64{}
 	for _, x := range w.shared {
 		c.cell(x, record{about: x.name, kind: opRead}, finishTimeout/2)
@@ -56,30 +59,37 @@ func (w *world) audit() {
 		}
 	}
 	w.checkCounters(final)
+
 	if w.faults&Bank != 0 {
 		d := &bankTxn{c: c}
 		d.readAll()
-		if d.start(finishTimeout / 2); !w.settle("the final read of the accounts") {
+		d.start(finishTimeout / 2)
+		if !w.settle("the final read of the accounts") {
 			return
 		}
-		if w.closeBank(c); !w.settle("closing the bank") {
+		w.closeBank(c)
+		if !w.settle("closing the bank") {
 			return
 		}
 	}
+
 	if w.faults&Edits != 0 {
 		if !w.drain() {
 			return
 		}
-		if w.checkEdits(c); !w.settle("the final read of the documents") {
+		w.checkEdits(c)
+		if !w.settle("the final read of the documents") {
 			return
 		}
 	}
+
 	if w.faults&Documents != 0 {
 		c.dropKeys(w.doc.company, c.begin(nil), documentKey, []byte(reserveKey))
 		if !w.settle("removing the document") {
 			return
 		}
 	}
+
 	w.checkCachedWrites()
 	for _, h := range w.heldAllocations() {
 		for which := range h.edges {
@@ -89,6 +99,7 @@ func (w *world) audit() {
 			}
 		}
 	}
+
 	w.checkSameState()
 	w.freeAll(c)
 }
@@ -115,13 +126,15 @@ func (w *world) freeAll(c *client) {
 	if !w.drain() {
 		return
 	}
+
 	lost := slices.Clone(w.lostMallocs)
 	for _, x := range w.liveExtents() {
 		h := w.allocationAt(x)
 		if h == nil {
 			i := slices.IndexFunc(lost, func(l *allocation) bool { return l.size == x.Size })
 			if i < 0 {
-				w.fail("SIM5", w.companyName(x.HomeCompany), "%d bytes at %s are allocated, but no client holds them, and no unanswered malloc has that size", x.Size, x.Address)
+				w.fail("SIM5", w.companyName(x.HomeCompany),
+					"%d bytes at %s are allocated, but no client holds them, and no unanswered malloc has that size", x.Size, x.Address)
 				return
 			}
 			lost = slices.Delete(lost, i, i+1)
@@ -130,11 +143,13 @@ func (w *world) freeAll(c *client) {
 			w.fail("SIM5", h.name, "%s at %s has %d bytes, but %d were requested", h.name, h.at, x.Size, h.size)
 			return
 		}
+
 		c.free(h, finishTimeout/2, c.begin(nil))
 		if !w.settle("freeing all allocations") {
 			return
 		}
 	}
+
 	for _, h := range w.allocations {
 		if !h.freeRequested {
 			w.fail("SIM5", h.name, "%s at %s is held by a client, but is not allocated", h.name, h.at)
@@ -152,7 +167,7 @@ func (w *world) liveExtents() (all []company.Extent) {
 					all = append(all, x)
 				}
 			}
-			break
+			break // all replicas are equal, so one is enough
 		}
 	}
 	return all
@@ -162,7 +177,12 @@ func (w *world) liveExtents() (all []company.Extent) {
 func (w *world) allocationAt(x company.Extent) *allocation {
 	var found *allocation
 	for _, h := range w.allocations {
-		if h.at == x.Address && !h.freed && (!h.freeRequested || found == nil && h.size == x.Size) {
+		if h.at != x.Address || h.freed {
+			continue
+		}
+		held := !h.freeRequested
+		firstOfSameSize := found == nil && h.size == x.Size
+		if held || firstOfSameSize {
 			found = h
 		}
 	}
@@ -176,6 +196,7 @@ func (w *world) checkSameState() {
 		for o := range g.replicas {
 			var b bytes.Buffer
 			_, _ = o.state().WriteTo(&b) // a bytes.Buffer does not fail
+
 			verify := o.heap.Verify
 			if g.id == 0 {
 				verify = o.dir.Check
@@ -186,7 +207,8 @@ func (w *world) checkSameState() {
 			case first == nil:
 				first = b.Bytes()
 			case !bytes.Equal(first, b.Bytes()):
-				w.fail("SIM4", "", "node %s differs from the previous owner in its state of company %s after entry %d", o.n.id, g.id, o.applied)
+				w.fail("SIM4", "", "node %s differs from the previous owner in its state of company %s after entry %d",
+					o.n.id, g.id, o.applied)
 			}
 		}
 	}
@@ -199,7 +221,8 @@ func (w *world) checkEmpty() {
 		first := ""
 		for o := range g.replicas {
 			if s := o.heap.Status(); s.Used != 0 || s.Count != 0 || len(o.heap.Extents(0, 1)) > 0 {
-				w.fail("SIM5", w.companyName(g.id), "everything was freed, but node %s still has %d bytes in %d allocations of company %s", o.n.id, s.Used, s.Count, g.id)
+				w.fail("SIM5", w.companyName(g.id), "everything was freed, but node %s still has %d bytes in %d allocations of company %s",
+					o.n.id, s.Used, s.Count, g.id)
 			}
 			if err := o.heap.Verify(); err != nil {
 				w.fail("SIM4", "", "company %s on node %s: %v", g.id, o.n.id, err)
@@ -207,9 +230,12 @@ func (w *world) checkEmpty() {
 			if n := len(o.heap.AllLeases()); n > 0 {
 				w.fail("SIM5", w.companyName(g.id), "everything was freed, but company %s still has %d leases", g.id, n)
 			}
+
 			summary := o.heap.String()
-			if first = cmp.Or(first, summary); summary != first {
-				w.fail("SIM4", "", "node %s differs from the previous owner in its reported status of company %s after entry %d", o.n.id, g.id, o.applied)
+			first = cmp.Or(first, summary)
+			if summary != first {
+				w.fail("SIM4", "", "node %s differs from the previous owner in its reported status of company %s after entry %d",
+					o.n.id, g.id, o.applied)
 			}
 		}
 	}

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"dmalloc/internal/lab/history"
@@ -16,8 +15,8 @@ import (
 type bank struct {
 	accounts []*account
 	history  []history.LedgerTxn
-	unknown  int // transactions with an unknown outcome
-	begun    int
+	unknown  int      // transactions with an unknown outcome
+	begun    int      // transactions started
 	last     struct { // the last transfer
 		from, to int
 		n        uint64
@@ -27,9 +26,9 @@ type bank struct {
 
 // account is a balance, stored in a word at an address or in the value of a key.
 type account struct {
-	number  int
+	number  int // its index in bank.accounts
 	company message.CompanyID
-	at      message.Addr
+	at      message.Addr // of a word; 0 if the account is a key
 	key     []byte
 }
 
@@ -44,12 +43,14 @@ const (
 // openBank creates the accounts, before the faults start and before other allocations take the space.
 func (w *world) openBank() bool {
 	w.bank = &bank{txns: map[message.Txn]bool{}}
-	w.bank.last.to, w.bank.last.n = 1, 1
+	w.bank.last.to = 1
+	w.bank.last.n = 1
 	if w.faults&Bank == 0 {
 		return true
 	}
+
 	s := w.newSession("the bank's setup client")
-	open := len(w.plan.Companies) - 1
+	pending := len(w.plan.Companies) - 1 // company 0 is the directory
 	for id := message.CompanyID(1); int(id) < len(w.plan.Companies); id++ {
 		m := message.New(message.MALLOC)
 		m.Size = 8
@@ -58,16 +59,17 @@ func (w *world) openBank() bool {
 			word := &account{number: len(w.bank.accounts), company: id, at: a.Address}
 			key := &account{number: word.number + 1, company: id, key: []byte{'k', byte(id)}}
 			w.bank.accounts = append(w.bank.accounts, word, key)
-			first := withItems(message.CHANGE, word.set(0, initialBalance), key.set(0, initialBalance))
-			s.do(id, first, noTimeout, func(a *message.Message, _ bool) {
+
+			deposit := withItems(message.CHANGE, word.set(0, initialBalance), key.set(0, initialBalance))
+			s.do(id, deposit, noTimeout, func(a *message.Message, _ bool) {
 				if a.Status != message.Done {
 					w.fail("SIM9", aboutBank, "cannot open the accounts in company %s: %s", id, a.Text)
 				}
-				open--
+				pending--
 			})
 		})
 	}
-	return w.run(func() bool { return open == 0 })
+	return w.run(func() bool { return pending == 0 })
 }
 
 // closeBank removes the keys. The words are freed with the other allocations.
@@ -79,22 +81,24 @@ func (w *world) closeBank(c *client) {
 	}
 }
 
-// set returns the item that adds delta to an account whose balance was had. A word is incremented regardless of its value.
-func (x *account) set(had, delta uint64) message.Item {
+// set returns the item that adds delta to an account that was read with the given balance. A word is incremented regardless of
+// its value.
+func (x *account) set(balance, delta uint64) message.Item {
 	if x.at != 0 {
 		return message.Item{Kind: message.AddWord, Address: x.at, Value: delta}
 	}
-	return message.Item{Kind: message.SetKey, Key: x.key, Data: binary.LittleEndian.AppendUint64(nil, had+delta)}
+	return message.Item{Kind: message.SetKey, Key: x.key, Data: encodeWord(balance + delta)}
 }
 
 // check returns the item that verifies that an account is unchanged since it was read.
-func (x *account) check(had, version uint64) message.Item {
+func (x *account) check(balance, version uint64) message.Item {
 	if x.at != 0 {
-		return message.Item{Kind: message.CheckBytes, Address: x.at, Size: 8, Data: binary.LittleEndian.AppendUint64(nil, had)}
+		return message.Item{Kind: message.CheckBytes, Address: x.at, Size: 8, Data: encodeWord(balance)}
 	}
 	return message.Item{Kind: message.CheckKey, Key: x.key, Value: version}
 }
 
+// read returns the request that reads the account's balance.
 func (x *account) read() *message.Message {
 	if x.at != 0 {
 		m := readWord()
@@ -110,7 +114,11 @@ func (b *bank) concerns(m *message.Message) bool {
 	case message.CHANGE, message.PREPARE, message.COMMITPREPARED, message.LOOK, message.GET:
 		return true
 	}
-	return b.txns[m.Txn] || m.Op == message.READ && slices.ContainsFunc(b.accounts, func(x *account) bool { return x.at != 0 && x.at == m.Address })
+	if b.txns[m.Txn] {
+		return true
+	}
+	isTarget := func(x *account) bool { return x.at != 0 && x.at == m.Address }
+	return m.Op == message.READ && slices.ContainsFunc(b.accounts, isTarget)
 }
 
 // checkBank checks that the transactions are strictly serializable (SIM15).

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -17,10 +16,10 @@ type cell struct {
 	which     int // 0 for the allocation's first 8 bytes, 1 for its last
 	counter   bool
 	company   message.CompanyID
-	at        message.Addr // the address within its company
-	txn       message.Txn  // set if it is in a part of a spanning allocation
-	block     cache.Extent // the block that contains it
-	leaseNode message.NodeID
+	at        message.Addr   // the address within its company
+	txn       message.Txn    // set if it is in a part of a spanning allocation
+	block     cache.Extent   // the block that contains it
+	leaseNode message.NodeID // the node that was last asked to lease it
 
 	uses, unknown     int    // operations, and those with an unknown outcome
 	added, maybeAdded uint64 // sums of the acknowledged adds, and of those with an unknown outcome
@@ -40,6 +39,7 @@ func (w *world) allocateShared() bool {
 			return false
 		}
 	}
+
 	for i, x := range w.shared {
 		x.locate()
 		x.name = fmt.Sprintf("word %d", i+1)
@@ -57,7 +57,8 @@ func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 			w.after(20, func() { w.allocateSharedOne(c, i, size) })
 			return
 		}
-		h.name, h.shared = fmt.Sprintf("shared allocation %d", i+1), true
+		h.name = fmt.Sprintf("shared allocation %d", i+1)
+		h.shared = true
 		w.addAllocation(h)
 		w.shared = append(w.shared, &cell{h: h, counter: i == 0})
 		if i == 2 { // the spanning allocation has a cell at each end
@@ -70,7 +71,11 @@ func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 func (x *cell) locate() {
 	var m *message.Message
 	x.company, m = x.h.bytesAt(x.which, message.READ)
-	x.at, x.txn, x.leaseNode, x.ends = m.Address, m.Txn, message.NoNode, map[uint64]uint64{}
+	x.at = m.Address
+	x.txn = m.Txn
+	x.leaseNode = message.NoNode
+	x.ends = map[uint64]uint64{}
+
 	b := x.h.blocks[0]
 	x.block = cache.Extent{Address: x.h.at, Size: b.Size}
 	if m.Flags&message.PartOf != 0 {
@@ -85,21 +90,27 @@ const (
 	maxUnknown = 6
 )
 
+// useCell performs a random operation on a shared cell. If the cell has reached its limits, the client uses its own memory instead.
 func (c *client) useCell(x *cell) {
 	w := c.w
 	if x.uses >= maxUses || x.unknown >= maxUnknown {
 		c.useOwn()
 		return
 	}
+
 	r := record{about: x.name, kind: opRead}
-	switch d := w.rng.IntN(6); {
-	case d < 2:
+	switch roll := w.rng.IntN(6); {
+	case roll < 2: // a read
 	case x.counter:
-		r.kind, r.in = opAdd, 1+w.rng.Uint64N(99)
-	case d < 5:
-		r.kind, r.in = opWrite, w.newValue()
+		r.kind = opAdd
+		r.in = 1 + w.rng.Uint64N(99)
+	case roll < 5:
+		r.kind = opWrite
+		r.in = w.newValue()
 	default:
-		r.kind, r.in, r.old = opSwap, w.newValue(), x.recent(w)
+		r.kind = opSwap
+		r.in = w.newValue()
+		r.old = x.recent(w)
 	}
 	c.cell(x, r, c.timeout())
 }
@@ -127,15 +138,17 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 	company, m := x.h.bytesAt(x.which, cellOps[r.kind])
 	switch r.kind {
 	case opWrite:
-		m.Data = binary.LittleEndian.AppendUint64(nil, r.in)
+		m.Data = encodeWord(r.in)
 	case opSwap:
 		message.Set(m, message.CASRequest{Old: r.old, New: r.in})
 	case opAdd:
-		m.Size, m.Value = 0, r.in
+		m.Size = 0
+		m.Value = r.in
 	}
+
 	r.call = w.stamp()
 	x.uses++
-	open := func() {
+	recordUnknown := func() {
 		if r.kind != opRead {
 			x.unknown++
 			w.addRecord(r)
@@ -144,19 +157,22 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 			x.maybeAdded += r.in
 		}
 	}
-	end := c.begin(open)
+	end := c.begin(recordUnknown)
+
 	w.say(x.name, "%s begins: %s", c.name, r.describe())
 	c.s.doViaHolder(x, company, m, timeout, func(a *message.Message, sent bool) {
 		switch {
-		case a == nil && !sent:
+		case a == nil && !sent: // it certainly had no effect
 		case a == nil:
 			w.unknown++
 			w.say(x.name, "%s gives up: %s", c.name, r.describe())
-			open()
+			recordUnknown()
 		case a.Status != message.Done:
 			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.describe(), a.Status, a.Text)
 		default:
-			r.ret, r.out, r.yes = w.stamp(), a.WordReply().Old, a.WordReply().Changed
+			r.ret = w.stamp()
+			r.out = a.WordReply().Old
+			r.swapped = a.WordReply().Changed
 			if r.kind == opRead {
 				r.out = decodeWord(a.Data)
 			}

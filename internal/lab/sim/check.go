@@ -26,10 +26,11 @@ const (
 type record struct {
 	about     string // the word, counter or register
 	kind      opKind
-	old, in   uint64
+	old       uint64 // the value that a swap expects
+	in        uint64 // the value written or added
 	out       uint64 // the value read; for swaps and adds, the previous value
-	yes       bool   // the swap succeeded
-	call, ret int64  // ret 0: never returned
+	swapped   bool   // the swap succeeded
+	call, ret int64  // stamps; ret is 0 if the operation never returned
 }
 
 func (r record) describe() string {
@@ -50,7 +51,7 @@ func (r record) String() string {
 	switch {
 	case r.ret == 0:
 		return r.describe() + " (outcome unknown)"
-	case r.kind == opWrite, r.kind == opRevert, r.kind == opSwap && r.yes:
+	case r.kind == opWrite, r.kind == opRevert, r.kind == opSwap && r.swapped:
 		return r.describe() + ", done"
 	}
 	return fmt.Sprintf("%s, which held %d", r.describe(), r.out)
@@ -58,10 +59,26 @@ func (r record) String() string {
 
 func (w *world) addRecord(r record) { w.history = append(w.history, r) }
 
-var actions = [...]history.Action{opRead: history.Read, opWrite: history.Write, opSwap: history.Swap, opAdd: history.Add, opRevert: history.Write}
+var actions = [...]history.Action{
+	opRead:   history.Read,
+	opWrite:  history.Write,
+	opSwap:   history.Swap,
+	opAdd:    history.Add,
+	opRevert: history.Write,
+}
 
+// op converts the record for package history.
 func (r *record) op() history.Op {
-	return history.Op{Do: actions[r.kind], Old: r.old, Arg: r.in, Got: r.out, Swapped: r.yes, Call: r.call, Return: returnStamp(r.ret), Unknown: r.ret == 0}
+	return history.Op{
+		Do:      actions[r.kind],
+		Old:     r.old,
+		Arg:     r.in,
+		Got:     r.out,
+		Swapped: r.swapped,
+		Call:    r.call,
+		Return:  returnStamp(r.ret),
+		Unknown: r.ret == 0,
+	}
 }
 
 // returnStamp converts a return time, which is 0 if the operation never returned, to a stamp for package history.
@@ -80,7 +97,7 @@ func (w *world) checkLinearizable() {
 	for _, name := range slices.Sorted(maps.Keys(parts)) {
 		if got := history.CheckCell(parts[name], checkTimeout); got != history.Legal {
 			check := "SIM2"
-			if name[0] == 'r' {
+			if name[0] == 'r' { // "register ..."
 				check = "SIM1"
 			}
 			w.fail(check, name, "the %d operations on %s are not linearizable: %s", len(parts[name]), name, got)
@@ -92,7 +109,8 @@ func (w *world) checkLinearizable() {
 func (w *world) checkCounters(final map[*cell]uint64) {
 	for _, x := range w.shared {
 		if got := final[x]; x.counter && (got < x.added || got > x.added+x.maybeAdded) {
-			w.fail("SIM6", x.name, "%s is %d, but acknowledged adds total %d, and adds with unknown outcome at most %d more", x.name, got, x.added, x.maybeAdded)
+			w.fail("SIM6", x.name, "%s is %d, but acknowledged adds total %d, and adds with unknown outcome at most %d more",
+				x.name, got, x.added, x.maybeAdded)
 		}
 	}
 }

@@ -11,7 +11,7 @@ func TestLinearizabilityCheck(t *testing.T) {
 		return record{kind: opAdd, in: n, out: before, call: call, ret: ret}
 	}
 	swap := func(old, next, before uint64, call, ret int64) record {
-		return record{kind: opSwap, old: old, in: next, out: before, yes: old == before, call: call, ret: ret}
+		return record{kind: opSwap, old: old, in: next, out: before, swapped: old == before, call: call, ret: ret}
 	}
 	for _, c := range []struct {
 		name string

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -25,6 +24,7 @@ type client struct {
 	leased     *cell // the cell that the client last had a node lease
 }
 
+// newClient adds a client that will perform ops operations once it is started with workSoon.
 func (w *world) newClient(name string, ops int) *client {
 	c := &client{w: w, name: name, left: ops, s: w.newUser(name), freeSpace: make([]uint64, len(w.groups))}
 	for i := range min(len(c.freeSpace), len(w.plan.Companies)) - 1 {
@@ -34,6 +34,7 @@ func (w *world) newClient(name string, ops int) *client {
 	return c
 }
 
+// newUser returns a session whose requests are checked for SIM13.
 func (w *world) newUser(name string) *session {
 	s := w.newSession(name)
 	s.user = true
@@ -48,8 +49,10 @@ func (c *client) die() {
 		c.w.unknown++
 		c.abandon()
 	}
+
 	c.w.say("", "%s crashes and restarts", c.name)
-	c.busy, c.abandon = false, nil
+	c.busy = false
+	c.abandon = nil
 	c.s = c.w.newUser(c.name)
 	c.workSoon()
 }
@@ -72,16 +75,19 @@ func (c *client) workSoon() {
 func (c *client) begin(abandon func()) (end func()) {
 	s := c.s
 	c.w.ops++
-	c.busy, c.abandon = true, abandon
+	c.busy = true
+	c.abandon = abandon
 	return func() {
 		if c.s != s {
 			return
 		}
-		c.busy, c.abandon = false, nil
+		c.busy = false
+		c.abandon = nil
 		c.workSoon()
 	}
 }
 
+// timeout chooses the timeout of an operation.
 func (c *client) timeout() int64 {
 	if c.w.faultFree {
 		return finishTimeout / 2
@@ -94,7 +100,8 @@ func (c *client) timeout() int64 {
 
 // work starts one random operation.
 func (c *client) work() {
-	switch w := c.w; {
+	w := c.w
+	switch {
 	case w.has(Leases) && c.focus > 0:
 		c.focus--
 		c.useCell(c.leased)
@@ -105,19 +112,26 @@ func (c *client) work() {
 	case w.has(Edits) && w.oneIn(4):
 		c.useEdits()
 	default:
-		switch d := w.rng.IntN(10); {
-		case w.has(Wide) && d%2 == 0:
-			c.useOwn()
-		case d < 4 && len(w.shared) > 0:
-			c.useCell(w.shared[w.rng.IntN(len(w.shared))])
-		case d < 7:
-			c.useOwn()
-		default:
-			c.useRegister()
-		}
+		c.useMemoryOrRegister()
 	}
 }
 
+// useMemoryOrRegister starts an operation on a shared cell, on the client's own memory, or on a register.
+func (c *client) useMemoryOrRegister() {
+	w := c.w
+	switch roll := w.rng.IntN(10); {
+	case w.has(Wide) && roll%2 == 0:
+		c.useOwn()
+	case roll < 4 && len(w.shared) > 0:
+		c.useCell(w.shared[w.rng.IntN(len(w.shared))])
+	case roll < 7:
+		c.useOwn()
+	default:
+		c.useRegister()
+	}
+}
+
+// useRegister reads or writes a random register.
 func (c *client) useRegister() {
 	w := c.w
 	id := registerAt(w.rng.IntN(numRegisters))
@@ -133,25 +147,30 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	w := c.w
 	r := record{about: id.String(), kind: opRead, call: w.stamp()}
 	if value != 0 {
-		r.kind, r.in = opWrite, value
+		r.kind = opWrite
+		r.in = value
 	}
+
 	var run *quorumRun
-	lost := func() {
+	recordUnknown := func() {
+		// A write can take effect only once it has chosen its tag.
 		if run != nil && run.op.Chosen() && r.kind == opWrite {
 			w.addRecord(r)
 		}
 	}
-	end := c.begin(lost)
+	end := c.begin(recordUnknown)
+
 	w.say(r.about, "%s begins: %s", c.name, r.describe())
 	run = c.s.runRegister(id, value, timeout, func(out uint64, ok bool) {
 		if ok {
-			r.ret, r.out = w.stamp(), out
+			r.ret = w.stamp()
+			r.out = out
 			w.addRecord(r)
 			w.say(r.about, "%s completes: %s", c.name, r)
 		} else {
 			w.unknown++
 			w.say(r.about, "%s gives up: %s", c.name, r.describe())
-			lost()
+			recordUnknown()
 		}
 		end()
 	})
@@ -166,34 +185,40 @@ func (c *client) useOwn() {
 			return
 		}
 	}
-	if len(c.held) == 0 || len(c.held) < 4 && w.oneIn(3) {
+
+	wantsAnother := len(c.held) == 0 || (len(c.held) < 4 && w.oneIn(3))
+	if wantsAnother {
 		c.allocate(c.chooseSize())
 		return
 	}
+
 	h := c.held[w.rng.IntN(len(c.held))]
-	switch d := w.rng.IntN(5); {
+	switch roll := w.rng.IntN(5); {
 	case w.has(Wide) && w.oneIn(2):
 		c.freeOwn(h)
-	case d < 2:
+	case roll < 2:
 		c.writeEdge(h, w.rng.IntN(2))
-	case d < 4:
+	case roll < 4:
 		c.readEdge(h, w.rng.IntN(2), c.timeout())
 	default:
 		c.freeOwn(h)
 	}
 }
 
+// chooseSize returns a size that is small, a few pages, or too large for any one company.
 func (c *client) chooseSize() uint64 {
 	w := c.w
-	switch d := w.rng.IntN(10); {
-	case w.has(Wide) && d < 5:
-	case d < 5:
+	switch roll := w.rng.IntN(10); {
+	case w.has(Wide) && roll < 5: // a spanning allocation instead of a small one
+	case roll < 5:
 		return 16 + w.rng.Uint64N(300)
-	case d < 7:
+	case roll < 7:
 		return message.PageSize * (1 + w.rng.Uint64N(3))
 	}
+
 	// Exceed every company's estimated free space, so that the allocation must span companies.
-	return slices.Max(c.freeSpace)/message.PageSize*message.PageSize + message.PageSize*(1+w.rng.Uint64N(3)) - 40
+	pages := slices.Max(c.freeSpace)/message.PageSize + 1 + w.rng.Uint64N(3)
+	return pages*message.PageSize - 40
 }
 
 func (c *client) allocate(size uint64) {
@@ -201,6 +226,7 @@ func (c *client) allocate(size uint64) {
 	c.allocCount++
 	name := fmt.Sprintf("%s's allocation %d", c.name, c.allocCount)
 	w.say(name, "%s requests %d bytes", c.name, size)
+
 	end := c.begin(func() { w.lostMallocs = append(w.lostMallocs, &allocation{size: size}) })
 	c.malloc(size, c.timeout(), func(h *allocation) {
 		if h != nil {
@@ -231,9 +257,11 @@ func (h *allocation) bytesAt(which int, op message.Op) (message.CompanyID, *mess
 		m.Address = h.addressOf(which)
 		return home, m
 	}
+
 	last := h.blocks[len(h.blocks)-1]
 	m.Flags |= message.PartOf
-	m.Txn, m.Address = h.txn, last.Behind+message.Addr((last.Size-8)&^7)
+	m.Txn = h.txn
+	m.Address = last.Behind + message.Addr(lastWordOffset(last))
 	return last.Company, m
 }
 
@@ -243,8 +271,11 @@ func (h *allocation) addressOf(which int) message.Addr {
 		return h.at
 	}
 	last := h.blocks[len(h.blocks)-1]
-	return h.at + message.Addr(h.size-last.Size+(last.Size-8)&^7)
+	return h.at + message.Addr(h.size-last.Size+lastWordOffset(last))
 }
+
+// lastWordOffset returns the offset of the last aligned word that fits in a block.
+func lastWordOffset(b message.Block) uint64 { return (b.Size - 8) &^ 7 }
 
 // access reads or writes 8 bytes at an address. It routes the request by the client's cached block lists, and follows redirects.
 func (c *client) access(a message.Addr, request message.Message, timeout int64, try int, end func(*message.Message)) {
@@ -254,16 +285,18 @@ func (c *client) access(a message.Addr, request message.Message, timeout int64, 
 		p.Backing = a
 		p.Company, _ = a.Company()
 	}
-	if ok && p.Left < 8 {
+	if ok && p.Left < 8 { // the word would cross the end of the block, so the cached list is stale
 		s.spans.Forget(a)
 		c.access(a, request, timeout, try+1, end)
 		return
 	}
+
 	m := new(request)
 	p.Address(m)
 	until := c.w.now + timeout
 	s.do(p.Company, m, timeout, func(answer *message.Message, _ bool) {
-		if answer != nil && c.learnPlacement(a, p, answer) && try < 4 {
+		redirected := answer != nil && c.learnPlacement(a, p, answer)
+		if redirected && try < 4 {
 			c.w.count(statRedirected)
 			c.access(a, request, until-c.w.now, try+1, end)
 			return
@@ -272,29 +305,40 @@ func (c *client) access(a message.Addr, request message.Message, timeout int64, 
 	})
 }
 
+// learnPlacement updates the cached block lists from a reply, and reports whether the request must be sent again.
 func (c *client) learnPlacement(a message.Addr, p span.Place, answer *message.Message) (again bool) {
-	had := c.s.spans
+	old := c.s.spans
 	again = c.s.spans.Heard(a, p, answer)
-	if c.w.cfg.planted == staleBlockLists && answer.Status == message.Elsewhere && had.Len() > 0 {
-		c.s.spans = had
+	if c.w.cfg.planted == staleBlockLists && answer.Status == message.Elsewhere && old.Len() > 0 {
+		c.s.spans = old
 	}
 	return again
 }
 
+// writeEdge writes a new value to the first (which is 0) or last word of an allocation.
 func (c *client) writeEdge(h *allocation, which int) {
 	w := c.w
 	value := w.newValue()
 	write := message.New(message.WRITE)
-	write.Size, write.Data = 8, binary.LittleEndian.AppendUint64(nil, value)
+	write.Size = 8
+	write.Data = encodeWord(value)
+
 	e := &h.edges[which]
 	e.tried = append(e.tried, value)
-	maybe := func() { e.maybe = append(e.maybe, value) }
+	recordUnknown := func() { e.maybe = append(e.maybe, value) }
 	w.say(h.name, "%s writes %d to the %s of %s", c.name, value, edgeName(which), h.name)
-	c.accessEdge(h, which, write, c.timeout(), maybe, func([]byte) { e.value = value })
+	c.accessEdge(h, which, write, c.timeout(), recordUnknown, func([]byte) { e.value = value })
 }
 
 // accessEdge runs a read or write of an edge word. It calls done with the reply's data, or unknown if the client gets no reply.
-func (c *client) accessEdge(h *allocation, which int, m *message.Message, timeout int64, unknown func(), done func(data []byte)) {
+func (c *client) accessEdge(
+	h *allocation,
+	which int,
+	m *message.Message,
+	timeout int64,
+	unknown func(),
+	done func(data []byte),
+) {
 	end := c.begin(unknown)
 	c.access(h.addressOf(which), *m, timeout, 0, func(a *message.Message) {
 		switch {
@@ -318,9 +362,12 @@ func (c *client) readEdge(h *allocation, which int, timeout int64) {
 	w := c.w
 	e := &h.edges[which]
 	c.accessEdge(h, which, readWord(), timeout, func() {}, func(data []byte) {
-		if got := decodeWord(data); got != e.value && !slices.Contains(e.maybe, got) && !slices.Contains(w.lateWrites, got) {
-			w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but the last acknowledged write was %d and the writes with unknown outcome were %v", c.name, got, edgeName(which),
-				h.name, h.at, e.value, e.maybe)
+		got := decodeWord(data)
+		explained := got == e.value || slices.Contains(e.maybe, got) || slices.Contains(w.lateWrites, got)
+		if !explained {
+			w.fail("SIM7", h.name,
+				"%s read %d from the %s of %s at %s, but the last acknowledged write was %d and the writes with unknown outcome were %v",
+				c.name, got, edgeName(which), h.name, h.at, e.value, e.maybe)
 		}
 	})
 }
@@ -333,7 +380,8 @@ func readWord() *message.Message {
 
 // heldAllocations returns the unshared allocations that clients hold.
 func (w *world) heldAllocations() []*allocation {
-	return slices.DeleteFunc(slices.Clone(w.allocations), func(h *allocation) bool { return h.freeRequested || h.shared })
+	freedOrShared := func(h *allocation) bool { return h.freeRequested || h.shared }
+	return slices.DeleteFunc(slices.Clone(w.allocations), freedOrShared)
 }
 
 // visit reads an allocation that another client may hold, and may free concurrently.
@@ -341,8 +389,11 @@ func (c *client) visit(h *allocation, which int) {
 	w := c.w
 	w.say(h.name, "%s reads the %s of %s", c.name, edgeName(which), h.name)
 	c.accessEdge(h, which, readWord(), c.timeout(), func() {}, func(data []byte) {
-		if got := decodeWord(data); got != 0 && !slices.Contains(h.edges[which].tried, got) && !slices.Contains(w.lateWrites, got) {
-			w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but no client wrote that value there", c.name, got, edgeName(which), h.name, h.at)
+		got := decodeWord(data)
+		explained := got == 0 || slices.Contains(h.edges[which].tried, got) || slices.Contains(w.lateWrites, got)
+		if !explained {
+			w.fail("SIM7", h.name, "%s read %d from the %s of %s at %s, but no client wrote that value there",
+				c.name, got, edgeName(which), h.name, h.at)
 		}
 	})
 }

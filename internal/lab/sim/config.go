@@ -11,7 +11,8 @@ import (
 // Config selects a history. Equal configs produce identical histories, down to the last message.
 type Config struct {
 	Seed uint64
-	Salt uint64 // varies the random choices within the seed's scenario; Shrink needs it, because omitting anything shifts all later choices
+	// Salt varies the random choices within the seed's scenario. Shrink needs it, because omitting anything shifts all later choices.
+	Salt uint64
 
 	// For Clients and Ops, zero means that the seed chooses.
 	Clients int
@@ -81,6 +82,7 @@ const (
 
 const allFaults = faultsEnd - 1
 
+// faultNames has the name of each class, in the order of the constants.
 var faultNames = []string{"loss", "twice", "tail", "crash", "power", "pause", "cut", "disk", "elections", "deposed", "proposals", "lag",
 	"snapshots", "members", "death", "impatient", "near", "slow-sync",
 	"join", "leave", "replace", "leases", "write-back", "drift", "wide", "snap", "bank", "edits", "documents"}
@@ -107,7 +109,8 @@ func ParseFaults(s string) (Faults, error) {
 	for _, word := range strings.FieldsFunc(s, func(r rune) bool { return r == ' ' || r == ',' }) {
 		i := slices.Index(faultNames, word)
 		if i < 0 {
-			return 0, message.Errorf(message.InvalidArgument, "unknown fault class %s; choose from %s", message.Quote(word), strings.Join(faultNames, ", "))
+			return 0, message.Errorf(message.InvalidArgument, "unknown fault class %s; choose from %s",
+				message.Quote(word), strings.Join(faultNames, ", "))
 		}
 		f |= 1 << i
 	}
@@ -117,11 +120,11 @@ func ParseFaults(s string) (Faults, error) {
 // Result is the outcome of one history.
 type Result struct {
 	Config     Config
-	Operations int // started by clients
-	Unknown    int // operations that ended without a reply
-	Events     int // simulation events executed
-	Hash       uint64
-	Deeds      Stats
+	Operations int    // started by clients
+	Unknown    int    // operations that ended without a reply
+	Events     int    // simulation events executed
+	Hash       uint64 // of the trace; equal configs have equal hashes
+	Deeds      Stats  // how often each notable event occurred
 	Check      string // the violated invariant, "SIM1" to "SIM20", or "" if the history passes
 	Err        *message.Error
 	Story      []string // the event log, if the history failed or Config.Tell is set; for a failure, only the relevant lines
@@ -132,7 +135,8 @@ func (r Result) Failed() bool { return r.Err != nil }
 
 func (r Result) String() string {
 	if !r.Failed() {
-		return fmt.Sprintf("%s: %d operations, %d with unknown outcome, %d events, trace %016x", r.Config, r.Operations, r.Unknown, r.Events, r.Hash)
+		return fmt.Sprintf("%s: %d operations, %d with unknown outcome, %d events, trace %016x",
+			r.Config, r.Operations, r.Unknown, r.Events, r.Hash)
 	}
 	return fmt.Sprintf("%s: %s\n%s", r.Config, r.Err.Text, strings.Join(r.Story, "\n"))
 }

@@ -12,7 +12,7 @@ import (
 type device struct {
 	doc      *sharedDoc
 	name     string
-	interval int64
+	interval int64 // the average time between two steps
 	s        *session
 	copy     localCopy
 	saved    localCopy                 // the copy on disk, which survives a crash
@@ -24,21 +24,24 @@ type device struct {
 
 	board   watch.Board
 	watcher watch.Watcher
-	cursor  uint64
-	pollSeq int // identifies the current feed poll; replies to others are ignored
-	from    message.NodeID
-	rev     uint64 // the last revision that the watcher received
-	hash    string // that revision's hash
+	cursor  uint64         // the position in the change feed
+	pollSeq int            // identifies the current feed poll; replies to others are ignored
+	from    message.NodeID // the owner that it polls
+	rev     uint64         // the last revision that the watcher received
+	hash    string         // that revision's hash
 }
 
 // start starts or restarts the device from its saved copy.
 func (v *device) start() {
 	v.s = v.doc.w.newUser(v.name)
-	v.copy, v.sending, v.board = v.saved, false, watch.Board{}
+	v.copy = v.saved
+	v.sending = false
+	v.board = watch.Board{}
 	v.connect()
 	v.scheduleStep()
 }
 
+// die crashes the device, and restarts it at once.
 func (v *device) die() {
 	v.doc.w.count(statClientCrashed)
 	v.doc.w.say(aboutDocument, "%s crashes and restarts", v.name)
@@ -48,9 +51,9 @@ func (v *device) die() {
 }
 
 // after runs do after a delay, unless the device crashes or the workload stops first.
-func (v *device) after(after int64, do func()) {
+func (v *device) after(delay int64, do func()) {
 	s := v.s
-	v.doc.w.after(after, func() {
+	v.doc.w.after(delay, func() {
 		if v.s == s && !v.doc.stopped {
 			do()
 		}
@@ -68,28 +71,43 @@ func (v *device) step() {
 		v.after(20+v.idleDelay(), v.step)
 		return
 	}
+
 	v.change()
 	switch {
 	case w.has(Death) && w.oneIn(60):
 		v.die()
 		return
-	case v.online && (w.oneIn(40) || v.sending && w.oneIn(12)):
-		w.say(aboutDocument, "%s goes offline", v.name)
-		v.disconnect()
-		long := 50 + w.rng.Int64N(500)
-		if v.sending && v.doc.away == nil && w.oneIn(2) { // stay offline so long that the document forgets the edit
-			v.doc.away, long = v, faultsEndAt-w.now
-			if w.oneIn(3) {
-				for range 4 {
-					v.doc.editRapidly(w.newSession("a program"), document.HistoryLen/3)
-				}
-			}
-		}
-		v.after(long, v.connect)
+	case v.online && v.losesConnection():
+		v.goOffline()
 	default:
 		v.send()
 	}
 	v.scheduleStep()
+}
+
+// losesConnection decides at random whether the device goes offline. That is more likely while an edit is in flight.
+func (v *device) losesConnection() bool {
+	w := v.doc.w
+	return w.oneIn(40) || (v.sending && w.oneIn(12))
+}
+
+// goOffline disconnects the device, and schedules its return.
+func (v *device) goOffline() {
+	w := v.doc.w
+	w.say(aboutDocument, "%s goes offline", v.name)
+	v.disconnect()
+
+	duration := 50 + w.rng.Int64N(500)
+	if v.sending && v.doc.away == nil && w.oneIn(2) { // stay offline so long that the document forgets the edit
+		v.doc.away = v
+		duration = faultsEndAt - w.now
+		if w.oneIn(3) {
+			for range 4 {
+				v.doc.editRapidly(w.newSession("a program"), document.HistoryLen/3)
+			}
+		}
+	}
+	v.after(duration, v.connect)
 }
 
 // idleDelay returns the additional delay between steps when the device has nothing to send.
@@ -107,27 +125,28 @@ func (v *device) change() {
 	n := len(next.Entries)
 	e := document.Entry{ID: w.newID("e"), Sig: w.newID("s")}
 	at := w.rng.IntN(n + 1)
-	switch k := w.rng.IntN(12); {
-	case n == 0 || k < 4 && n < maxEntries:
+	switch roll := w.rng.IntN(12); {
+	case n == 0, roll < 4 && n < maxEntries:
 		next = next.InsertAt(at, e)
-	case k < 6:
+	case roll < 6:
 		next = next.Delete(next.Entries[at%n].ID)
-	case k < 7:
+	case roll < 7:
 		next = next.Move(next.Entries[at%n].ID, w.rng.IntN(n))
-	case k < 8:
+	case roll < 8:
 		next = next.SetNext(e.ID)
 	default:
 		e.ID = next.Entries[at%n].ID
 		next = next.Edit(e)
 	}
+
 	want := docText(next)
 	if want == docText(v.copy.shown()) {
 		return
 	}
 	v.copy = v.copy.edit(next)
 	v.saved = v.copy
-	if is := docText(v.copy.shown()); is != want {
-		w.fail("SIM20", aboutDocument, "%s should show %s after its edit, but shows %s", v.name, want, is)
+	if got := docText(v.copy.shown()); got != want {
+		w.fail("SIM20", aboutDocument, "%s should show %s after its edit, but shows %s", v.name, want, got)
 	}
 	w.say(aboutDocument, "%s has %s", v.name, want)
 }
@@ -137,17 +156,22 @@ func (v *device) send() {
 	if !v.online || v.sending {
 		return
 	}
+
 	w := v.doc.w
 	next, e := v.copy.send()
-	if v.copy = next; e == nil {
+	v.copy = next
+	if e == nil {
 		return
 	}
-	v.saved, v.sending = next, true
+	v.saved = next
+	v.sending = true
 	id := e.ID
-	if e.Of = documentID; v.unackedID == id && w.cfg.planted == editRenamed {
+	e.Of = documentID
+	if v.unackedID == id && w.cfg.planted == editRenamed {
 		e.ID = w.newID("g")
 	}
 	v.unackedID = id
+
 	m := editMessage(e)
 	w.say(aboutDocument, "%s sends edit %s, based on version %d", v.name, e.ID, e.Rev)
 	w.ops++
@@ -164,6 +188,7 @@ func (v *device) send() {
 			v.recoverReply(id, e.ID)
 			return
 		}
+
 		r, err := document.ParseReport(a.Data, e)
 		if err != nil {
 			w.fail("SIM9", aboutDocument, "cannot parse the reply to edit %s of %s: %v", e.ID, v.name, err)
@@ -189,10 +214,12 @@ func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 		}
 	}
 	if edit := v.doc.edits[sentID]; edit == nil || edit.version > rev {
-		w.fail("SIM18", aboutDocument, "edit %s of %s was acknowledged at version %d, but is missing from that version", sentID, v.name, rev)
+		w.fail("SIM18", aboutDocument, "edit %s of %s was acknowledged at version %d, but is missing from that version",
+			sentID, v.name, rev)
 	}
 	v.reported[sentID] = append(v.reported[sentID], r.Met...)
-	if v.copy = v.copy.answered(id, rev, r); v.copy.needsFullRead() {
+	v.copy = v.copy.answered(id, rev, r)
+	if v.copy.needsFullRead() {
 		v.read(nil)
 	}
 }
@@ -201,16 +228,19 @@ func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 func (v *device) recoverReply(id, sentID string) {
 	v.sending = true
 	v.s.do(v.doc.company, getKey(documentKey), backgroundTimeout, func(a *message.Message, _ bool) {
-		if v.sending = false; a == nil || a.Status != message.Done {
+		v.sending = false
+		if !succeeded(a) {
 			return
 		}
+
 		s, err := document.ParseStored(a.Data)
 		if err != nil {
 			v.doc.w.fail("SIM9", aboutDocument, "%s cannot read the document: %v", v.name, err)
 			return
 		}
 		v.doc.edits[sentID].unseen = nil
-		v.answered(id, sentID, a.ChangeReply().Version, &document.Report{Hash: document.Hash(&s.Document), Repeated: true})
+		report := &document.Report{Hash: document.Hash(&s.Document), Repeated: true}
+		v.answered(id, sentID, a.ChangeReply().Version, report)
 	})
 }
 
@@ -219,14 +249,17 @@ func (v *device) connect() {
 	if v.online {
 		return
 	}
-	v.online, v.cursor = true, 0
+	v.online = true
+	v.cursor = 0
 	v.watcher = watch.Watcher{}
 	v.rev = v.copy.rev()
 	v.hash = ""
 	if e := v.doc.at(v.rev); e != nil {
 		v.hash = e.hash
 	}
-	v.board.Join(&v.watcher, []watch.Seen{{Company: v.doc.company, Key: documentID, Name: documentID, Rev: v.rev, Hash: v.hash}})
+
+	seen := watch.Seen{Company: v.doc.company, Key: documentID, Name: documentID, Rev: v.rev, Hash: v.hash}
+	v.board.Join(&v.watcher, []watch.Seen{seen})
 	v.poll()
 }
 
@@ -247,17 +280,22 @@ func (v *device) poll() {
 	if known == nil || w.oneIn(5) {
 		known = w.directory().Company(v.doc.company)
 	}
-	if w.oneIn(4) || !slices.ContainsFunc(known.Owners, func(o message.Owner) bool { return o.Node == v.from }) {
+	isPolled := func(o message.Owner) bool { return o.Node == v.from }
+	if w.oneIn(4) || !slices.ContainsFunc(known.Owners, isPolled) {
 		v.from = known.Owners[w.rng.IntN(len(known.Owners))].Node
 	}
+
 	v.pollSeq++
-	q, cursor, from := v.pollSeq, v.cursor, v.from
+	seq := v.pollSeq
+	cursor := v.cursor
+	from := v.from
 	v.after(attemptTimeout, func() {
-		if v.pollSeq == q {
+		if v.pollSeq == seq {
 			v.from = message.NoNode
 			v.poll()
 		}
 	})
+
 	w.sendTo(from, func(n *node) {
 		o := w.groups[v.doc.company].ownerOn(n.id)
 		if o == nil || !o.up() || o.applied == 0 {
@@ -265,18 +303,20 @@ func (v *device) poll() {
 		}
 		rows, next, lost := o.feedSince(cursor)
 		w.transmit(func() {
-			if v.pollSeq != q {
+			if v.pollSeq != seq {
 				return
 			}
 			v.pollSeq++
-			if v.cursor = next; cursor == 0 || lost {
+			v.cursor = next
+			if cursor == 0 || lost {
 				v.board.Begin(v.doc.company, next)
 			} else {
 				v.board.Heard(v.doc.company, rows, next)
 			}
 			v.drive()
+
 			v.after(2+w.rng.Int64N(v.interval)+v.idleDelay(), func() {
-				if v.online && v.pollSeq == q+1 {
+				if v.online && v.pollSeq == seq+1 {
 					v.poll()
 				}
 			})
@@ -313,6 +353,7 @@ func (v *device) read(c *watch.Copy) {
 		default:
 			s, _ = watch.Read(a.GetReply().Version, a.Data)
 		}
+
 		switch {
 		case v.doc.w.failure != nil:
 		case c == nil && s != nil && !s.Gone:
@@ -354,20 +395,26 @@ func (v *device) check(k watch.Check) {
 
 // onEvent checks a watch event (SIM19) and passes it to the copy.
 func (v *device) onEvent(e *watch.Event) {
-	w, is := v.doc.w, v.doc.at(e.State.Rev)
+	w := v.doc.w
+	logged := v.doc.at(e.State.Rev)
 	switch {
 	case e.Kind == watch.Gone:
-		if first := v.doc.versions; len(first) > 0 && first[0].version <= e.State.Rev {
-			w.fail("SIM19", aboutDocument, "%s was notified that the document does not exist at version %d, but it has existed since version %d", v.name, e.State.Rev, first[0].version)
+		if versions := v.doc.versions; len(versions) > 0 && versions[0].version <= e.State.Rev {
+			w.fail("SIM19", aboutDocument,
+				"%s was notified that the document does not exist at version %d, but it has existed since version %d",
+				v.name, e.State.Rev, versions[0].version)
 		}
-	case is == nil || is.hash != e.Hash:
-		w.fail("SIM19", aboutDocument, "%s was notified of version %d with hash %s, which the document never had", v.name, e.State.Rev, e.Hash)
+	case logged == nil || logged.hash != e.Hash:
+		w.fail("SIM19", aboutDocument, "%s was notified of version %d with hash %s, which the document never had",
+			v.name, e.State.Rev, e.Hash)
 	case e.Kind != watch.Current && e.State.Rev <= v.rev:
 		w.fail("SIM19", aboutDocument, "%s was notified of version %d after version %d", v.name, e.State.Rev, v.rev)
 	}
+
 	w.count(statDeviceNotified)
 	w.say(aboutDocument, "%s is notified of version %d", v.name, e.State.Rev)
-	v.rev, v.hash = e.State.Rev, e.Hash
+	v.rev = e.State.Rev
+	v.hash = e.Hash
 	v.updateCopy(e)
 }
 
@@ -377,7 +424,10 @@ func (v *device) updateCopy(e *watch.Event) {
 	if e.State.Stored != nil && e.Kind != watch.Current {
 		s, _ = document.ParseStored(e.State.Stored) // the Board has already parsed it
 	}
-	if v.copy = v.copy.heard(e, s); v.copy.rev() == 0 && e.Kind != watch.Gone && v.online { // the copy has missed a change
+	v.copy = v.copy.heard(e, s)
+
+	missedChange := v.copy.rev() == 0 && e.Kind != watch.Gone
+	if missedChange && v.online {
 		v.disconnect()
 		v.connect()
 	}

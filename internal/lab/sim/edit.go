@@ -15,7 +15,7 @@ import (
 //	         └─ the same edit again, by another session, at any time
 type editWorkload struct {
 	docs  []*editedDoc
-	edits int
+	edits int // edits started in all documents; it numbers their IDs
 }
 
 // editedDoc is a document and the clients' knowledge of it.
@@ -36,6 +36,7 @@ type note struct {
 // maxEditsPerDoc is fewer edits than a document remembers, so that each can be resent at any time.
 const maxEditsPerDoc = document.HistoryLen - 4
 
+// openEdits chooses the key of each company's document. The first edit creates the document.
 func (w *world) openEdits() {
 	w.edits = &editWorkload{}
 	for id := message.CompanyID(1); int(id) < len(w.plan.Companies); id++ {
@@ -55,7 +56,8 @@ func (d *editWorkload) concerns(m *message.Message) bool {
 		return m.Data[0] == 'd'
 	case message.CHANGE:
 		items, err := message.ParseItems(m.Data)
-		return err == nil && slices.ContainsFunc(items, func(x message.Item) bool { return len(x.Key) > 0 && x.Key[0] == 'd' })
+		namesDocument := func(x message.Item) bool { return len(x.Key) > 0 && x.Key[0] == 'd' }
+		return err == nil && slices.ContainsFunc(items, namesDocument)
 	}
 	return false
 }
@@ -64,23 +66,28 @@ func (d *editWorkload) concerns(m *message.Message) bool {
 func (c *client) useEdits() {
 	w := c.w
 	p := w.edits.docs[w.rng.IntN(len(w.edits.docs))]
-	if p.edits++; p.edits > maxEditsPerDoc {
+	p.edits++
+	if p.edits > maxEditsPerDoc {
 		c.useOwn()
 		return
 	}
+
 	w.edits.edits++
 	e := &document.Edit{ID: fmt.Sprintf("g%d", w.edits.edits), Of: "d"}
 	var result *outcome
-	if i := slices.IndexFunc(p.notes, func(n *note) bool { return n.inserted == applied && n.removed == notApplied }); i >= 0 && w.oneIn(2) {
+	removable := func(n *note) bool { return n.inserted == applied && n.removed == notApplied }
+	if i := slices.IndexFunc(p.notes, removable); i >= 0 && w.oneIn(2) {
 		n := p.notes[i]
 		result = &n.removed
 		e.Changes = []document.Change{{Kind: document.Remove, Entry: document.Entry{ID: n.id}}}
 	} else {
 		n := &note{id: fmt.Sprintf("n%d", w.edits.edits)}
-		p.notes, result = append(p.notes, n), &n.inserted
+		p.notes = append(p.notes, n)
+		result = &n.inserted
 		e.Changes = []document.Change{{Kind: document.Insert, Entry: document.Entry{ID: n.id, Sig: "s"}}}
 	}
 	*result = maybeApplied
+
 	seen := p.version
 	end := c.begin(nil)
 	c.s.do(p.company, p.editMessage(e), c.timeout(), func(a *message.Message, _ bool) {
@@ -89,13 +96,15 @@ func (c *client) useEdits() {
 		} else if a.Status == message.Done {
 			*result = applied
 			if a.ChangeReply().Version <= seen {
-				w.fail("SIM16", aboutEdits, "edit %s created version %d, but a client had already seen version %d before the edit began", e.ID, a.ChangeReply().Version, seen)
+				w.fail("SIM16", aboutEdits, "edit %s created version %d, but a client had already seen version %d before the edit began",
+					e.ID, a.ChangeReply().Version, seen)
 			}
 			p.version = max(p.version, a.ChangeReply().Version)
 			w.count(statEdit)
 		}
 		end()
 	})
+
 	if w.oneIn(2) {
 		w.resendEdit(p, e)
 	}
@@ -109,7 +118,7 @@ func (w *world) resendEdit(p *editedDoc, e *document.Edit) {
 			again.ID += "'"
 		}
 		w.newSession("somebody").do(p.company, p.editMessage(&again), 1_000, func(a *message.Message, _ bool) {
-			if a == nil || a.Status != message.Done {
+			if !succeeded(a) {
 				return
 			}
 			if report, err := document.ParseReport(a.Data, &again); err != nil {
@@ -132,8 +141,9 @@ func (w *world) checkEdits(c *client) {
 	}
 }
 
+// checkEditedDoc compares the reply to a GET of a document with what the clients know about its notes.
 func (w *world) checkEditedDoc(p *editedDoc, a *message.Message) {
-	there := map[string]bool{}
+	present := map[string]bool{}
 	if a.GetReply().Version > 0 {
 		s, err := document.ParseStored(a.Data[:a.Size])
 		if err != nil {
@@ -141,19 +151,20 @@ func (w *world) checkEditedDoc(p *editedDoc, a *message.Message) {
 			return
 		}
 		for _, e := range s.Entries {
-			there[e.ID] = true
+			present[e.ID] = true
 		}
 	}
+
 	for _, n := range p.notes {
-		switch is := there[n.id]; {
-		case is && n.removed == applied:
+		switch {
+		case present[n.id] && n.removed == applied:
 			w.fail("SIM16", aboutEdits, "note %s was removed, but reappeared in the document in company %s", n.id, p.company)
-		case !is && n.inserted == applied && n.removed == notApplied:
+		case !present[n.id] && n.inserted == applied && n.removed == notApplied:
 			w.fail("SIM16", aboutEdits, "note %s was acknowledged, but is missing from the document in company %s", n.id, p.company)
 		}
-		delete(there, n.id)
+		delete(present, n.id)
 	}
-	if len(there) > 0 {
-		w.fail("SIM16", aboutEdits, "the document in company %s has %d notes that no client added", p.company, len(there))
+	if len(present) > 0 {
+		w.fail("SIM16", aboutEdits, "the document in company %s has %d notes that no client added", p.company, len(present))
 	}
 }

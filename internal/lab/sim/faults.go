@@ -13,32 +13,34 @@ func (w *world) injectFault() {
 		return
 	}
 	w.after(10+w.rng.Int64N(160), w.injectFault)
+
 	n := w.nodes[w.rng.IntN(len(w.nodes))]
-	long := 20 + w.rng.Int64N(400)
+	duration := 20 + w.rng.Int64N(400)
 	if w.faults&Replace != 0 && w.oneIn(4) {
-		long += 900
+		duration += 900 // enough for the node's replicas to be reassigned
 	}
+
 	switch w.rng.IntN(10) {
 	case 0:
 		if w.has(Crash) && n.up {
-			n.crash(long)
+			n.crash(duration)
 		}
 	case 1:
 		if w.has(Power) && w.oneIn(3) {
 			w.say("", "the power fails")
 			for _, n := range w.nodes {
 				if n.up {
-					n.crash(long + w.rng.Int64N(50))
+					n.crash(duration + w.rng.Int64N(50))
 				}
 			}
 		}
 	case 2:
 		if w.has(Pause) && n.up && !n.frozen {
-			n.freeze(long)
+			n.freeze(duration)
 		}
 	case 3:
 		if w.has(Cut) && n.up && !n.cutOff {
-			n.isolate(long)
+			n.isolate(duration)
 		}
 	case 4:
 		if w.has(Disk) && n.up && w.mayLoseDisk(n) {
@@ -57,21 +59,23 @@ func (w *world) injectFault() {
 		if w.has(Leave) {
 			w.removeNode(n)
 		}
-	default:
+	default: // 6 and 7
 		if w.has(Death) && w.oneIn(2) {
 			w.clients[w.rng.IntN(len(w.clients))].die()
 		}
 	}
 }
 
-func (n *node) crash(long int64) {
+// crash stops the node, and restarts it after the given time.
+func (n *node) crash(duration int64) {
 	w := n.w
-	w.trace(7, uint64(w.now), uint64(n.id))
+	w.trace(traceCrash, uint64(w.now), uint64(n.id))
 	w.say("", "node %s crashes", n.id)
 	n.stop()
-	w.after(long, n.inRun(n.revive))
+	w.after(duration, n.unlessRestarted(n.revive))
 }
 
+// revive starts a stopped node, unless it waits for the directory or has left the cluster.
 func (n *node) revive() {
 	if !n.up && !n.retiring && !n.admitted && !n.gone() {
 		n.w.say("", "node %s restarts", n.id)
@@ -79,10 +83,12 @@ func (n *node) revive() {
 	}
 }
 
-func (n *node) freeze(long int64) {
+// freeze pauses the node for the given time. Its events are deferred until it thaws.
+func (n *node) freeze(duration int64) {
 	n.w.say("", "node %s pauses", n.id)
-	n.frozen, n.frozenAt = true, n.w.now
-	n.w.after(long, n.inRun(n.thaw))
+	n.frozen = true
+	n.frozenAt = n.w.now
+	n.w.after(duration, n.unlessRestarted(n.thaw))
 }
 
 // thaw resumes a frozen node. Its deferred events run in random order, because timers and messages race.
@@ -96,6 +102,7 @@ func (n *node) thaw() {
 	if n.w.now-n.frozenAt > minStall {
 		n.stalls++
 	}
+
 	held := n.deferred
 	n.deferred = nil
 	n.w.rng.Shuffle(len(held), func(i, j int) { held[i], held[j] = held[j], held[i] })
@@ -104,10 +111,11 @@ func (n *node) thaw() {
 	}
 }
 
-func (n *node) isolate(long int64) {
+// isolate partitions the node from the other nodes for the given time.
+func (n *node) isolate(duration int64) {
 	n.w.say("", "node %s is partitioned from the others", n.id)
 	n.cutOff = true
-	n.w.after(long, n.rejoin)
+	n.w.after(duration, n.rejoin)
 }
 
 func (n *node) rejoin() {
@@ -120,7 +128,8 @@ func (n *node) rejoin() {
 // heal ends all faults.
 func (w *world) heal() {
 	w.say("", "all faults are healed")
-	w.faultFree, w.doc.healed = true, w.now
+	w.faultFree = true
+	w.doc.healed = w.now
 	for _, n := range w.nodes {
 		n.rejoin()
 		n.thaw()
@@ -135,14 +144,23 @@ func (w *world) mayLoseDisk(n *node) bool {
 		if o.lost {
 			continue
 		}
-		if live, all := o.g.voters(func(x *owner) bool { return !x.lost && x != o }); live <= all/2 {
+		keepsDisk := func(x *owner) bool { return !x.lost && x != o }
+		if live, all := o.g.voters(keepsDisk); live <= all/2 {
 			return false
 		}
 	}
-	// A company may be created before the directory knows of a lost disk, so it must tolerate one missing founder.
-	if n.gone() || w.faults&Join != 0 && (w.plan.Settings.Replicas < 3 || slices.ContainsFunc(w.nodes, func(x *node) bool { return x.retiring })) {
+	if n.gone() {
 		return false
 	}
+
+	// A company may be created before the directory knows of a lost disk, so it must tolerate one missing founder.
+	if w.faults&Join != 0 {
+		retiring := func(x *node) bool { return x.retiring }
+		if w.plan.Settings.Replicas < 3 || slices.ContainsFunc(w.nodes, retiring) {
+			return false
+		}
+	}
+
 	c := w.directory().Registers
 	for i := range numRegisters {
 		groups := w.replicasOf(c, registerAt(i))

@@ -13,7 +13,13 @@ import (
 func (o *owner) recordFeed(a *company.Applied) {
 	for _, k := range a.Keys {
 		if k.Key == documentID {
-			o.feed = append(o.feed, message.FeedRow{Key: []byte(k.Key), Index: o.applied, Version: k.Version, Before: k.Before, Edit: k.Edit})
+			o.feed = append(o.feed, message.FeedRow{
+				Key:     []byte(k.Key),
+				Index:   o.applied,
+				Version: k.Version,
+				Before:  k.Before,
+				Edit:    k.Edit,
+			})
 		}
 	}
 }
@@ -61,12 +67,17 @@ func (o *owner) acknowledgeEdit(q *request) {
 	if at < 0 {
 		return
 	}
-	is := o.heap.Read(getKey(items[at].Key))
-	if _, report, err := document.Merge(is.Data, is.GetReply().Version, items[at].Data); err == nil {
-		a := q.m.Answer(message.Done, "")
-		a.Data = report
-		message.Set(a, message.ChangeReply{Version: is.GetReply().Version + 1})
-		q.reply(a)
-		q.reply = func(*message.Message) {}
+
+	current := o.heap.Read(getKey(items[at].Key))
+	version := current.GetReply().Version
+	_, report, err := document.Merge(current.Data, version, items[at].Data)
+	if err != nil {
+		return
 	}
+
+	a := q.m.Answer(message.Done, "")
+	a.Data = report
+	message.Set(a, message.ChangeReply{Version: version + 1})
+	q.reply(a)
+	q.reply = func(*message.Message) {}
 }

@@ -12,14 +12,14 @@ const upgradeSpread = 100
 // chooseFormat has half of all seeds run in the latest format, a quarter in format 5, and a quarter upgrade while they run. It has
 // its own generator, so that the rest of the scenario does not depend on it.
 func (w *world) chooseFormat() {
-	d := rand.New(rand.NewPCG(w.cfg.Seed, 0xf06a))
-	switch d.IntN(4) {
+	rng := rand.New(rand.NewPCG(w.cfg.Seed, 0xf06a))
+	switch rng.IntN(4) {
 	case 0:
-		w.upgradeAt = 1 << 60
+		w.upgradeAt = 1 << 60 // never
 	case 1:
-		w.upgradeAt = 200 + d.Int64N(1000)
+		w.upgradeAt = 200 + rng.Int64N(1000)
 	default:
-		w.upgradeAt = -upgradeSpread
+		w.upgradeAt = -upgradeSpread // all nodes know of it from the start
 	}
 }
 
@@ -27,7 +27,8 @@ func (w *world) chooseFormat() {
 // times, so an entry in the old format can follow one in the new.
 func (o *owner) format() int {
 	w := o.g.w
-	if w.now < w.upgradeAt+int64(o.n.id)*37%upgradeSpread {
+	lag := int64(o.n.id) * 37 % upgradeSpread // arbitrary, and different for each node
+	if w.now < w.upgradeAt+lag {
 		w.count(statOldFormat)
 		return 0
 	}

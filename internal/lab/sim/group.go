@@ -43,14 +43,21 @@ type group struct {
 }
 
 func newGroup(w *world, c *message.Company) *group {
-	g := &group{w: w, id: c.ID, cfg: company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}}
-	g.learners, g.gone = map[uint64]message.NodeID{}, map[uint64]bool{}
-	g.endedTokens, g.waited = map[uint64]bool{}, map[uint64]bool{}
+	g := &group{
+		w:           w,
+		id:          c.ID,
+		cfg:         company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity},
+		learners:    map[uint64]message.NodeID{},
+		gone:        map[uint64]bool{},
+		endedTokens: map[uint64]bool{},
+		waited:      map[uint64]bool{},
+	}
 	if g.id == 0 {
 		g.truth = directory.New(w.plan)
 	}
-	for _, seat := range c.Owners {
-		o := newOwner(g, w.nodes[seat.Node], seat.Replica)
+
+	for _, assigned := range c.Owners {
+		o := newOwner(g, w.nodes[assigned.Node], assigned.Replica)
 		o.voting = true
 		g.owners = append(g.owners, o)
 	}
@@ -58,6 +65,7 @@ func newGroup(w *world, c *message.Company) *group {
 	return g
 }
 
+// length returns the index of the last entry, which is also the commit index.
 func (g *group) length() uint64 { return uint64(len(g.entries)) }
 
 // connected reports whether an owner can take part in a quorum now.
@@ -65,8 +73,8 @@ func (o *owner) connected() bool { return o.up() && !o.n.frozen && !o.n.cutOff }
 
 // hasQuorum reports whether a majority of the voters is connected. Voters that lost their disks count toward the total.
 func (g *group) hasQuorum() bool {
-	there, all := g.voters((*owner).connected)
-	return there > all/2
+	connected, all := g.voters((*owner).connected)
+	return connected > all/2
 }
 
 // tick elects a leader if there is none, or spontaneously, and sends heartbeats with the commit index and the term.
@@ -76,9 +84,10 @@ func (g *group) tick() {
 	if !g.hasQuorum() {
 		return
 	}
-	if g.leader == nil || g.leader.boot != g.leaderBoot || !g.leader.voting || !g.leader.connected() || w.has(Elections) && w.oneIn(12) {
+	if !g.hasLeader() || (w.has(Elections) && w.oneIn(12)) {
 		g.elect()
 	}
+
 	for _, o := range g.owners {
 		if o.up() && o.follows() && o.applied < g.length() {
 			o.learnCommit(g.length())
@@ -89,10 +98,20 @@ func (g *group) tick() {
 	}
 }
 
+// hasLeader reports whether the leader of the current term can still lead.
+func (g *group) hasLeader() bool {
+	if g.leader == nil {
+		return false
+	}
+	restarted := g.leader.boot != g.leaderBoot
+	return !restarted && g.leader.voting && g.leader.connected()
+}
+
 // elect makes a random connected voter the leader of the next term. The previous leader finds out later.
 func (g *group) elect() {
-	able := slices.DeleteFunc(slices.Clone(g.owners), func(o *owner) bool { return !o.voting || !o.connected() })
-	g.lead(able[g.w.rng.IntN(len(able))])
+	ineligible := func(o *owner) bool { return !o.voting || !o.connected() }
+	candidates := slices.DeleteFunc(slices.Clone(g.owners), ineligible)
+	g.lead(candidates[g.w.rng.IntN(len(candidates))])
 }
 
 // lead makes an owner the leader of the next term.
@@ -101,12 +120,14 @@ func (g *group) lead(o *owner) {
 	if !o.connected() {
 		return
 	}
+
 	g.leader = o
 	g.leaderBoot = g.leader.boot
 	w.count(statElected)
 	g.term++
-	w.trace(1, uint64(w.now), uint64(g.id), g.term, uint64(g.leader.n.id))
+	w.trace(traceElection, uint64(w.now), uint64(g.id), g.term, uint64(g.leader.n.id))
 	w.say(aboutLeaders, "node %s is elected leader of company %s in term %d", g.leader.n.id, g.id, g.term)
+
 	for _, o := range g.owners {
 		if o.up() && o.follows() {
 			o.learnLeader(g.leader, g.term)
@@ -117,7 +138,9 @@ func (g *group) lead(o *owner) {
 // arrive appends a proposed batch to the log, or drops it. try counts how often it has waited for a quorum.
 func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 	w := g.w
-	alive := o.boot == boot && o.up()
+	alive := o.boot == boot && o.up() // the proposer has not crashed since
+	deposed := b.Term != g.term
+
 	switch {
 	case alive && o.n.cutOff, !alive && w.oneIn(2):
 		g.lose(b, "it reached no other node")
@@ -129,10 +152,10 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 			return
 		}
 		w.after(20+w.rng.Int64N(20), func() { g.arrive(o, boot, b, try+1) })
-	case b.Term != g.term && (!w.has(Deposed) || w.oneIn(2)):
+	case deposed && (!w.has(Deposed) || w.oneIn(2)):
 		g.lose(b, "its proposer is no longer the leader")
 	default:
-		if b.Term != g.term {
+		if deposed {
 			w.count(statDeposedEntry)
 		}
 		g.append(b)
@@ -140,16 +163,23 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 			g.waited[g.length()] = true
 		}
 		if w.has(Proposals) && w.oneIn(14) {
-			w.after(1+w.rng.Int64N(300), func() {
-				if g.hasQuorum() {
-					w.count(statEntryDuplicated)
-					g.append(b)
-				}
-			})
+			g.duplicateLater(b)
 		}
 	}
 }
 
+// duplicateLater appends a batch a second time, after a delay.
+func (g *group) duplicateLater(b *message.Batch) {
+	w := g.w
+	w.after(1+w.rng.Int64N(300), func() {
+		if g.hasQuorum() {
+			w.count(statEntryDuplicated)
+			g.append(b)
+		}
+	})
+}
+
+// lose records that a batch does not reach the log.
 func (g *group) lose(b *message.Batch, why string) {
 	g.w.count(statEntryLost)
 	for _, m := range b.Messages {
@@ -157,6 +187,7 @@ func (g *group) lose(b *message.Batch, why string) {
 	}
 }
 
+// append commits a batch, and tells the owners.
 func (g *group) append(b *message.Batch) {
 	w := g.w
 	g.entries = append(g.entries, b)
@@ -166,10 +197,12 @@ func (g *group) append(b *message.Batch) {
 			g.loggedTerm = max(g.loggedTerm, m.Term)
 		}
 		if w.cfg.Tell {
-			w.say(w.subject(g.id, m), "entry %d of company %s, by node %s in term %d: %s", g.length(), g.id, b.Node, b.Term, describe(m))
+			w.say(w.subject(g.id, m), "entry %d of company %s, by node %s in term %d: %s",
+				g.length(), g.id, b.Node, b.Term, describe(m))
 		}
 	}
-	w.trace(2, uint64(w.now), uint64(g.id), b.Number, b.Term, uint64(len(b.Messages)))
+	w.trace(traceAppend, uint64(w.now), uint64(g.id), b.Number, b.Term, uint64(len(b.Messages)))
+
 	if g.truth != nil {
 		g.truth.Apply(g.length(), b)
 		w.syncWithDirectory()
@@ -210,18 +243,22 @@ func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *co
 	sum := uint64(index + 1)
 	for i := range a.Results {
 		r := &a.Results[i]
-		sum = ((sum^uint64(r.Code))*0x100000001b3 ^ uint64(r.Address)) * 0x100000001b3
-		sum = ((sum^r.Size)*0x100000001b3 ^ r.Value) * 0x100000001b3
+		sum = (sum ^ uint64(r.Code)) * fnvPrime
+		sum = (sum ^ uint64(r.Address)) * fnvPrime
+		sum = (sum ^ r.Size) * fnvPrime
+		sum = (sum ^ r.Value) * fnvPrime
 		if len(r.Data) > 0 { // DOCUMENT6
-			sum = (sum ^ uint64(crc32.ChecksumIEEE(r.Data)) ^ r.Length) * 0x100000001b3
+			sum = (sum ^ uint64(crc32.ChecksumIEEE(r.Data)) ^ r.Length) * fnvPrime
 		}
 		sum ^= sum >> 31
 	}
-	switch had := g.resultHashes[index-1]; {
-	case had == 0:
+
+	switch first := g.resultHashes[index-1]; {
+	case first == 0:
 		g.resultHashes[index-1] = sum
 		g.onFirstApply(index, b, a)
-	case had != sum:
-		g.w.fail("SIM4", "", "company %s: node %s computed a different result for entry %d than the first owner that applied it", g.id, o.n.id, index)
+	case first != sum:
+		g.w.fail("SIM4", "", "company %s: node %s computed a different result for entry %d than the first owner that applied it",
+			g.id, o.n.id, index)
 	}
 }

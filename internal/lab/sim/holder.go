@@ -23,7 +23,7 @@ type holder struct {
 	cache     *cache.Cache
 	session   uint64
 	maxIndex  map[message.CompanyID]uint64           // the highest log index in any reply
-	running   map[requestID][]func(*message.Message) // the replies owed to a running request and its duplicates
+	running   map[requestID][]func(*message.Message) // reply functions of a running request and its duplicates
 	tried     map[requestID]bool                     // requests that could be cached, and whether they were
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
 	syncing   []pendingSync                          // syncs that wait for a write-back
@@ -38,11 +38,13 @@ type requestID struct {
 	seq    uint64
 }
 
+// pendingRelease is a lease that is being given up. gone is called when that is complete.
 type pendingRelease struct {
 	l    message.Lease
 	gone func()
 }
 
+// pendingSync is a sync of a cell that has not been acknowledged yet.
 type pendingSync struct {
 	x     *cell
 	began int64 // stamp
@@ -51,8 +53,14 @@ type pendingSync struct {
 // leaseHolder returns the node's holder, creating it on first use.
 func (n *node) leaseHolder() *holder {
 	if n.holder == nil {
-		n.holder = &holder{n: n, cache: cache.New(1 << 20), session: n.session(), running: map[requestID][]func(*message.Message){},
-			tried: map[requestID]bool{}, maxIndex: map[message.CompanyID]uint64{}}
+		n.holder = &holder{
+			n:        n,
+			cache:    cache.New(1 << 20),
+			session:  n.session(),
+			running:  map[requestID][]func(*message.Message){},
+			tried:    map[requestID]bool{},
+			maxIndex: map[message.CompanyID]uint64{},
+		}
 	}
 	return n.holder
 }
@@ -75,6 +83,7 @@ func (h *holder) clock() time.Duration {
 	return h.n.clock()
 }
 
+// observeIndex records the log index of a reply, which may be nil.
 func (h *holder) observeIndex(id message.CompanyID, a *message.Message) {
 	if a != nil {
 		h.maxIndex[id] = max(h.maxIndex[id], a.Index)
@@ -93,10 +102,15 @@ func (h *holder) do(id message.CompanyID, m *message.Message, timeout int64, end
 }
 
 // requestLease requests a lease on a cell's page or, if all is set, on the rest of its block.
-func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
+func (n *node) requestLease(x *cell, exclusive, writeBack, all bool, length uint64) {
 	h := n.leaseHolder()
 	m := message.New(message.LEASE)
-	m.Address, m.Size, m.Txn, m.Final, m.Value, m.Length = x.at, 8, x.txn, n.id, h.session, length
+	m.Address = x.at
+	m.Size = 8
+	m.Txn = x.txn
+	m.Final = n.id
+	m.Value = h.session
+	m.Length = length
 	if all {
 		m.Size = 0
 	}
@@ -105,9 +119,10 @@ func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
 		m.Flags |= message.Exclusive
 		mode = "w"
 	}
-	if back {
+	if writeBack {
 		m.Flags |= message.WriteBack
 	}
+
 	q := h.cache.BeginRequest(m.Address, m.Size)
 	h.flushForLease(q, 0, func(ready bool) {
 		if ready && n.holder == h {
@@ -135,14 +150,25 @@ func (h *holder) flushForLease(q *cache.LeaseRequest, try int, then func(ready b
 // lease sends the LEASE request, and starts using the lease if it is granted.
 func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseRequest) {
 	n, w := h.n, h.n.w
-	back := m.Flags&message.WriteBack != 0
+	writeBack := m.Flags&message.WriteBack != 0
 	sent := h.clock()
 	h.do(x.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		defer func() { h.cache.EndRequest(q, a != nil) }()
-		if a == nil || a.Status != message.Done {
+		if !succeeded(a) {
 			return
 		}
-		l := message.Lease{Company: x.company, Address: a.Address, Size: a.Size, Mode: mode, Token: a.Token, Holder: n.id, Session: h.session, LengthMS: a.Length, WriteBack: back}
+
+		l := message.Lease{
+			Company:   x.company,
+			Address:   a.Address,
+			Size:      a.Size,
+			Mode:      mode,
+			Token:     a.Token,
+			Holder:    n.id,
+			Session:   h.session,
+			LengthMS:  a.Length,
+			WriteBack: writeBack,
+		}
 		if w.cfg.planted == leaseOutlivesClock {
 			sent = h.clock()
 		}
@@ -152,9 +178,11 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseR
 			h.release(l)
 			return
 		}
+
 		w.count(statLeaseUsed)
-		w.trace(8, uint64(w.now), uint64(n.id), a.Token)
-		w.say(w.leaseSubject(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms", n.id, mode, x.company, a.Token, a.Length)
+		w.trace(traceLease, uint64(w.now), uint64(n.id), a.Token)
+		w.say(w.leaseSubject(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms",
+			n.id, mode, x.company, a.Token, a.Length)
 		h.relabel(l)
 		w.checkLeaseExclusion(n, l)
 	})
@@ -167,35 +195,41 @@ func (w *world) checkLeaseExclusion(n *node, l message.Lease) {
 			continue
 		}
 		for _, x := range o.holder.cache.Held(o.holder.clock()) {
-			if x.Company == l.Company && (x.Mode == "w" || l.Mode == "w") && x.Address < l.Address+message.Addr(l.Size) && l.Address < x.Address+message.Addr(x.Size) {
-				w.fail("SIM10", "", "conflicting leases: node %s uses mode %s on %s with token %d, while node %s uses mode %s on %s with token %d", n.id, l.Mode, l.Address, l.Token, o.id, x.Mode, x.Address, x.Token)
+			exclusive := x.Mode == "w" || l.Mode == "w"
+			if x.Company == l.Company && exclusive && overlap(x.Address, x.Size, l.Address, l.Size) {
+				w.fail("SIM10", "",
+					"conflicting leases: node %s uses mode %s on %s with token %d, while node %s uses mode %s on %s with token %d",
+					n.id, l.Mode, l.Address, l.Token, o.id, x.Mode, x.Address, x.Token)
 			}
 		}
 	}
 }
 
-// handle serves a client's request for a cell that the node may hold a lease on.
-func (h *holder) handle(x *cell, m *message.Message, back bool, reply func(*message.Message)) {
+// handle serves a client's request for a cell that the node may hold a lease on. writeBack allows it to cache a write.
+func (h *holder) handle(x *cell, m *message.Message, writeBack bool, reply func(*message.Message)) {
 	if m.Op == message.READ {
 		h.read(x, m, reply)
 		return
 	}
+
 	key := requestID{m.Client, m.Seq}
-	absorbed, again := h.tried[key]
-	if back && absorbed {
+	absorbed, isRetry := h.tried[key]
+	if writeBack && absorbed {
 		reply(writeAnswer(m))
 		return
 	}
-	if h.running[key] = append(h.running[key], reply); len(h.running[key]) > 1 {
+	h.running[key] = append(h.running[key], reply)
+	if len(h.running[key]) > 1 { // a duplicate gets the reply of the running request
 		return
 	}
+
 	end := func(a *message.Message) {
 		for _, reply := range h.running[key] {
 			reply(a)
 		}
 		delete(h.running, key)
 	}
-	if back && !again {
+	if writeBack && !isRetry {
 		h.tried[key] = false
 		h.absorb(x, m, end)
 		return
@@ -205,6 +239,7 @@ func (h *holder) handle(x *cell, m *message.Message, back bool, reply func(*mess
 
 func unavailable(m *message.Message) *message.Message { return m.Answer(message.Unavailable, "") }
 
+// read serves a read from the cache. After a miss it fills the cache, and tries once more.
 func (h *holder) read(x *cell, m *message.Message, reply func(*message.Message)) {
 	h.readCached(m, func(a *message.Message) {
 		if a != nil {
@@ -229,9 +264,12 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 		}
 		w.count(statCacheRead)
 		a := m.Answer(message.Done, "")
-		a.Address, a.Size, a.Data = m.Address, m.Size, data
+		a.Address = m.Address
+		a.Size = m.Size
+		a.Data = data
 		end(a)
 	}
+
 	pause := w.has(Pause) && w.oneIn(3)
 	if pause && w.oneIn(2) {
 		n.freeze(1 + w.rng.Int64N(400)) // the whole process
@@ -244,7 +282,9 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 		finish(h.cache.Read(m.Address, m.Txn, data, h.clock))
 		return
 	}
+
 	w.count(statReadPaused)
+	// Run the read as a coroutine that yields when it asks for the time, which is after it has copied the bytes.
 	ok := false
 	next, stop := iter.Pull(func(yield func(bool) bool) {
 		ok = h.cache.Read(m.Address, m.Txn, data, func() time.Duration {
@@ -267,12 +307,16 @@ func (h *holder) fill(x *cell, end func()) {
 		end()
 		return
 	}
+
 	q := message.New(message.READ)
 	q.Address = max(x.block.Address, f.Address)
-	q.Size = min(uint64(x.block.Address)+x.block.Size, uint64(f.Address)+f.Size) - uint64(q.Address)
-	q.Txn, q.Token = x.txn, f.Token
+	blockEnd := uint64(x.block.Address) + x.block.Size
+	fillEnd := uint64(f.Address) + f.Size
+	q.Size = min(blockEnd, fillEnd) - uint64(q.Address)
+	q.Txn = x.txn
+	q.Token = f.Token
 	h.do(x.company, q, 150, func(a *message.Message, _ bool) {
-		if a != nil && a.Status == message.Done {
+		if succeeded(a) {
 			h.cache.EndFill(f, a.Address, a.Data, []cache.Extent{x.block})
 		}
 		end()
@@ -297,11 +341,14 @@ func (h *holder) relinquish(l message.Lease, gone func()) {
 
 // finishPending completes the releases and syncs whose data is no longer dirty.
 func (h *holder) finishPending() {
-	for _, x := range extract(&h.releasing, func(x pendingRelease) bool { return h.cache.Gone(x.l) }) {
+	isGone := func(x pendingRelease) bool { return h.cache.Gone(x.l) }
+	for _, x := range extract(&h.releasing, isGone) {
 		h.recordReleased(x.l)
 		x.gone()
 	}
-	for _, s := range extract(&h.syncing, func(s pendingSync) bool { return h.cache.Unwritten(s.x.at, 8) == 0 }) {
+
+	isWritten := func(s pendingSync) bool { return h.cache.Unwritten(s.x.at, 8) == 0 }
+	for _, s := range extract(&h.syncing, isWritten) {
 		h.synced(s)
 	}
 }
@@ -340,7 +387,10 @@ func (h *holder) synced(s pendingSync) {
 func (h *holder) release(l message.Lease) {
 	h.relinquish(l, func() {
 		q := message.New(message.RELEASE)
-		q.Token, q.Final, q.Address, q.Size = l.Token, h.n.id, l.Address, l.Size
+		q.Token = l.Token
+		q.Final = h.n.id
+		q.Address = l.Address
+		q.Size = l.Size
 		h.n.self.do(l.Company, q, backgroundTimeout, func(*message.Message, bool) {})
 	})
 }
@@ -356,9 +406,12 @@ func (h *holder) releaseAll() {
 func (h *holder) tick() {
 	now := h.clock()
 	h.ticked = now
-	h.flush(slices.Concat(h.cache.Expire(now), h.cache.NextFlush(now)), func(bool) {})
+	due := slices.Concat(h.cache.Expire(now), h.cache.NextFlush(now))
+	h.flush(due, func(bool) {})
 	h.finishPending()
-	if h.ticks++; h.ticks%16 == 0 { // the check is the most expensive part of a tick
+
+	h.ticks++
+	if h.ticks%16 == 0 { // the check is the most expensive part of a tick
 		if err := h.cache.Check(); err != nil {
 			h.n.w.fail("SIM10", "", "node %s: %v", h.n.id, err)
 		}

@@ -7,41 +7,49 @@ import (
 
 // absorb caches a write if possible, and otherwise writes it through to the log.
 func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message)) {
-	try := func() bool {
-		token := h.tokenOf(x)
-		outcome := h.cache.Buffer(m.Address, x.txn, m.Data, h.clock)
-		if outcome == cache.NotBuffered {
-			return false
-		}
-		h.tried[requestID{m.Client, m.Seq}] = true
-		w, value := h.n.w, decodeWord(m.Data)
-		w.count(statWriteCached)
-		x.absorbed = append(x.absorbed, cachedWrite{by: h, value: value, token: token, since: w.stamp()})
-		w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
-		if outcome == cache.Buffered {
-			end(writeAnswer(m))
-			return true
-		}
-		h.flush(h.cache.Flush(x.at, 8), func(all bool) {
-			if all {
-				end(writeAnswer(m))
-			} // otherwise the outcome is unknown, so do not reply
-		})
-		return true
-	}
-	if try() {
+	if h.tryToCache(x, m, end) {
 		return
 	}
 	h.fill(x, func() {
-		if !try() {
+		if !h.tryToCache(x, m, end) {
 			h.writeThrough(x, m, end)
 		}
 	})
 }
 
+// tryToCache offers a write to the cache, and reports whether the cache took it. Only then may it call end.
+func (h *holder) tryToCache(x *cell, m *message.Message, end func(*message.Message)) bool {
+	token := h.tokenOf(x)
+	outcome := h.cache.Buffer(m.Address, x.txn, m.Data, h.clock)
+	if outcome == cache.NotBuffered {
+		return false
+	}
+
+	w := h.n.w
+	value := decodeWord(m.Data)
+	h.tried[requestID{m.Client, m.Seq}] = true
+	w.count(statWriteCached)
+	x.absorbed = append(x.absorbed, cachedWrite{by: h, value: value, token: token, since: w.stamp()})
+	w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
+	if outcome == cache.Buffered {
+		end(writeAnswer(m))
+		return true
+	}
+
+	// The write must reach the log before it is acknowledged. If that fails, its outcome is unknown, so there is no reply.
+	h.flush(h.cache.Flush(x.at, 8), func(all bool) {
+		if all {
+			end(writeAnswer(m))
+		}
+	})
+	return true
+}
+
+// writeAnswer returns the acknowledgment of a WRITE.
 func writeAnswer(m *message.Message) *message.Message {
 	a := m.Answer(message.Done, "")
-	a.Address, a.Size = m.Address, uint64(len(m.Data))
+	a.Address = m.Address
+	a.Size = uint64(len(m.Data))
 	return a
 }
 
@@ -59,6 +67,7 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 				end(unavailable(m))
 				return
 			}
+
 			before := h.maxIndex[x.company]
 			q := *m
 			q.Token = u.Token
@@ -91,9 +100,10 @@ func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []ca
 	then(u, pieces)
 }
 
-// end reports a write's outcome to the cache.
+// end reports a write's outcome to the cache. before is the highest log index that the holder had seen when it sent the write.
 func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before uint64) {
-	outcome, bytes := cache.Written, []byte(nil)
+	outcome := cache.Written
+	var bytes []byte
 	switch {
 	case a == nil && !sent:
 		outcome = cache.Refused
@@ -108,8 +118,10 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	default:
 		bytes = cache.WrittenBytes(m, a)
 	}
+
 	if h.n.w.cfg.planted == readUnderWrite {
-		if u, _, _ = h.cache.Begin(m.Address, 8, h.clock()); u == nil {
+		u, _, _ = h.cache.Begin(m.Address, 8, h.clock())
+		if u == nil {
 			return
 		}
 	}
@@ -123,17 +135,24 @@ func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 		end(true)
 		return
 	}
+
 	done := gather(len(pieces), end)
 	for _, p := range pieces {
 		q := message.New(message.WRITE)
-		q.Address, q.Size, q.Data, q.Token, q.Txn = p.Address, uint64(len(p.Data)), p.Data, p.Token, p.Txn
+		q.Address = p.Address
+		q.Size = uint64(len(p.Data))
+		q.Data = p.Data
+		q.Token = p.Token
+		q.Txn = p.Txn
 		h.do(p.Company, q, backgroundTimeout, func(a *message.Message, sent bool) {
 			outcome := cache.Written
 			if h.n.w.cfg.planted == unfencedFlush && a != nil && a.Status == message.Fenced {
 				again := *q
-				again.Token, again.Seq = 0, 0
+				again.Token = 0
+				again.Seq = 0
 				h.n.self.do(p.Company, &again, backgroundTimeout, func(*message.Message, bool) {})
 			}
+
 			switch {
 			case a == nil && !sent:
 				outcome = cache.Refused

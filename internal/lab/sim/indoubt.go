@@ -24,27 +24,33 @@ func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []messag
 		doubts = doubts[1:]
 	}
 	if len(doubts) == 0 || w.cfg.planted == homeNotAsked {
-		sure := *a
-		sure.Status, sure.Data = message.Done, a.Data[:a.Size]
-		c.accept(from, &sure)
+		final := *a
+		final.Status = message.Done
+		final.Data = a.Data[:a.Size] // without the list of transactions
+		c.accept(from, &final)
 		return
 	}
+
 	w.count(statInDoubtRead)
 	m := message.New(message.LOOK)
 	m.Txn = doubts[0].Txn
-	again := func() { c.attempt(from) }
-	c.s.do(doubts[0].Home, m, max(c.until-w.now, 1), func(reply *message.Message, _ bool) {
+	readAgain := func() { c.attempt(from) }
+	c.s.do(doubts[0].Home, m, c.timeLeft(), func(reply *message.Message, _ bool) {
 		switch {
 		case c.finished:
 		case reply == nil:
-			again()
+			readAgain()
 		case reply.LookReply().State == message.TxnCommitted:
-			c.s.sendAll(message.COMMITPREPARED, m.Txn, []message.CompanyID{c.company}, max(c.until-w.now, 1), func(bool) { again() })
+			here := []message.CompanyID{c.company}
+			c.s.sendAll(message.COMMITPREPARED, m.Txn, here, c.timeLeft(), func(bool) { readAgain() })
 		case reply.LookReply().State == message.TxnEnded && w.cfg.planted != noRereadAfterFinish:
 			c.ended = append(c.ended, m.Txn)
-			again()
+			readAgain()
 		default:
 			c.askHomes(from, a, doubts[1:])
 		}
 	})
 }
+
+// timeLeft returns the time until the call's deadline, but at least 1.
+func (c *call) timeLeft() int64 { return max(c.until-c.s.w.now, 1) }

@@ -20,21 +20,23 @@ type requestTimes struct{ began, gaveUp int64 }
 type lateTracker map[requestID]*requestTimes
 
 func newLateTracker(f Faults) lateTracker {
-	if f&(Tail|Deposed|Leases) != 0 || f&Snaps != 0 && f&Proposals != 0 {
+	mayDelay := f&(Tail|Deposed|Leases) != 0
+	mayAcceptDuplicate := f&Snaps != 0 && f&Proposals != 0
+	if mayDelay || mayAcceptDuplicate {
 		return nil
 	}
 	return lateTracker{}
 }
 
-// begins records the start of a user's request.
-func (l lateTracker) begins(m *message.Message, now int64) {
+// recordStart records the start of a user's request.
+func (l lateTracker) recordStart(m *message.Message, now int64) {
 	if l != nil && m.Op.Logged() {
 		l[requestID{m.Client, m.Seq}] = &requestTimes{began: now}
 	}
 }
 
-// givenUp records that the user has abandoned the request.
-func (l lateTracker) givenUp(m *message.Message, now int64) {
+// recordAbandoned records that the user has abandoned the request.
+func (l lateTracker) recordAbandoned(m *message.Message, now int64) {
 	if x := l[requestID{m.Client, m.Seq}]; x != nil {
 		x.gaveUp = now
 	}
@@ -45,11 +47,17 @@ func (l lateTracker) givenUp(m *message.Message, now int64) {
 func (g *group) checkNotLate(index uint64, b *message.Batch, a *company.Applied) {
 	for i, m := range b.Messages {
 		x := g.w.late[requestID{m.Client, m.Seq}]
-		if x == nil || a.Results[i].Index != index || a.Results[i].Code != message.Done {
+		if x == nil {
 			continue
 		}
-		if x.gaveUp != 0 && g.newest > x.gaveUp+lateSlack && !g.waited[index] {
-			g.w.fail("SIM13", g.w.subject(g.id, m), "%s was abandoned at t=%d but applied at t=%d, after a request that began at t=%d", describe(m), x.gaveUp, g.w.now, g.newest)
+		if r := &a.Results[i]; r.Index != index || r.Code != message.Done { // a duplicate, or refused
+			continue
+		}
+
+		overtaken := x.gaveUp != 0 && g.newest > x.gaveUp+lateSlack
+		if overtaken && !g.waited[index] {
+			g.w.fail("SIM13", g.w.subject(g.id, m), "%s was abandoned at t=%d but applied at t=%d, after a request that began at t=%d",
+				describe(m), x.gaveUp, g.w.now, g.newest)
 		}
 		g.newest = max(g.newest, x.began)
 	}
@@ -57,14 +65,19 @@ func (g *group) checkNotLate(index uint64, b *message.Batch, a *company.Applied)
 
 // sendRequest delivers a request to a node. If the node stalls while a logged request waits there, it refuses the request, which
 // may have been abandoned.
-func (w *world) sendRequest(to message.NodeID, m *message.Message, reply func(*message.Message), do func(n *node)) (twice bool) {
+func (w *world) sendRequest(
+	to message.NodeID,
+	m *message.Message,
+	reply func(*message.Message),
+	do func(n *node),
+) (duplicated bool) {
 	n := w.nodes[to]
 	return w.transmit(func() {
 		if !n.up {
 			return
 		}
 		stalls := n.stalls
-		n.whenRunning(n.inRun(func() {
+		n.whenRunning(n.unlessRestarted(func() {
 			if n.stalls != stalls && m.Op.Logged() && w.cfg.planted != doneLate {
 				w.count(statLateRefused)
 				reply(m.Answer(message.Unavailable, ""))

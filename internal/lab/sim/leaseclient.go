@@ -11,9 +11,12 @@ func (c *client) useLease() {
 	if x.leaseNode != message.NoNode && !w.oneIn(4) {
 		id = x.leaseNode
 	}
+
 	end := c.begin(nil)
 	w.after(20+w.rng.Int64N(40), end)
-	if release := w.oneIn(12); release || w.oneIn(8) {
+	release := w.oneIn(12)
+	sync := !release && w.oneIn(8)
+	if release || sync {
 		w.sendTo(id, func(n *node) {
 			switch {
 			case n.holder == nil:
@@ -25,20 +28,30 @@ func (c *client) useLease() {
 		})
 		return
 	}
+
 	exclusive := w.oneIn(2)
-	back := exclusive && w.has(Back) && !w.oneIn(4)
-	all, length := w.oneIn(6), uint64(200+w.rng.Int64N(3000))
-	w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, back, length)
-	x.leaseNode, c.focus, c.leased = id, 6, x
+	writeBack := exclusive && w.has(Back) && !w.oneIn(4)
+	all := w.oneIn(6)
+	length := uint64(200 + w.rng.Int64N(3000))
+	w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, writeBack, length)
+	x.leaseNode = id
+	c.focus = 6
+	c.leased = x
 	w.sendTo(id, func(n *node) {
 		if !w.faultFree {
-			n.requestLease(x, exclusive, back, all, length)
+			n.requestLease(x, exclusive, writeBack, all, length)
 		}
 	})
 }
 
 // doViaHolder is like do for a cell, but usually asks the cell's presumed lease holder first.
-func (s *session) doViaHolder(x *cell, company message.CompanyID, m *message.Message, timeout int64, end func(*message.Message, bool)) {
+func (s *session) doViaHolder(
+	x *cell,
+	company message.CompanyID,
+	m *message.Message,
+	timeout int64,
+	end func(*message.Message, bool),
+) {
 	w := s.w
 	c := s.newCall(company, m, timeout, end)
 	if w.has(Leases) && x.leaseNode != message.NoNode && !w.oneIn(9) {
@@ -46,15 +59,29 @@ func (s *session) doViaHolder(x *cell, company message.CompanyID, m *message.Mes
 		if w.oneIn(8) {
 			id = message.NodeID(w.rng.IntN(len(w.nodes)))
 		}
-		c.x, c.via = x, w.nodes[id].holder
+		c.x = x
+		c.via = w.nodes[id].holder
 		c.mayCache = m.Op == message.WRITE && w.has(Back) && !w.oneIn(4)
 	}
 	c.attempt(s.leader(company))
 }
 
 // forward sends another client's request under that client's ID and sequence number.
-func (s *session) forward(company message.CompanyID, m *message.Message, timeout int64, end func(*message.Message, bool)) {
-	c := &call{s: s, company: company, m: m, until: s.w.now + timeout, turn: s.w.rng.IntN(8), foreign: true, end: end}
+func (s *session) forward(
+	company message.CompanyID,
+	m *message.Message,
+	timeout int64,
+	end func(*message.Message, bool),
+) {
+	c := &call{
+		s:       s,
+		company: company,
+		m:       m,
+		until:   s.w.now + timeout,
+		turn:    s.w.rng.IntN(8),
+		foreign: true,
+		end:     end,
+	}
 	c.attempt(s.leader(company))
 }
 
@@ -62,20 +89,26 @@ func (s *session) forward(company message.CompanyID, m *message.Message, timeout
 // could be applied a second time.
 func (c *call) askHolder() {
 	w, h := c.s.w, c.via
-	to, x, m, try, back := h.n.id, c.x, c.m, c.try, c.mayCache
+	to := h.n.id
+	x := c.x
+	m := c.m
+	try := c.try
+	writeBack := c.mayCache
+
 	w.say(x.name, "%s sends to lease holder %s: %s%s", c.s.name, to, describe(m), attemptSuffix(try))
 	reply := func(a *message.Message) { w.transmit(func() { c.onReply(to, try, a) }) }
 	w.sendTo(to, func(n *node) {
 		if n.holder == h { // the process has not restarted since
-			h.handle(x, m, back, reply)
+			h.handle(x, m, writeBack, reply)
 		}
 	})
-	c.sent = c.sent || m.Op.Logged()
+
+	c.markSent()
 	w.after(attemptTimeout, func() {
 		if c.try != try || c.finished {
 			return
 		}
-		if !back {
+		if !writeBack {
 			c.via = nil
 		}
 		c.attempt(message.NoNode)

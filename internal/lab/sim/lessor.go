@@ -13,7 +13,9 @@ const leaseClockRate = 4
 
 // clock returns the node's CLOCK_BOOTTIME. It keeps running while the process is frozen, and drifts within the allowed bound.
 func (n *node) clock() time.Duration {
-	return time.Duration(n.w.now*leaseClockRate*(10_000+n.drift)) * (time.Millisecond / 10_000)
+	const unit = 10_000 // the drift is in hundredths of a percent
+	ticks := n.w.now * leaseClockRate * (unit + n.drift)
+	return time.Duration(ticks) * (time.Millisecond / unit)
 }
 
 // driftOf returns a node's clock drift in hundredths of a percent.
@@ -21,7 +23,7 @@ func (w *world) driftOf(id message.NodeID) int64 {
 	if w.faults&Drift == 0 {
 		return 0
 	}
-	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100
+	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100 // from -100 to 100, without a random draw
 }
 
 // updateLeaseWatch passes an entry's lease events to the watch, as package lessor does around leases.Timers.
@@ -29,6 +31,7 @@ func (o *owner) updateLeaseWatch(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return
 	}
+
 	now := o.n.clock()
 	for _, e := range a.Leases {
 		if e.Ended {
@@ -37,6 +40,7 @@ func (o *owner) updateLeaseWatch(a *company.Applied) {
 			o.watch.Granted(e.Lease, now)
 		}
 	}
+
 	if a.Term != 0 {
 		o.watch.SteppedDown()
 		if a.Leader == o.n.id {
@@ -63,8 +67,9 @@ func (o *owner) scheduleExpiry() {
 	if !ok {
 		return
 	}
+
 	at := o.g.w.now + 1 + int64(next/(time.Millisecond*leaseClockRate))
-	if o.alarmAt > o.g.w.now && o.alarmAt <= at {
+	if o.alarmAt > o.g.w.now && o.alarmAt <= at { // an earlier timer is already set
 		return
 	}
 	o.alarmAt = at
@@ -84,13 +89,17 @@ func (o *owner) expireDue() {
 	}
 }
 
+// expire proposes the end of a lease.
 func (o *owner) expire(token uint64) {
 	o.handle(request{expiry(o.g.id, o.term, token), func(*message.Message) {}})
 }
 
+// expiry returns the EXPIRE request that the leader of a term makes for a lease.
 func expiry(id message.CompanyID, term, token uint64) *message.Message {
 	m := message.New(message.EXPIRE)
-	m.Company, m.Term, m.Token = id, term, token
+	m.Company = id
+	m.Term = term
+	m.Token = token
 	return m
 }
 
@@ -115,11 +124,14 @@ func (o *owner) tokensAt(m *message.Message, match func(leases.Lease) bool) (tok
 	return tokens
 }
 
+// revoke asks a lease's holder to give it up, and expires the lease when the holder confirms.
 func (o *owner) revoke(l leases.Lease) {
 	w := o.g.w
 	w.count(statLeaseRevoked)
 	shown := l.Message(o.g.id, o.g.id.Base())
-	w.say(w.leaseSubject(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d", o.n.id, o.g.id, l.Node, l.Token)
+	w.say(w.leaseSubject(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d",
+		o.n.id, o.g.id, l.Node, l.Token)
+
 	w.sendTo(l.Node, func(n *node) {
 		n.leaseHolder().relinquish(shown, func() { // a holder is needed to remember the revoked token
 			w.sendTo(o.n.id, func(*node) {
@@ -139,6 +151,7 @@ func (o *owner) proposeStaleExpiries(term uint64) {
 	if o.heap == nil || !w.has(Deposed) || !w.has(Leases) {
 		return
 	}
+
 	b := &message.Batch{Format: o.format(), Origin: o.origin, Term: term, Node: o.n.id}
 	for _, l := range o.heap.AllLeases() {
 		b.Messages = append(b.Messages, expiry(g.id, term, l.Token))
@@ -146,6 +159,7 @@ func (o *owner) proposeStaleExpiries(term uint64) {
 	if len(b.Messages) == 0 {
 		return
 	}
+
 	w.after(1+w.rng.Int64N(150), func() {
 		if g.loggedTerm > term && g.hasQuorum() && !w.faultFree {
 			w.count(statStaleExpiry)

@@ -12,19 +12,27 @@ import (
 
 // localCopy is a device's copy of a document. It is immutable: a method that changes it returns a new copy.
 type localCopy interface {
+	// shown returns the document as the user sees it, including unsent changes.
 	shown() *document.Document
+	// edit records that the user has changed the document to next.
 	edit(next *document.Document) localCopy
 	// send returns the edit to send, which stays the same until it is answered, or nil if there is none.
 	send() (localCopy, *document.Edit)
+	// answered records that the cluster has applied edit id in revision rev.
 	answered(id string, rev uint64, r *document.Report) localCopy
+	// heard records a watch event. s is the stored document, if the event has one.
 	heard(e *watch.Event, s *document.Stored) localCopy
-	rev() uint64 // 0 if it has no revision, or an unreliable one
+	// rev returns the copy's revision, or 0 if it has none or an unreliable one.
+	rev() uint64
+	// settled reports whether the cluster has all local changes.
 	settled() bool
-	needsFullRead() bool // it needs the whole document
+	// needsFullRead reports whether the copy needs the whole document.
+	needsFullRead() bool
 }
 
-func newLocalCopy(w *world, seeded bool) localCopy {
-	if seeded {
+// newLocalCopy returns an empty copy, in one of the two implementations.
+func newLocalCopy(w *world, rebased bool) localCopy {
+	if rebased {
 		return rebasedCopy{w: w, d: document.New(documentID)}
 	}
 	return &offlineCopy{w, offline.New(documentID)}
@@ -77,13 +85,17 @@ func (p *offlineCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 	if e.Kind == watch.Gone {
 		return p.do(&offline.Step{Kind: offline.Removed, Rev: e.State.Rev})
 	}
+
 	x := &offline.Step{Kind: offline.Heard, Rev: e.State.Rev, Hash: e.Hash}
 	if s != nil {
-		x.Document, x.Edits = &s.Document, s.Edits()
+		x.Document = &s.Document
+		x.Edits = s.Edits()
 	}
 	if e.Kind == watch.Changes {
 		if from, err := document.ParseStored(e.From.Stored); err == nil {
-			x.Document, x.From, x.Changes = nil, e.FromRev, document.Diff(&from.Document, &s.Document)
+			x.Document = nil
+			x.From = e.FromRev
+			x.Changes = document.Diff(&from.Document, &s.Document)
 		}
 	}
 	return p.do(x)
@@ -94,10 +106,10 @@ func (p *offlineCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 type rebasedCopy struct {
 	w        *world
 	d        *document.Document
-	seen     uint64
-	sent     *document.Edit
-	included bool   // a received revision includes the sent edit
-	ackedRev uint64 // the version that includes the sent edit, once it is acknowledged
+	seen     uint64         // the latest revision received
+	sent     *document.Edit // the edit in flight, or nil
+	included bool           // a received revision includes the sent edit
+	ackedRev uint64         // the version that includes the sent edit, once it is acknowledged
 }
 
 func (p rebasedCopy) shown() *document.Document { return p.d }
@@ -118,7 +130,9 @@ func (p rebasedCopy) send() (localCopy, *document.Edit) {
 		if set.ChangesID == "" {
 			return p, nil
 		}
-		p.sent, p.included, p.ackedRev = &document.Edit{ID: set.ChangesID, Rev: p.seen, Changes: set.Changes}, false, 0
+		p.sent = &document.Edit{ID: set.ChangesID, Rev: p.seen, Changes: set.Changes}
+		p.included = false
+		p.ackedRev = 0
 	}
 	if p.ackedRev != 0 {
 		return p, nil
@@ -130,7 +144,8 @@ func (p rebasedCopy) answered(id string, rev uint64, _ *document.Report) localCo
 	if p.sent == nil || p.sent.ID != id {
 		return p
 	}
-	if p.ackedRev = rev; p.included {
+	p.ackedRev = rev
+	if p.included {
 		p.sent = nil
 	}
 	return p
@@ -141,7 +156,9 @@ func (p rebasedCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 		return p
 	}
 	p.seen = e.State.Rev
-	synced := p.sent != nil && !p.included && (slices.Contains(s.Edits(), p.sent.ID) || p.ackedRev != 0 && p.seen >= p.ackedRev)
+	synced := p.newlyIncludesSent(s)
+
+	// The sent edit must be marked as synced before the rebase. One planted bug swaps these steps, and another skips the rebase.
 	if synced && p.w.cfg.planted != syncedLate {
 		p.d = document.MarkSynced(p.d, p.sent.ID)
 	}
@@ -151,13 +168,25 @@ func (p rebasedCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 	if synced && p.w.cfg.planted == syncedLate {
 		p.d = document.MarkSynced(p.d, p.sent.ID)
 	}
+
 	if p.d.Base != nil {
 		d := *p.d
 		d.Changes = document.Annotate(d.Changes, d.Base)
 		p.d = &d
 	}
-	if p.included = p.included || synced; p.included && p.ackedRev != 0 {
+
+	p.included = p.included || synced
+	if p.included && p.ackedRev != 0 {
 		p.sent = nil
 	}
 	return p
+}
+
+// newlyIncludesSent reports whether s, the revision p.seen, is the first one known to include the sent edit.
+func (p rebasedCopy) newlyIncludesSent(s *document.Stored) bool {
+	if p.sent == nil || p.included {
+		return false
+	}
+	reachedAckedRev := p.ackedRev != 0 && p.seen >= p.ackedRev
+	return slices.Contains(s.Edits(), p.sent.ID) || reachedAckedRev
 }

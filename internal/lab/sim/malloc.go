@@ -13,11 +13,11 @@ type mallocCall struct {
 	c       *client
 	s       *session
 	size    uint64
-	tried   []message.CompanyID
-	try     int
-	until   int64
-	unknown bool // a request has an unknown outcome
-	retry   bool // the estimate of free space was wrong, so another try may succeed
+	tried   []message.CompanyID // since the last refresh of the estimates
+	try     int                 // how often the estimates were refreshed
+	until   int64               // the deadline
+	unknown bool                // a request has an unknown outcome
+	retry   bool                // the estimate of free space was wrong, so another try may succeed
 	end     func(a *allocation)
 
 	// For an allocation that spans companies.
@@ -53,6 +53,7 @@ func (c *client) malloc(size uint64, timeout int64, end func(*allocation)) {
 
 func (m *mallocCall) timeout() int64 { return m.until - m.c.w.now }
 
+// finish ends the call. h is nil if the client received no allocation.
 func (m *mallocCall) finish(h *allocation) {
 	if h == nil && m.unknown {
 		m.c.w.lostMallocs = append(m.c.w.lostMallocs, &allocation{size: m.size})
@@ -67,6 +68,7 @@ func (m *mallocCall) next() {
 		m.refreshFreeSpace()
 		return
 	}
+
 	m.tried = append(m.tried, to)
 	q := message.New(message.MALLOC)
 	q.Size = m.size
@@ -84,7 +86,8 @@ func (m *mallocCall) next() {
 			m.c.debit(to, m.size)
 			m.finish(&allocation{size: m.size, at: a.Address, blocks: a.Blocks})
 		default:
-			m.c.w.fail("SIM9", m.c.w.companyName(to), "a MALLOC of %d bytes in company %s failed with %s: %s", m.size, to, a.Status, a.Text)
+			m.c.w.fail("SIM9", m.c.w.companyName(to), "a MALLOC of %d bytes in company %s failed with %s: %s",
+				m.size, to, a.Status, a.Text)
 		}
 	})
 }
@@ -100,10 +103,12 @@ func (m *mallocCall) refreshFreeSpace() {
 			for len(m.c.freeSpace) <= id {
 				m.c.freeSpace = append(m.c.freeSpace, 0)
 			}
-			if o := owners[m.c.w.rng.IntN(len(owners))]; o.up() && !o.n.frozen && o.heap != nil {
+			o := owners[m.c.w.rng.IntN(len(owners))]
+			if o.up() && !o.n.frozen && o.heap != nil {
 				m.c.freeSpace[id] = o.heap.Status().LargestFree
 			}
 		}
+
 		m.tried = nil
 		m.try++
 		if _, ok := m.c.emptiestCompany(m.size, nil); ok && m.try < 3 {
@@ -114,18 +119,21 @@ func (m *mallocCall) refreshFreeSpace() {
 	})
 }
 
-// span runs RESERVE, COMMIT and CONFIRM.
+// span allocates across several companies with two-phase commit: RESERVE at the others, COMMIT at the home, and then CONFIRM at
+// the others. The home is the company of the first block.
 func (m *mallocCall) span() {
 	m.blocks = m.c.spread(m.size)
 	if len(m.blocks) < 2 {
 		m.finish(nil) // not enough space, or the estimates were wrong
 		return
 	}
+
 	seq, _ := m.s.begin()
 	m.txn = message.Txn{Client: m.s.id, Seq: seq}
 	m.reserve(1)
 }
 
+// reserve reserves the blocks from i on, one at a time, and then commits.
 func (m *mallocCall) reserve(i int) {
 	if i == len(m.blocks) {
 		m.commit()
@@ -133,9 +141,11 @@ func (m *mallocCall) reserve(i int) {
 	}
 	b := &m.blocks[i]
 	q := message.New(message.RESERVE)
-	q.Txn, q.Size, q.Value = m.txn, b.Size, uint64(m.blocks[0].Company)
+	q.Txn = m.txn
+	q.Size = b.Size
+	q.Value = uint64(m.blocks[0].Company)
 	m.s.do(b.Company, q, m.timeout(), func(a *message.Message, _ bool) {
-		if a == nil || a.Status != message.Done {
+		if !succeeded(a) {
 			if a != nil && a.Status == message.OutOfMemory {
 				m.c.freeSpace[b.Company] = a.AllocReply().Largest
 				m.retry = true
@@ -148,13 +158,17 @@ func (m *mallocCall) reserve(i int) {
 	})
 }
 
+// commit creates the allocation at its home, which is the commit point.
 func (m *mallocCall) commit() {
 	home := m.blocks[0]
 	q := message.New(message.COMMIT)
-	q.Txn, q.Size, q.Value, q.Blocks = m.txn, m.size, home.Size, m.blocks[1:]
+	q.Txn = m.txn
+	q.Size = m.size
+	q.Value = home.Size
+	q.Blocks = m.blocks[1:]
 	m.s.do(home.Company, q, m.timeout(), func(a *message.Message, _ bool) {
 		switch {
-		case a != nil && a.Status == message.Done:
+		case succeeded(a):
 			m.confirm(a)
 		case a != nil && a.Status == message.OutOfMemory:
 			m.c.freeSpace[home.Company] = a.AllocReply().Largest
@@ -174,7 +188,7 @@ func (m *mallocCall) abort() {
 	q.Txn = m.txn
 	m.s.do(m.blocks[0].Company, q, 400, func(a *message.Message, _ bool) {
 		switch {
-		case a == nil || a.Status != message.Done:
+		case !succeeded(a):
 			m.unknown = true // the owners will resolve it
 		case a.OutcomeReply().Committed && m.c.w.cfg.planted != abortCommitted:
 			m.confirm(a)
@@ -183,6 +197,7 @@ func (m *mallocCall) abort() {
 			m.c.w.count(statSpanAborted)
 			m.s.sendAll(message.ABORT, m.txn, companiesOf(m.blocks[1:]), 400, func(bool) {})
 		}
+
 		m.s.finished(m.txn.Seq)
 		if m.retry && !m.unknown && m.try < 5 {
 			m.retry = false
@@ -198,15 +213,18 @@ func (m *mallocCall) confirm(a *message.Message) {
 	m.c.w.count(statSpanCommitted)
 	h := &allocation{size: m.size, at: a.Address, blocks: a.Blocks, txn: m.txn}
 	m.s.spans.Learn(a.Blocks, m.txn)
+
 	left := len(h.blocks) - 1
 	for _, b := range h.blocks {
 		m.c.debit(b.Company, b.Size)
 	}
 	for _, b := range h.blocks[1:] {
 		q := message.New(message.CONFIRM)
-		q.Txn, q.Address = m.txn, h.at
+		q.Txn = m.txn
+		q.Address = h.at
 		m.s.do(b.Company, q, max(m.timeout(), 100), func(*message.Message, bool) {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				m.s.finished(m.txn.Seq)
 				m.finish(h)
 			}
@@ -217,13 +235,15 @@ func (m *mallocCall) confirm(a *message.Message) {
 // emptiestCompany returns the company with the most estimated free space, if size fits there.
 func (c *client) emptiestCompany(size uint64, except []message.CompanyID) (best message.CompanyID, found bool) {
 	for id := message.CompanyID(1); int(id) < len(c.freeSpace); id++ {
-		if c.freeSpace[id] >= size && !slices.Contains(except, id) && (!found || c.freeSpace[id] > c.freeSpace[best]) {
+		eligible := c.freeSpace[id] >= size && !slices.Contains(except, id)
+		if eligible && (!found || c.freeSpace[id] > c.freeSpace[best]) {
 			best, found = id, true
 		}
 	}
 	return best, found
 }
 
+// debit reduces a company's estimated free space after an allocation.
 func (c *client) debit(id message.CompanyID, size uint64) {
 	c.freeSpace[id] -= min(c.freeSpace[id], block.Footprint(size))
 }
@@ -237,8 +257,10 @@ func (c *client) spread(size uint64) (blocks []message.Block) {
 	slices.SortStableFunc(order, func(a, b message.CompanyID) int {
 		return int(c.freeSpace[b]/message.PageSize) - int(c.freeSpace[a]/message.PageSize)
 	})
+
 	for _, id := range order {
-		if n := min(size, c.freeSpace[id]/message.PageSize*message.PageSize); n > 0 {
+		wholePages := c.freeSpace[id] / message.PageSize * message.PageSize
+		if n := min(size, wholePages); n > 0 {
 			blocks = append(blocks, message.Block{Size: n, Company: id})
 			size -= n
 		}
@@ -254,6 +276,7 @@ func (c *client) free(h *allocation, timeout int64, end func()) {
 	s := c.s
 	h.freeRequested = true
 	c.w.lateWrites = slices.Concat(c.w.lateWrites, h.edges[0].maybe, h.edges[1].maybe)
+
 	home, _ := h.at.Company()
 	q := message.New(message.FREE)
 	q.Address = h.at

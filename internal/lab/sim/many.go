@@ -12,7 +12,7 @@ type Totals struct {
 	Operations int
 	Unknown    int
 	Events     int
-	Deeds      Stats
+	Deeds      Stats   // how often each notable event occurred
 	Hash       uint64  // combines all trace hashes, independent of their order
 	Failed     *Result // the failure with the smallest seed among those played, shrunk; nil if all pass
 }
@@ -24,17 +24,20 @@ const progressEvery = 256 // histories
 // called periodically with the totals so far, never concurrently.
 func Many(ctx context.Context, base Config, n uint64, workers int, progress func(Totals)) (Totals, error) {
 	var total Totals
-	engine.Play(ctx, base.Seed, n, workers, func(seed uint64) Result {
+	playSeed := func(seed uint64) Result {
 		c := base
 		c.Seed = seed
 		return play(c)
-	}, func(r Result) bool {
+	}
+	collect := func(r Result) (more bool) {
 		total.add(r)
 		if progress != nil && total.Histories%progressEvery == 0 {
 			progress(total)
 		}
 		return total.Failed == nil
-	})
+	}
+	engine.Play(ctx, base.Seed, n, workers, playSeed, collect)
+
 	if total.Failed != nil {
 		shrunk := Shrink(ctx, total.Failed.Config)
 		total.Failed = &shrunk

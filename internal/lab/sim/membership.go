@@ -31,10 +31,13 @@ func (w *world) syncWithDirectory() {
 	d := w.directory()
 	for len(w.nodes) < len(d.Nodes) {
 		n := newNode(w, message.NodeID(len(w.nodes)))
-		n.dir, n.downAt, n.admitted = d, w.now, true
+		n.dir = d
+		n.downAt = w.now
+		n.admitted = true
 		n.registers = newRegisterReplica(n, message.Member{Node: n.id}, message.Registers{})
 		w.nodes = append(w.nodes, n)
 	}
+
 	for i := len(w.groups); i < len(d.Companies); i++ {
 		c := d.Companies[i]
 		c.Capacity = 0 // set by an entry in the company's own log
@@ -42,6 +45,7 @@ func (w *world) syncWithDirectory() {
 		for _, f := range c.Founders {
 			c.Owners = append(c.Owners, message.Owner{Node: f.Node, Replica: f.Replica})
 		}
+
 		g := newGroup(w, &c)
 		w.groups = append(w.groups, g)
 		w.count(statCompanyCreated)
@@ -68,6 +72,7 @@ func (w *world) join() {
 			w.fail("SIM9", "", "the directory rejected a joining node: %s", a.Text)
 			return
 		}
+
 		n := w.nodes[a.Value]
 		w.after(1+w.rng.Int64N(60), func() {
 			n.admitted = false
@@ -91,6 +96,7 @@ func (w *world) removeNode(n *node) {
 	if stay < 3 || w.directory().Nodes[n.id].Leaving {
 		return
 	}
+
 	w.say("", "the admin removes node %s", n.id)
 	w.removingNode = true
 	m := message.New(message.DISMISS)
@@ -124,12 +130,14 @@ func (n *node) proposeChange(o *owner) {
 	if !w.dynamicMembership() || n.planning {
 		return
 	}
-	dead := uint64(0)
+
+	dead := uint64(0) // a bit for each node
 	for _, x := range w.nodes {
 		if w.faults&Replace != 0 && x.silentFor() >= replaceAfter {
 			dead |= 1 << x.id
 		}
 	}
+
 	c := w.nextChange(o.dir.Current(), dead)
 	m := message.New(c.Op)
 	switch c.Op {
@@ -145,11 +153,12 @@ func (n *node) proposeChange(o *owner) {
 		m.Data = message.JSON(c.Nodes)
 		message.Set(m, message.RegChangeRequest{Planned: true, Epoch: c.Epoch})
 	}
+
 	w.say("", "node %s, which leads the directory, plans %s %s%d", n.id, c.Op, m.Data, m.Value)
 	n.planning = true
 	n.self.do(0, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		n.planning = false
-		if a != nil && a.Status == message.Done && c.Op == message.MOVE {
+		if succeeded(a) && c.Op == message.MOVE {
 			w.count(statMoveStarted)
 		}
 	})
@@ -157,21 +166,28 @@ func (n *node) proposeChange(o *owner) {
 
 // nextChange is ring.Next with its last result cached, because it is called far more often than the directory changes.
 func (w *world) nextChange(d *message.Directory, dead uint64) ring.Change {
-	if w.nextOf != d || w.nextDead != dead {
-		w.nextOf, w.nextDead = d, dead
-		w.nextIs = ring.Next(d, func(id message.NodeID) bool { return dead&(1<<id) != 0 })
+	if w.plannedFor != d || w.plannedDead != dead {
+		w.plannedFor = d
+		w.plannedDead = dead
+		w.plannedChange = ring.Next(d, func(id message.NodeID) bool { return dead&(1<<id) != 0 })
 	}
-	return w.nextIs
+	return w.plannedChange
 }
 
 // updateCapacity proposes the capacity that the directory gives the company, if it differs.
 func (o *owner) updateCapacity() {
 	c := o.n.dir.Company(o.g.id)
-	if !o.g.w.dynamicMembership() || c == nil || o.heap.ClampCapacity(c.Capacity, directory.Latest) == o.heap.Status().Capacity {
+	if !o.g.w.dynamicMembership() || c == nil {
 		return
 	}
+	want := o.heap.ClampCapacity(c.Capacity, directory.Latest)
+	if want == o.heap.Status().Capacity {
+		return
+	}
+
 	m := message.New(message.CAPACITY)
-	m.Company, m.Value = o.g.id, c.Capacity
+	m.Company = o.g.id
+	m.Value = c.Capacity
 	o.handle(request{m, func(*message.Message) {}})
 }
 
@@ -180,12 +196,14 @@ func (g *group) members() ring.Members {
 	m := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: g.learners, Gone: g.gone, Lost: map[uint64]bool{}}
 	for _, o := range g.owners {
 		if o.voting {
-			m.Voting[o.replica], m.Lost[o.replica] = o.n.id, o.lost
+			m.Voting[o.replica] = o.n.id
+			m.Lost[o.replica] = o.lost
 		}
 	}
 	return m
 }
 
+// replica returns the owner with the given replica ID, or nil.
 func (g *group) replica(id uint64) *owner {
 	for _, o := range g.owners {
 		if o.replica == id {
@@ -203,16 +221,21 @@ func (o *owner) reconcileMembers() {
 	if c == nil || !c.Changing() {
 		return
 	}
+
+	// Wait while it is unclear whether a silent node is dead.
 	for _, x := range c.Owners {
 		if s := w.nodes[x.Node].silentFor(); s >= suspectAfter && s < deadAfter {
 			return
 		}
 	}
+
+	caughtUp := func(replica uint64) bool {
+		x := g.replica(replica)
+		return x != nil && x.up() && x.applied >= o.applied
+	}
+	dead := func(id message.NodeID) bool { return w.nodes[id].silentFor() >= deadAfter }
 	for g.leader == o && g.hasQuorum() && o.leading {
-		s := ring.NextStep(c, g.members(), o.replica, func(replica uint64) bool {
-			x := g.replica(replica)
-			return x != nil && x.up() && x.applied >= o.applied
-		}, func(id message.NodeID) bool { return w.nodes[id].silentFor() >= deadAfter })
+		s := ring.NextStep(c, g.members(), o.replica, caughtUp, dead)
 		if w.cfg.Tell && s.Kind != ring.Wait && s.Kind != ring.Settled {
 			w.say("", "node %s, which leads company %s: step %d of replica %d on node %s", o.n.id, g.id, s.Kind, s.Replica, s.Node)
 		}
@@ -229,7 +252,8 @@ func (o *owner) reconcileMembers() {
 			return
 		case ring.Record, ring.Forget:
 			m := message.New(message.REPLACE)
-			move := message.Move{Company: g.id, Node: s.Node, Replica: s.Replica, Voters: slices.Sorted(maps.Keys(g.members().Voting))}
+			voters := slices.Sorted(maps.Keys(g.members().Voting))
+			move := message.Move{Company: g.id, Node: s.Node, Replica: s.Replica, Voters: voters}
 			if s.Kind == ring.Forget {
 				move.Node = message.NoNode
 			} else {
@@ -249,13 +273,17 @@ func (g *group) remove(replica uint64) {
 	delete(g.learners, replica)
 	g.gone[replica] = true
 	if o := g.replica(replica); o != nil {
-		o.voting, o.removed = false, true
+		o.voting = false
+		o.removed = true
 		if !o.lost {
 			g.w.count(statOwnerRemoved)
 		}
 	}
-	if live, all := g.voters(func(o *owner) bool { return !o.lost }); live <= all/2 {
-		g.w.fail("SIM12", "", "company %s: only %d of its %d voters still have their disks after replica %d was removed", g.id, live, all, replica)
+
+	hasDisk := func(o *owner) bool { return !o.lost }
+	if live, all := g.voters(hasDisk); live <= all/2 {
+		g.w.fail("SIM12", "", "company %s: only %d of its %d voters still have their disks after replica %d was removed",
+			g.id, live, all, replica)
 	}
 }
 
@@ -274,23 +302,34 @@ func (n *node) applyAssignments() {
 	if me.Leaving && n.holder != nil {
 		n.holder.releaseAll()
 	}
+
 	for _, o := range n.owners {
-		if c := n.dir.Company(o.g.id); !o.lost && c != nil && o.replica < c.Next && c.Owner(o.replica) == nil {
+		c := n.dir.Company(o.g.id)
+		// A replica ID from c.Next on is newer than this node's view of the directory.
+		unlisted := c != nil && o.replica < c.Next && c.Owner(o.replica) == nil
+		if unlisted && !o.lost {
 			n.w.say("", "node %s drops replica %d of company %s", n.id, o.replica, o.g.id)
 			o.stop()
 			o.lost = true
 		}
 	}
+
 	for i := range n.dir.Companies {
-		for _, seat := range n.dir.Companies[i].Owners {
-			if seat.Node != n.id || !seat.Joining || i >= len(n.w.groups) || n.w.groups[i].ownerOn(n.id) != nil || n.w.groups[i].replica(seat.Replica) != nil {
+		for _, assigned := range n.dir.Companies[i].Owners {
+			joinsHere := assigned.Node == n.id && assigned.Joining
+			if !joinsHere || i >= len(n.w.groups) {
 				continue
 			}
-			o := newOwner(n.w.groups[i], n, seat.Replica)
+			g := n.w.groups[i]
+			if g.ownerOn(n.id) != nil || g.replica(assigned.Replica) != nil { // it has already started
+				continue
+			}
+
+			o := newOwner(g, n, assigned.Replica)
 			o.removed = o.g.gone[o.replica] // the move was abandoned before the replica started
 			o.g.owners = append(o.g.owners, o)
 			o.start()
-			n.w.say("", "node %s joins company %d as replica %d", n.id, i, seat.Replica)
+			n.w.say("", "node %s joins company %d as replica %d", n.id, i, assigned.Replica)
 		}
 	}
 }
@@ -298,7 +337,10 @@ func (n *node) applyAssignments() {
 // defunct reports whether an owner is no longer a replica: it lost its disk, it was removed, or neither Raft nor the directory
 // lists it. Its node may not know yet.
 func (o *owner) defunct() bool {
-	return o.lost || o.removed || !o.follows() && o.g.w.directory().Company(o.g.id).Owner(o.replica) == nil
+	if o.lost || o.removed {
+		return true
+	}
+	return !o.follows() && o.g.w.directory().Company(o.g.id).Owner(o.replica) == nil
 }
 
 // replicas yields the owners that are not defunct.

@@ -14,10 +14,10 @@ const listPage = 2 // registers per page of a listing
 type registerMover struct {
 	n       *node
 	config  message.Registers
-	adopted []message.Member
-	rows    map[message.Member][]registers.Entry
-	listed  []message.Member       // members whose listing has arrived
-	copies  []*registers.Operation // nil until enough listings have arrived
+	adopted []message.Member                     // members that have adopted config, and so refuse requests of older epochs
+	rows    map[message.Member][]registers.Entry // each member's listing
+	listed  []message.Member                     // members whose listing has arrived
+	copies  []*registers.Operation               // nil until enough listings have arrived
 	done    bool
 }
 
@@ -34,15 +34,19 @@ func (n *node) moveRegisters() {
 	n.mover.step()
 }
 
+// step sends the configuration to all old and new members, and resends the copies' unanswered requests.
 func (m *registerMover) step() {
 	w := m.n.w
-	for _, x := range (registers.Groups{m.config.Members, m.config.Next}).Members() {
+	groups := registers.Groups{m.config.Members, m.config.Next}
+	for _, x := range groups.Members() {
 		w.sendTo(x.Node, func(n *node) {
 			n.registers.adopt(m.config)
-			self, epoch := n.registers.replica.Self, n.registers.replica.Config.Epoch
+			self := n.registers.replica.Self
+			epoch := n.registers.replica.Config.Epoch
 			m.n.deliver(func() { m.onAdopted(self, epoch) })
 		})
 	}
+
 	for _, o := range m.copies {
 		m.send(o.Resend())
 	}
@@ -52,8 +56,10 @@ func (m *registerMover) step() {
 // deliver sends a reply to the node over the network.
 func (n *node) deliver(do func()) { n.w.sendTo(n.id, func(*node) { do() }) }
 
+// current reports whether this is still the node's mover, and has work left.
 func (m *registerMover) current() bool { return m.n.mover == m && !m.done }
 
+// onAdopted records that a member is in an epoch. Once enough members are fenced, it asks them to list their registers.
 func (m *registerMover) onAdopted(x message.Member, epoch uint64) {
 	if !m.current() || epoch != m.config.Epoch || m.copies != nil {
 		return
@@ -64,6 +70,7 @@ func (m *registerMover) onAdopted(x message.Member, epoch uint64) {
 	if !m.fenced(m.adopted) {
 		return
 	}
+
 	for _, x := range m.adopted {
 		if slices.Contains(m.listed, x) {
 			continue
@@ -83,13 +90,16 @@ func (m *registerMover) fenced(some []message.Member) bool {
 		return true
 	}
 	for i := range numRegisters {
-		if g := m.n.w.replicasOf(m.config, registerAt(i)); len(g) == 2 && !registers.Fenced(g[0], some) {
+		g := m.n.w.replicasOf(m.config, registerAt(i))
+		moves := len(g) == 2
+		if moves && !registers.Fenced(g[0], some) {
 			return false
 		}
 	}
 	return true
 }
 
+// list records a member's listing. Once enough have arrived, it starts to copy the registers that move.
 func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 	if !m.current() || m.copies != nil || slices.Contains(m.listed, x) {
 		return
@@ -99,15 +109,19 @@ func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 	if !m.fenced(m.listed) {
 		return
 	}
+
 	w := m.n.w
 	m.copies = []*registers.Operation{}
 	for i, r := range m.listedRegisters() {
 		if g := w.replicasOf(m.config, r); len(g) == 2 {
 			id := registers.OpID{Client: m.n.self.id, Seq: 1<<32 + m.config.Epoch<<8 + uint64(i)}
-			m.copies = append(m.copies, registers.NewCopy(registers.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}))
+			call := registers.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}
+			m.copies = append(m.copies, registers.NewCopy(call))
 		}
 	}
-	w.say(aboutRegisters, "node %s has fenced epoch %d with %v and copies %d registers", m.n.id, m.config.Epoch, m.listed, len(m.copies))
+
+	w.say(aboutRegisters, "node %s has fenced epoch %d with %v and copies %d registers",
+		m.n.id, m.config.Epoch, m.listed, len(m.copies))
 	for _, o := range m.copies {
 		m.send(o.Start())
 	}
@@ -119,7 +133,8 @@ func (m *registerMover) listedRegisters() (all []message.RegisterID) {
 	lists := registers.NewLists(m.listed...)
 	for {
 		for _, p := range lists.Want() {
-			rows := slices.DeleteFunc(slices.Clone(m.rows[p.Member]), func(e registers.Entry) bool { return e.Register.Less(p.From) })
+			beforePage := func(e registers.Entry) bool { return e.Register.Less(p.From) }
+			rows := slices.DeleteFunc(slices.Clone(m.rows[p.Member]), beforePage)
 			n := min(len(rows), listPage)
 			lists.Add(p.Member, rows[:n], n == listPage)
 		}
@@ -131,6 +146,7 @@ func (m *registerMover) listedRegisters() (all []message.RegisterID) {
 	}
 }
 
+// send sends the copies' requests. It offers each reply to all copies, which ignore those that are not theirs.
 func (m *registerMover) send(out []registers.Request) {
 	for _, q := range out {
 		m.n.w.askRegisterReplica(q, func(a registers.Reply) {
@@ -146,15 +162,17 @@ func (m *registerMover) send(out []registers.Request) {
 
 // finishIfCopied completes the membership change once all copies are done.
 func (m *registerMover) finishIfCopied() {
-	if !m.current() || m.copies == nil || slices.ContainsFunc(m.copies, func(o *registers.Operation) bool { return !o.Done() }) {
+	unfinished := func(o *registers.Operation) bool { return !o.Done() }
+	if !m.current() || m.copies == nil || slices.ContainsFunc(m.copies, unfinished) {
 		return
 	}
+
 	m.done = true
 	m.n.w.say(aboutRegisters, "node %s has copied the registers that move in epoch %d", m.n.id, m.config.Epoch)
 	done := message.New(message.REGDONE)
 	done.Value = m.config.Epoch
 	m.n.self.do(0, done, backgroundTimeout, func(a *message.Message, _ bool) {
-		if a != nil && a.Status == message.Done {
+		if succeeded(a) {
 			m.n.w.count(statRegistersMoved)
 		}
 		if m.n.mover == m {

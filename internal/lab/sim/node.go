@@ -10,7 +10,7 @@ import (
 type node struct {
 	w           *world
 	id          message.NodeID
-	incarnation uint64
+	incarnation uint64 // incremented when the node loses its disk
 	starts      uint64 // of this incarnation
 	up          bool
 	frozen      bool
@@ -48,8 +48,8 @@ func (n *node) whenRunning(do func()) {
 	do()
 }
 
-// inRun returns a function that calls do, unless the node has started or stopped since.
-func (n *node) inRun(do func()) func() {
+// unlessRestarted returns a function that calls do, unless the node has started or stopped since.
+func (n *node) unlessRestarted(do func()) func() {
 	run := n.run
 	return func() {
 		if n.run == run {
@@ -63,24 +63,27 @@ func (w *world) sendTo(id message.NodeID, do func(n *node)) {
 	n := w.nodes[id]
 	w.transmit(func() {
 		if n.up {
-			n.whenRunning(n.inRun(func() { do(n) }))
+			n.whenRunning(n.unlessRestarted(func() { do(n) }))
 		}
 	})
 }
 
 // later runs do after a delay, unless the node stops first.
-func (n *node) later(after int64, do func()) {
-	guarded := n.inRun(do)
-	n.w.after(after, func() { n.whenRunning(guarded) })
+func (n *node) later(delay int64, do func()) {
+	guarded := n.unlessRestarted(do)
+	n.w.after(delay, func() { n.whenRunning(guarded) })
 }
 
 // start starts the process from its disk.
 func (n *node) start() {
 	n.run++
 	n.starts++
-	n.up, n.frozen = true, false
+	n.up = true
+	n.frozen = false
 	n.self = n.w.newSession("node " + n.id.String())
-	n.mover, n.planning = nil, false
+	n.mover = nil
+	n.planning = false
+
 	for _, o := range n.owners {
 		if !o.lost {
 			o.start()
@@ -94,8 +97,12 @@ func (n *node) start() {
 // stop ends the process and discards its memory.
 func (n *node) stop() {
 	n.run++
-	n.up, n.frozen, n.deferred, n.downAt = false, false, nil, n.w.now
+	n.up = false
+	n.frozen = false
+	n.deferred = nil
+	n.downAt = n.w.now
 	n.self.closed = true
+
 	for _, o := range n.owners {
 		o.stop()
 	}
@@ -142,6 +149,7 @@ func (n *node) tick() {
 	if n.holder != nil {
 		n.holder.tick()
 	}
+
 	for _, o := range n.owners {
 		switch {
 		case !o.leading || !o.up():
@@ -166,6 +174,7 @@ func (n *node) askDirectory() {
 		})
 		return
 	}
+
 	owners := n.w.groups[0].owners
 	from := owners[n.w.rng.IntN(len(owners))]
 	n.w.sendTo(from.n.id, func(*node) {
@@ -185,14 +194,17 @@ func (n *node) loseDisk() {
 		w.after(1+w.rng.Int64N(60), n.start)
 		return
 	}
+
 	for _, o := range n.owners {
-		o.lost, o.snapshot = true, nil
+		o.lost = true
+		o.snapshot = nil
 	}
 	n.incarnation++
 	n.starts = 0
 	n.retiring = true
 	n.dir = w.directory()
 	n.registers = newRegisterReplica(n, message.Member{Node: n.id, Incarnation: n.incarnation}, message.Registers{})
+
 	m := message.New(message.RETIRE)
 	m.Data = message.JSON(message.Node{ID: n.id, Incarnation: n.incarnation})
 	w.admin.do(0, m, noTimeout, func(a *message.Message, _ bool) {
@@ -225,6 +237,7 @@ func (w *world) changeRegisterMembers() {
 			nodes = append(nodes, id)
 		}
 	}
+
 	m := message.New(message.REGCHANGE)
 	m.Data = message.JSON(nodes)
 	w.say(aboutRegisters, "the admin moves the registers to nodes %v", nodes)

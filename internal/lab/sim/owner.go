@@ -21,7 +21,7 @@ const entryTimeout = 90 // after this, an owner reports a proposal's outcome as 
 type owner struct {
 	g       *group
 	n       *node
-	replica uint64
+	replica uint64 // its ID in the Raft group
 	voting  bool
 	lost    bool // its data is gone permanently
 	removed bool // removed from its company, which it may not know
@@ -32,20 +32,20 @@ type owner struct {
 	compactedTo   uint64 // its log starts after this entry; a follower that needs earlier ones gets a snapshot
 
 	// In memory.
-	boot        int
+	boot        int              // incremented whenever its memory is discarded, which cancels its timers
 	heap        *company.Company // nil while the node is down, and in the directory's group
 	dir         *directory.State
 	applied     uint64
 	known       uint64 // the commit index, as far as this owner knows
 	term        uint64 // the latest term that it knows of
 	leader      *owner
-	leading     bool // it believes that it is the leader
-	queue       []request
-	inFlight    []*proposal
-	busy        bool   // a batch is being collected
-	origin      uint64 // identifies this boot's batches uniquely
-	number      uint64
-	last        int64 // when the last batch was made
+	leading     bool        // it believes that it is the leader
+	queue       []request   // requests for the next batch
+	inFlight    []*proposal // proposed batches that it has not applied yet
+	busy        bool        // a batch is being collected
+	origin      uint64      // identifies this boot's batches uniquely
+	number      uint64      // of its last batch
+	last        int64       // when the last batch was made
 	readers     []pendingRead
 	pendingTxns map[company.PendingKey]*pendingTxn
 	watch       *leases.Timers
@@ -63,8 +63,8 @@ type request struct {
 
 // proposal is a proposed batch and the requests that await its results.
 type proposal struct {
-	batch *message.Batch
-	owed  []request
+	batch   *message.Batch
+	waiting []request
 }
 
 // pendingRead is a read that waits until the owner has applied index.
@@ -85,13 +85,17 @@ func (o *owner) up() bool { return o.n.up && !o.lost }
 // start starts the owner from its disk.
 func (o *owner) start() {
 	o.stop()
-	o.applied, o.known, o.term = o.snapshotIndex, 0, 0
+	o.applied = o.snapshotIndex
+	o.known = 0
+	o.term = 0
+
 	o.g.w.lastOrigin++
 	o.origin = o.g.w.lastOrigin
 	if o.boot > 2 {
 		o.g.w.count(statOwnerRestarted)
 	}
-	o.watch, o.alarmAt = leases.NewWatch(), 0
+	o.watch = leases.NewWatch()
+	o.alarmAt = 0
 	o.treeCache = company.ChunkCache{}
 	o.load()
 }
@@ -99,8 +103,15 @@ func (o *owner) start() {
 // stop discards the owner's memory.
 func (o *owner) stop() {
 	o.boot++
-	o.heap, o.dir, o.leader, o.leading, o.busy = nil, nil, nil, false, false
-	o.queue, o.inFlight, o.readers, o.pendingTxns = nil, nil, nil, nil
+	o.heap = nil
+	o.dir = nil
+	o.leader = nil
+	o.leading = false
+	o.busy = false
+	o.queue = nil
+	o.inFlight = nil
+	o.readers = nil
+	o.pendingTxns = nil
 }
 
 // state returns a snapshot of the owner's state machine.
@@ -114,11 +125,14 @@ func (o *owner) state() io.WriterTo {
 // load restores the state from the snapshot, or creates the initial state if there is none.
 func (o *owner) load() {
 	var err error
-	o.feed, o.feedStart = nil, o.applied
+	o.feed = nil
+	o.feedStart = o.applied
 	b := &o.g.w.buffer
-	if b.Reset(); o.snapshot != nil {
+	b.Reset()
+	if o.snapshot != nil {
 		_, _ = o.snapshot.WriteTo(b) // a bytes.Buffer does not fail
 	}
+
 	switch {
 	case o.g.id == 0 && o.snapshot == nil:
 		o.dir = directory.New(o.g.w.plan)
@@ -129,19 +143,21 @@ func (o *owner) load() {
 	default:
 		o.heap, err = company.Load(bytes.NewReader(b.Bytes()), o.g.cfg)
 	}
+
 	if o.heap != nil {
 		o.watch.Restored(o.heap.AllLeases(), o.n.clock())
 	}
 	if err != nil {
 		o.g.w.fail("SIM4", "", "company %s: node %s cannot load its snapshot: %v", o.g.id, o.n.id, err)
-		o.heap, o.dir = company.New(o.g.cfg), directory.New(o.g.w.plan)
+		o.heap = company.New(o.g.cfg)
+		o.dir = directory.New(o.g.w.plan)
 	}
 }
 
 // later runs do after a delay, unless the owner stops first. A frozen owner runs it when it thaws.
-func (o *owner) later(after int64, do func()) {
+func (o *owner) later(delay int64, do func()) {
 	boot := o.boot
-	o.g.w.after(after, func() {
+	o.g.w.after(delay, func() {
 		o.n.whenRunning(func() {
 			if o.boot == boot && o.up() {
 				do()
@@ -156,11 +172,12 @@ func (o *owner) learnCommit(length uint64) {
 	if o.n.cutOff {
 		return
 	}
-	after := 1 + w.rng.Int64N(6)
-	if w.has(Lag) && (uint64(o.n.id)+uint64(o.g.id)+uint64(w.now)/400)%3 == 0 {
-		after += w.rng.Int64N(250)
+	delay := 1 + w.rng.Int64N(6)
+	lagging := (uint64(o.n.id)+uint64(o.g.id)+uint64(w.now)/400)%3 == 0 // a third of the owners; they change every 400 ms
+	if w.has(Lag) && lagging {
+		delay += w.rng.Int64N(250)
 	}
-	o.later(after, func() {
+	o.later(delay, func() {
 		if !o.n.cutOff {
 			o.known = max(o.known, length)
 			o.catchUp()
@@ -168,6 +185,7 @@ func (o *owner) learnCommit(length uint64) {
 	})
 }
 
+// learnLeader tells the owner about a leader and its term after a delay.
 func (o *owner) learnLeader(leader *owner, term uint64) {
 	if o.n.cutOff {
 		return
@@ -185,11 +203,16 @@ func (o *owner) setLeader(leader *owner, term uint64) {
 	if o.leading {
 		o.proposeStaleExpiries(o.term)
 	}
-	o.term, o.leader, o.leading = term, leader, leader == o
-	flying, queue := o.inFlight, o.queue
-	o.inFlight, o.queue = nil, nil
-	for _, f := range flying {
-		replyUnknown(f.owed)
+
+	o.term = term
+	o.leader = leader
+	o.leading = leader == o
+
+	inFlight, queue := o.inFlight, o.queue
+	o.inFlight = nil
+	o.queue = nil
+	for _, f := range inFlight {
+		replyUnknown(f.waiting)
 	}
 	for _, q := range queue {
 		q.reply(o.notLeader(q.m))
@@ -203,8 +226,10 @@ func (o *owner) setLeader(leader *owner, term uint64) {
 // proposeTerm proposes the TERM entry, and retries if it is lost, because leases wait for it.
 func (o *owner) proposeTerm(term uint64) {
 	m := message.New(message.TERM)
-	m.Term, m.Final, m.Company = term, o.n.id, o.g.id
-	o.queue = append(o.queue, request{m, func(a *message.Message) {
+	m.Term = term
+	m.Final = o.n.id
+	m.Company = o.g.id
+	retryIfLost := func(a *message.Message) {
 		if a.Status != message.Done && o.g.w.cfg.planted != termOnce {
 			o.later(10, func() {
 				if o.leading && o.term == term {
@@ -212,16 +237,19 @@ func (o *owner) proposeTerm(term uint64) {
 				}
 			})
 		}
-	}})
+	}
+	o.queue = append(o.queue, request{m, retryIfLost})
 	o.propose()
 }
 
-func replyUnknown(owed []request) {
-	for _, q := range owed {
+// replyUnknown tells the senders of requests that the outcome is unknown.
+func replyUnknown(waiting []request) {
+	for _, q := range waiting {
 		q.reply(q.m.Answer(message.Retry, ""))
 	}
 }
 
+// notLeader returns the refusal that names the leader, if the owner knows it.
 func (o *owner) notLeader(m *message.Message) *message.Message {
 	a := m.Answer(message.NotLeader, "")
 	a.Term = o.term
@@ -271,11 +299,19 @@ func (o *owner) propose() {
 			return
 		}
 		o.number++
-		b := &message.Batch{Format: o.format(), Origin: o.origin, Number: o.number, Term: o.term, Node: o.n.id,
-			Elapsed: uint64(o.g.w.now - o.last), Messages: make([]*message.Message, len(o.queue))}
+		b := &message.Batch{
+			Format:   o.format(),
+			Origin:   o.origin,
+			Number:   o.number,
+			Term:     o.term,
+			Node:     o.n.id,
+			Elapsed:  uint64(o.g.w.now - o.last),
+			Messages: make([]*message.Message, len(o.queue)),
+		}
 		for i, q := range o.queue {
 			b.Messages[i] = q.m
 		}
+
 		o.last = o.g.w.now
 		o.inFlight = append(o.inFlight, &proposal{b, o.queue})
 		o.queue = nil
@@ -290,7 +326,7 @@ func (o *owner) takeProposal(b *message.Batch) []request {
 	for i, f := range o.inFlight {
 		if f.batch.Number == b.Number && f.batch.Origin == b.Origin {
 			o.inFlight = slices.Delete(o.inFlight, i, i+1)
-			return f.owed
+			return f.waiting
 		}
 	}
 	return nil
@@ -299,12 +335,15 @@ func (o *owner) takeProposal(b *message.Batch) []request {
 // catchUp applies the entries that the owner knows to be committed.
 func (o *owner) catchUp() {
 	g := o.g
-	if from := g.leader; from != nil && from != o && from.compactedTo > o.applied && o.applied < o.known {
-		if !from.connected() {
+	leader := g.leader
+	needsSnapshot := leader != nil && leader != o && leader.compactedTo > o.applied
+	if needsSnapshot && o.applied < o.known {
+		if !leader.connected() {
 			return // the next heartbeat tries again
 		}
-		o.installSnapshot(from)
+		o.installSnapshot(leader)
 	}
+
 	for o.applied < o.known && g.w.failure == nil {
 		o.apply(o.applied+1, g.entries[o.applied])
 	}
@@ -316,7 +355,8 @@ func (o *owner) catchUp() {
 
 // takeSnapshot takes a Raft snapshot, and sometimes compacts the log.
 func (o *owner) takeSnapshot() {
-	o.snapshot, o.snapshotIndex = o.state(), o.applied
+	o.snapshot = o.state()
+	o.snapshotIndex = o.applied
 	if o.g.w.oneIn(2) {
 		o.compactedTo = o.applied
 	}
@@ -325,12 +365,16 @@ func (o *owner) takeSnapshot() {
 // installSnapshot loads a snapshot from the leader, whose log does not reach back far enough.
 func (o *owner) installSnapshot(from *owner) {
 	o.g.w.count(statSnapshotInstalled)
-	o.g.w.say(aboutLeaders, "node %s installs the Raft snapshot from node %s for company %s at entry %d", o.n.id, from.n.id, o.g.id, from.applied)
-	o.snapshot, o.snapshotIndex, o.applied = from.state(), from.applied, from.applied
+	o.g.w.say(aboutLeaders, "node %s installs the Raft snapshot from node %s for company %s at entry %d",
+		o.n.id, from.n.id, o.g.id, from.applied)
+	o.snapshot = from.state()
+	o.snapshotIndex = from.applied
+	o.applied = from.applied
 	o.known = max(o.known, o.applied)
 	o.load()
 }
 
+// apply applies one entry, checks its results, and replies to its requests if this owner proposed it.
 func (o *owner) apply(index uint64, b *message.Batch) {
 	var a company.Applied
 	if o.dir != nil {
@@ -340,6 +384,7 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 		b = o.applyPlantedBug(index, b)
 		a = o.heap.Apply(index, b)
 	}
+
 	o.applied = index
 	o.buildTrees(a.Cuts)
 	o.g.checkSameResults(o, index, b, &a)
@@ -347,6 +392,7 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 	if o.heap != nil {
 		o.updateLeaseWatch(&a)
 	}
+
 	for i, q := range o.takeProposal(b) {
 		if a.Results[i].Index != index {
 			o.g.w.count(statDeduplicated)
@@ -368,15 +414,17 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 	planted := o.g.w.cfg.planted
 	switch planted {
-	case forgetAnswers, forgetChange, applyDeposedTwice, deposedExpires, olderToken, editForgotten:
+	case forgetAnswers, forgetChange, applyDeposedTwice, deposedExpires, olderToken, editForgotten: // these alter batches
 	default:
 		return b
 	}
+
 	term, _, _ := o.heap.Leader()
-	alias := uint8(index / aliasEvery)
+	alias := uint8(index / aliasEvery) // becomes part of the client ID, so that the company does not recognize a later retry
 	if planted == applyDeposedTwice && b.Term >= term {
 		return b
 	}
+
 	c := *b
 	c.Messages = make([]*message.Message, len(b.Messages))
 	for i, m := range b.Messages {
@@ -392,7 +440,8 @@ func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 		case planted == deposedExpires && m.Op == message.EXPIRE:
 			n.Term = max(m.Term, term)
 		case planted == olderToken && m.Token != 0 && m.Op == message.WRITE:
-			n.Token = cmp.Or(o.tokensAt(m, func(l leases.Lease) bool { return l.Exclusive })...) // the current token, or 0
+			tokens := o.tokensAt(m, func(l leases.Lease) bool { return l.Exclusive })
+			n.Token = cmp.Or(tokens...) // the current token, or 0
 		}
 		c.Messages[i] = &n
 	}

@@ -7,6 +7,9 @@ import (
 	"dmalloc/message"
 )
 
+func encodeWord(value uint64) []byte { return binary.LittleEndian.AppendUint64(nil, value) }
+
+// decodeWord returns the first word of value, or 0 if value is too short.
 func decodeWord(value []byte) uint64 {
 	if len(value) < 8 {
 		return 0
@@ -27,13 +30,19 @@ type quorumRun struct {
 // runRegister writes value to a register, or reads the register if value is 0.
 func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64, end func(uint64, bool)) *quorumRun {
 	s.writes++
-	call := registers.Call{ID: registers.OpID{Client: s.id, Seq: s.writes}, Register: id, Epoch: s.config.Epoch, Groups: s.w.replicasOf(s.config, id)}
+	call := registers.Call{
+		ID:       registers.OpID{Client: s.id, Seq: s.writes},
+		Register: id,
+		Epoch:    s.config.Epoch,
+		Groups:   s.w.replicasOf(s.config, id),
+	}
 	r := &quorumRun{s: s, until: s.w.now + timeout, end: end, write: value != 0}
 	if r.write {
-		r.op = registers.NewWrite(call, s.id, s.writes, binary.LittleEndian.AppendUint64(nil, value))
+		r.op = registers.NewWrite(call, s.id, s.writes, encodeWord(value))
 	} else {
 		r.op = registers.NewRead(call)
 	}
+
 	s.run = r
 	r.send(r.op.Start())
 	r.resendLater()
@@ -49,10 +58,14 @@ func (r *quorumRun) send(out []registers.Request) {
 		}
 		w.askRegisterReplica(q, r.onReply)
 	}
-	if _, kind := r.op.Phase(); w.cfg.planted == noWriteBack && !r.write && kind == registers.Put && len(out) > 0 && !r.op.Done() {
+
+	_, kind := r.op.Phase()
+	writesBack := !r.write && kind == registers.Put && len(out) > 0
+	if w.cfg.planted == noWriteBack && writesBack && !r.op.Done() {
 		r.finish(decodeWord(out[0].Value), true)
 		return
 	}
+
 	if r.op.Done() {
 		x := r.op.Result()
 		if x.Err != nil {
@@ -74,10 +87,11 @@ func (r *quorumRun) finish(value uint64, ok bool) {
 		return
 	}
 	r.finished = true
-	r.s.w.trace(6, uint64(r.s.w.now), value)
+	r.s.w.trace(traceRegisterResult, uint64(r.s.w.now), value)
 	r.end(value, ok)
 }
 
+// onReply advances the operation. A rejection means that the client or the replica has an old configuration, which is then updated.
 func (r *quorumRun) onReply(a registers.Reply) {
 	w := r.s.w
 	switch {
@@ -85,7 +99,8 @@ func (r *quorumRun) onReply(a registers.Reply) {
 	case !a.Rejected:
 		_, before := r.op.Phase()
 		out := r.op.Step(a)
-		if _, now := r.op.Phase(); !r.write && before == registers.Get && now == registers.Put {
+		_, after := r.op.Phase()
+		if !r.write && before == registers.Get && after == registers.Put {
 			w.count(statReadWroteBack)
 		}
 		r.send(out)
@@ -120,6 +135,7 @@ func (r *quorumRun) resendLater() {
 			r.finish(0, false)
 			return
 		}
+
 		if w.oneIn(3) {
 			n := w.nodes[w.rng.IntN(len(w.nodes))]
 			w.sendTo(n.id, func(n *node) {

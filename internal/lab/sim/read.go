@@ -13,12 +13,15 @@ func (o *owner) read(q request) {
 		q.reply(o.notLeader(q.m))
 		return
 	}
-	if w.cfg.planted == staleRead || w.cfg.planted == removedCounts && o.removed {
+
+	skipsReadIndex := w.cfg.planted == staleRead || (w.cfg.planted == removedCounts && o.removed)
+	if skipsReadIndex {
 		q.reply(o.answer(q.m))
 		return
 	}
+
 	o.later(1+w.rng.Int64N(4), func() {
-		if o.removed || o.n.cutOff || !o.g.hasQuorum() || o.g.leader == nil || !o.g.leader.connected() {
+		if !o.reachesLeader() {
 			o.later(entryTimeout, func() { q.reply(q.m.Answer(message.Retry, "")) })
 			return
 		}
@@ -30,13 +33,24 @@ func (o *owner) read(q request) {
 	})
 }
 
+// reachesLeader reports whether the owner can get the commit index from a leader that has a quorum.
+func (o *owner) reachesLeader() bool {
+	if o.removed || o.n.cutOff {
+		return false
+	}
+	g := o.g
+	return g.hasQuorum() && g.leader != nil && g.leader.connected()
+}
+
 // serveReads answers the reads whose index has been applied.
 func (o *owner) serveReads() {
-	for _, r := range extract(&o.readers, func(r pendingRead) bool { return r.index <= o.applied }) {
+	ready := func(r pendingRead) bool { return r.index <= o.applied }
+	for _, r := range extract(&o.readers, ready) {
 		r.reply(o.answer(r.m))
 	}
 }
 
+// answer reads from the owner's current state. If write-back leases block the read, it revokes them.
 func (o *owner) answer(m *message.Message) *message.Message {
 	var a *message.Message
 	if o.dir != nil {
@@ -44,7 +58,8 @@ func (o *owner) answer(m *message.Message) *message.Message {
 	} else {
 		a = o.heap.Read(m)
 		if a.Status == message.Leased {
-			o.revokeBlocking(o.tokensAt(m, func(l leases.Lease) bool { return l.WriteBack }))
+			blocking := o.tokensAt(m, func(l leases.Lease) bool { return l.WriteBack })
+			o.revokeBlocking(blocking)
 		}
 	}
 	a.Term = o.term

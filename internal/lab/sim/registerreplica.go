@@ -32,92 +32,103 @@ type pendingPut struct {
 }
 
 func newRegisterReplica(n *node, self message.Member, c message.Registers) *registerReplica {
-	return &registerReplica{n: n, replica: registers.Replica{Self: self, Config: c.Clone()}, disk: map[message.RegisterID]storedRegister{}}
+	return &registerReplica{
+		n:       n,
+		replica: registers.Replica{Self: self, Config: c.Clone()},
+		disk:    map[message.RegisterID]storedRegister{},
+	}
 }
 
 // stop discards what is not on disk.
-func (k *registerReplica) stop() { k.pending = nil }
+func (r *registerReplica) stop() { r.pending = nil }
 
 // adopt installs a newer configuration. Some time after a membership change completes, the replica deletes the registers that it no
 // longer stores.
-func (k *registerReplica) adopt(c message.Registers) {
-	if !k.replica.Adopt(c) {
+func (r *registerReplica) adopt(c message.Registers) {
+	if !r.replica.Adopt(c) {
 		return
 	}
-	w := k.n.w
-	w.say(aboutRegisters, "register replica %s adopts epoch %d", k.replica.Self, c.Epoch)
+	w := r.n.w
+	w.say(aboutRegisters, "register replica %s adopts epoch %d", r.replica.Self, c.Epoch)
 	if len(c.Next) == 0 {
-		k.n.later(100+w.rng.Int64N(200), k.sweep)
+		r.n.later(100+w.rng.Int64N(200), r.sweep)
 	}
 }
 
-func (k *registerReplica) sweep() {
-	c := k.replica.Config
+// sweep deletes the registers that the current configuration places elsewhere.
+func (r *registerReplica) sweep() {
+	c := r.replica.Config
 	if len(c.Next) > 0 {
 		return
 	}
-	maps.DeleteFunc(k.disk, func(id message.RegisterID, _ storedRegister) bool {
-		return !slices.Contains(registers.Groups(k.n.w.replicasOf(c, id)).Members(), k.replica.Self)
+	maps.DeleteFunc(r.disk, func(id message.RegisterID, _ storedRegister) bool {
+		members := registers.Groups(r.n.w.replicasOf(c, id)).Members()
+		return !slices.Contains(members, r.replica.Self)
 	})
 }
 
 // handle serves a request.
-func (k *registerReplica) handle(q registers.Request, reply func(registers.Reply)) {
-	w := k.n.w
-	w.trace(5, uint64(w.now), uint64(q.To.Node), uint64(q.Kind), q.ID.Seq, q.ID.Phase, q.Tag.TS)
-	judge := k.replicaFor(q)
-	switch judge.Decide(q) {
+func (r *registerReplica) handle(q registers.Request, reply func(registers.Reply)) {
+	w := r.n.w
+	w.trace(traceRegisterRequest, uint64(w.now), uint64(q.To.Node), uint64(q.Kind), q.ID.Seq, q.ID.Phase, q.Tag.TS)
+
+	replica := r.replicaFor(q)
+	switch replica.Decide(q) {
 	case registers.Show:
-		x := k.disk[q.Register]
-		reply(judge.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
+		x := r.disk[q.Register]
+		reply(replica.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
 	case registers.Store:
-		if k.pending = append(k.pending, pendingPut{q, reply}); len(k.pending) == 1 {
-			k.syncSoon()
+		r.pending = append(r.pending, pendingPut{q, reply})
+		if len(r.pending) == 1 {
+			r.syncSoon()
 		}
 	default:
-		reply(judge.Refused(q))
+		reply(replica.Refused(q))
 	}
 }
 
 // replicaFor returns the replica that validates q. With the planted bug noFence, it accepts any epoch.
-func (k *registerReplica) replicaFor(q registers.Request) *registers.Replica {
-	if k.n.w.cfg.planted == noFence {
-		return &registers.Replica{Self: k.replica.Self, Config: message.Registers{Epoch: q.Epoch, Members: []message.Member{k.replica.Self}}}
+func (r *registerReplica) replicaFor(q registers.Request) *registers.Replica {
+	if r.n.w.cfg.planted == noFence {
+		self := r.replica.Self
+		config := message.Registers{Epoch: q.Epoch, Members: []message.Member{self}}
+		return &registers.Replica{Self: self, Config: config}
 	}
-	return &k.replica
+	return &r.replica
 }
 
-func (k *registerReplica) syncSoon() {
-	w := k.n.w
-	long := int64(6)
+func (r *registerReplica) syncSoon() {
+	w := r.n.w
+	maxDelay := int64(6)
 	if w.has(SlowSync) {
-		long = 150
+		maxDelay = 150
 	}
-	k.n.later(1+w.rng.Int64N(long), k.sync)
+	r.n.later(1+w.rng.Int64N(maxDelay), r.sync)
 }
 
 // sync writes the pending puts to disk and then acknowledges them.
-func (k *registerReplica) sync() {
-	pending := k.pending
-	k.pending = nil
+func (r *registerReplica) sync() {
+	pending := r.pending
+	r.pending = nil
 	for _, p := range pending {
 		id := p.q.Register
-		if had, ok := k.disk[id]; !ok || p.q.Tag.Compare(had.tag) > 0 {
-			k.disk[id] = storedRegister{p.q.Tag, p.q.Value}
+		if stored, ok := r.disk[id]; !ok || p.q.Tag.Compare(stored.tag) > 0 {
+			r.disk[id] = storedRegister{p.q.Tag, p.q.Value}
 		}
-		if w := k.n.w; w.cfg.Tell {
-			x := k.disk[id]
-			w.say(id.String(), "register replica %s received tag %s and has value %d with tag %s on disk", k.replica.Self, p.q.Tag, decodeWord(x.value), x.tag)
+		if w := r.n.w; w.cfg.Tell {
+			x := r.disk[id]
+			w.say(id.String(), "register replica %s received tag %s and has value %d with tag %s on disk",
+				r.replica.Self, p.q.Tag, decodeWord(x.value), x.tag)
 		}
-		p.reply(k.replicaFor(p.q).Acknowledged(p.q))
+		p.reply(r.replicaFor(p.q).Acknowledged(p.q))
 	}
 }
 
 // list returns the registers on disk, in order.
-func (k *registerReplica) list() []registers.Entry {
+func (r *registerReplica) list() []registers.Entry {
 	var rows []registers.Entry
 	for i := range numRegisters {
-		if x, ok := k.disk[registerAt(i)]; ok {
+		if x, ok := r.disk[registerAt(i)]; ok {
 			rows = append(rows, registers.Entry{Register: registerAt(i), Tag: x.tag, Size: uint64(len(x.value))})
 		}
 	}

@@ -19,6 +19,7 @@ func Run(c Config) Result {
 	return r
 }
 
+// play runs and checks one history.
 func play(c Config) Result {
 	w := newWorld(c)
 	w.simulate()
@@ -29,9 +30,18 @@ func play(c Config) Result {
 		w.checkLinearizable()
 		w.checkBank()
 	}
-	r := Result{Config: c, Operations: w.ops, Unknown: w.unknown, Events: w.events, Hash: w.hash, Deeds: w.stats}
+
+	r := Result{
+		Config:     c,
+		Operations: w.ops,
+		Unknown:    w.unknown,
+		Events:     w.events,
+		Hash:       w.hash,
+		Deeds:      w.stats,
+	}
 	if f := w.failure; f != nil {
-		r.Check, r.Err = f.check, message.Errorf(message.Internal, "%s: %s; rerun with the same seed and options to reproduce it", f.check, f.text)
+		r.Check = f.check
+		r.Err = message.Errorf(message.Internal, "%s: %s; rerun with the same seed and options to reproduce it", f.check, f.text)
 	}
 	if c.Tell {
 		r.Story = w.story()
@@ -41,13 +51,15 @@ func play(c Config) Result {
 
 // simulate runs all phases of a history, but not the checks of the recorded operations.
 func (w *world) simulate() {
-	if !w.openBank() || !w.openDoc() || !w.allocateShared() || !w.runUntil(max(faultsStartAt, w.now)) {
+	ready := w.openBank() && w.openDoc() && w.allocateShared() && w.runUntil(max(faultsStartAt, w.now))
+	if !ready {
 		w.stuck("the shared allocations were not created")
 		return
 	}
 	if w.faults&Snaps != 0 {
 		w.startSnapshots()
 	}
+
 	w.faultFree = false
 	for i := range w.cfg.Clients {
 		w.newClient(fmt.Sprintf("client %d", i+1), w.cfg.Ops).workSoon()
@@ -58,6 +70,7 @@ func (w *world) simulate() {
 		w.stuck("simulated time stopped advancing")
 		return
 	}
+
 	w.heal()
 	if w.settle("the clients' work") {
 		w.audit()
@@ -77,7 +90,8 @@ func (w *world) clientsIdle() bool {
 	if w.snapshots != nil && w.snapshots.busy > 0 {
 		return false
 	}
-	return !slices.ContainsFunc(w.clients, func(c *client) bool { return c.left > 0 || c.busy }) && w.doc.settled()
+	working := func(c *client) bool { return c.left > 0 || c.busy }
+	return !slices.ContainsFunc(w.clients, working) && w.doc.settled()
 }
 
 // stuck reports a violation of SIM8, unless another failure came first.
@@ -89,8 +103,10 @@ func (w *world) clusterIdle() bool { return w.pendingWork() == "" }
 func (w *world) pendingWork() string {
 	d := w.directory()
 	if len(d.Registers.Next) > 0 {
-		return fmt.Sprintf("the register replicas are changing from %v to %v in epoch %d", d.Registers.Members, d.Registers.Next, d.Registers.Epoch)
+		return fmt.Sprintf("the register replicas are changing from %v to %v in epoch %d",
+			d.Registers.Members, d.Registers.Next, d.Registers.Epoch)
 	}
+
 	for i, g := range w.groups {
 		for _, o := range d.Companies[i].Owners {
 			if o.Joining {
@@ -108,7 +124,9 @@ func (w *world) pendingWork() string {
 			}
 		}
 	}
-	if slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }) {
+
+	down := func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }
+	if slices.ContainsFunc(w.nodes, down) {
 		return "a node is down"
 	}
 	if c := w.nextChange(d, 0); w.dynamicMembership() && c.Op != message.NONE {

@@ -20,12 +20,12 @@ type session struct {
 	name    string
 	id      message.ClientID
 	lastSeq uint64
-	open    []uint64 // sequence numbers that may still be retried
-	leaders []message.NodeID
-	closed  bool              // it has crashed, so its pending calls never complete
-	config  message.Registers // the client's view of the registers' configuration
-	run     *quorumRun        // its latest operation on a register
-	writes  uint64
+	open    []uint64           // sequence numbers that may still be retried
+	leaders []message.NodeID   // the presumed leader, by company
+	closed  bool               // it has crashed, so its pending calls never complete
+	config  message.Registers  // the client's view of the registers' configuration
+	run     *quorumRun         // its latest operation on a register
+	writes  uint64             // numbers its operations on registers
 	dir     *message.Directory // the client's view
 	user    bool               // it belongs to a user, not to a node
 	spans   span.Lists         // cached block lists of allocations that span companies
@@ -53,10 +53,10 @@ type call struct {
 	s        *session
 	company  message.CompanyID
 	m        *message.Message
-	until    int64
-	turn     int
-	try      int
-	sent     bool
+	until    int64 // the deadline
+	turn     int   // selects the next owner to try
+	try      int   // the number of the current attempt
+	sent     bool  // an attempt may have taken effect
 	finished bool
 	ended    []message.Txn // prepared transactions that a read met, and that had finished at their homes
 	foreign  bool          // its sequence number belongs to another session
@@ -67,19 +67,29 @@ type call struct {
 }
 
 // do sends a request and retries until the timeout. A logged request keeps its sequence number in all attempts.
-func (s *session) do(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) {
+func (s *session) do(
+	company message.CompanyID,
+	m *message.Message,
+	timeout int64,
+	end func(a *message.Message, sent bool),
+) {
 	s.newCall(company, m, timeout, end).attempt(s.leader(company))
 }
 
 // newCall creates the call for a request.
-func (s *session) newCall(company message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) *call {
+func (s *session) newCall(
+	company message.CompanyID,
+	m *message.Message,
+	timeout int64,
+	end func(a *message.Message, sent bool),
+) *call {
 	m.Company = company
 	if m.Op.Logged() {
 		m.Client = s.id
 		m.Seq, m.Low = s.begin()
 	}
 	if s.user {
-		s.w.late.begins(m, s.w.now)
+		s.w.late.recordStart(m, s.w.now)
 	}
 	return &call{s: s, company: company, m: m, until: s.w.now + timeout, turn: s.w.rng.IntN(8), end: end}
 }
@@ -91,7 +101,7 @@ func (c *call) finish(a *message.Message) {
 		c.s.finished(c.m.Seq)
 	}
 	if a == nil {
-		c.s.w.late.givenUp(c.m, c.s.w.now)
+		c.s.w.late.recordAbandoned(c.m, c.s.w.now)
 	}
 	c.end(a, c.sent || a != nil)
 }
@@ -106,6 +116,7 @@ func (c *call) target(hint message.NodeID) message.NodeID {
 	return owners[c.turn%len(owners)].Node
 }
 
+// attempt sends the request once more, to the node hint unless that is NoNode. It ends the call if the deadline has passed.
 func (c *call) attempt(hint message.NodeID) {
 	w := c.s.w
 	if c.finished || c.s.closed {
@@ -115,26 +126,32 @@ func (c *call) attempt(hint message.NodeID) {
 		c.finish(nil)
 		return
 	}
+
 	if w.cfg.planted == newNumberOnRetry && !c.foreign && c.try > 0 && c.m.Op.Logged() {
 		n := *c.m
 		c.s.lastSeq++
 		n.Seq = c.s.lastSeq
 		c.m = &n
 	}
+
 	c.try++
 	if c.via != nil {
 		c.askHolder()
 		return
 	}
-	try, to, m := c.try, c.target(hint), c.m
-	w.trace(3, uint64(w.now), uint64(to), uint64(m.Op), m.Seq, uint64(c.company))
+
+	try := c.try
+	to := c.target(hint)
+	m := c.m
+	w.trace(traceAttempt, uint64(w.now), uint64(to), uint64(m.Op), m.Seq, uint64(c.company))
 	if w.cfg.Tell {
 		w.say(w.subject(c.company, m), "%s sends to node %s: %s%s", c.s.name, to, describe(m), attemptSuffix(try))
 	}
+
 	reply := func(a *message.Message) {
 		w.transmit(func() { c.onReply(to, try, a) })
 	}
-	twice := w.sendRequest(to, m, reply, func(n *node) {
+	duplicated := w.sendRequest(to, m, reply, func(n *node) {
 		o := w.groups[c.company].ownerOn(n.id)
 		if o == nil || !o.up() {
 			reply(m.Answer(message.Stale, ""))
@@ -142,17 +159,40 @@ func (c *call) attempt(hint message.NodeID) {
 		}
 		o.handle(request{m, reply})
 	})
+
 	// The real network never duplicates a request, so there a refusal proves that nothing was done. Here the other copy may still
 	// be in flight.
-	c.sent = c.sent || twice && m.Op.Logged()
-	w.after(attemptTimeout*int64(1+min(try/3, 4)), func() {
+	if duplicated {
+		c.markSent()
+	}
+
+	backoff := int64(1 + min(try/3, 4))
+	w.after(attemptTimeout*backoff, func() {
 		if c.try == try && !c.finished {
-			c.sent = c.sent || m.Op.Logged()
+			c.markSent()
 			c.s.leaders[c.company] = message.NoNode
 			c.s.refreshDirectory()
 			c.attempt(message.NoNode)
 		}
 	})
+}
+
+// markSent records that the request may take effect. That matters only for a request that goes into the log.
+func (c *call) markSent() {
+	if c.m.Op.Logged() {
+		c.sent = true
+	}
+}
+
+// isFinal reports whether a reply ends the call. Any other reply leads to another attempt.
+func (c *call) isFinal(a *message.Message) bool {
+	switch a.Status {
+	case message.Leased, message.Unavailable, message.NotLeader, message.Retry, message.Busy:
+		return false
+	case message.Stale:
+		return c.m.Op == message.SNAP && a.Index != 0 // it comes from the state machine, not from a node without a replica
+	}
+	return true
 }
 
 // onReply ends the call, or decides where and when to retry. It ignores the refusal of an earlier attempt, which says nothing about
@@ -162,20 +202,17 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 	if c.finished || c.s.closed {
 		return
 	}
-	elsewhere := a.Status == message.Leased || a.Status == message.Unavailable || a.Status == message.NotLeader || a.Status == message.Retry || a.Status == message.Busy || a.Status == message.Stale
-	if c.m.Op == message.SNAP && a.Status == message.Stale && a.Index != 0 { // Stale from the state machine is final
-		elsewhere = false
-	}
-	if elsewhere && try != c.try {
-		return
-	}
-	if elsewhere && w.cfg.Tell {
-		w.say(w.subject(c.company, c.m), "%s receives a reply to %s from node %s: %s", c.s.name, describe(c.m), from, a.Status)
-	}
-	if !elsewhere {
+	if c.isFinal(a) {
 		c.accept(from, a)
 		return
 	}
+	if try != c.try {
+		return
+	}
+	if w.cfg.Tell {
+		w.say(w.subject(c.company, c.m), "%s receives a reply to %s from node %s: %s", c.s.name, describe(c.m), from, a.Status)
+	}
+
 	switch a.Status {
 	case message.NotLeader:
 		if a.Final != message.NoNode && a.Final != from {
@@ -184,23 +221,25 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 			c.later(15, message.NoNode)
 		}
 	case message.Retry:
-		if len(a.Data) > 0 {
+		if len(a.Data) > 0 { // the read met prepared transactions
 			c.resolveRead(from, a)
 			return
 		}
 		c.via = nil
-		c.sent = c.sent || c.m.Op.Logged()
+		c.markSent()
 		c.later(10, message.NoNode)
 	case message.Leased:
 		// This refusal is not stored, so a duplicate of the entry may still succeed later.
-		c.sent = c.sent || c.m.Op.Logged()
+		c.markSent()
 		c.later(10, from)
 	case message.Unavailable: // the holder cannot serve it, or the node stalled
 		c.via = nil
 		c.attempt(message.NoNode)
 	case message.Busy, message.Stale:
 		// A company that is held for a snapshot does not store its refusal either.
-		c.sent = c.sent || a.Token != 0 && c.m.Op.Logged()
+		if a.Token != 0 {
+			c.markSent()
+		}
 		c.s.refreshDirectory()
 		c.later(10, message.NoNode)
 	}
@@ -212,7 +251,7 @@ func (c *call) accept(from message.NodeID, a *message.Message) {
 	if c.via == nil {
 		c.s.leaders[c.company] = from
 	}
-	w.trace(4, uint64(w.now), uint64(a.Status), uint64(a.Address), a.Value)
+	w.trace(traceReply, uint64(w.now), uint64(a.Status), uint64(a.Address), a.Value)
 	if w.cfg.Tell {
 		w.say(w.subject(c.company, c.m), "%s receives a reply to %s: %s", c.s.name, describe(c.m), describeReply(a))
 	}
@@ -266,7 +305,8 @@ func gather(n int, end func(all bool)) func(ok bool) {
 	all := true
 	return func(ok bool) {
 		all = all && ok
-		if n--; n == 0 {
+		n--
+		if n == 0 {
 			end(all)
 		}
 	}

@@ -18,7 +18,7 @@ type sharedDoc struct {
 	w        *world
 	company  message.CompanyID
 	devices  []*device
-	ids      int
+	ids      int // how many IDs newID has issued
 	versions []docVersion
 	edits    map[string]*appliedEdit // by edit ID
 	sigs     map[string]bool         // every entry that ever existed, and whether it still does
@@ -62,10 +62,12 @@ func (w *world) openDoc() bool {
 		return true
 	}
 	d.company = message.CompanyID(1 + w.rng.IntN(len(w.plan.Companies)-1))
+
 	m := withItems(message.CHANGE, message.Item{Kind: message.SetKey, Key: []byte(reserveKey), Data: []byte{1}})
 	open := false
 	w.newSession("the document's setup client").do(d.company, m, noTimeout, func(a *message.Message, _ bool) {
-		if open = true; a.Status != message.Done {
+		open = true
+		if a.Status != message.Done {
 			w.fail("SIM9", aboutDocument, "cannot allocate a document in company %s: %s", d.company, a.Text)
 		}
 	})
@@ -78,10 +80,16 @@ func (d *sharedDoc) startDevices() {
 	if w.faults&Documents == 0 {
 		return
 	}
+
 	n := 2 + w.rng.IntN(2)
-	pace := []int64{15, 40, 80}[w.rng.IntN(3)]
+	interval := []int64{15, 40, 80}[w.rng.IntN(3)]
 	for i := range n {
-		v := &device{doc: d, name: "device " + string(rune('A'+i)), interval: pace, reported: map[string][]document.Met{}}
+		v := &device{
+			doc:      d,
+			name:     "device " + string(rune('A'+i)),
+			interval: interval,
+			reported: map[string][]document.Met{},
+		}
 		v.copy = newLocalCopy(w, w.oneIn(2))
 		v.saved = v.copy
 		d.devices = append(d.devices, v)
@@ -95,7 +103,8 @@ func (d *sharedDoc) editRapidly(s *session, times int) {
 		return
 	}
 	id := d.w.newID("g")
-	m := editMessage(&document.Edit{ID: id, Of: documentID, Changes: []document.Change{{Kind: document.SetHead, Link: id}}})
+	changes := []document.Change{{Kind: document.SetHead, Link: id}}
+	m := editMessage(&document.Edit{ID: id, Of: documentID, Changes: changes})
 	s.do(d.company, m, editTimeout, func(*message.Message, bool) { d.editRapidly(s, times-1) })
 }
 
@@ -105,10 +114,12 @@ func (d *sharedDoc) settled() bool {
 		return true
 	}
 	for _, v := range d.devices {
-		if v.sending || !v.copy.settled() || len(d.versions) > 0 && v.hash != d.last().hash {
+		outdated := len(d.versions) > 0 && v.hash != d.last().hash
+		if v.sending || !v.copy.settled() || outdated {
 			if d.w.now > d.healed+notifyTimeout {
-				d.w.fail("SIM19", aboutDocument, "%s was notified of version %d (hash %s), but not of the latest version %d (hash %s); all its edits were sent: %t", v.name, v.rev, v.hash,
-					d.last().version, d.last().hash, v.copy.settled())
+				d.w.fail("SIM19", aboutDocument,
+					"%s was notified of version %d (hash %s), but not of the latest version %d (hash %s); all its edits were sent: %t",
+					v.name, v.rev, v.hash, d.last().version, d.last().hash, v.copy.settled())
 			}
 			return false
 		}
@@ -116,6 +127,7 @@ func (d *sharedDoc) settled() bool {
 	return true
 }
 
+// last returns the latest version, or an empty one if the document does not exist yet.
 func (d *sharedDoc) last() *docVersion {
 	if len(d.versions) == 0 {
 		return &docVersion{}
@@ -125,29 +137,39 @@ func (d *sharedDoc) last() *docVersion {
 
 // checkFinal checks that all copies equal the document (SIM20), and that devices learned what their edits replaced (SIM18).
 func (d *sharedDoc) checkFinal() {
-	if d.stopped = true; len(d.versions) == 0 {
+	d.stopped = true
+	if len(d.versions) == 0 {
 		return
 	}
 	for _, v := range d.devices {
-		if is, want := docText(v.copy.shown()), docText(&d.last().Document); is != want {
-			d.w.fail("SIM20", aboutDocument, "%s ended with %s, but the document is %s", v.name, is, want)
+		if got, want := docText(v.copy.shown()), docText(&d.last().Document); got != want {
+			d.w.fail("SIM20", aboutDocument, "%s ended with %s, but the document is %s", v.name, got, want)
 		}
 		for id, reported := range v.reported {
 			for _, x := range d.edits[id].unseen {
-				if !slices.ContainsFunc(reported, func(m document.Met) bool { return entryName(&m.Entry) == x }) {
-					d.w.fail("SIM18", aboutDocument, "edit %s of %s replaced %s without having seen it, and the device was not notified", id, v.name, x)
+				namesEntry := func(m document.Met) bool { return entryName(&m.Entry) == x }
+				if !slices.ContainsFunc(reported, namesEntry) {
+					d.w.fail("SIM18", aboutDocument, "edit %s of %s replaced %s without having seen it, and the device was not notified",
+						id, v.name, x)
 				}
 			}
 		}
 	}
 }
 
-// docText formats a document's visible content.
+// docText formats a document's visible content as "head<>next: id:sig id:sig ...".
 func docText(d *document.Document) string {
-	b := append(append(append(append(make([]byte, 0, 200), d.Head...), '<', '>'), d.Next...), ':')
+	b := make([]byte, 0, 200)
+	b = append(b, d.Head...)
+	b = append(b, "<>"...)
+	b = append(b, d.Next...)
+	b = append(b, ':')
 	for i := range d.Entries {
 		e := &d.Entries[i]
-		b = append(append(append(append(b, ' '), e.ID...), ':'), e.Sig...)
+		b = append(b, ' ')
+		b = append(b, e.ID...)
+		b = append(b, ':')
+		b = append(b, e.Sig...)
 	}
 	return string(b)
 }
@@ -165,13 +187,17 @@ func (d *sharedDoc) onApply(a *company.Applied) {
 func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 	w, was := d.w, d.last()
 	if k.Version <= was.version || k.Before != was.version {
-		w.fail("SIM19", aboutDocument, "the document went to version %d from %d, but the log gives its previous version as %d", k.Version, was.version, k.Before)
+		w.fail("SIM19", aboutDocument, "the document went to version %d from %d, but the log gives its previous version as %d",
+			k.Version, was.version, k.Before)
 		return
 	}
+
+	// Repeat the merge, to get the new version and the report.
 	next, report, err := document.Merge(was.stored, was.version, k.Edit)
 	e, err2 := document.ParseEdit(k.Edit)
 	if err != nil || err2 != nil || next == nil {
-		w.fail("SIM17", aboutDocument, "an edit was applied that the previous document already contained or would reject: %v, %v", err, err2)
+		w.fail("SIM17", aboutDocument, "an edit was applied that the previous document already contained or would reject: %v, %v",
+			err, err2)
 		return
 	}
 	r, err := document.ParseReport(report, e)
@@ -181,17 +207,23 @@ func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 		return
 	}
 	e.ID, _, _ = strings.Cut(e.ID, "/") // see editForgotten
+
 	w.count(statDeviceEdit)
 	d.versions = append(d.versions, docVersion{k.Version, next, r.Hash, s})
+
+	// An edit may be applied a second time only if the document has forgotten the first.
 	edit := &appliedEdit{version: k.Version}
 	forgotten := false
-	if had := d.edits[e.ID]; had != nil {
-		if forgotten = was.Stored != nil && e.Rev < was.Forgotten; !forgotten {
-			w.fail("SIM17", aboutDocument, "edit %s was applied in version %d and again in version %d", e.ID, had.version, k.Version)
+	if earlier := d.edits[e.ID]; earlier != nil {
+		forgotten = was.Stored != nil && e.Rev < was.Forgotten
+		if !forgotten {
+			w.fail("SIM17", aboutDocument, "edit %s was applied in version %d and again in version %d",
+				e.ID, earlier.version, k.Version)
 		}
 		w.count(statEditReapplied)
 	}
 	d.edits[e.ID] = edit
+
 	if was.Stored != nil {
 		for i := range was.Entries {
 			d.checkReplaced(e, r, edit, &was.Entries[i], s)
@@ -199,7 +231,7 @@ func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 	}
 	for i := range s.Entries {
 		x := entryName(&s.Entries[i])
-		if there, known := d.sigs[x]; known && !there && !forgotten {
+		if exists, known := d.sigs[x]; known && !exists && !forgotten {
 			w.fail("SIM17", aboutDocument, "entry %s was replaced or removed, but edit %s was applied twice and restored it", x, e.ID)
 		}
 		d.sigs[x] = true
@@ -214,18 +246,29 @@ func entryName(e *document.Entry) string { return e.ID + ":" + e.Sig }
 
 // checkReplaced checks an entry of the previous version. If it is gone, the edit's writer must have seen it, or the report must
 // name it.
-func (d *sharedDoc) checkReplaced(e *document.Edit, r *document.Report, edit *appliedEdit, x *document.Entry, s *document.Stored) {
+func (d *sharedDoc) checkReplaced(
+	e *document.Edit,
+	r *document.Report,
+	edit *appliedEdit,
+	x *document.Entry,
+	s *document.Stored,
+) {
 	name := entryName(x)
 	if i := s.Index(x.ID); i >= 0 && s.Entries[i].Sig == x.Sig {
 		return
 	}
+
 	d.sigs[name] = false
-	if slices.ContainsFunc(e.Changes, func(c document.Change) bool { return c.Entry.ID == x.ID && c.Was == x.Sig }) {
+	sawEntry := func(c document.Change) bool { return c.Entry.ID == x.ID && c.Was == x.Sig }
+	if slices.ContainsFunc(e.Changes, sawEntry) {
 		return
 	}
+
 	d.w.count(statReplacedUnseen)
-	if !slices.ContainsFunc(r.Met, func(m document.Met) bool { return m.Entry.ID == x.ID && m.Entry.Sig == x.Sig && !m.Refused }) {
-		d.w.fail("SIM18", aboutDocument, "edit %s replaced or removed %s, which its writer had not seen, but its report omits this", e.ID, name)
+	reportsEntry := func(m document.Met) bool { return m.Entry.ID == x.ID && m.Entry.Sig == x.Sig && !m.Refused }
+	if !slices.ContainsFunc(r.Met, reportsEntry) {
+		d.w.fail("SIM18", aboutDocument, "edit %s replaced or removed %s, which its writer had not seen, but its report omits this",
+			e.ID, name)
 	}
 	edit.unseen = append(edit.unseen, name)
 }
@@ -234,16 +277,22 @@ func (d *sharedDoc) checkReplaced(e *document.Edit, r *document.Report, edit *ap
 func (d *sharedDoc) checkPresent(e *document.Edit, r *document.Report, s *document.Stored) {
 	for i := range e.Changes {
 		c := &e.Changes[i]
-		about := func(x document.Change) bool { return x.Entry.ID == c.Entry.ID }
-		if c.Kind != document.Insert && c.Kind != document.Modify || slices.ContainsFunc(e.Changes[i+1:], about) {
+		if c.Kind != document.Insert && c.Kind != document.Modify {
 			continue
 		}
+		sameEntry := func(x document.Change) bool { return x.Entry.ID == c.Entry.ID }
+		if slices.ContainsFunc(e.Changes[i+1:], sameEntry) { // a later change supersedes this one
+			continue
+		}
+
 		at := s.Index(c.Entry.ID)
-		if at >= 0 && s.Entries[at].Sig == c.Entry.Sig || slices.ContainsFunc(r.Dropped, about) ||
-			slices.ContainsFunc(r.Met, func(m document.Met) bool { return m.Refused && about(m.Change) }) {
-			continue
+		present := at >= 0 && s.Entries[at].Sig == c.Entry.Sig
+		dropped := slices.ContainsFunc(r.Dropped, sameEntry)
+		refused := slices.ContainsFunc(r.Met, func(m document.Met) bool { return m.Refused && sameEntry(m.Change) })
+		if !present && !dropped && !refused {
+			d.w.fail("SIM18", aboutDocument, "edit %s was applied, but %s is not in the document, and its report omits this",
+				e.ID, entryName(&c.Entry))
 		}
-		d.w.fail("SIM18", aboutDocument, "edit %s was applied, but %s is not in the document, and its report omits this", e.ID, entryName(&c.Entry))
 	}
 }
 
@@ -267,7 +316,10 @@ func (d *sharedDoc) concerns(id message.CompanyID, m *message.Message) bool {
 		return bytes.Equal(m.Data, documentKey) || bytes.Equal(m.Data, goneKey)
 	case message.CHANGE, message.LOOK:
 		items, err := message.ParseItems(m.Data)
-		return err == nil && len(items) > 0 && (bytes.Equal(items[0].Key, documentKey) || bytes.Equal(items[0].Key, goneKey))
+		if err != nil || len(items) == 0 {
+			return false
+		}
+		return bytes.Equal(items[0].Key, documentKey) || bytes.Equal(items[0].Key, goneKey)
 	}
 	return false
 }

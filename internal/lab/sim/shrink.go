@@ -15,6 +15,7 @@ func Shrink(ctx context.Context, c Config) Result {
 	if !best.Failed() {
 		return best
 	}
+
 	runs := 0
 	// try replaces c with the smaller config if that violates the same invariant with some salt.
 	try := func(next Config) bool {
@@ -27,23 +28,29 @@ func Shrink(ctx context.Context, c Config) Result {
 		}
 		return false
 	}
+
 	w := newWorld(c) // to learn what the seed chose
-	c.Clients, c.Ops = w.cfg.Clients, w.cfg.Ops
-	for smaller := true; smaller; {
-		smaller = false
+	c.Clients = w.cfg.Clients
+	c.Ops = w.cfg.Ops
+	for shrunk := true; shrunk; {
+		shrunk = false
 		for f := Faults(1); f < faultsEnd; f <<= 1 {
-			if next := c; w.faults&^c.Without&f != 0 {
+			enabled := w.faults &^ c.Without
+			if enabled&f != 0 {
+				next := c
 				next.Without |= f
-				smaller = try(next) || smaller
+				shrunk = try(next) || shrunk
 			}
 		}
-		if next := c; c.Clients > 1 {
+		if c.Clients > 1 {
+			next := c
 			next.Clients--
-			smaller = try(next) || smaller
+			shrunk = try(next) || shrunk
 		}
-		if next := c; c.Ops > 1 {
+		if c.Ops > 1 {
+			next := c
 			next.Ops = c.Ops * 2 / 3
-			smaller = try(next) || smaller
+			shrunk = try(next) || shrunk
 		}
 	}
 	return Run(best.Config)

@@ -15,14 +15,14 @@ import (
 //	hold all ─▶ all are frozen ─▶ cut all, twice ─▶ each owner builds its chunk tree ─▶ SIM14
 type snapshotWorkload struct {
 	w        *world
-	counter  *session
-	taker    *session
+	counter  *session       // increments the words
+	taker    *session       // takes the snapshots
 	words    []message.Addr // one per company
 	busy     int            // operations in progress by counter and taker
 	chunks   *image.MemStore
 	trees    map[cut]image.Name // the chunk tree that the first owner built
 	memories map[cut]image.Name // the subtree of the company's memory, regardless of which entry cut it
-	attempts uint64
+	attempts uint64             // snapshots started; it also serves as the latest one's token
 }
 
 // cut identifies one company's part of a snapshot.
@@ -39,133 +39,151 @@ const (
 
 // startSnapshots allocates the words and then starts both clients.
 func (w *world) startSnapshots() {
-	w.snapshots = &snapshotWorkload{w: w, chunks: image.NewMemStore(), trees: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the snapshot client")}
+	w.snapshots = &snapshotWorkload{
+		w:        w,
+		chunks:   image.NewMemStore(),
+		trees:    map[cut]image.Name{},
+		memories: map[cut]image.Name{},
+		counter:  w.newSession("the counter"),
+		taker:    w.newSession("the snapshot client"),
+	}
 	w.snapshots.allocate(1)
 }
 
-func (a *snapshotWorkload) allocate(id int) {
-	if id == len(a.w.plan.Companies) {
-		a.count(0)
-		a.scheduleTake()
+// allocate allocates a word in each company from id on, and then starts both clients.
+func (s *snapshotWorkload) allocate(id int) {
+	if id == len(s.w.plan.Companies) {
+		s.count(0)
+		s.scheduleTake()
 		return
 	}
+
 	m := message.New(message.MALLOC)
 	m.Size = 8
-	a.busy++
-	a.counter.do(message.CompanyID(id), m, noTimeout, func(r *message.Message, _ bool) {
-		a.busy--
+	s.busy++
+	s.counter.do(message.CompanyID(id), m, noTimeout, func(r *message.Message, _ bool) {
+		s.busy--
 		if r.Status == message.Done { // a full company gets no word
 			h := &allocation{name: "a word of the counter", size: 8, at: r.Address, blocks: r.Blocks, shared: true}
-			a.w.addAllocation(h)
-			a.words = append(a.words, r.Address)
+			s.w.addAllocation(h)
+			s.words = append(s.words, r.Address)
 		}
-		a.allocate(id + 1)
+		s.allocate(id + 1)
 	})
 }
 
 // count adds 1 to a word, and then to the next.
-func (a *snapshotWorkload) count(i int) {
-	if len(a.words) < 2 || a.w.now > faultsEndAt && i == 0 {
+func (s *snapshotWorkload) count(i int) {
+	finished := s.w.now > faultsEndAt && i == 0 // stop only between two rounds
+	if len(s.words) < 2 || finished {
 		return
 	}
-	id, _ := a.words[i].Company()
+
+	id, _ := s.words[i].Company()
 	m := message.New(message.ADD)
-	m.Address, m.Value = a.words[i], 1
-	a.busy++
-	a.counter.do(id, m, noTimeout, func(r *message.Message, _ bool) {
-		a.busy--
+	m.Address = s.words[i]
+	m.Value = 1
+	s.busy++
+	s.counter.do(id, m, noTimeout, func(r *message.Message, _ bool) {
+		s.busy--
 		if r.Status != message.Done {
-			a.w.fail("SIM9", "", "the counter's add at %s failed with %s: %s", a.words[i], r.Status, r.Text)
+			s.w.fail("SIM9", "", "the counter's add at %s failed with %s: %s", s.words[i], r.Status, r.Text)
 			return
 		}
-		a.count((i + 1) % len(a.words))
+		s.count((i + 1) % len(s.words))
 	})
 }
 
-func (a *snapshotWorkload) scheduleTake() {
-	a.w.after(50+a.w.rng.Int64N(200), func() {
-		if a.w.now < faultsEndAt {
-			a.take()
+func (s *snapshotWorkload) scheduleTake() {
+	s.w.after(50+s.w.rng.Int64N(200), func() {
+		if s.w.now < faultsEndAt {
+			s.take()
 		}
 	})
 }
 
 // take follows the steps of Heap.Snap. If a step fails in any company, the attempt fails.
-func (a *snapshotWorkload) take() {
-	a.attempts++
-	token := a.attempts
-	a.busy++
+func (s *snapshotWorkload) take() {
+	s.attempts++
+	token := s.attempts
+	s.busy++
 	done := func(ok bool) {
-		a.busy--
+		s.busy--
 		if ok {
-			a.w.count(statSnapshotTaken)
-			a.check(token)
+			s.w.count(statSnapshotTaken)
+			s.check(token)
 		}
-		a.scheduleTake()
+		s.scheduleTake()
 	}
-	if a.w.cfg.planted == cutEarly { // cut each company as soon as it is held, without waiting for the others
-		captured := gather(len(a.words), done)
-		for _, at := range a.words {
-			a.step(at, token, message.SnapHold, func(ok bool) {
-				a.step(at, token, message.SnapCapture, func(also bool) { captured(ok && also) })
+
+	if s.w.cfg.planted == cutEarly { // cut each company as soon as it is held, without waiting for the others
+		captured := gather(len(s.words), done)
+		for _, at := range s.words {
+			s.step(at, token, message.SnapHold, func(ok bool) {
+				s.step(at, token, message.SnapCapture, func(also bool) { captured(ok && also) })
 			})
 		}
 		return
 	}
-	a.all(token, message.SnapHold, func(ok bool) {
+
+	s.all(token, message.SnapHold, func(ok bool) {
 		if !ok {
-			a.all(token, message.SnapRelease, func(bool) { done(false) })
+			s.all(token, message.SnapRelease, func(bool) { done(false) })
 			return
 		}
-		a.all(token, message.SnapCaptureHeld, func(ok bool) {
+		s.all(token, message.SnapCaptureHeld, func(ok bool) {
 			if !ok {
-				a.all(token, message.SnapRelease, func(bool) { done(false) })
+				s.all(token, message.SnapRelease, func(bool) { done(false) })
 				return
 			}
-			a.all(token, message.SnapCapture, done)
+			s.all(token, message.SnapCapture, done)
 		})
 	})
 }
 
 // all runs a step in all companies.
-func (a *snapshotWorkload) all(token, step uint64, end func(ok bool)) {
-	if len(a.words) == 0 {
+func (s *snapshotWorkload) all(token, step uint64, end func(ok bool)) {
+	if len(s.words) == 0 {
 		end(false)
 		return
 	}
-	done := gather(len(a.words), end)
-	for _, at := range a.words {
-		a.step(at, token, step, done)
+	done := gather(len(s.words), end)
+	for _, at := range s.words {
+		s.step(at, token, step, done)
 	}
 }
 
-func (a *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok bool)) {
+// step runs one step of a snapshot in the company of an address.
+func (s *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok bool)) {
 	id, _ := at.Company()
 	m := message.New(message.SNAP)
-	m.Token, m.Value = token, step
+	m.Token = token
+	m.Value = step
 	if step == message.SnapHold {
 		m.Length = maxHoldTime
 	}
-	a.taker.do(id, m, snapStepTimeout, func(r *message.Message, _ bool) {
-		if r != nil && r.Status == message.Stale && a.w.cfg.planted == cutLate && step != message.SnapRelease {
-			a.step(at, token, message.SnapHold, func(bool) { a.step(at, token, step, end) })
+	s.taker.do(id, m, snapStepTimeout, func(r *message.Message, _ bool) {
+		holdExpired := r != nil && r.Status == message.Stale && step != message.SnapRelease
+		if holdExpired && s.w.cfg.planted == cutLate {
+			s.step(at, token, message.SnapHold, func(bool) { s.step(at, token, step, end) })
 			return
 		}
-		end(r != nil && r.Status == message.Done)
+		end(succeeded(r))
 	})
 }
 
 // buildTrees builds the chunk trees for an entry's cuts. All owners must build the same tree, and a second cut during one hold must
 // capture the same memory.
 func (o *owner) buildTrees(all []company.Moment) {
-	a := o.g.w.snapshots
+	s := o.g.w.snapshots
 	for _, m := range all {
-		name, im, err := m.WriteChunks(a.chunks, &o.treeCache)
+		name, im, err := m.WriteChunks(s.chunks, &o.treeCache)
 		m.End()
 		if err != nil {
 			o.g.w.fail("SIM14", "", "node %s cannot build the chunk tree of company %s: %v", o.n.id, o.g.id, err)
 			return
 		}
+
 		var memory image.Name
 		if im.Memory != nil {
 			memory = *im.Memory
@@ -173,52 +191,61 @@ func (o *owner) buildTrees(all []company.Moment) {
 		if o.g.w.cfg.planted == indexInSnapshot {
 			binary.LittleEndian.PutUint64(memory[:], o.applied)
 		}
+
 		c := cut{o.g.id, m.Token, o.applied}
-		if !matchesFirst(a.trees, c, name) {
-			o.g.w.fail("SIM14", "", "node %s built a different chunk tree for company %s at entry %d than the first node that built one", o.n.id, o.g.id, o.applied)
+		if !matchesFirst(s.trees, c, name) {
+			o.g.w.fail("SIM14", "", "node %s built a different chunk tree for company %s at entry %d than the first node that built one",
+				o.n.id, o.g.id, o.applied)
 		}
-		if c.index = 0; !matchesFirst(a.memories, c, memory) {
-			o.g.w.fail("SIM14", "", "company %s was held for snapshot %d, but node %s captured different bytes at entry %d than an earlier capture", o.g.id, m.Token, o.n.id, o.applied)
+		c.index = 0 // all cuts of one hold share an entry in memories
+		if !matchesFirst(s.memories, c, memory) {
+			o.g.w.fail("SIM14", "",
+				"company %s was held for snapshot %d, but node %s captured different bytes at entry %d than an earlier capture",
+				o.g.id, m.Token, o.n.id, o.applied)
 		}
 	}
 }
 
 // matchesFirst records the first name for a cut, and reports whether name equals it.
 func matchesFirst(all map[cut]image.Name, c cut, name image.Name) bool {
-	had, is := all[c]
-	if !is {
-		all[c], had = name, name
+	first, ok := all[c]
+	if !ok {
+		all[c] = name
+		return true
 	}
-	return had == name
+	return first == name
 }
 
 // check verifies that the words in a snapshot are consistent with a single instant (SIM14).
-func (a *snapshotWorkload) check(token uint64) {
+func (s *snapshotWorkload) check(token uint64) {
 	var all []uint64
-	for _, at := range a.words {
+	for _, at := range s.words {
 		id, _ := at.Company()
-		memory, is := a.memories[cut{company: id, token: token}]
-		if !is {
-			a.w.fail("SIM14", "", "company %s was cut for snapshot %d, but no node captured it", id, token)
+		memory, ok := s.memories[cut{company: id, token: token}]
+		if !ok {
+			s.w.fail("SIM14", "", "company %s was cut for snapshot %d, but no node captured it", id, token)
 			return
 		}
-		n, err := a.read(memory, uint64(at-id.Base()))
+		n, err := s.read(memory, uint64(at-id.Base()))
 		if err != nil {
-			a.w.fail("SIM14", "", "cannot read company %s from snapshot %d: %v", id, token, err)
+			s.w.fail("SIM14", "", "cannot read company %s from snapshot %d: %v", id, token, err)
 			return
 		}
 		all = append(all, n)
 	}
-	if !slices.IsSortedFunc(all, func(x, y uint64) int { return int(int64(y - x)) }) || all[0] > all[len(all)-1]+1 {
-		a.w.fail("SIM14", "", "snapshot %d is inconsistent: the counters never held %v at the same time", token, all)
+
+	descending := slices.IsSortedFunc(all, func(x, y uint64) int { return int(int64(y - x)) })
+	if !descending || all[0] > all[len(all)-1]+1 {
+		s.w.fail("SIM14", "", "snapshot %d is inconsistent: the counters never held %v at the same time", token, all)
 	}
 }
 
-func (a *snapshotWorkload) read(memory image.Name, off uint64) (uint64, error) {
+// read returns the word at an offset in a company's captured memory.
+func (s *snapshotWorkload) read(memory image.Name, off uint64) (uint64, error) {
 	if memory == (image.Name{}) { // all bytes are zero
 		return 0, nil
 	}
-	page, err := image.PageAt(a.chunks, memory, off/message.PageSize)
+	page, err := image.PageAt(s.chunks, memory, off/message.PageSize)
 	var word [8]byte
 	if at := off % message.PageSize; uint64(len(page)) > at {
 		copy(word[:], page[at:])

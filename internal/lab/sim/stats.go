@@ -62,26 +62,67 @@ const (
 	numStats
 )
 
-var statNames = [numStats]string{"leaders elected", "entries of deposed leaders", "entries lost", "entries doubled", "requests answered from memory",
-	"snapshots shipped", "owners restarted", "spanning allocations", "spanning allocations undone", "transactions settled by owners",
-	"changes of the registers' members", "replicas replaced", "clients dead", "reads that wrote back",
-	"nodes joined", "nodes left", "moves begun", "owners removed", "companies founded",
-	"leases used", "leases ended", "leases asked back", "wrong decisions of deposed leaders", "reads from copies", "reads stopped half-way",
-	"writes absorbed", "pieces written back", "absorbed writes lost", "syncs answered", "late requests refused", "requests sent elsewhere", "snapshots taken",
-	"transactions in one company", "transactions over several companies", "readings of several companies", "allocations in transactions", "conflicts of transactions", "reads that asked a home", "transactions concluded by owners",
-	"edits of documents", "edits that were remembered",
-	"edits of devices", "edits that devices repeated", "edits repeated when they were forgotten", "entries replaced unseen", "news of the document",
-	"transactions that only checked a key", "entries in format 5", "entries in the latest format"}
+var statNames = [numStats]string{
+	statElected:                "leaders elected",
+	statDeposedEntry:           "entries of deposed leaders",
+	statEntryLost:              "entries lost",
+	statEntryDuplicated:        "entries doubled",
+	statDeduplicated:           "requests answered from memory",
+	statSnapshotInstalled:      "snapshots shipped",
+	statOwnerRestarted:         "owners restarted",
+	statSpanCommitted:          "spanning allocations",
+	statSpanAborted:            "spanning allocations undone",
+	statTxnRecovered:           "transactions settled by owners",
+	statRegistersMoved:         "changes of the registers' members",
+	statReplicaReplaced:        "replicas replaced",
+	statClientCrashed:          "clients dead",
+	statReadWroteBack:          "reads that wrote back",
+	statNodeJoined:             "nodes joined",
+	statNodeLeft:               "nodes left",
+	statMoveStarted:            "moves begun",
+	statOwnerRemoved:           "owners removed",
+	statCompanyCreated:         "companies founded",
+	statLeaseUsed:              "leases used",
+	statLeaseEnded:             "leases ended",
+	statLeaseRevoked:           "leases asked back",
+	statStaleExpiry:            "wrong decisions of deposed leaders",
+	statCacheRead:              "reads from copies",
+	statReadPaused:             "reads stopped half-way",
+	statWriteCached:            "writes absorbed",
+	statWrittenBack:            "pieces written back",
+	statCachedWriteLost:        "absorbed writes lost",
+	statSynced:                 "syncs answered",
+	statLateRefused:            "late requests refused",
+	statRedirected:             "requests sent elsewhere",
+	statSnapshotTaken:          "snapshots taken",
+	statTxnSingle:              "transactions in one company",
+	statTxnMulti:               "transactions over several companies",
+	statTxnReadOnly:            "readings of several companies",
+	statTxnAllocated:           "allocations in transactions",
+	statTxnConflict:            "conflicts of transactions",
+	statInDoubtRead:            "reads that asked a home",
+	statTxnCompleted:           "transactions concluded by owners",
+	statEdit:                   "edits of documents",
+	statEditDeduplicated:       "edits that were remembered",
+	statDeviceEdit:             "edits of devices",
+	statDeviceEditDeduplicated: "edits that devices repeated",
+	statEditReapplied:          "edits repeated when they were forgotten",
+	statReplacedUnseen:         "entries replaced unseen",
+	statDeviceNotified:         "news of the document",
+	statTxnCheckOnly:           "transactions that only checked a key",
+	statOldFormat:              "entries in format 5",
+	statLatestFormat:           "entries in the latest format",
+}
 
 // Stats counts how often each kind of event occurred, to show what the histories covered.
 type Stats [numStats]int
 
-func (d Stats) String() string {
+func (s Stats) String() string {
 	words := make([]string, numStats)
-	for i, n := range d {
+	for i, n := range s {
 		words[i] = fmt.Sprintf("%d %s", n, statNames[i])
 	}
 	return strings.Join(words, ", ")
 }
 
-func (w *world) count(d stat) { w.stats[d]++ }
+func (w *world) count(s stat) { w.stats[s]++ }

@@ -97,13 +97,14 @@ func (w *world) subject(id message.CompanyID, m *message.Message) string {
 	case w.bank.concerns(m):
 		return aboutBank
 	}
+
 	if m.Address != 0 || !m.Txn.IsZero() {
 		for _, h := range slices.Backward(w.allocations) {
 			if !m.Txn.IsZero() && h.txn == m.Txn {
 				return w.cellAt(h, m)
 			}
 			for _, b := range h.blocks {
-				if b.Company == id && m.Address >= b.Behind && m.Address < b.Behind+message.Addr(b.Size) {
+				if b.Company == id && within(m.Address, b.Behind, b.Size) {
 					return w.cellAt(h, m)
 				}
 			}
@@ -112,6 +113,7 @@ func (w *world) subject(id message.CompanyID, m *message.Message) string {
 	return w.companyName(id)
 }
 
+// cellAt returns the name of the cell that m accesses in an allocation, or else the allocation's name.
 func (w *world) cellAt(h *allocation, m *message.Message) string {
 	for _, x := range w.shared {
 		if x.h == h {
@@ -134,24 +136,32 @@ func (w *world) story() []string {
 	}
 	var out []string
 	for _, l := range w.storyLines {
-		switch {
-		case about == "", l.about == "", l.about == about:
-		case strings.HasPrefix(about, "register "):
-			if l.about != aboutRegisters {
-				continue
-			}
-		case l.about == aboutLeaders:
-		case strings.HasPrefix(about, "company ") && !strings.HasPrefix(l.about, "register") && l.about != aboutStarts:
-		default:
-			continue
+		if isRelevant(l.about, about) {
+			out = append(out, fmt.Sprintf("%4d  t=%-5d %s", len(out)+1, l.at, l.text))
 		}
-		out = append(out, fmt.Sprintf("%4d  t=%-5d %s", len(out)+1, l.at, l.text))
 	}
+
 	if n := len(out); n > maxStory {
-		out = append(out[:maxStory/2:maxStory/2], append([]string{fmt.Sprintf("      … %d lines …", n-maxStory)}, out[n-maxStory/2:]...)...)
+		gap := fmt.Sprintf("      … %d lines …", n-maxStory)
+		out = slices.Concat(out[:maxStory/2], []string{gap}, out[n-maxStory/2:])
 	}
 	if w.failure != nil {
 		out = append(out, fmt.Sprintf("%s violated: %s", w.failure.check, w.failure.text))
 	}
 	return out
+}
+
+// isRelevant reports whether a line with one subject belongs in the story of a failure with another.
+func isRelevant(line, failure string) bool {
+	switch {
+	case failure == "", line == "", line == failure:
+		return true
+	case strings.HasPrefix(failure, "register "):
+		return line == aboutRegisters
+	case line == aboutLeaders:
+		return true
+	case strings.HasPrefix(failure, "company "):
+		return !strings.HasPrefix(line, "register") && line != aboutStarts
+	}
+	return false
 }

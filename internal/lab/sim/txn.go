@@ -31,149 +31,169 @@ type bankTxn struct {
 type accountOp struct {
 	x            *account
 	reads        bool
-	add          uint64
-	saw, version uint64
+	add          uint64 // wraps around for a withdrawal
+	saw, version uint64 // the balance that it read, and a key's version
 }
 
 // useBank transfers money, reads one or all accounts, or changes one key depending on another.
 func (c *client) useBank() {
 	b := c.w.bank
 	b.begun++
-	d := &bankTxn{c: c}
-	from, to := c.w.rng.IntN(len(b.accounts)), c.w.rng.IntN(len(b.accounts)-1)
+	t := &bankTxn{c: c}
+
+	from := c.w.rng.IntN(len(b.accounts))
+	to := c.w.rng.IntN(len(b.accounts) - 1)
 	if to >= from {
 		to++
 	}
 	n := 1 + c.w.rng.Uint64N(50)
 	if c.w.oneIn(4) { // reverse the last transfer, so that words return to earlier values (ABA)
-		from, to, n = b.last.to, b.last.from, b.last.n
+		from = b.last.to
+		to = b.last.from
+		n = b.last.n
 	}
+
 	switch c.w.rng.IntN(7) {
 	case 0:
-		d.singleRead = true
-		d.ops = []accountOp{{x: b.accounts[from], reads: true}}
+		t.singleRead = true
+		t.ops = []accountOp{{x: b.accounts[from], reads: true}}
 	case 1:
-		d.readAll()
+		t.readAll()
 	case 2, 3:
-		d.checkOneChangeOther(n)
+		t.checkOneChangeOther(n)
 	default:
-		b.last.from, b.last.to, b.last.n = from, to, n
-		d.ops = []accountOp{{x: b.accounts[from], reads: true, add: -n}, {x: b.accounts[to], reads: b.accounts[to].at == 0, add: n}}
-		d.chooseAllocs()
+		b.last.from = from
+		b.last.to = to
+		b.last.n = n
+		t.ops = []accountOp{
+			{x: b.accounts[from], reads: true, add: -n},
+			{x: b.accounts[to], reads: b.accounts[to].at == 0, add: n}, // a word can be incremented without a read
+		}
+		t.chooseAllocs()
 	}
-	d.start(c.timeout())
+	t.start(c.timeout())
 }
 
 // checkOneChangeOther checks one key and adds to another. All clients use the same two keys, in both directions, so that
 // transactions overlap in the way that causes write skew unless checks lock their keys.
-func (d *bankTxn) checkOneChangeOther(n uint64) {
-	accounts := d.c.w.bank.accounts
+func (t *bankTxn) checkOneChangeOther(n uint64) {
+	accounts := t.c.w.bank.accounts
 	checked, changed := accounts[1], accounts[3] // the keys of two companies
-	if d.c.w.oneIn(2) {
+	if t.c.w.oneIn(2) {
 		checked, changed = changed, checked
 	}
-	d.hasCheckOnlyKey = true
-	d.ops = []accountOp{{x: checked, reads: true}, {x: changed, reads: true, add: n}}
+	t.hasCheckOnlyKey = true
+	t.ops = []accountOp{{x: checked, reads: true}, {x: changed, reads: true, add: n}}
 }
 
-func (d *bankTxn) readAll() {
-	for _, x := range d.c.w.bank.accounts {
-		d.ops = append(d.ops, accountOp{x: x, reads: true})
+func (t *bankTxn) readAll() {
+	for _, x := range t.c.w.bank.accounts {
+		t.ops = append(t.ops, accountOp{x: x, reads: true})
 	}
 }
 
-func (d *bankTxn) start(timeout int64) {
-	d.s, d.deadline = d.c.s, d.c.w.now+timeout
-	end := d.c.begin(func() {
-		d.recordUnknown()
-		d.finishAllocs()
+// start makes the transaction the client's running operation, and begins its first attempt.
+func (t *bankTxn) start(timeout int64) {
+	t.s = t.c.s
+	t.deadline = t.c.w.now + timeout
+	end := t.c.begin(func() {
+		t.recordUnknown()
+		t.finishAllocs()
 	})
-	d.end = func() {
-		d.finishAllocs()
+	t.end = func() {
+		t.finishAllocs()
 		end()
 	}
-	d.begin()
+	t.begin()
 }
 
-func (d *bankTxn) timeout() int64 { return max(d.deadline-d.c.w.now, 1) }
+func (t *bankTxn) timeout() int64 { return max(t.deadline-t.c.w.now, 1) }
 
 // recordUnknown records a transaction whose client never learns the outcome, if it may have committed.
-func (d *bankTxn) recordUnknown() {
-	if d.mayHaveCommitted {
-		d.c.w.bank.unknown++
-		d.record(0)
+func (t *bankTxn) recordUnknown() {
+	if t.mayHaveCommitted {
+		t.c.w.bank.unknown++
+		t.record(0)
 	}
 }
 
 // record adds the transaction to the bank's history. A ret of 0 means that the outcome is unknown.
-func (d *bankTxn) record(ret int64) {
-	r := history.LedgerTxn{Call: d.callStamp, Return: returnStamp(ret)}
-	if d.outcome = applied; ret == 0 {
-		d.outcome = maybeApplied
+func (t *bankTxn) record(ret int64) {
+	r := history.LedgerTxn{Call: t.callStamp, Return: returnStamp(ret)}
+	t.outcome = applied
+	if ret == 0 {
+		t.outcome = maybeApplied
 	}
-	for _, a := range d.ops {
+	for _, a := range t.ops {
 		i := a.x.number
-		r.Read[i], r.Saw[i], r.Add[i] = a.reads, a.saw, a.add
+		r.Read[i] = a.reads
+		r.Saw[i] = a.saw
+		r.Add[i] = a.add
 	}
-	w := d.c.w
-	w.say(aboutBank, "%s read %v from accounts %v and adds %v; outcome known: %t", d.c.name, r.Saw, r.Read, r.Add, ret != 0)
+
+	w := t.c.w
+	w.say(aboutBank, "%s read %v from accounts %v and adds %v; outcome known: %t", t.c.name, r.Saw, r.Read, r.Add, ret != 0)
 	w.bank.history = append(w.bank.history, r)
 }
 
-func (d *bankTxn) begin() {
-	d.callStamp, d.mayHaveCommitted = d.c.w.stamp(), false
-	d.read(0)
+// begin starts an attempt.
+func (t *bankTxn) begin() {
+	t.callStamp = t.c.w.stamp()
+	t.mayHaveCommitted = false
+	t.read(0)
 }
 
 // retry restarts the transaction after a conflict, in which nothing was applied.
-func (d *bankTxn) retry() {
-	d.c.w.count(statTxnConflict)
-	d.abortReservation()
-	if d.c.w.now >= d.deadline {
-		d.end()
+func (t *bankTxn) retry() {
+	t.c.w.count(statTxnConflict)
+	t.abortReservation()
+	if t.c.w.now >= t.deadline {
+		t.end()
 		return
 	}
-	s := d.s
-	d.c.w.after(1+d.c.w.rng.Int64N(30), func() {
+	s := t.s
+	t.c.w.after(1+t.c.w.rng.Int64N(30), func() {
 		if !s.closed {
-			d.begin()
+			t.begin()
 		}
 	})
 }
 
 // read reads the accounts from ops[i] on, and then commits.
-func (d *bankTxn) read(i int) {
-	for i < len(d.ops) && !d.ops[i].reads {
+func (t *bankTxn) read(i int) {
+	for i < len(t.ops) && !t.ops[i].reads {
 		i++
 	}
-	if i == len(d.ops) {
-		d.reserveAndCommit()
+	if i == len(t.ops) {
+		t.reserveAndCommit()
 		return
 	}
-	a := &d.ops[i]
-	d.s.do(a.x.company, a.x.read(), d.timeout(), func(r *message.Message, _ bool) {
+
+	a := &t.ops[i]
+	t.s.do(a.x.company, a.x.read(), t.timeout(), func(r *message.Message, _ bool) {
 		switch {
 		case r == nil:
-			d.end()
+			t.end()
 		case r.Status != message.Done:
-			d.c.w.fail("SIM9", aboutBank, "%s read an account in company %s and got %s: %s", d.c.name, a.x.company, r.Status, r.Text)
+			t.c.w.fail("SIM9", aboutBank, "%s read an account in company %s and got %s: %s", t.c.name, a.x.company, r.Status, r.Text)
 		default:
-			a.saw, a.version = decodeWord(r.Data[:8]), r.GetReply().Version
-			if d.singleRead {
-				d.record(d.c.w.stamp())
-				d.end()
+			a.saw = decodeWord(r.Data[:8])
+			a.version = r.GetReply().Version
+			if t.singleRead {
+				t.record(t.c.w.stamp())
+				t.end()
 				return
 			}
-			d.read(i + 1)
+			t.read(i + 1)
 		}
 	})
 }
 
 // groupByCompany groups the checks and changes by company, and reports whether there are any changes.
-func (d *bankTxn) groupByCompany() (changes bool) {
-	d.parts = map[message.CompanyID][]byte{}
-	add := func(id message.CompanyID, x message.Item) { d.parts[id] = message.AppendItem(d.parts[id], &x) }
-	for _, a := range d.ops {
+func (t *bankTxn) groupByCompany() (changes bool) {
+	t.parts = map[message.CompanyID][]byte{}
+	add := func(id message.CompanyID, x message.Item) { t.parts[id] = message.AppendItem(t.parts[id], &x) }
+	for _, a := range t.ops {
 		if a.reads {
 			add(a.x.company, a.x.check(a.saw, a.version))
 		}
@@ -182,48 +202,52 @@ func (d *bankTxn) groupByCompany() (changes bool) {
 			changes = true
 		}
 	}
-	if h := d.allocs.allocated; h != nil {
-		add(h.blocks[0].Company, message.Item{Kind: message.TakeBlock, Of: d.allocs.reservation, Address: h.at, Size: h.size})
+	if h := t.allocs.allocated; h != nil {
+		take := message.Item{Kind: message.TakeBlock, Of: t.allocs.reservation, Address: h.at, Size: h.size}
+		add(h.blocks[0].Company, take)
 		changes = true
 	}
-	if h := d.allocs.freed; h != nil {
+	if h := t.allocs.freed; h != nil {
 		add(h.blocks[0].Company, message.Item{Kind: message.FreeBlock, Address: h.at, Size: h.size})
 		changes = true
 	}
-	d.order = slices.Sorted(maps.Keys(d.parts))
+	t.order = slices.Sorted(maps.Keys(t.parts))
 	return changes
 }
 
-func (d *bankTxn) commit() {
-	changes := d.groupByCompany()
-	if len(d.order) > 1 && !changes {
-		d.validateReads(0, make([]uint64, len(d.order)))
+// commit chooses the protocol: validation rounds or two-phase commit for several companies, and one request for a single one.
+func (t *bankTxn) commit() {
+	changes := t.groupByCompany()
+	if len(t.order) > 1 && !changes {
+		t.validateReads(0, make([]uint64, len(t.order)))
 		return
 	}
-	if len(d.order) > 1 {
-		d.twoPhaseCommit()
+	if len(t.order) > 1 {
+		t.twoPhaseCommit()
 		return
 	}
+
 	m := message.New(message.CHANGE)
 	if !changes {
 		m.Op = message.LOOK
 	}
-	m.Data = d.parts[d.order[0]]
-	d.mayHaveCommitted = changes
-	d.s.do(d.order[0], m, d.timeout(), func(a *message.Message, sent bool) {
+	m.Data = t.parts[t.order[0]]
+	t.mayHaveCommitted = changes
+	t.s.do(t.order[0], m, t.timeout(), func(a *message.Message, sent bool) {
 		switch {
 		case a == nil:
-			if d.mayHaveCommitted = d.mayHaveCommitted && sent; d.mayHaveCommitted {
-				d.c.w.unknown++
+			t.mayHaveCommitted = t.mayHaveCommitted && sent
+			if t.mayHaveCommitted {
+				t.c.w.unknown++
 			}
-			d.recordUnknown()
-			d.end()
+			t.recordUnknown()
+			t.end()
 		case a.Status == message.Done:
-			d.record(d.c.w.stamp())
-			d.c.w.count(statTxnSingle)
-			d.end()
+			t.record(t.c.w.stamp())
+			t.c.w.count(statTxnSingle)
+			t.end()
 		default:
-			d.refused(d.order[0], a)
+			t.refused(t.order[0], a)
 		}
 	})
 }
@@ -232,38 +256,43 @@ const maxValidationRounds = 3
 
 // validateReads commits a read-only transaction. It validates at all companies repeatedly until two rounds return the same indexes,
 // which proves that the reads held at one instant. Under constant contention it falls back to two-phase commit.
-func (d *bankTxn) validateReads(try int, before []uint64) {
+func (t *bankTxn) validateReads(try int, before []uint64) {
 	if try == maxValidationRounds {
-		d.twoPhaseCommit()
+		t.twoPhaseCommit()
 		return
 	}
-	d.askAll(d.order, message.New(message.LOOK), func(now []uint64, refused *message.Message, all bool) {
+	t.askAll(t.order, message.New(message.LOOK), func(now []uint64, refused *message.Message, all bool) {
+		stable := try > 0 && slices.Equal(before, now)
 		switch {
 		case refused != nil:
-			d.refused(refused.Company, refused)
+			t.refused(refused.Company, refused)
 		case !all:
-			d.end()
-		case try > 0 && slices.Equal(before, now) || d.c.w.cfg.planted == validatesOnce:
-			d.record(d.c.w.stamp())
-			d.c.w.count(statTxnReadOnly)
-			d.end()
+			t.end()
+		case stable || t.c.w.cfg.planted == validatesOnce:
+			t.record(t.c.w.stamp())
+			t.c.w.count(statTxnReadOnly)
+			t.end()
 		default:
-			d.validateReads(try+1, now)
+			t.validateReads(try+1, now)
 		}
 	})
 }
 
 // askAll sends each company a copy of m with its part. end gets the log indexes of the replies, the last refusal, and whether all
 // requests succeeded.
-func (d *bankTxn) askAll(to []message.CompanyID, m *message.Message, end func(indexes []uint64, refused *message.Message, all bool)) {
+func (t *bankTxn) askAll(
+	to []message.CompanyID,
+	m *message.Message,
+	end func(indexes []uint64, refused *message.Message, all bool),
+) {
 	indexes := make([]uint64, len(to))
 	var refused *message.Message
 	done := gather(len(to), func(all bool) { end(indexes, refused, all) })
 	for i, id := range to {
 		q := *m
-		q.Data = d.parts[id]
-		d.s.do(id, &q, d.timeout(), func(a *message.Message, _ bool) {
-			ok := a != nil && a.Status == message.Done
+		q.Data = t.parts[id]
+		t.s.do(id, &q, t.timeout(), func(a *message.Message, _ bool) {
+			ok := succeeded(a)
 			if ok {
 				indexes[i] = a.Index
 			} else if a != nil {
@@ -276,62 +305,67 @@ func (d *bankTxn) askAll(to []message.CompanyID, m *message.Message, end func(in
 
 // twoPhaseCommit commits atomically across several companies. It first asks every participant except the home to validate and
 // hold its part.
-func (d *bankTxn) twoPhaseCommit() {
-	seq, _ := d.s.begin()
-	d.txn = message.Txn{Client: d.s.id, Seq: seq}
-	d.c.w.bank.txns[d.txn] = true
+func (t *bankTxn) twoPhaseCommit() {
+	seq, _ := t.s.begin()
+	t.txn = message.Txn{Client: t.s.id, Seq: seq}
+	t.c.w.bank.txns[t.txn] = true
+
 	m := message.New(message.PREPARE)
-	m.Txn, m.Value = d.txn, uint64(d.order[0])
-	d.askAll(d.order[1:], m, func(_ []uint64, refused *message.Message, all bool) {
+	m.Txn = t.txn
+	m.Value = uint64(t.order[0])
+	t.askAll(t.order[1:], m, func(_ []uint64, refused *message.Message, all bool) {
 		switch {
 		case all:
-			d.decide()
+			t.decide()
 		case refused == nil:
-			d.abort(func(bool) { d.end() })
+			t.abort(func(bool) { t.end() })
 		default:
-			d.abort(func(bool) { d.refused(refused.Company, refused) })
+			t.abort(func(bool) { t.refused(refused.Company, refused) })
 		}
 	})
 }
 
 // refused retries after a conflict or abort. Any other refusal violates SIM9.
-func (d *bankTxn) refused(id message.CompanyID, a *message.Message) {
+func (t *bankTxn) refused(id message.CompanyID, a *message.Message) {
 	if a.Status != message.Conflict && a.Status != message.Aborted { // an owner may have aborted a slow transaction
-		d.c.w.fail("SIM9", aboutBank, "the transaction of %s in company %s failed with %s: %s", d.c.name, id, a.Status, a.Text)
+		t.c.w.fail("SIM9", aboutBank, "the transaction of %s in company %s failed with %s: %s", t.c.name, id, a.Status, a.Text)
 	}
-	d.retry()
+	t.retry()
 }
 
 // decide sends the home its part. Applying that entry is the commit point.
-func (d *bankTxn) decide() {
+func (t *bankTxn) decide() {
 	m := message.New(message.CHANGE)
 	// Index tells the home in which generation the transaction began. 1 is the first log index of the home's generation.
-	m.Txn, m.Data, m.Index = d.txn, d.parts[d.order[0]], 1
-	if d.c.w.cfg.planted == checksLeftOut {
+	m.Txn = t.txn
+	m.Data = t.parts[t.order[0]]
+	m.Index = 1
+	if t.c.w.cfg.planted == checksLeftOut {
 		m.Data = withoutChecks(m.Data)
 	}
-	for _, id := range d.order[1:] {
+	for _, id := range t.order[1:] {
 		m.Blocks = append(m.Blocks, message.Block{Company: id})
 	}
-	d.mayHaveCommitted = true
-	d.s.do(d.order[0], m, d.timeout(), func(a *message.Message, sent bool) {
-		if a != nil && a.Status == message.Done {
-			d.committed()
+
+	t.mayHaveCommitted = true
+	t.s.do(t.order[0], m, t.timeout(), func(a *message.Message, sent bool) {
+		if succeeded(a) {
+			t.committed()
 			return
 		}
-		d.abort(func(committed bool) {
+		t.abort(func(committed bool) {
 			switch {
 			case committed:
-				d.committed()
+				t.committed()
 			case a == nil && sent:
-				d.c.w.unknown++
-				d.recordUnknown()
-				d.end()
+				t.c.w.unknown++
+				t.recordUnknown()
+				t.end()
 			case a == nil:
-				d.end()
+				t.end()
 			default:
-				d.mayHaveCommitted = false
-				d.refused(d.order[0], a)
+				t.mayHaveCommitted = false
+				t.refused(t.order[0], a)
 			}
 		})
 	})
@@ -349,32 +383,38 @@ func withoutChecks(data []byte) []byte {
 
 // committed completes the transaction for the client, and commits the prepared parts in the background. If that fails, the owners
 // commit them.
-func (d *bankTxn) committed() {
-	d.record(d.c.w.stamp())
-	d.mayHaveCommitted = false
-	d.c.w.count(statTxnMulti)
-	if d.hasCheckOnlyKey {
-		d.c.w.count(statTxnCheckOnly)
+func (t *bankTxn) committed() {
+	t.record(t.c.w.stamp())
+	t.mayHaveCommitted = false
+	t.c.w.count(statTxnMulti)
+	if t.hasCheckOnlyKey {
+		t.c.w.count(statTxnCheckOnly)
 	}
-	s, seq := d.s, d.txn.Seq
-	s.conclude(message.COMMITPREPARED, d.order[0], 0, d.txn, d.order[1:], backgroundTimeout, func(bool) { s.finished(seq) })
-	d.end()
+
+	s, seq := t.s, t.txn.Seq
+	home, others := t.order[0], t.order[1:]
+	s.conclude(message.COMMITPREPARED, home, 0, t.txn, others, backgroundTimeout, func(bool) { s.finished(seq) })
+	t.end()
 }
 
 // abortTimeout is the simulated time that a client waits for the home's reply to an abort, even after the transaction's deadline.
 const abortTimeout = 400
 
 // abort aborts the transaction, first at its home. It may turn out to have committed.
-func (d *bankTxn) abort(end func(committed bool)) {
+func (t *bankTxn) abort(end func(committed bool)) {
 	m := message.New(message.OUTCOME)
-	m.Txn = d.txn
-	d.s.do(d.order[0], m, abortTimeout, func(a *message.Message, _ bool) {
-		if a == nil || a.Status != message.Done || a.OutcomeReply().Committed {
-			end(a != nil && a.Status == message.Done)
+	m.Txn = t.txn
+	t.s.do(t.order[0], m, abortTimeout, func(a *message.Message, _ bool) {
+		if !succeeded(a) {
+			end(false)
 			return
 		}
-		d.s.sendAll(message.ABORT, d.txn, d.order[1:], max(d.timeout(), 100), func(bool) {
-			d.s.finished(d.txn.Seq)
+		if a.OutcomeReply().Committed {
+			end(true)
+			return
+		}
+		t.s.sendAll(message.ABORT, t.txn, t.order[1:], max(t.timeout(), 100), func(bool) {
+			t.s.finished(t.txn.Seq)
 			end(false)
 		})
 	})

@@ -24,74 +24,86 @@ const (
 )
 
 // chooseAllocs makes some transactions allocate, and some free one of the client's allocations.
-func (d *bankTxn) chooseAllocs() {
-	c := d.c
+func (t *bankTxn) chooseAllocs() {
+	c := t.c
 	if c.w.oneIn(4) {
-		d.allocs.size = 16 + c.w.rng.Uint64N(300)
+		t.allocs.size = 16 + c.w.rng.Uint64N(300)
 	}
+
 	if len(c.held) == 0 || !c.w.oneIn(3) {
 		return
 	}
 	i := c.w.rng.IntN(len(c.held))
 	if h := c.held[i]; len(h.blocks) == 1 {
 		c.held = slices.Delete(c.held, i, i+1)
-		d.allocs.freed, h.freeRequested = h, true
+		t.allocs.freed = h
+		h.freeRequested = true
 	}
 }
 
 // reserveAndCommit reserves the block, if any, in the company with the most estimated free space, and then commits.
-func (d *bankTxn) reserveAndCommit() {
-	to, ok := d.c.emptiestCompany(d.allocs.size, nil)
-	if d.allocs.size == 0 || !ok {
-		d.commit()
+func (t *bankTxn) reserveAndCommit() {
+	to, ok := t.c.emptiestCompany(t.allocs.size, nil)
+	if t.allocs.size == 0 || !ok {
+		t.commit()
 		return
 	}
-	seq, _ := d.s.begin()
-	of := message.Txn{Client: d.s.id, Seq: seq}
+
+	seq, _ := t.s.begin()
+	of := message.Txn{Client: t.s.id, Seq: seq}
 	m := message.New(message.RESERVE)
-	m.Txn, m.Size, m.Value = of, d.allocs.size, uint64(to)
-	d.s.do(to, m, d.timeout(), func(a *message.Message, _ bool) {
-		d.s.finished(seq)
-		if a != nil && a.Status == message.Done {
+	m.Txn = of
+	m.Size = t.allocs.size
+	m.Value = uint64(to)
+	t.s.do(to, m, t.timeout(), func(a *message.Message, _ bool) {
+		t.s.finished(seq)
+		if succeeded(a) {
 			b := message.Block{Address: a.Address, Size: m.Size, Company: to, Behind: a.Address}
-			d.allocs.allocated, d.allocs.reservation = &allocation{name: "an allocation made by a transaction", size: m.Size, at: a.Address, blocks: []message.Block{b}}, of
+			t.allocs.allocated = &allocation{
+				name:   "an allocation made by a transaction",
+				size:   m.Size,
+				at:     a.Address,
+				blocks: []message.Block{b},
+			}
+			t.allocs.reservation = of
 		}
-		d.commit()
+		t.commit()
 	})
 }
 
 // abortReservation cancels an unused reservation. If the request is lost, the owners cancel it later.
-func (d *bankTxn) abortReservation() {
-	if h := d.allocs.allocated; h != nil && !d.s.closed {
-		d.s.sendAll(message.ABORT, d.allocs.reservation, []message.CompanyID{h.blocks[0].Company}, 400, func(bool) {})
+func (t *bankTxn) abortReservation() {
+	if h := t.allocs.allocated; h != nil && !t.s.closed {
+		t.s.sendAll(message.ABORT, t.allocs.reservation, []message.CompanyID{h.blocks[0].Company}, 400, func(bool) {})
 	}
-	d.allocs.allocated = nil
+	t.allocs.allocated = nil
 }
 
 // finishAllocs updates the client's allocations according to the transaction's outcome.
-func (d *bankTxn) finishAllocs() {
-	w, l := d.c.w, &d.allocs
+func (t *bankTxn) finishAllocs() {
+	w, l := t.c.w, &t.allocs
 	if h := l.freed; h != nil {
-		switch d.outcome {
+		switch t.outcome {
 		case notApplied:
 			h.freeRequested = false
-			d.c.held = append(d.c.held, h)
+			t.c.held = append(t.c.held, h)
 		default:
-			h.freed = d.outcome == applied
+			h.freed = t.outcome == applied
 			w.lateWrites = slices.Concat(w.lateWrites, h.edges[0].maybe, h.edges[1].maybe)
 		}
 	}
+
 	if h := l.allocated; h != nil {
-		switch d.outcome {
+		switch t.outcome {
 		case notApplied:
-			d.abortReservation()
+			t.abortReservation()
 		case maybeApplied:
 			w.lostMallocs = append(w.lostMallocs, h)
 		case applied:
 			w.count(statTxnAllocated)
 			w.addAllocation(h)
-			d.c.held = append(d.c.held, h)
+			t.c.held = append(t.c.held, h)
 		}
 	}
-	d.allocs = txnAllocs{}
+	t.allocs = txnAllocs{}
 }

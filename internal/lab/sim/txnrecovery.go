@@ -12,7 +12,7 @@ const recoverAfter = 180 // how long a transaction may stay unfinished before th
 // pendingTxn is an unfinished transaction and the time when the leader first saw it.
 type pendingTxn struct {
 	at   int64
-	busy bool
+	busy bool // a recovery is in progress
 }
 
 // recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/transactions.go does.
@@ -29,6 +29,8 @@ func (o *owner) recoverTxns() {
 	}
 }
 
+// recoverTxn makes one attempt to finish a transaction. The home completes it in the other companies. Any other participant asks
+// the home for the outcome, and applies that.
 func (o *owner) recoverTxn(p *company.Pending) {
 	self := o.n.self
 	allowRetry := func() { // this attempt has ended, so another may start
@@ -36,8 +38,10 @@ func (o *owner) recoverTxn(p *company.Pending) {
 			s.busy = false
 		}
 	}
+
 	if p.State == message.Freeing {
-		self.conclude(message.DROP, o.g.id, p.Address, p.Txn, companiesOf(p.Blocks[1:]), backgroundTimeout, func(bool) { allowRetry() })
+		others := companiesOf(p.Blocks[1:])
+		self.conclude(message.DROP, o.g.id, p.Address, p.Txn, others, backgroundTimeout, func(bool) { allowRetry() })
 		return
 	}
 	if len(p.Others) > 0 {
@@ -47,17 +51,23 @@ func (o *owner) recoverTxn(p *company.Pending) {
 		})
 		return
 	}
+
 	m := message.New(message.OUTCOME)
 	m.Txn = p.Txn
 	self.do(p.HomeCompany, m, backgroundTimeout, func(a *message.Message, _ bool) {
-		if a == nil || a.Status != message.Done {
+		if !succeeded(a) {
 			allowRetry()
 			return
 		}
+
+		isAllocation := a.Address != 0
+		planted := o.g.w.cfg.planted
+		abortsWrongly := planted == abortCommitted || (planted == abortDecided && !isAllocation)
 		end := message.New(message.ABORT)
-		if planted := o.g.w.cfg.planted; a.OutcomeReply().Committed && planted != abortCommitted && (planted != abortDecided || a.Address != 0) {
+		if a.OutcomeReply().Committed && !abortsWrongly {
 			end = message.New(message.CONFIRM)
-			if end.Address = a.Address; end.Address == 0 { // not an allocation
+			end.Address = a.Address
+			if !isAllocation {
 				end.Op = message.COMMITPREPARED
 			}
 		}
@@ -75,21 +85,30 @@ func (s *session) sendAll(op message.Op, txn message.Txn, to []message.CompanyID
 	for _, c := range to {
 		m := message.New(op)
 		m.Txn = txn
-		s.do(c, m, timeout, func(a *message.Message, _ bool) { done(a != nil && a.Status == message.Done) })
+		s.do(c, m, timeout, func(a *message.Message, _ bool) { done(succeeded(a)) })
 	}
 }
 
 // conclude sends op to the other companies of a transaction, and then tells its home to forget it. op is COMMITPREPARED, or DROP
 // for the parts of the freed allocation at a.
-func (s *session) conclude(op message.Op, home message.CompanyID, a message.Addr, txn message.Txn, others []message.CompanyID, timeout int64, end func(ok bool)) {
+func (s *session) conclude(
+	op message.Op,
+	home message.CompanyID,
+	a message.Addr,
+	txn message.Txn,
+	others []message.CompanyID,
+	timeout int64,
+	end func(ok bool),
+) {
 	s.sendAll(op, txn, others, timeout, func(ok bool) {
 		if !ok {
 			end(false)
 			return
 		}
 		m := message.New(message.FINISH)
-		m.Txn, m.Address = txn, a
-		s.do(home, m, timeout, func(r *message.Message, _ bool) { end(r != nil && r.Status == message.Done) })
+		m.Txn = txn
+		m.Address = a
+		s.do(home, m, timeout, func(r *message.Message, _ bool) { end(succeeded(r)) })
 	})
 }
 

@@ -26,11 +26,11 @@ type world struct {
 	faults    Faults
 	rng       *rand.Rand
 	now       int64
-	seq       uint64
+	seq       uint64 // the last stamp
 	queue     engine.Queue
-	events    int
-	hash      uint64
-	faultFree bool // no faults are injected now
+	events    int    // executed so far
+	hash      uint64 // of the trace
+	faultFree bool   // no faults are injected now
 
 	plan         *message.Directory // the initial directory
 	nodes        []*node
@@ -46,7 +46,7 @@ type world struct {
 
 	upgradeAt int64 // when the first node begins to propose in the latest format
 
-	ops, unknown int
+	ops, unknown int // operations started, and those that ended without a reply
 	stats        Stats
 	late         lateTracker
 	history      []record
@@ -54,19 +54,19 @@ type world struct {
 	lostMallocs  []*allocation // mallocs with an unknown outcome
 	// lateWrites holds the values of unanswered writes to allocations that were then freed. Such a write may still be applied, to
 	// whichever allocation has the address by then.
-	lateWrites   []uint64
-	removingNode bool               // one node is removed at a time, so that enough remain
-	nextOf       *message.Directory // the cache of nextChange
-	nextDead     uint64
-	nextIs       ring.Change
-	paused       []func()          // stop functions of the coroutines of paused reads
-	snapshots    *snapshotWorkload // nil without the class Snaps
-	bank         *bank
-	edits        *editWorkload
-	doc          *sharedDoc
-	failure      *failure // the first failure
-	storyLines   []storyLine
-	buffer       bytes.Buffer // reused to encode and load Raft snapshots
+	lateWrites    []uint64
+	removingNode  bool               // one node is removed at a time, so that enough remain
+	plannedFor    *message.Directory // nextChange's last arguments, and its result
+	plannedDead   uint64
+	plannedChange ring.Change
+	paused        []func()          // stop functions of the coroutines of paused reads
+	snapshots     *snapshotWorkload // nil without the class Snaps
+	bank          *bank
+	edits         *editWorkload
+	doc           *sharedDoc
+	failure       *failure // the first failure
+	storyLines    []storyLine
+	buffer        bytes.Buffer // reused to encode and load Raft snapshots
 }
 
 // placementKey identifies a register's replica placement in one epoch.
@@ -88,8 +88,13 @@ type storyLine struct {
 }
 
 func newWorld(c Config) *world {
-	w := &world{cfg: c, rng: rand.New(rand.NewPCG(c.Seed, c.Salt)), faultFree: true, hash: 0xcbf29ce484222325,
-		placements: map[placementKey][][]message.Member{}}
+	w := &world{
+		cfg:        c,
+		rng:        rand.New(rand.NewPCG(c.Seed, c.Salt)),
+		faultFree:  true,
+		hash:       fnvOffset,
+		placements: map[placementKey][][]message.Member{},
+	}
 	w.doc = &sharedDoc{w: w, edits: map[string]*appliedEdit{}, sigs: map[string]bool{}}
 	w.chooseFormat()
 	w.chooseScenario()
@@ -98,24 +103,34 @@ func newWorld(c Config) *world {
 
 // chooseScenario derives the fault classes, cluster size and clients from the seed. Its generator does not depend on the salt.
 func (w *world) chooseScenario() {
-	d := rand.New(rand.NewPCG(w.cfg.Seed, 0xca57))
-	w.faults = Faults(d.Uint32())
+	rng := rand.New(rand.NewPCG(w.cfg.Seed, 0xca57))
+	w.faults = Faults(rng.Uint32())
 	if w.faults>>31 == 0 { // enabled less often, because it is expensive
 		w.faults &^= Documents
 	}
-	w.faults = (w.faults&allFaults | w.cfg.with) &^ w.cfg.Without
+	w.faults &= allFaults
+	w.faults |= w.cfg.with
+	w.faults &^= w.cfg.Without
 	w.late = newLateTracker(w.faults)
-	nodes, companies := 3+d.IntN(3), 2+d.IntN(2)
+
+	nodes := 3 + rng.IntN(3)
+	companies := 2 + rng.IntN(2)
 	if w.faults&Wide != 0 {
 		companies++ // the shared allocations fill one
 	}
-	settings := message.Settings{Nodes: nodes, Replicas: []int{2, 3, 3, 3, 5}[d.IntN(5)], Companies: companies,
-		RegisterReplicas: []int{2, 3, 3, 3, 4, 5}[d.IntN(6)], Memory: uint64(24+d.IntN(24)) * message.PageSize}
-	w.cfg.Clients = cmp.Or(w.cfg.Clients, 2+d.IntN(4))
+	settings := message.Settings{
+		Nodes:            nodes,
+		Replicas:         []int{2, 3, 3, 3, 5}[rng.IntN(5)],
+		Companies:        companies,
+		RegisterReplicas: []int{2, 3, 3, 3, 4, 5}[rng.IntN(6)],
+		Memory:           uint64(24+rng.IntN(24)) * message.PageSize,
+	}
+	w.cfg.Clients = cmp.Or(w.cfg.Clients, 2+rng.IntN(4))
 	w.cfg.Ops = cmp.Or(w.cfg.Ops, max(1, 150/w.cfg.Clients))
 	if w.faults&(Bank|Edits|Documents) != 0 {
 		settings.Memory *= 6 // key values reserve space in each company
 	}
+
 	w.plan = ring.Plan(settings, nil)
 	w.createCluster()
 	w.say("", "%d nodes, %d companies of %d owners, registers on %d; faults: %s", nodes, companies, len(w.plan.Companies[1].Owners),
@@ -144,7 +159,7 @@ func (w *world) has(f Faults) bool { return !w.faultFree && w.faults&f != 0 }
 func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
 
 // after schedules do to run after a delay.
-func (w *world) after(after int64, do func()) { w.queue.Push(w.now+after, do) }
+func (w *world) after(delay int64, do func()) { w.queue.Push(w.now+delay, do) }
 
 // stamp returns a unique, increasing logical time, which orders calls and returns.
 func (w *world) stamp() int64 {
@@ -153,7 +168,7 @@ func (w *world) stamp() int64 {
 }
 
 // transmit is the network. It may drop, delay or duplicate a message, and reports whether it duplicated it.
-func (w *world) transmit(do func()) (twice bool) {
+func (w *world) transmit(do func()) (duplicated bool) {
 	if w.has(Loss) && w.oneIn(16) {
 		return false
 	}
@@ -165,6 +180,7 @@ func (w *world) transmit(do func()) (twice bool) {
 	return false
 }
 
+// delay chooses the latency of a message.
 func (w *world) delay() int64 {
 	if w.has(Tail) && w.oneIn(12) {
 		return 1 + w.rng.Int64N(400)
@@ -172,10 +188,10 @@ func (w *world) delay() int64 {
 	return 1 + w.rng.Int64N(8)
 }
 
-// run executes events until over returns true. It returns false after a failure, or if it runs out of time or events.
-func (w *world) run(over func() bool) bool {
+// run executes events until done returns true. It returns false after a failure, or if it runs out of time or events.
+func (w *world) run(done func() bool) bool {
 	deadline := w.now + finishTimeout
-	for !over() {
+	for !done() {
 		if len(w.queue) == 0 || w.now > deadline || w.events > maxEvents {
 			return false
 		}
@@ -197,11 +213,29 @@ func (w *world) runUntil(t int64) bool {
 	return w.run(func() bool { return reached })
 }
 
-// trace mixes values into the trace hash.
+// The constants of the FNV-1a hash.
+const (
+	fnvOffset = 0xcbf29ce484222325
+	fnvPrime  = 0x100000001b3
+)
+
+// The kinds of events in the trace. Changing a value changes every trace hash.
+const (
+	traceElection = iota + 1
+	traceAppend
+	traceAttempt
+	traceReply
+	traceRegisterRequest
+	traceRegisterResult
+	traceCrash
+	traceLease
+)
+
+// trace mixes an event's kind and values into the trace hash.
 func (w *world) trace(n ...uint64) {
 	h := w.hash
 	for _, x := range n {
-		h = (h ^ x) * 0x100000001b3
+		h = (h ^ x) * fnvPrime
 		h ^= h >> 29
 	}
 	w.hash = h
@@ -238,13 +272,29 @@ func (w *world) replicasOf(c message.Registers, id message.RegisterID) [][]messa
 // newClientID returns an unused client ID.
 func (w *world) newClientID() (id message.ClientID) {
 	w.lastClientID++
-	id[0], id[1], id[15] = byte(w.lastClientID>>8), byte(w.lastClientID), 1
+	id[0] = byte(w.lastClientID >> 8)
+	id[1] = byte(w.lastClientID)
+	id[15] = 1 // so that no ID is zero
 	return id
 }
 
+// newValue returns a value that has not been written before.
 func (w *world) newValue() uint64 {
 	w.lastValue++
 	return w.lastValue
+}
+
+// succeeded reports whether a request was answered with Done. a is nil if there was no reply.
+func succeeded(a *message.Message) bool { return a != nil && a.Status == message.Done }
+
+// within reports whether an address is in the size bytes from start.
+func within(a, start message.Addr, size uint64) bool {
+	return start <= a && a < start+message.Addr(size)
+}
+
+// overlap reports whether two address ranges have a byte in common.
+func overlap(a message.Addr, aSize uint64, b message.Addr, bSize uint64) bool {
+	return a < b+message.Addr(bSize) && b < a+message.Addr(aSize)
 }
 
 // extract removes the elements that match from a list, and returns them in order.

@@ -24,10 +24,15 @@ type cachedWrite struct {
 	lost  bool
 }
 
+// in reports whether a cell starts in a lease's range.
+func (x *cell) in(l message.Lease) bool {
+	return l.Company == x.company && within(x.at, l.Address, l.Size)
+}
+
 // tokenOf returns the token of the node's lease on a cell, or 0.
 func (h *holder) tokenOf(x *cell) uint64 {
 	for _, l := range h.cache.Held(h.clock()) {
-		if l.Company == x.company && l.Address <= x.at && x.at < l.Address+message.Addr(l.Size) {
+		if x.in(l) {
 			return l.Token
 		}
 	}
@@ -38,7 +43,7 @@ func (h *holder) tokenOf(x *cell) uint64 {
 // lease keeps its token, and its own reply decides its outcome.
 func (h *holder) relabel(l message.Lease) {
 	for _, x := range h.n.w.shared {
-		if l.Company != x.company || x.at < l.Address || x.at >= l.Address+message.Addr(l.Size) || h.cache.Unwritten(x.at, 8) == 0 {
+		if !x.in(l) || h.cache.Unwritten(x.at, 8) == 0 {
 			continue
 		}
 		for i := range x.absorbed {
@@ -53,7 +58,8 @@ func (h *holder) relabel(l message.Lease) {
 func (h *holder) recordLosses(lost []cache.Range) {
 	for _, r := range lost {
 		for _, x := range h.n.w.shared {
-			if id, ok := r.Address.Company(); ok && id == x.company && r.Address <= x.at && x.at < r.Address+message.Addr(r.Size) {
+			id, ok := r.Address.Company()
+			if ok && id == x.company && within(x.at, r.Address, r.Size) {
 				h.recordLoss(x)
 			}
 		}
@@ -69,8 +75,10 @@ func (h *holder) recordLoss(x *cell) {
 		if a.by != h || a.lost {
 			continue
 		}
-		if slices.ContainsFunc(h.released, func(l message.Lease) bool { return l.Company == x.company && l.Token == a.token }) {
-			w.fail("SIM11", x.name, "node %s released the lease with token %d without writing back its cached value %d", h.n.id, a.token, a.value)
+		coversWrite := func(l message.Lease) bool { return l.Company == x.company && l.Token == a.token }
+		if slices.ContainsFunc(h.released, coversWrite) {
+			w.fail("SIM11", x.name, "node %s released the lease with token %d without writing back its cached value %d",
+				h.n.id, a.token, a.value)
 		}
 		a.lost = true
 		w.count(statCachedWriteLost)
@@ -83,14 +91,15 @@ func (h *holder) recordLoss(x *cell) {
 func (w *world) revert(x *cell) {
 	for i := 0; i < len(x.absorbed); i++ {
 		a := x.absorbed[i]
-		value, over := x.ends[a.token]
-		if !a.lost || !over {
+		value, ended := x.ends[a.token]
+		if !a.lost || !ended {
 			continue
 		}
 		// a is the earliest of the writes lost under this lease.
-		x.absorbed = slices.DeleteFunc(x.absorbed, func(b cachedWrite) bool { return b.lost && b.by == a.by && b.token == a.token })
+		lostTogether := func(b cachedWrite) bool { return b.lost && b.by == a.by && b.token == a.token }
+		x.absorbed = slices.DeleteFunc(x.absorbed, lostTogether)
 		w.addRecord(record{about: x.name, kind: opRevert, in: value, call: a.since, ret: w.stamp()})
-		i = -1
+		i = -1 // the list has changed, so start again
 	}
 }
 
@@ -102,11 +111,15 @@ func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied)
 	if w.faults&Leases == 0 || g.id == 0 {
 		return
 	}
+
 	events := a.Leases
 	for i, m := range b.Messages {
-		for ; len(events) > 0 && events[0].Message == i; events = events[1:] { // keep the order: a lease's end records the log's value at that point
+		// Handle lease events in order with the writes, because the end of a lease records the log's value at that point.
+		for len(events) > 0 && events[0].Message == i {
 			g.onLeaseEvent(events[0])
+			events = events[1:]
 		}
+
 		r := &a.Results[i]
 		if r.Code != message.Done || r.Index != index {
 			continue
@@ -122,6 +135,7 @@ func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied)
 	}
 }
 
+// onLeaseEvent records the end of a lease, or checks that a new lease has a larger token than all before it (SIM10).
 func (g *group) onLeaseEvent(e company.LeaseEvent) {
 	switch {
 	case e.Ended:
@@ -142,7 +156,8 @@ func (g *group) onCommit(m *message.Message, value uint64) {
 		x.committed = value
 		if i := slices.IndexFunc(x.absorbed, func(a cachedWrite) bool { return a.value == value }); i >= 0 {
 			last := x.absorbed[i]
-			x.absorbed = slices.DeleteFunc(x.absorbed, func(a cachedWrite) bool { return a.by == last.by && a.since <= last.since })
+			superseded := func(a cachedWrite) bool { return a.by == last.by && a.since <= last.since }
+			x.absorbed = slices.DeleteFunc(x.absorbed, superseded)
 		}
 	}
 }
@@ -154,8 +169,9 @@ func (g *group) onLeaseEnded(l leases.Lease) {
 	g.endedTokens[l.Token] = true
 	shown := l.Message(g.id, g.id.Base())
 	w.say(w.leaseSubject(shown), "the lease of node %s with token %d ends", l.Node, l.Token)
+
 	for _, x := range w.shared {
-		if l.WriteBack && x.company == g.id && shown.Address <= x.at && x.at < shown.Address+message.Addr(shown.Size) {
+		if l.WriteBack && x.company == g.id && within(x.at, shown.Address, shown.Size) {
 			x.ends[l.Token] = x.committed
 			w.revert(x)
 		}
@@ -166,7 +182,8 @@ func (g *group) onLeaseEnded(l leases.Lease) {
 func (w *world) checkCachedWrites() {
 	for _, x := range w.shared {
 		for _, a := range x.absorbed {
-			w.fail("SIM11", x.name, "node %s cached value %d under token %d, but it was neither written back nor lost", a.by.n.id, a.value, a.token)
+			w.fail("SIM11", x.name, "node %s cached value %d under token %d, but it was neither written back nor lost",
+				a.by.n.id, a.value, a.token)
 		}
 	}
 }
@@ -174,7 +191,7 @@ func (w *world) checkCachedWrites() {
 // leaseSubject returns the story subject for a lease: the cell on its pages if there is exactly one.
 func (w *world) leaseSubject(l message.Lease) (about string) {
 	for _, x := range w.shared {
-		if x.company == l.Company && l.Address <= x.at && x.at < l.Address+message.Addr(l.Size) {
+		if x.in(l) {
 			if about != "" {
 				return aboutLeaders
 			}

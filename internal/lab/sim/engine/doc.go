@@ -1,2 +1,2 @@
-// Package engine has what the simulators sim and liars share: the queue of a history's events, and the loop over many seeds.
+// Package engine provides the parts that the simulators sim and liars share: the event queue, and the loop over many seeds.
 package engine

@@ -34,18 +34,23 @@ func (q *Queue) Pop() (at int64, do func()) {
 // starts no more seeds once add has returned false or ctx has ended.
 func Play[R any](ctx context.Context, first, n uint64, workers int, play func(seed uint64) R, add func(R) bool) {
 	var wg sync.WaitGroup
-	var mu sync.Mutex // guards what follows
-	started, more := uint64(0), true
+	var mu sync.Mutex // guards started and more, and serializes the calls of add
+	started := uint64(0)
+	more := true
 	for range max(workers, 1) {
 		wg.Go(func() {
 			mu.Lock()
 			for started < n && more && ctx.Err() == nil {
 				seed := first + started
 				started++
+
 				mu.Unlock()
 				r := play(seed)
 				mu.Lock()
-				more = add(r) && more
+
+				if !add(r) {
+					more = false
+				}
 			}
 			mu.Unlock()
 		})
