@@ -15,14 +15,16 @@ import (
 )
 
 // batchOf returns a few cells of the kind of c.
-func (r *run) batchOf(c *cell, dice *rand.Rand) []*cell {
-	return r.some(c, dice, func(other *cell) bool { return other.kind == c.kind })
+func (r *run) batchOf(c *cell, rng *rand.Rand) []*cell {
+	return r.someCells(c, rng, func(other *cell) bool { return other.kind == c.kind })
 }
 
-func readBatch(r *run, c *cell, dice *rand.Rand) *request {
-	q := &request{name: "read in a batch", cells: r.batchOf(c, dice), op: history.Op{Do: history.Read}}
+// readBatch reads a few words, or a few keys, in one request.
+func readBatch(r *run, c *cell, rng *rand.Rand) *request {
+	q := &request{name: "read in a batch", cells: r.batchOf(c, rng), op: history.Op{Do: history.Read}}
 	if c.kind == wordCell {
-		q.viaHTTP = to("POST /v1/batch/read").with(`{"reads":%s}`, list(q.cells, func(c *cell) string { return fmt.Sprintf(`{"address":"%s","size":8}`, c.words[0]) }))
+		reads := jsonList(q.cells, func(c *cell) string { return fmt.Sprintf(`{"address":"%s","size":8}`, c.words[0]) })
+		q.viaHTTP = newHTTP("POST /v1/batch/read").withBody(`{"reads":%s}`, reads)
 		q.viaGo = func(ctx context.Context, h *client.Heap) (a reply, err error) {
 			reads := ranges(q.cells, 0)
 			err = h.ReadBatch(ctx, reads)
@@ -32,23 +34,30 @@ func readBatch(r *run, c *cell, dice *rand.Rand) *request {
 			return a, err
 		}
 	} else {
-		q.viaHTTP = to("POST /v1/batch/get").with(`{"table":%q,"gets":%s}`, r.object, list(q.cells, func(c *cell) string { return fmt.Sprintf(`{"key":%q}`, c.name) }))
-		q.viaGo = func(ctx context.Context, h *client.Heap) (reply, error) { return getBatch(ctx, h, r.object, q.cells) }
+		gets := jsonList(q.cells, func(c *cell) string { return fmt.Sprintf(`{"key":%q}`, c.name) })
+		q.viaHTTP = newHTTP("POST /v1/batch/get").withBody(`{"table":%q,"gets":%s}`, r.object, gets)
+		q.viaGo = func(ctx context.Context, h *client.Heap) (reply, error) {
+			return getBatch(ctx, h, r.object, q.cells)
+		}
 	}
+
 	q.viaHTTP.parse = func(x *response) (a reply) {
 		for i, element := range x.Results {
-			a.values[i] = uint64(element.Value) + decodeWord(element.Data) // it has one of them
+			a.values[i] = uint64(element.Value) + decodeWord(element.Data) // a key has Value, and a word has Data
 		}
 		return a
 	}
 	return q
 }
 
+// getBatch reads keys through a Go client. A key that does not exist reads as 0.
 func getBatch(ctx context.Context, h *client.Heap, table string, cells []*cell) (a reply, err error) {
-	rows, err := h.TableGetBatch(ctx, table, mapped(cells, func(c *cell) string { return c.name }))
+	keys := mapped(cells, func(c *cell) string { return c.name })
+	rows, err := h.TableGetBatch(ctx, table, keys)
 	for i, row := range rows {
-		a.values[i] = parsed(row.Value).values[0]
+		a.values[i] = parseNumber(row.Value).values[0]
 	}
+
 	failed := func(err error) bool { return err != nil && message.CodeOf(err) != message.Missing }
 	if batch, ok := errors.AsType[*batches.Error](err); ok && !slices.ContainsFunc(batch.Errors, failed) {
 		err = nil
@@ -56,22 +65,26 @@ func getBatch(ctx context.Context, h *client.Heap, table string, cells []*cell) 
 	return a, err
 }
 
+// ranges returns the memory of cells that hold v.
 func ranges(cells []*cell, v uint64) []batches.Range {
 	return mapped(cells, func(c *cell) batches.Range { return batches.Range{Address: c.words[0], Data: c.bytes(v)} })
 }
 
-func writeBatch(r *run, c *cell, dice *rand.Rand) *request {
+// writeBatch writes the same new value to a few words, or a few keys, in one request.
+func writeBatch(r *run, c *cell, rng *rand.Rand) *request {
 	v := r.value()
-	q := &request{name: "write in a batch", cells: r.batchOf(c, dice), op: history.Op{Do: history.Write, Arg: v}}
+	q := &request{name: "write in a batch", cells: r.batchOf(c, rng), op: history.Op{Do: history.Write, Arg: v}}
 	if c.kind == wordCell {
-		q.viaHTTP = to("POST /v1/batch/write").with(`{"writes":%s}`, list(ranges(q.cells, v), rangeJSON))
+		q.viaHTTP = newHTTP("POST /v1/batch/write").withBody(`{"writes":%s}`, jsonList(ranges(q.cells, v), rangeJSON))
 		q.viaGo = func(ctx context.Context, h *client.Heap) (reply, error) {
 			return reply{}, h.WriteBatch(ctx, ranges(q.cells, v))
 		}
 		return q
 	}
+
 	puts := mapped(q.cells, func(c *cell) tables.Put { return tables.Put{Key: c.name, Value: decimal(v)} })
-	q.viaHTTP = to("POST /v1/batch/put").with(`{"table":%q,"puts":%s}`, r.object, list(q.cells, func(c *cell) string { return fmt.Sprintf(`{"key":%q,"value":%d}`, c.name, v) }))
+	putsJSON := jsonList(q.cells, func(c *cell) string { return fmt.Sprintf(`{"key":%q,"value":%d}`, c.name, v) })
+	q.viaHTTP = newHTTP("POST /v1/batch/put").withBody(`{"table":%q,"puts":%s}`, r.object, putsJSON)
 	q.viaGo = func(ctx context.Context, h *client.Heap) (reply, error) {
 		return acknowledged(h.TablePutBatch(ctx, r.object, puts))
 	}

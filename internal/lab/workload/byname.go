@@ -48,9 +48,9 @@ func accesses() []access {
 func lateAccess(s *scenario) {
 	const size = 64
 	named := block{content: letters(s.value(), size)}
-	named.address = s.step(to("POST /v1/malloc").with(`{"size":%d,"name":%q}`, size, s.id)).Address
-	s.step(to("POST /v1/transactions").with(`{"do":[{"write":{"address":%q,"value":%q}}]}`, s.id, named.content))
-	s.expectBody(to("GET /v1/memory/%s", s.id), string(named.content))
+	named.address = s.step(newHTTP("POST /v1/malloc").withBody(`{"size":%d,"name":%q}`, size, s.id)).Address
+	s.step(newHTTP("POST /v1/transactions").withBody(`{"do":[{"write":{"address":%q,"value":%q}}]}`, s.id, named.content))
+	s.expectBody(newHTTP("GET /v1/memory/%s", s.id), string(named.content))
 
 	var reference message.Reference
 	s.throughGo(history.Read, "look up", func(ctx context.Context, h *client.Heap) error {
@@ -61,19 +61,19 @@ func lateAccess(s *scenario) {
 	})
 
 	successor := named
-	if s.dice.IntN(2) == 0 { // a new allocation gets the address only by chance, whereas this one certainly keeps it
-		s.step(to("DELETE /v1/names/%s", s.id))
+	if s.rng.IntN(2) == 0 { // a new allocation gets the address only by chance, whereas this one certainly keeps it
+		s.step(newHTTP("DELETE /v1/names/%s", s.id))
 	} else {
 		s.free(named)
-		successor.address = s.step(to("POST /v1/malloc").with(`{"size":%d}`, size)).Address
+		successor.address = s.step(newHTTP("POST /v1/malloc").withBody(`{"size":%d}`, size)).Address
 		s.fill(successor)
 	}
 	defer s.free(successor)
 
 	all := accesses()
-	late := all[s.dice.IntN(len(all))]
+	late := all[s.rng.IntN(len(all))]
 	refused := false
-	checkable := reference.Tag != 0 // a leader that was cut off may not have heard of an upgrade
+	checkable := reference.Tag != 0 // a partitioned leader may not know of an upgrade, and then supplies no tag
 	if checkable {
 		s.throughGo(history.Write, "late access by name", func(ctx context.Context, h *client.Heap) error {
 			err := late(byname.Begin(ctx, reference), h, reference.Address+8)

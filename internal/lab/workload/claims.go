@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// This file holds errors to the claim that nothing was changed (WORKLOAD10). A request whose attempts have all made that claim is
-// left out of the history, so any effect that it has breaks WORKLOAD1.
+// This file checks errors that claim that nothing was changed (WORKLOAD10). If all attempts of a request make that claim, the
+// request is left out of the history, so any effect that it has violates WORKLOAD1.
 
 // maxDenied is how many such requests a cell remembers, to explain a violation.
 const maxDenied = 128
@@ -35,7 +35,8 @@ func DeniesEffect(err error) bool {
 	if strings.Contains(text, "the rows that were written remain") { // the exception that out_of_memory documents for an import
 		return textDeniesEffect(text)
 	}
-	canceledUnsent := code == message.Canceled && strings.HasSuffix(text, "canceled") // otherwise it adds that the outcome is unknown
+	// The text of any other cancellation goes on to say that the outcome is unknown.
+	canceledUnsent := code == message.Canceled && strings.HasSuffix(text, "canceled")
 	return canceledUnsent || textDeniesEffect(text) || codeDeniesEffect(code)
 }
 
@@ -67,8 +68,8 @@ func ofLaterCall(err error) error {
 // attempts holds the error of each attempt at a request, which is nil for one that was answered.
 type attempts []error
 
-// deny reports whether every attempt has claimed to leave the request's cell number i unchanged. An error speaks only for its own
-// attempt, and in a batch only for its own element.
+// deny reports whether every attempt has claimed to leave the request's cell number i unchanged. An error applies only to its own
+// attempt, and in a batch only to its own element.
 func (all attempts) deny(i int) bool {
 	for _, err := range all {
 		if batch, ok := errors.AsType[*batches.Error](err); ok && i < len(batch.Errors) {
@@ -118,7 +119,8 @@ func checkCell(name string, ops, denied []history.Op) *history.Finding {
 	}
 	if suspects != nil {
 		f.Check = history.FalseClaim
-		f.Text = fmt.Sprintf("any of these calls would explain the history, if it has taken effect although its error denies that:\n%s\nwithout them, %s",
+		f.Text = fmt.Sprintf(
+			"any of these calls would explain the history, if it has taken effect although its error denies that:\n%s\nwithout them, %s",
 			strings.Join(suspects, "\n"), f.Text)
 	}
 	return f

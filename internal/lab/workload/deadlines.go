@@ -9,34 +9,47 @@ import (
 	"dmalloc/message"
 )
 
-// raceDeadline gives a key a short TTL, and rewrites, renews or reads it at the last moment. The time in which that request and the
-// expiry are in the log together ranges from a millisecond to hundreds on a slow disk.
-func raceDeadline(r *run, c *cell, dice *rand.Rand) *request {
+// raceDeadline gives a key a short TTL, and rewrites, renews or reads it at the last moment. That request races with the expiry
+// while both are in the log, which takes from one millisecond to hundreds on a slow disk.
+func raceDeadline(r *run, c *cell, rng *rand.Rand) *request {
 	const ttl = 150 * time.Millisecond
 	first := put(r, c, "put with a TTL", client.AnyVersion, ttl)
-	second := []builder{putKey, putKey, putExpiring, expireKey, getKey}[dice.IntN(5)](r, c, dice)
-	first.once, second.once = true, second.changes() // storing an idempotency key would delay them
-	return &request{name: "race a deadline", cells: []*cell{c}, script: func(dice *rand.Rand) {
-		deadline := time.Now().Add(ttl)
-		if _, err := r.do(first, dice); err != nil {
-			return
-		}
-		wait.Sleep(r.serving, time.Until(deadline)-time.Duration(dice.Int64N(int64(time.Millisecond)<<dice.IntN(8))))
-		if a, err := r.do(second, dice); err == nil && a.code == message.Done && second.changes() {
-			r.tally("rewritten", 1)
-		}
-		wait.Sleep(r.serving, ttl)
-		if a, _ := r.build(getKey, c, dice); a.code == message.Missing {
-			r.tally("expired", 1)
-		}
-	}}
+	second := oneOf[builder](rng, putKey, putKey, putExpiring, expireKey, getKey)(r, c, rng)
+
+	// Storing an idempotency key would delay the changes.
+	first.once = true
+	second.once = second.changes()
+
+	return &request{
+		name:  "race a deadline",
+		cells: []*cell{c},
+		script: func(rng *rand.Rand) {
+			deadline := time.Now().Add(ttl)
+			if _, err := r.do(first, rng); err != nil {
+				return
+			}
+
+			longestLead := time.Millisecond << rng.IntN(8)
+			lead := time.Duration(rng.Int64N(int64(longestLead)))
+			wait.Sleep(r.serving, time.Until(deadline)-lead)
+			a, err := r.do(second, rng)
+			if err == nil && a.code == message.Done && second.changes() {
+				r.tally("rewritten", 1)
+			}
+
+			wait.Sleep(r.serving, ttl)
+			if a, _ := r.build(getKey, c, rng); a.code == message.Missing {
+				r.tally("expired", 1)
+			}
+		},
+	}
 }
 
-// unreadKey belongs to no cell, so only a leader's timer can remove it. The watchers must see it go.
+// unreadKey belongs to no cell and is never read, so only a leader's timer can remove it. The watchers must see its removal.
 const unreadKey = "unread"
 
-func putUnread(r *run, _ *cell, dice *rand.Rand) *request {
-	q := putExpiring(r, &cell{kind: keyCell, name: unreadKey}, dice)
+func putUnread(r *run, _ *cell, rng *rand.Rand) *request {
+	q := putExpiring(r, &cell{kind: keyCell, name: unreadKey}, rng)
 	q.noCell = true
 	return q
 }

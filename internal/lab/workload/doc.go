@@ -1,6 +1,6 @@
-// Package workload has one workload for each feature of dmalloc. Each workload keeps a few cells: words, keys, documents, names,
-// locks or registers that hold a number. It reads and changes them with every kind of request that the feature has, and package
-// history checks that each cell is linearizable. A new request therefore needs no checker of its own.
+// Package workload has one workload for each feature of dmalloc. Each workload uses a few cells. A cell is a word, key, document,
+// name, lock or register that holds a number. The workload reads and changes its cells with every kind of request that the feature
+// has, and package history checks that each cell is linearizable. A new kind of request therefore needs no checker of its own.
 //
 //	feature.requests ──▶ request ──┬─▶ a Go client that stays connected ─┬─▶ one history for each cell ──▶ Report.Check
 //	                               └─▶ HTTP, at a random node ───────────┘        ▲
@@ -10,6 +10,12 @@
 // others. Most changes have an idempotency key. Their clients abandon some attempts, ignore some replies, and repeat some answered
 // requests, both at once and much later. About a third of the callers are hasty: they have a short timeout, or cancel the request
 // at a random step (haste.go).
+//
+// Behavior that does not fit into a cell is checked by scenarios, which are fixed sequences of requests (scenario.go), and by
+// models, which predict the answers to random requests (model.go). The caller announces each fault as a window (windows.go), so
+// that the checks know which guarantees are suspended. features.go lists the workloads, and request.go sends their requests.
+//
+// # Invariants
 //
 //	WORKLOAD1  Each cell is linearizable, whichever clients and requests use it. A repeated request has no effect.
 //	WORKLOAD2  Every answer to a request with an idempotency key has the same outcome.
@@ -24,7 +30,11 @@
 //	WORKLOAD10 A request has no effect if the error of each attempt says so, by its text or by its code (claims.go).
 //	WORKLOAD11 A waiter that gives up neither keeps the lock nor blocks other waiters, unless there is an outage (waiters.go).
 //
-// Goroutines: Start starts one for each workload, watcher and pager, and one for each request in progress, of which a cell has at
-// most maxOpen, or waiting to be repeated, for at most Config.Later. Finish waits for all of them. Next: package matrix, which runs
-// the workloads while it operates a cluster.
+// # Goroutines
+//
+// Start starts a goroutine for each workload, watcher and pager. Each request has one while it is in progress, and while it waits
+// to be repeated. A cell has at most maxOpen requests in progress, and a repeat waits for at most Config.Later. Finish waits for
+// all goroutines.
+//
+// Next: package matrix, which runs the workloads while it operates a cluster.
 package workload

@@ -19,6 +19,7 @@ type entry struct {
 	N uint64 `json:"n"`
 }
 
+// sum returns the value of a document: the sum of its entries.
 func sum(entries []entry, rev uint64) reply {
 	a := reply{version: rev}
 	for _, e := range entries {
@@ -27,10 +28,12 @@ func sum(entries []entry, rev uint64) reply {
 	return a
 }
 
+// makeDocuments returns the setup of a namespace with the given kind of pager, or "" for none.
 func makeDocuments(pager string) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
 		for i, c := range r.addCells(documentCell, "d", keysPerTable) {
-			c.live, c.permanent = pager == message.PagerLive, pager == "" && i%3 == 2
+			c.live = pager == message.PagerLive
+			c.permanent = pager == "" && i%3 == 2
 		}
 		_, err := r.heaps[0].MakeNamespace(ctx, r.object, message.Pager{Kind: pager})
 		return err
@@ -41,7 +44,10 @@ func makeDocuments(pager string) func(context.Context, *run) error {
 func (r *run) path(c *cell) string { return r.object + "/" + c.name }
 
 func getDocument(r *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "get", cells: []*cell{c}, op: history.Op{Do: history.Read},
+	return &request{
+		name:     "get",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Read},
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			d, rev, err := h.Document(ctx, r.path(c))
@@ -54,10 +60,12 @@ func getDocument(r *run, c *cell, _ *rand.Rand) *request {
 			}
 			return sum(entries, rev), err
 		},
-		viaHTTP: to("GET /v1/documents/%s", r.path(c)).reading(func(x *response) reply { return sum(x.Entries, x.number("Rev")) })}
+		viaHTTP: newHTTP("GET /v1/documents/%s", r.path(c)).
+			withParser(func(x *response) reply { return sum(x.Entries, x.number("Rev")) }),
+	}
 }
 
-// listDocument shows whether a document exists, and its version.
+// listDocument shows whether a document exists, and its version. The code Taken stands for a document that exists.
 func listDocument(r *run, c *cell, _ *rand.Rand) *request {
 	found := func(rows []client.DocumentRow) reply {
 		if len(rows) == 0 || rows[0].ID != c.name {
@@ -65,31 +73,44 @@ func listDocument(r *run, c *cell, _ *rand.Rand) *request {
 		}
 		return reply{code: message.Taken, version: rows[0].Rev}
 	}
-	return &request{name: "list", cells: []*cell{c}, op: history.Op{Do: history.Read}, refusals: map[message.Code]meaning{message.Taken: unswapped},
+	return &request{
+		name:     "list",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Read},
+		refusals: map[message.Code]meaning{message.Taken: mismatch},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			rows, _, err := h.Documents(ctx, r.object, c.name, 2)
 			return found(rows), err
 		},
-		viaHTTP: to("GET /v1/documents/%s?from=%s&limit=2", r.object, c.name).reading(func(x *response) reply { return found(x.Documents) })}
+		viaHTTP: newHTTP("GET /v1/documents/%s?from=%s&limit=2", r.object, c.name).
+			withParser(func(x *response) reply { return found(x.Documents) }),
+	}
 }
 
 func putDocument(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
-	return &request{name: "put", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
+	return &request{
+		name:  "put",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			return acknowledged(h.PutDocument(ctx, r.path(c), &client.Document{Entries: []client.DocumentEntry{{Body: message.JSON(entry{v})}}}, client.AnyVersion))
+			d := &client.Document{Entries: []client.DocumentEntry{{Body: message.JSON(entry{v})}}}
+			return acknowledged(h.PutDocument(ctx, r.path(c), d, client.AnyVersion))
 		},
-		viaHTTP: to("PUT /v1/documents/%s", r.path(c)).with(`{"entries":[{"n":%d}]}`, v)}
+		viaHTTP: newHTTP("PUT /v1/documents/%s", r.path(c)).withBody(`{"entries":[{"n":%d}]}`, v),
+	}
 }
 
 // appendEntry inserts an entry without an ID, so a second execution would insert a second one. An edit of a permanent document has
 // an ID, which the watchers must receive.
 func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
-	v, id, field := r.value(), "", ""
+	v := r.value()
+	var id, field string
 	if c.permanent {
 		id = fmt.Sprint("edit", v)
 		field = fmt.Sprintf(`"changes_id":%q,`, id)
 	}
+
 	answered := func(err error) reply {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -98,40 +119,55 @@ func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
 		}
 		return reply{}
 	}
-	return &request{name: "insert an entry", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: v, Blind: true},
+
+	return &request{
+		name:  "insert an entry",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Add, Arg: v, Blind: true},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			insert := client.DocumentChange{Kind: client.DocumentInsert, Entry: client.DocumentEntry{Body: message.JSON(entry{v})}}
-			_, err := h.EditDocument(ctx, r.path(c), &client.DocumentEdit{ID: id, Changes: []client.DocumentChange{insert}}, client.AnyVersion)
+			added := client.DocumentEntry{Body: message.JSON(entry{v})}
+			insert := client.DocumentChange{Kind: client.DocumentInsert, Entry: added}
+			edit := &client.DocumentEdit{ID: id, Changes: []client.DocumentChange{insert}}
+			_, err := h.EditDocument(ctx, r.path(c), edit, client.AnyVersion)
 			return answered(err), err
 		},
-		viaHTTP: to("PATCH /v1/documents/%s", r.path(c)).with(`{%s"changes":[["+",0,{"n":%d}]]}`, field, v).reading(func(*response) reply { return answered(nil) })}
+		viaHTTP: newHTTP("PATCH /v1/documents/%s", r.path(c)).
+			withBody(`{%s"changes":[["+",0,{"n":%d}]]}`, field, v).
+			withParser(func(*response) reply { return answered(nil) }),
+	}
 }
 
 func dropDocument(r *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "delete", cells: []*cell{c}, op: history.Op{Do: history.Write},
+	return &request{
+		name:     "delete",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Write},
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return reply{}, h.DropDocument(ctx, r.path(c), client.AnyVersion)
 		},
-		viaHTTP: to("DELETE /v1/documents/%s", r.path(c))}
+		viaHTTP: newHTTP("DELETE /v1/documents/%s", r.path(c)),
+	}
 }
 
 // servePager runs a pager that accepts every write, and a standby. They have no store, so the cluster's copy is the only one.
 func servePager(r *run) {
 	for _, h := range r.heaps {
 		accept := func(ctx context.Context, c *client.PagerCall) (*client.Document, error) {
-			if c.Kind == client.PagerDelete { // a nested read, which needs a call because its document does not exist
+			if c.Kind == client.PagerDelete { // make a nested read, which calls the pager because its document does not exist
 				if _, _, err := h.Document(ctx, r.object+"/absent"); message.CodeOf(err) != message.Missing {
 					return nil, err
 				}
 			}
 			return nil, nil
 		}
-		pager := h.NewPager(r.object, client.PagerConfig{Write: accept, TTL: time.Second, Log: slog.New(slog.DiscardHandler)})
+
+		config := client.PagerConfig{Write: accept, TTL: time.Second, Log: slog.New(slog.DiscardHandler)}
+		pager := h.NewPager(r.object, config)
 		r.servers.Go(func() {
 			for ok := true; ok; ok = wait.Sleep(r.serving, time.Second) {
 				if err := pager.Serve(r.serving); err != nil && message.CodeOf(err) != message.OutOfMemory {
-					r.find(history.Defect, "the pager stopped: %v", err)
+					r.addFinding(history.Defect, "the pager stopped: %v", err)
 				}
 			}
 		})

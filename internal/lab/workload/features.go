@@ -29,35 +29,37 @@ type feature struct {
 
 // featureState is what the requests of a workload remember. Set.mu guards it.
 type featureState struct {
-	lastToken    uint64         // the largest that a lock was granted with
+	lastToken    uint64         // the largest token that a lock was granted with
 	recreated    time.Time      // when its table was last dropped
-	nextSnapshot atomic.Int64   // the earliest time
-	frees        atomic.Uint64  // by scenarios
-	models       atomic.Uint64  // that have begun
-	flags        atomic.Uint64  // words that models have used as flags
+	nextSnapshot atomic.Int64   // the earliest time for a scenario's next snapshot
+	frees        atomic.Uint64  // counts the frees of scenarios
+	models       atomic.Uint64  // counts the models that have begun
+	flags        atomic.Uint64  // counts the words that models have used as flags
 	contested    cell           // stands for the lock of the contest in progress
 	idle         idleState      // constant after setUp
 	regions      []message.Addr // the pages that models use in turn
-	vacated      chan *scenario // those whose names can be reused; it has room for all that can run at once
+	vacated      chan *scenario // finished scenarios whose names can be reused; it has capacity for all that can run at once
 }
 
 // builder makes a request for a cell. It returns nil if the request does not apply to that cell.
-type builder func(r *run, c *cell, dice *rand.Rand) *request
+type builder func(r *run, c *cell, rng *rand.Rand) *request
 
-// from limits a builder to a cluster format and later ones.
-func from(format int64, b builder) builder {
-	return on(func(r *run, _ *cell) bool { return r.clusterFormat.Load() >= format }, b)
+// fromFormat limits a builder to a cluster format and later ones.
+func fromFormat(format int64, b builder) builder {
+	return onlyIf(func(r *run, _ *cell) bool { return r.clusterFormat.Load() >= format }, b)
 }
 
-// on limits a builder to the cells that meet a condition.
-func on(ok func(*run, *cell) bool, b builder) builder {
-	return func(r *run, c *cell, dice *rand.Rand) *request {
+// onlyIf limits a builder to the cells that meet a condition.
+func onlyIf(ok func(*run, *cell) bool, b builder) builder {
+	return func(r *run, c *cell, rng *rand.Rand) *request {
 		if !ok(r, c) {
 			return nil
 		}
-		return b(r, c, dice)
+		return b(r, c, rng)
 	}
 }
+
+// Conditions for onlyIf.
 
 func unused(_ *run, c *cell) bool    { return c.open == 0 }
 func filled(_ *run, c *cell) bool    { return c.seen.value != 0 }
@@ -68,51 +70,305 @@ func isWord(_ *run, c *cell) bool    { return c.size == 0 }
 func hasHTTP(r *run, _ *cell) bool   { return r.cfg.URLs != nil }
 func isKey(_ *run, c *cell) bool     { return c.kind == keyCell }
 
+// features lists all workloads.
 func features() []feature {
-	remove := on(removable, removeKey)
-	words := []builder{read, read, read, writeWord, on(isWord, swapWord), on(isWord, addToWord)}
+	return slices.Concat(cellFeatures(), scenarioFeatures())
+}
+
+// cellFeatures lists the workloads that are checked mainly through the histories of their cells.
+func cellFeatures() []feature {
+	remove := onlyIf(removable, removeKey)
+	words := []builder{read, read, read, writeWord, onlyIf(isWord, swapWord), onlyIf(isWord, addToWord)}
 	keys := []builder{read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, remove}
-	documents := []builder{read, read, read, listDocument, putDocument, appendEntry, appendEntry, appendEntry, on(removable, dropDocument), staleEdits}
+	documents := []builder{
+		read, read, read, listDocument,
+		putDocument, appendEntry, appendEntry, appendEntry, onlyIf(removable, dropDocument), staleEdits,
+	}
+
 	return []feature{
-		{"memory", 0, makeWords, words, nil, 1},
-		{"ranges", 5, makeRanges, []builder{read, read, writeWord, writeAll}, nil, 4},
-		{"names", 6, makeNames, []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName}, nil, 1},
-		{"transactions", 5, makeTransactional, []builder{read, read, read, read, remove, remove, on(isKey, putKey), writeAll, writeAll, writeAll,
-			on(inMemory, swapGroup), on(inMemory, addToGroup), from(message.UpdateFormat, on(isKey, incrementAll)), addAtomically, addAtomically}, nil, 1},
-		{"table keys", 5, makeRecreated, slices.Concat(keys, []builder{putKey, inTransaction(putKey, putKey), recreateTable, race(putKeyIfUnchanged, putKeyIfAbsent)}), nil, 1},
-		{"overwrites", 6, makeCrowded, []builder{read, putKey, race(putKeyIfUnchanged, putKeyIfUnchanged, putKeyUnlessTagged)}, nil, 4},
-		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, remove}, nil, 1},
-		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, remove, removePrefix, expireKey}, nil, 1},
-		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countRows, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, remove}, nil, 1},
-		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, on(removable, removePrefix), putUnread}), watchKeys, 1},
-		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, on(filled, renew), on(filled, release), on(filled, requireLock), contestLock}, nil, 1},
-		{"documents", 5, makeDocuments(""), append([]builder{amid(on(removable, inTransaction(appendEntry, putDocument)), appendEntry, read)}, documents...), watchDocuments, 1},
-		{"live documents", 5, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
-		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager, 1},
-		{"registers", 0, makeRegisters, []builder{read, read, read, on(hasHTTP, sumRegister), writeRegister, writeRegister, race(writeRegister), amid(writeRegister, writeRegister, read)}, nil, 1},
-		{"leases", 0, makeLeased, slices.Concat(words, []builder{takeLease, writeLeased, writeLeased, releaseLease, syncLease,
-			from(5, swapGroup), amid(from(5, writeAll), takeLease, read), from(6, readBatch), from(6, writeBatch)}), nil, 1},
-		{"rows", 6, makeRows(12, 4), []builder{read, countRows, exportRows, exportRows, writeRows, writeRows, amid(writeRows, read), addToRows}, nil, 1},
-		{"drops", 6, makeRows(40), []builder{read, countRows, exportRows, on(filled, dropRows), on(empty, refillRows)}, nil, 3},
-		{"imports", 6, makeBulk, []builder{changeBulk}, nil, 6},
-		{"values", 5, makeValues, []builder{read, read, read, loadValue, loadValue, loadValue, remove}, nil, 2},
-		{"files", 6, makeFiles, []builder{read, read, read, loadValue, loadValue, remove}, nil, 5},
-		{"deadlines", 6, makeKeys, []builder{on(unused, raceDeadline)}, nil, 3},
-		{"scenarios", 6, makeScratch, []builder{play("batch malloc", mallocInBatch), play("transactional malloc", mallocInTransaction), play("renaming", renaming),
-			from(message.AccessByNameFormat, play("late access by name", lateAccess)),
-			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
-			play("labels", labels), play("repeated malloc", repeatedMalloc), play("renewing", renewing),
-			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
-		{"model", message.UpdateFormat, makeModel, modelOf((*model).changeKey, (*model).changeKey, (*model).scan, (*model).putBatch, (*model).removePrefix,
-			(*model).changeMemory, (*model).transaction, (*model).transaction, (*model).atomically, (*model).atomically,
-			(*model).writeBatch, (*model).writeSkew, (*model).writeSkew, (*model).startWatch), nil, 3},
-		{"leased model", message.UpdateFormat, makeModel, modelOf((*model).lease, (*model).lease, (*model).recall, (*model).recall, (*model).sync, (*model).verify, (*model).transaction), nil, 6},
-		{"idle keys", 6, makeIdle, []builder{alone(play("idle keys", checkIdle))}, nil, 20},
-		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated), play("repeated malloc", repeatedMalloc),
-			from(message.RunTransactionsFormat, play("slow blocks", slowBlocks))}, nil, 10},
-		{"jobs", 6, makeScratch, []builder{play("jobs", jobs)}, nil, 100},
-		{"snapshots", 6, makeScratch, []builder{alone(play("snapshots", snapshots))}, nil, 400},
-		{"busy document", message.DedupFormat, makeDocuments(""), []builder{alone(play("busy document", busyDocument))}, nil, 200},
+		{
+			name:     "memory",
+			setUp:    makeWords,
+			requests: words,
+			slowdown: 1,
+		},
+		{
+			name:     "ranges",
+			format:   5,
+			setUp:    makeRanges,
+			requests: []builder{read, read, writeWord, writeAll},
+			slowdown: 4,
+		},
+		{
+			name:     "names",
+			format:   6,
+			setUp:    makeNames,
+			requests: []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName},
+			slowdown: 1,
+		},
+		{
+			name:   "transactions",
+			format: 5,
+			setUp:  makeTransactional,
+			requests: []builder{
+				read, read, read, read,
+				remove, remove, onlyIf(isKey, putKey),
+				writeAll, writeAll, writeAll,
+				onlyIf(inMemory, swapGroup), onlyIf(inMemory, addToGroup),
+				fromFormat(message.UpdateFormat, onlyIf(isKey, incrementAll)),
+				addAtomically, addAtomically,
+			},
+			slowdown: 1,
+		},
+		{
+			name:   "table keys",
+			format: 5,
+			setUp:  makeRecreated,
+			requests: slices.Concat(keys, []builder{
+				putKey, inTransaction(putKey, putKey), recreateTable, race(putKeyIfUnchanged, putKeyIfAbsent),
+			}),
+			slowdown: 1,
+		},
+		{
+			name:     "overwrites",
+			format:   6,
+			setUp:    makeCrowded,
+			requests: []builder{read, putKey, race(putKeyIfUnchanged, putKeyIfUnchanged, putKeyUnlessTagged)},
+			slowdown: 4,
+		},
+		{
+			name:     "batches",
+			format:   6,
+			setUp:    makeKeysAndWords,
+			requests: []builder{read, readBatch, readBatch, writeBatch, writeBatch, remove},
+			slowdown: 1,
+		},
+		{
+			name:   "expiry",
+			format: 6,
+			setUp:  makeKeys,
+			requests: []builder{
+				read, read, read, read,
+				putKey, putKeyIfAbsent, putKeyIfUnchanged,
+				putExpiring, putExpiring, putExpiring,
+				remove, removePrefix, expireKey,
+			},
+			slowdown: 1,
+		},
+		{
+			name:   "counters",
+			format: message.UpdateFormat,
+			setUp:  makeKeys,
+			requests: []builder{
+				read, read, scanKeys, countRows,
+				increment, increment, increment, increment,
+				putExpiring, putKeepingTTL, expireKey, persistKey, remove,
+			},
+			slowdown: 1,
+		},
+		{
+			name:     "key watches",
+			format:   6,
+			setUp:    makeKeys,
+			requests: slices.Concat(keys, []builder{writeAll, onlyIf(removable, removePrefix), putUnread}),
+			serve:    watchKeys,
+			slowdown: 1,
+		},
+		{
+			name:   "locks",
+			format: 6,
+			setUp:  makeLocks,
+			requests: []builder{
+				read, read, acquire, acquire,
+				onlyIf(filled, renew), onlyIf(filled, release), onlyIf(filled, requireLock),
+				contestLock,
+			},
+			slowdown: 1,
+		},
+		{
+			name:   "documents",
+			format: 5,
+			setUp:  makeDocuments(""),
+			requests: slices.Concat(
+				[]builder{interleave(onlyIf(removable, inTransaction(appendEntry, putDocument)), appendEntry, read)},
+				documents,
+			),
+			serve:    watchDocuments,
+			slowdown: 1,
+		},
+		{
+			name:     "live documents",
+			format:   5,
+			setUp:    makeDocuments(message.PagerLive),
+			requests: documents,
+			serve:    watchDocuments,
+			slowdown: 1,
+		},
+		{
+			name:     "custom pagers",
+			format:   6,
+			setUp:    makeDocuments(message.PagerCustom),
+			requests: documents,
+			serve:    servePager,
+			slowdown: 1,
+		},
+		{
+			name:  "registers",
+			setUp: makeRegisters,
+			requests: []builder{
+				read, read, read, onlyIf(hasHTTP, sumRegister),
+				writeRegister, writeRegister, race(writeRegister), interleave(writeRegister, writeRegister, read),
+			},
+			slowdown: 1,
+		},
+		{
+			name:  "leases",
+			setUp: makeLeased,
+			requests: slices.Concat(words, []builder{
+				takeLease, writeLeased, writeLeased, releaseLease, syncLease,
+				fromFormat(5, swapGroup), interleave(fromFormat(5, writeAll), takeLease, read),
+				fromFormat(6, readBatch), fromFormat(6, writeBatch),
+			}),
+			slowdown: 1,
+		},
+		{
+			name:   "rows",
+			format: 6,
+			setUp:  makeRows(12, 4),
+			requests: []builder{
+				read, countRows, exportRows, exportRows,
+				writeRows, writeRows, interleave(writeRows, read), addToRows,
+			},
+			slowdown: 1,
+		},
+		{
+			name:     "drops",
+			format:   6,
+			setUp:    makeRows(40),
+			requests: []builder{read, countRows, exportRows, onlyIf(filled, dropRows), onlyIf(empty, refillRows)},
+			slowdown: 3,
+		},
+		{
+			name:     "imports",
+			format:   6,
+			setUp:    makeBulk,
+			requests: []builder{changeBulk},
+			slowdown: 6,
+		},
+		{
+			name:     "values",
+			format:   5,
+			setUp:    makeValues,
+			requests: []builder{read, read, read, loadValue, loadValue, loadValue, remove},
+			slowdown: 2,
+		},
+		{
+			name:     "files",
+			format:   6,
+			setUp:    makeFiles,
+			requests: []builder{read, read, read, loadValue, loadValue, remove},
+			slowdown: 5,
+		},
+		{
+			name:     "deadlines",
+			format:   6,
+			setUp:    makeKeys,
+			requests: []builder{onlyIf(unused, raceDeadline)},
+			slowdown: 3,
+		},
+	}
+}
+
+// scenarioFeatures lists the workloads that consist of scenarios, which check their own answers.
+func scenarioFeatures() []feature {
+	return []feature{
+		{
+			name:   "scenarios",
+			format: 6,
+			setUp:  makeScratch,
+			requests: []builder{
+				play("batch malloc", mallocInBatch),
+				play("transactional malloc", mallocInTransaction),
+				play("renaming", renaming),
+				fromFormat(message.AccessByNameFormat, play("late access by name", lateAccess)),
+				play("key conditions", keyConditions),
+				play("copying", copying),
+				play("fencing", fencing),
+				play("fencing", fencing),
+				play("labels", labels),
+				play("repeated malloc", repeatedMalloc),
+				play("renewing", renewing),
+				play("document conditions", inNamespace(documentConditions)),
+				play("editing", inNamespace(editing)),
+			},
+			slowdown: 8,
+		},
+		{
+			name:   "model",
+			format: message.UpdateFormat,
+			setUp:  makeModel,
+			requests: modelOf(
+				(*model).changeKey, (*model).changeKey,
+				(*model).scan, (*model).putBatch, (*model).removePrefix,
+				(*model).changeMemory,
+				(*model).transaction, (*model).transaction,
+				(*model).atomically, (*model).atomically,
+				(*model).writeBatch,
+				(*model).writeSkew, (*model).writeSkew,
+				(*model).startWatch,
+			),
+			slowdown: 3,
+		},
+		{
+			name:   "leased model",
+			format: message.UpdateFormat,
+			setUp:  makeModel,
+			requests: modelOf(
+				(*model).lease, (*model).lease,
+				(*model).recall, (*model).recall,
+				(*model).sync, (*model).verify, (*model).transaction,
+			),
+			slowdown: 6,
+		},
+		{
+			name:     "idle keys",
+			format:   6,
+			setUp:    makeIdle,
+			requests: []builder{alone(play("idle keys", checkIdle))},
+			slowdown: 20,
+		},
+		{
+			name:   "preallocation",
+			format: 6,
+			setUp:  makeScratch,
+			requests: []builder{
+				play("preallocation", preallocated),
+				play("repeated malloc", repeatedMalloc),
+				fromFormat(message.RunTransactionsFormat, play("slow blocks", slowBlocks)),
+			},
+			slowdown: 10,
+		},
+		{
+			name:     "jobs",
+			format:   6,
+			setUp:    makeScratch,
+			requests: []builder{play("jobs", jobs)},
+			slowdown: 100,
+		},
+		{
+			name:     "snapshots",
+			format:   6,
+			setUp:    makeScratch,
+			requests: []builder{alone(play("snapshots", snapshots))},
+			slowdown: 400,
+		},
+		{
+			name:     "busy document",
+			format:   message.DedupFormat,
+			setUp:    makeDocuments(""),
+			requests: []builder{alone(play("busy document", busyDocument))},
+			slowdown: 200,
+		},
 	}
 }
 
@@ -138,7 +394,7 @@ const (
 // cell is one object of a workload, with its history.
 type cell struct {
 	kind      kind
-	name      string // of the key, document, allocation or lock; otherwise for people
+	name      string // of the key, document, allocation or lock; for other kinds it only appears in findings
 	words     []message.Addr
 	register  uint64
 	size      int    // the number of its keys, or of the letters that follow its word
@@ -146,13 +402,13 @@ type cell struct {
 	permanent bool   // no request removes it
 	live      bool   // it is acknowledged before it is replicated
 	dropped   bool   // its table is dropped now and then
-	roams     bool   // it depends on more than the company that stores it now
+	roams     bool   // it depends on more than the company that stores it now, so any recovery may lose its changes
 
 	// Set.mu guards these.
 	ops    []history.Op
 	denied []history.Op // the latest calls that are not in ops because their errors said that nothing was changed
 	open   int          // requests in progress
-	seen   observation  // the latest, for conditional requests
+	seen   observation  // the latest one, which conditional requests expect
 	bulk   bulkState
 	tag    message.Tag // of an acknowledged write of a register
 	tagged int64       // when that write began
@@ -163,9 +419,20 @@ type cell struct {
 type observation struct{ value, version uint64 }
 
 // read makes the plain read of any cell.
-func read(r *run, c *cell, dice *rand.Rand) *request {
-	return [...]builder{wordCell: readWord, groupCell: readGroup, keyCell: getKey, documentCell: getDocument, nameCell: lookUpName,
-		lockCell: getLock, registerCell: readRegister, valueCell: saveValue, rowsCell: listRows, bulkCell: readBulk}[c.kind](r, c, dice)
+func read(r *run, c *cell, rng *rand.Rand) *request {
+	readers := [...]builder{
+		wordCell:     readWord,
+		groupCell:    readGroup,
+		keyCell:      getKey,
+		documentCell: getDocument,
+		nameCell:     lookUpName,
+		lockCell:     getLock,
+		registerCell: readRegister,
+		valueCell:    saveValue,
+		rowsCell:     listRows,
+		bulkCell:     readBulk,
+	}
+	return readers[c.kind](r, c, rng)
 }
 
 // addCells adds n cells of a kind, named by a prefix and a number of two digits.

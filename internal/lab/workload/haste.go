@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// The limits of hasty clients range from one message to an election.
+// The time limits of hasty clients range from the latency of one message to the duration of an election.
 const (
 	shortestLimit = 200 * time.Microsecond
 	longestLimit  = 400 * time.Millisecond
@@ -35,9 +35,9 @@ type haste struct {
 func (h haste) hurried() bool { return h.limit != 0 }
 
 // drawHaste chooses a limit whose logarithm is uniform.
-func drawHaste(dice *rand.Rand) haste {
-	factor := math.Pow(float64(longestLimit/shortestLimit), dice.Float64())
-	return haste{limit: time.Duration(factor * float64(shortestLimit)), cancels: dice.IntN(2) == 0}
+func drawHaste(rng *rand.Rand) haste {
+	factor := math.Pow(float64(longestLimit/shortestLimit), rng.Float64())
+	return haste{limit: time.Duration(factor * float64(shortestLimit)), cancels: rng.IntN(2) == 0}
 }
 
 // HurryAll makes every caller hasty that can be, until end is called.
@@ -47,19 +47,20 @@ func (s *Set) HurryAll() (end func()) {
 }
 
 // hurry returns a hasty caller in place of by, unless the request needs an outcome and cannot be retried.
-func (r *run) hurry(q *request, by caller, dice *rand.Rand) caller {
+func (r *run) hurry(q *request, by caller, rng *rand.Rand) caller {
 	mayStayUnknown := q.abandonable() && !q.needsOutcome()
 	if !mayStayUnknown && !q.retriedBy(by) {
 		return by
 	}
-	by.haste = drawHaste(dice)
+	by.haste = drawHaste(rng)
 
 	overHTTP := by.heap == nil
-	if overHTTP && mayStayUnknown && dice.IntN(2) == 0 {
-		by.key, by.first = "", nil
+	if overHTTP && mayStayUnknown && rng.IntN(2) == 0 {
+		by.key = ""
+		by.first = nil
 	}
 	if slices.Contains(r.heaps[:], by.heap) { // any other client was chosen for a reason
-		by.heap = oneOf(dice, by.heap, r.slow, r.relayed, r.relayed)
+		by.heap = oneOf(rng, by.heap, r.slow, r.relayed, r.relayed)
 	}
 	return by
 }
@@ -101,7 +102,8 @@ func (c caller) withTimeout(path string) string {
 	if strings.Contains(path, "?") {
 		separator = "&"
 	}
-	return path + separator + "timeout=" + max(c.limit, time.Millisecond).Round(time.Millisecond).String()
+	timeout := max(c.limit, time.Millisecond).Round(time.Millisecond)
+	return path + separator + "timeout=" + timeout.String()
 }
 
 // countGivenUp counts an attempt that has failed because its client gave up.

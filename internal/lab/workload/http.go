@@ -24,13 +24,13 @@ type httpRequest struct {
 	route  string // "METHOD PATH"
 	body   string
 	header [2]string // name and value
-	// parse reads a successful response. nil if that says nothing more.
+	// parse reads a successful response. It is nil if success is all that matters.
 	parse func(*response) reply
-	then  *httpRequest // is sent next, under a key of its own; nil for none
+	then  *httpRequest // a second request, which is sent afterwards; may be nil
 
 	timeout    time.Duration   // of one attempt, if that needs more than Config.Timeout
-	receipt    string          // "yes" asks for one
-	generation string          // of the heap, or "" for any
+	receipt    string          // "yes" asks for a receipt
+	generation string          // the heap generation that the request requires, or "" for any
 	answered   func(*response) // receives each response that a retry would not change; may be nil
 }
 
@@ -68,8 +68,9 @@ type element struct {
 	Data    []byte
 }
 
+// number returns the value of a numeric header, or 0.
 func (x *response) number(header string) uint64 {
-	return parsed([]byte(x.header.Get(header))).values[0]
+	return parseNumber([]byte(x.header.Get(header))).values[0]
 }
 
 // outcome is what every answer to a request with an idempotency key must agree on.
@@ -77,6 +78,7 @@ func (x *response) outcome() string {
 	return fmt.Sprint(x.etag, x.Address, x.Token, x.ID, x.Results, x.Done)
 }
 
+// wireError is an error in a JSON body.
 type wireError struct{ Code, Message string }
 
 func (e *wireError) err() error {
@@ -87,51 +89,62 @@ func (e *wireError) err() error {
 	return message.Errorf(code, "%s", e.Message)
 }
 
-// number is written with or without quotes.
+// number is a JSON number that may be written with or without quotes.
 type number uint64
 
 func (n *number) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(bytes.Trim(text, `"`), (*uint64)(n))
 }
 
-// to returns a request without a body.
-func to(format string, args ...any) httpRequest {
+// newHTTP returns a request without a body. The formatted text is "METHOD PATH".
+func newHTTP(format string, args ...any) httpRequest {
 	return httpRequest{route: fmt.Sprintf(format, args...)}
 }
 
-func (q httpRequest) with(format string, args ...any) httpRequest {
+func (q httpRequest) withBody(format string, args ...any) httpRequest {
 	q.body = fmt.Sprintf(format, args...)
 	return q
 }
 
-func (q httpRequest) provided(name, value string) httpRequest {
+func (q httpRequest) withHeader(name, value string) httpRequest {
 	q.header = [2]string{name, value}
 	return q
 }
 
-func (q httpRequest) reading(parse func(*response) reply) httpRequest {
+func (q httpRequest) withParser(parse func(*response) reply) httpRequest {
 	q.parse = parse
 	return q
 }
 
 // open sends a request to a random node, and returns the response with its body unread.
-func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Rand) (*http.Response, error) {
+func (s *Set) open(ctx context.Context, q httpRequest, by caller, rng *rand.Rand) (*http.Response, error) {
 	urls := s.cfg.URLs()
 	method, path, _ := strings.Cut(q.route, " ")
-	target := urls[dice.IntN(len(urls))] + by.withTimeout(path)
+	target := urls[rng.IntN(len(urls))] + by.withTimeout(path)
 	request, err := http.NewRequestWithContext(ctx, method, target, strings.NewReader(q.body))
 	if err != nil {
 		return nil, err
 	}
+
 	age := ""
 	if a := by.attempt(); a.Timed {
 		age = fmt.Sprintf("%.9f", a.Age.Seconds())
 	}
-	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}, {"Heap-Generation", q.generation}, {"Cluster-Id", s.cluster}, {"Receipt", q.receipt}} {
+
+	headers := [][2]string{
+		q.header,
+		{"Idempotency-Key", by.key},
+		{"Idempotency-Age", age},
+		{"Heap-Generation", q.generation},
+		{"Cluster-Id", s.cluster},
+		{"Receipt", q.receipt},
+	}
+	for _, h := range headers {
 		if h[1] != "" {
 			request.Header.Set(h[0], h[1])
 		}
 	}
+
 	a, err := s.cfg.HTTP.Do(request)
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "%v", err)
@@ -140,27 +153,34 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Ran
 }
 
 // call makes one attempt over HTTP. Its errors are those that the Go client would return.
-func (s *Set) call(ctx context.Context, q httpRequest, by caller, dice *rand.Rand) (reply, error) {
-	a, err := s.open(ctx, q, by, dice)
+func (s *Set) call(ctx context.Context, q httpRequest, by caller, rng *rand.Rand) (reply, error) {
+	a, err := s.open(ctx, q, by, rng)
 	if err != nil {
 		return reply{}, err
 	}
 	defer a.Body.Close()
+
 	x := response{etag: a.Header.Get("ETag"), header: a.Header}
-	if x.body, err = io.ReadAll(io.LimitReader(a.Body, largestBody)); err != nil {
+	x.body, err = io.ReadAll(io.LimitReader(a.Body, largestBody))
+	if err != nil {
 		return reply{}, message.Errorf(message.Unavailable, "%v", err)
 	}
-	if bytes.HasPrefix(x.body, []byte(`{"`)) && json.Valid(x.body) && (a.StatusCode != http.StatusOK || !strings.Contains(q.route, "/import/")) { // its "keys" is a number
+
+	isJSON := bytes.HasPrefix(x.body, []byte(`{"`)) && json.Valid(x.body)
+	isImportResult := a.StatusCode == http.StatusOK && strings.Contains(q.route, "/import/") // its "keys" is a number, not a list
+	if isJSON && !isImportResult {
 		if err := json.Unmarshal(x.body, &x); err != nil {
 			return reply{}, fmt.Errorf("unexpected response %q: %w", x.body, err)
 		}
 	}
-	if err = x.err(a.StatusCode); q.answered != nil && !transient(err) {
+
+	err = x.err(a.StatusCode)
+	if q.answered != nil && !transient(err) {
 		q.answered(&x)
 	}
 	switch {
 	case q.then != nil && (err == nil || message.CodeOf(err) == message.Missing):
-		second, err := s.call(ctx, *q.then, by, dice)
+		second, err := s.call(ctx, *q.then, by, rng)
 		return second, ofLaterCall(err)
 	case err != nil || q.parse == nil:
 		return reply{}, err
@@ -176,6 +196,7 @@ func (x *response) err(status int) error {
 	if status >= http.StatusMultipleChoices {
 		return fmt.Errorf("unexpected status %d with the body %q", status, x.body)
 	}
+
 	var batch batches.Error
 	failed := false
 	for _, element := range x.Results {
@@ -183,7 +204,10 @@ func (x *response) err(status int) error {
 		if element.Error != nil && element.Error.Code == message.Missing.String() { // a key that does not exist reads as 0
 			err = nil
 		}
-		batch.Errors, failed = append(batch.Errors, err), failed || err != nil
+		batch.Errors = append(batch.Errors, err)
+		if err != nil {
+			failed = true
+		}
 	}
 	if failed {
 		return &batch

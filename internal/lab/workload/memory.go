@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	blocks    = 3         // that the words of a workload are spread over
+	blocks    = 3         // the words of a workload are spread over this many blocks
 	blockSize = 256 << 10 // large, so that the next block goes to another company
 )
 
-// allocate returns n words in turn from several blocks. Each has a page to itself, so that it can be leased alone.
+// allocate allocates several blocks, and returns n words from them in rotation. Each word has a page to itself, so that it can be
+// leased alone.
 func (r *run) allocate(ctx context.Context, n int) (words []message.Addr, err error) {
 	var starts [blocks]message.Addr
 	for i := range starts {
@@ -30,8 +31,9 @@ func (r *run) allocate(ctx context.Context, n int) (words []message.Addr, err er
 			return nil, err
 		}
 		r.created = append(r.created, a.Address)
-		starts[i] = (a.Address + message.PageSize - 1) / message.PageSize * message.PageSize
+		starts[i] = (a.Address + message.PageSize - 1) / message.PageSize * message.PageSize // the first page boundary
 	}
+
 	for i := range n {
 		words = append(words, starts[i%blocks]+message.Addr(i/blocks)*message.PageSize)
 	}
@@ -51,7 +53,12 @@ func makeRanges(ctx context.Context, r *run) error {
 	words, err := r.allocate(ctx, blocks)
 	for i, a := range words {
 		a += message.PageSize - 3
-		r.cells = append(r.cells, &cell{kind: wordCell, name: a.String(), words: []message.Addr{a}, size: 100 + i*message.PageSize})
+		r.cells = append(r.cells, &cell{
+			kind:  wordCell,
+			name:  a.String(),
+			words: []message.Addr{a},
+			size:  100 + i*message.PageSize,
+		})
 	}
 	return err
 }
@@ -60,7 +67,8 @@ func makeRanges(ctx context.Context, r *run) error {
 func makeLeased(ctx context.Context, r *run) error {
 	err := cmp.Or(makeWords(ctx, r), makeRanges(ctx, r))
 	for _, c := range r.cells {
-		c.live, c.roams = r.settings.WriteBack, true // see makeTransactional
+		c.live = r.settings.WriteBack
+		c.roams = true // see makeTransactional
 	}
 	return err
 }
@@ -78,92 +86,137 @@ func (c *cell) number(b []byte) reply {
 	if !bytes.Equal(b, c.bytes(decodeWord(b))) {
 		return damaged(b)
 	}
-	return one(decodeWord(b))
+	return valueReply(decodeWord(b))
 }
 
 func encodeWord(v uint64) []byte { return binary.LittleEndian.AppendUint64(nil, v) }
 
+// decodeWord returns the first word of b, padded with zeros if b is shorter.
 func decodeWord(b []byte) uint64 { return binary.LittleEndian.Uint64(append(b, make([]byte, 8)...)) }
 
-func one(v uint64) reply { return reply{values: [3]uint64{v}} }
+// valueReply returns the reply that shows one value.
+func valueReply(v uint64) reply { return reply{values: [3]uint64{v}} }
 
 func readWord(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "read", cells: []*cell{c}, op: history.Op{Do: history.Read},
+	return &request{
+		name:  "read",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Read},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			b := c.bytes(0)
 			err := h.ReadAt(ctx, b, c.words[0])
 			return c.number(b), err
 		},
-		viaHTTP: to("GET /v1/memory/%s?size=%d", c.words[0], 8+c.size).reading(func(x *response) reply { return c.number(x.body) })}
+		viaHTTP: newHTTP("GET /v1/memory/%s?size=%d", c.words[0], 8+c.size).
+			withParser(func(x *response) reply { return c.number(x.body) }),
+	}
 }
 
 func writeWord(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
-	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
+	return &request{
+		name:  "write",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return acknowledged(h.WriteAt(ctx, c.bytes(v), c.words[0]))
 		},
-		viaHTTP: to("PUT /v1/memory/%s", c.words[0]).with("%s", c.bytes(v))}
+		viaHTTP: newHTTP("PUT /v1/memory/%s", c.words[0]).withBody("%s", c.bytes(v)),
+	}
 }
 
 func swapWord(r *run, c *cell, _ *rand.Rand) *request {
-	old, v := c.seen.value, r.value()
+	old := c.seen.value
+	v := r.value()
 	found := func(current uint64, swapped bool) reply {
 		if swapped {
-			return one(old)
+			return valueReply(old)
 		}
-		return one(current)
+		return valueReply(current)
 	}
-	return &request{name: "compare and swap", cells: []*cell{c}, op: history.Op{Do: history.Swap, Old: old, Arg: v},
+	return &request{
+		name:  "compare and swap",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Swap, Old: old, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			current, swapped, err := h.CompareAndSwap(ctx, c.words[0], old, v)
 			return found(current, swapped), err
 		},
-		viaHTTP: to("POST /v1/memory/%s/cas", c.words[0]).with(`{"old":%d,"new":%d}`, old, v).
-			reading(func(x *response) reply { return found(uint64(x.Current), x.Swapped) })}
+		viaHTTP: newHTTP("POST /v1/memory/%s/cas", c.words[0]).withBody(`{"old":%d,"new":%d}`, old, v).
+			withParser(func(x *response) reply { return found(uint64(x.Current), x.Swapped) }),
+	}
 }
 
 func addToWord(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "add", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: 1},
+	return &request{
+		name:  "add",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Add, Arg: 1},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			old, err := h.FetchAdd(ctx, c.words[0], 1)
-			return one(old), err
+			return valueReply(old), err
 		},
-		viaHTTP: to("POST /v1/memory/%s/add", c.words[0]).with(`{"delta":1}`).reading(func(x *response) reply { return one(uint64(x.Old)) })}
+		viaHTTP: newHTTP("POST /v1/memory/%s/add", c.words[0]).
+			withBody(`{"delta":1}`).
+			withParser(func(x *response) reply { return valueReply(uint64(x.Old)) }),
+	}
 }
 
 // takeLease has a node cache a word. Reads and writes must stay linearizable.
-func takeLease(_ *run, c *cell, dice *rand.Rand) *request {
-	mode, length := []string{"r", "r", "w"}[dice.IntN(3)], time.Duration(200+dice.IntN(1000))*time.Millisecond
-	return &request{name: "lease", cells: []*cell{c}, noCell: true,
+func takeLease(_ *run, c *cell, rng *rand.Rand) *request {
+	mode := []string{"r", "r", "w"}[rng.IntN(3)]
+	length := time.Duration(200+rng.IntN(1000)) * time.Millisecond
+	return &request{
+		name:   "lease",
+		cells:  []*cell{c},
+		noCell: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return acknowledged(h.Lease(ctx, c.words[0], mode, length))
 		},
-		viaHTTP: to("POST /v1/leases").with(`{"address":"%s","mode":%q,"length_ms":%d}`, c.words[0], mode, length.Milliseconds())}
+		viaHTTP: newHTTP("POST /v1/leases").
+			withBody(`{"address":"%s","mode":%q,"length_ms":%d}`, c.words[0], mode, length.Milliseconds()),
+	}
 }
 
 // writeLeased writes as the holder of a lease. With write-back, whatever comes next must recall the bytes.
 func writeLeased(r *run, c *cell, _ *rand.Rand) *request {
 	q := writeWord(r, c, nil)
-	return &request{name: "write under a lease", cells: q.cells, op: q.op, noKey: true,
+	return &request{
+		name:  "write under a lease",
+		cells: q.cells,
+		op:    q.op,
+		noKey: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			_, _ = h.Lease(ctx, c.words[0], "w", time.Second) // the answers are the same without one
 			return q.viaGo(ctx, h)
-		}}
+		},
+	}
 }
 
 // leaseRequest makes a request about the lease on a cell.
-func leaseRequest[T any](c *cell, name string, f func(*client.Heap, context.Context, message.Addr) (T, error), viaHTTP httpRequest) *request {
-	return &request{name: name, cells: []*cell{c}, noCell: true, viaHTTP: viaHTTP,
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) { return acknowledged(f(h, ctx, c.words[0])) }}
+func leaseRequest[T any](
+	c *cell,
+	name string,
+	f func(*client.Heap, context.Context, message.Addr) (T, error),
+	viaHTTP httpRequest,
+) *request {
+	return &request{
+		name:    name,
+		cells:   []*cell{c},
+		noCell:  true,
+		viaHTTP: viaHTTP,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			return acknowledged(f(h, ctx, c.words[0]))
+		},
+	}
 }
 
 func releaseLease(_ *run, c *cell, _ *rand.Rand) *request {
-	return leaseRequest(c, "release", (*client.Heap).Release, to("DELETE /v1/leases/%s", c.words[0]))
+	return leaseRequest(c, "release", (*client.Heap).Release, newHTTP("DELETE /v1/leases/%s", c.words[0]))
 }
 
 func syncLease(_ *run, c *cell, _ *rand.Rand) *request {
-	return leaseRequest(c, "sync", (*client.Heap).Sync, to("POST /v1/sync").with(`{"address":"%s"}`, c.words[0]))
+	return leaseRequest(c, "sync", (*client.Heap).Sync, newHTTP("POST /v1/sync").withBody(`{"address":"%s"}`, c.words[0]))
 }
 
 func makeNames(_ context.Context, r *run) error {
@@ -175,52 +228,80 @@ func makeNames(_ context.Context, r *run) error {
 
 // lookUpName gets InvalidArgument over HTTP for a name that does not exist, because a name is accepted in place of an address.
 func lookUpName(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "look up", cells: []*cell{c}, op: history.Op{Do: history.Read},
-		refusals: map[message.Code]meaning{message.NotAllocated: absent, message.InvalidArgument: absent, message.AlreadyFree: nothing},
+	return &request{
+		name:  "look up",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Read},
+		refusals: map[message.Code]meaning{
+			message.NotAllocated:    absent,
+			message.InvalidArgument: absent,
+			message.AlreadyFree:     noEffect,
+		},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			a, err := h.Named(ctx, c.name)
-			return one(uint64(a)), err
+			return valueReply(uint64(a)), err
 		},
-		viaHTTP: to("GET /v1/allocations/%s", c.name).reading(address)}
+		viaHTTP: newHTTP("GET /v1/allocations/%s", c.name).withParser(address),
+	}
 }
 
-func address(x *response) reply { return one(uint64(x.Address)) }
+// address parses a response that has an address.
+func address(x *response) reply { return valueReply(uint64(x.Address)) }
 
 func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "malloc", cells: []*cell{c}, op: history.Op{Do: history.Swap, Blind: true}, chosen: true,
-		refusals: map[message.Code]meaning{message.Taken: unswapped},
+	return &request{
+		name:     "malloc",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Swap, Blind: true},
+		chosen:   true,
+		refusals: map[message.Code]meaning{message.Taken: mismatch},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			a, err := h.MallocNamed(ctx, 64, c.name)
-			return one(uint64(a.Address)), err
+			return valueReply(uint64(a.Address)), err
 		},
-		viaHTTP: to("POST /v1/malloc").with(`{"size":64,"name":%q}`, c.name).reading(address)}
+		viaHTTP: newHTTP("POST /v1/malloc").withBody(`{"size":64,"name":%q}`, c.name).withParser(address),
+	}
 }
 
 // makeBlock is mallocNamed if it creates the block, and otherwise a read.
 func makeBlock(_ *run, c *cell, _ *rand.Rand) *request {
 	outcome := func(a message.Addr, created bool) reply {
 		if created {
-			return one(uint64(a))
+			return valueReply(uint64(a))
 		}
 		return reply{code: message.Taken, values: [3]uint64{uint64(a)}}
 	}
-	return &request{name: "make block", cells: []*cell{c}, op: history.Op{Do: history.Swap, Blind: true}, chosen: true,
+	return &request{
+		name:     "make block",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Swap, Blind: true},
+		chosen:   true,
 		refusals: map[message.Code]meaning{message.Taken: present},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			a, created, err := h.MakeBlock(ctx, 64, client.MallocOptions{Name: c.name})
 			return outcome(a.Address, created), err
 		},
-		viaHTTP: to("PUT /v1/allocations/%s", c.name).with(`{"size":64}`).reading(func(x *response) reply { return outcome(x.Address, x.Created) })}
+		viaHTTP: newHTTP("PUT /v1/allocations/%s", c.name).
+			withBody(`{"size":64}`).
+			withParser(func(x *response) reply { return outcome(x.Address, x.Created) }),
+	}
 }
 
-// freeByName looks the name up and then frees the address. In a format that does not check the name again, the slower of two could
-// free the next allocation at that address, so there it starts only while nothing else is in progress on its cell.
+// freeByName looks the name up and then frees the address. In older formats the free does not check the name again, so the slower
+// of two requests could free the next allocation at that address. There, it starts only while its cell is unused.
 func freeByName(r *run, c *cell, _ *rand.Rand) *request {
 	if c.open > 0 && r.clusterFormat.Load() < message.FreeByNameFormat {
 		return nil
 	}
-	return &request{name: "free", cells: []*cell{c}, op: history.Op{Do: history.Write},
-		refusals: map[message.Code]meaning{message.NotAllocated: absent, message.InvalidArgument: absent, message.AlreadyFree: absent},
+	return &request{
+		name:  "free",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Write},
+		refusals: map[message.Code]meaning{
+			message.NotAllocated:    absent,
+			message.InvalidArgument: absent,
+			message.AlreadyFree:     absent,
+		},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			ctx = client.WithRestoreFence(ctx)
 			a, err := h.Named(ctx, c.name)
@@ -229,13 +310,15 @@ func freeByName(r *run, c *cell, _ *rand.Rand) *request {
 			}
 			return reply{}, h.Free(ctx, a)
 		},
-		viaHTTP: to("DELETE /v1/allocations/%s", c.name)}
+		viaHTTP: newHTTP("DELETE /v1/allocations/%s", c.name),
+	}
 }
 
 // makeRegisters writes each register once, because a restore does not reset one that its snapshot lacks.
 func makeRegisters(ctx context.Context, r *run) error {
 	for i := range uint64(6) {
-		c := &cell{kind: registerCell, register: r.cfg.FirstRegister + i, name: fmt.Sprint("register ", r.cfg.FirstRegister+i)}
+		id := r.cfg.FirstRegister + i
+		c := &cell{kind: registerCell, register: id, name: fmt.Sprint("register ", id)}
 		if _, err := r.heaps[0].WriteRegister(ctx, c.register, []byte("0")); err != nil {
 			return err
 		}
@@ -244,55 +327,76 @@ func makeRegisters(ctx context.Context, r *run) error {
 	return nil
 }
 
-// parsed is the reply that holds a decimal number.
-func parsed(text []byte) reply {
+// parseNumber returns the reply that shows a decimal number. Any other text gives a torn reply.
+func parseNumber(text []byte) reply {
 	var n number
 	if n.UnmarshalJSON(text) != nil {
 		return reply{torn: strconv.Quote(string(text))}
 	}
-	return one(uint64(n))
+	return valueReply(uint64(n))
 }
 
-// readRegister also checks the tag. The history alone accepts either of two concurrent writes as the winner.
+// readRegister reads a register, and also checks its tag, because the history alone accepts either of two concurrent writes as
+// the winner.
 func readRegister(r *run, c *cell, _ *rand.Rand) *request {
 	tag, since := c.tag, c.tagged
-	return &request{name: "read", cells: []*cell{c}, op: history.Op{Do: history.Read},
+	return &request{
+		name:  "read",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Read},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.ReadRegister(ctx, c.register)
-			if err == nil && x.Tag.Compare(tag) < 0 && !r.rolledBack(since) && !r.announced(registerLoss, since) {
-				r.find(history.Stale, "%s has the tag %s, although %s was acknowledged", c.name, x.Tag, tag)
+			regressed := err == nil && x.Tag.Compare(tag) < 0
+			if regressed && !r.rolledBack(since) && !r.announced(registerLoss, since) {
+				r.addFinding(history.Stale, "%s has the tag %s, although %s was acknowledged", c.name, x.Tag, tag)
 			}
-			return parsed(x.Value), err
+			return parseNumber(x.Value), err
 		},
-		viaHTTP: to("GET /read/%d", c.register).reading(func(x *response) reply { return parsed(x.Value) })}
+		viaHTTP: newHTTP("GET /read/%d", c.register).
+			withParser(func(x *response) reply { return parseNumber(x.Value) }),
+	}
 }
 
 // sumRegister reads a register through a job.
 func sumRegister(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "read in a job", cells: []*cell{c}, op: history.Op{Do: history.Read},
-		viaHTTP: to("POST /v1/jobs").with(`{"job":"sum","addresses":["reg:%d"]}`, c.register).reading(func(x *response) reply {
-			var out struct{ Result struct{ Sum number } }
-			if json.Unmarshal(x.body, &out) != nil {
-				return damaged(x.body)
-			}
-			return one(uint64(out.Result.Sum))
-		})}
+	return &request{
+		name:  "read in a job",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Read},
+		viaHTTP: newHTTP("POST /v1/jobs").
+			withBody(`{"job":"sum","addresses":["reg:%d"]}`, c.register).
+			withParser(func(x *response) reply {
+				var out struct{ Result struct{ Sum number } }
+				if json.Unmarshal(x.body, &out) != nil {
+					return damaged(x.body)
+				}
+				return valueReply(uint64(out.Result.Sum))
+			}),
+	}
 }
 
 func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
-	v, began := r.value(), r.clock.Stamp()
+	v := r.value()
+	began := r.clock.Stamp()
 	text := fmt.Appendf(nil, "%*d", sizeOf(v, largestValue), v) // replicas cache only small values
-	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
+	return &request{
+		name:  "write",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			tag, err := h.WriteRegister(ctx, c.register, text)
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			if err == nil && (tag.Compare(c.tag) > 0 || began-c.tagged > int64(time.Second)) { // tags may restart after a loss
-				c.tag, c.tagged = tag, began
+			newer := tag.Compare(c.tag) > 0
+			mayHaveRestarted := began-c.tagged > int64(time.Second) // tags may restart after a loss
+			if err == nil && (newer || mayHaveRestarted) {
+				c.tag = tag
+				c.tagged = began
 			}
 			return reply{}, err
 		},
-		viaHTTP: to("POST /write").with(`{"addr":%d,"value":"%s"}`, c.register, text)}
+		viaHTTP: newHTTP("POST /write").withBody(`{"addr":%d,"value":"%s"}`, c.register, text),
+	}
 }
 
 func decimal(v uint64) []byte { return strconv.AppendUint(nil, v, 10) }

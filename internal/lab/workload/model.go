@@ -32,15 +32,16 @@ type model struct {
 	base         message.Addr // of its memory
 	leased       bool         // the producer takes leases on its memory
 	unsynced     int64        // when the oldest write began that a lease may still buffer, or 0
-	recent       []string     // its requests, for findings
-	awaitWatcher func()       // nil if it has none
-	next         *client.Heap // if not nil, it sends the next request
+	recent       []string     // descriptions of its requests so far, for findings
+	awaitWatcher func()       // waits until its watcher is up to date; nil if it has no watcher
+	next         *client.Heap // if not nil, the client that sends the next request
 
 	tx      *client.Tx // if not nil, requests go through this transaction of the producer
-	txErr   error
-	txWrong string // an answer in tx, which counts only if the commit validates it
+	txErr   error      // the first error in tx
+	txWrong string     // a wrong answer in tx, which is a finding only if the transaction commits
 }
 
+// modelState is the model's copy of its objects.
 type modelState struct {
 	keys   map[string]modelKey
 	memory []byte
@@ -48,79 +49,139 @@ type modelState struct {
 
 func (s modelState) clone() modelState { return modelState{maps.Clone(s.keys), slices.Clone(s.memory)} }
 
-func oneOf[T any](dice *rand.Rand, all ...T) T { return all[dice.IntN(len(all))] }
+// oneOf returns one of its arguments at random.
+func oneOf[T any](rng *rand.Rand, all ...T) T { return all[rng.IntN(len(all))] }
 
 // makeModel creates memory that is never freed during the run, so a late write cannot reach the data of others.
 func makeModel(ctx context.Context, r *run) (err error) {
 	r.regions, err = r.allocate(ctx, blocks*(blockSize/message.PageSize-2))
-	return cmp.Or(err, makeScratch(ctx, r), makeTable(ctx, r.heaps[0], r.object+"-keys", "name:text,n:int", "int"))
+	return cmp.Or(
+		err,
+		makeScratch(ctx, r),
+		makeTable(ctx, r.heaps[0], r.object+"-keys", "name:text,n:int", "int"),
+	)
 }
 
-// modelOf makes a scenario that draws from steps. Successive ones use different keys and memory, because requests may arrive late.
+// modelOf makes a scenario that runs a random sequence of the given steps.
 func modelOf(steps ...func(*model)) []builder {
-	return []builder{alone(play("model", func(s *scenario) {
-		m := &model{scenario: s, table: s.object + "-keys", modelState: modelState{map[string]modelKey{}, make([]byte, regionSize)}}
-		m.base = s.regions[s.models.Add(1)%uint64(len(s.regions))] + message.PageSize - regionSize/2
-		m.leased = s.name == "leased model"
-		m.transact(client.Transaction{Do: []client.TxChange{{Address: m.base, Data: letters(s.value(), regionSize)}}}, message.Done)
-		if !m.leased {
-			defer m.removeKeys()
-			m.moveBack()
-			m.startWatch()
-			ctx, cancel := context.WithCancel(m.serving)
-			defer cancel()
-			m.awaitWatcher = m.watchKeys(ctx, m.heaps[0], oneOf(m.dice, []client.WatchOptions{{Prefix: m.id + "."}, {Prefix: m.anyPrefix()}, {Key: m.anyKey()}}...))
-			defer m.awaitWatcher()
-		}
-		for i := 0; i < modelSteps && m.running() && (i < modelSteps/4 || s.loading.Err() == nil); i++ {
-			if wait.Sleep(s.loading, time.Duration(s.dice.ExpFloat64()*float64(s.slowdown)*float64(time.Second))/time.Duration(s.cfg.Rate)); s.pauses.Load() == 0 {
-				oneOf(s.dice, steps...)(m)
-			}
-		}
-	}))}
+	build := play("model", func(s *scenario) { newModel(s).play(steps) })
+	return []builder{alone(build)}
 }
 
+// newModel returns an empty model. Successive models use different keys and memory, because requests may arrive late.
+func newModel(s *scenario) *model {
+	page := s.regions[s.models.Add(1)%uint64(len(s.regions))]
+	return &model{
+		scenario:   s,
+		modelState: modelState{keys: map[string]modelKey{}, memory: make([]byte, regionSize)},
+		table:      s.object + "-keys",
+		base:       page + message.PageSize - regionSize/2,
+		leased:     s.name == "leased model",
+	}
+}
+
+// play initializes the model's memory, starts its watcher, and runs up to modelSteps random steps.
+func (m *model) play(steps []func(*model)) {
+	initialize := client.TxChange{Address: m.base, Data: letters(m.value(), regionSize)}
+	m.transact(client.Transaction{Do: []client.TxChange{initialize}}, message.Done)
+
+	if !m.leased {
+		defer m.removeKeys()
+		m.moveBack()
+		m.startWatch()
+
+		ctx, cancel := context.WithCancel(m.serving)
+		defer cancel()
+		choices := []client.WatchOptions{{Prefix: m.id + "."}, {Prefix: m.anyPrefix()}, {Key: m.anyKey()}}
+		m.awaitWatcher = m.watchKeys(ctx, m.heaps[0], oneOf(m.rng, choices...))
+		defer m.awaitWatcher()
+	}
+
+	for i := 0; i < modelSteps && m.running(); i++ {
+		if i >= modelSteps/4 && m.loading.Err() != nil { // the first steps run even if the load has stopped
+			break
+		}
+		seconds := m.rng.ExpFloat64() * float64(m.slowdown)
+		wait.Sleep(m.loading, time.Duration(seconds*float64(time.Second))/time.Duration(m.cfg.Rate))
+		if m.pauses.Load() == 0 {
+			oneOf(m.rng, steps...)(m)
+		}
+	}
+}
+
+// expect is like scenario.expect, but adds the latest requests to the finding. Within a transaction, the finding waits for the
+// commit. The model ends without a finding if a fault may have lost its cached writes.
 func (m *model) expect(ok bool, format string, args ...any) {
-	if m.over = m.over || m.unsynced != 0 && m.announced(leaderLoss, m.unsynced); ok {
+	if !m.over && m.unsynced != 0 && m.announced(leaderLoss, m.unsynced) {
+		m.over = true
+	}
+	if ok {
 		return
 	}
-	text := fmt.Sprintf(format, args...) + ", after:\n\t" + strings.Join(m.recent[max(0, len(m.recent)-12):], "\n\t")
+
+	latest := m.recent[max(0, len(m.recent)-12):]
+	text := fmt.Sprintf(format, args...) + ", after:\n\t" + strings.Join(latest, "\n\t")
 	m.txWrong = cmp.Or(m.txWrong, text)
 	m.scenario.expect(m.tx != nil, "%s", text)
 }
 
-// ask sends a request, which must give the code of want and, if it succeeds, the text. viaGo must not use the model's state, because
-// repeats call it later. A change that has no HTTP form has no idempotency key either.
-func (m *model) ask(do history.Action, name string, args any, want reply, viaHTTP httpRequest, viaGo func(context.Context, *client.Heap) (reply, error)) (a reply) {
+// ask sends a request, and checks that the reply has the code of want and, if it succeeds, the text of want. viaGo must not use the
+// model's state, because repeats call it later. A change that has no HTTP form has no idempotency key either.
+func (m *model) ask(
+	do history.Action,
+	name string,
+	args any,
+	want reply,
+	viaHTTP httpRequest,
+	viaGo func(context.Context, *client.Heap) (reply, error),
+) (a reply) {
 	if !m.running() || m.txErr != nil {
 		return a
 	}
-	if m.leased && m.settings.WriteBack && do == history.Write && name != "transaction" {
+	mayBeCached := m.leased && m.settings.WriteBack && do == history.Write && name != "transaction"
+	if mayBeCached {
 		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
 	}
-	q := &request{name: name, cells: []*cell{{kind: keyCell, name: m.id}}, op: history.Op{Do: do}, unrecorded: true, viaHTTP: viaHTTP, viaGo: viaGo,
-		key: m.keyFor(viaHTTP), noKey: viaHTTP.route == "", refusals: map[message.Code]meaning{message.Missing: nothing}}
-	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil { // otherwise send judges it, because it may mean a timeout
-		q.refusals[message.Conflict] = nothing
+
+	q := &request{
+		name:       name,
+		cells:      []*cell{{kind: keyCell, name: m.id}},
+		op:         history.Op{Do: do},
+		unrecorded: true,
+		viaHTTP:    viaHTTP,
+		viaGo:      viaGo,
+		key:        m.keyFor(viaHTTP),
+		noKey:      viaHTTP.route == "",
+		refusals:   map[message.Code]meaning{message.Missing: noEffect},
 	}
-	// Batches have no receipts.
-	if do == history.Write && m.tx == nil && !q.noKey && name != "write in a batch" && m.dice.IntN(2) == 0 {
+	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil { // otherwise send judges it, because it may mean a timeout
+		q.refusals[message.Conflict] = noEffect
+	}
+	hasReceipt := do == history.Write && m.tx == nil && !q.noKey && name != "write in a batch"
+	if hasReceipt && m.rng.IntN(2) == 0 {
 		q.askForReceipt()
 	}
-	by := m.newCaller(q, m.dice.IntN(2) == 0, m.dice)
-	if m.next != nil || m.tx != nil || m.leased && m.dice.IntN(5) > 0 {
-		by, m.next = caller{heap: cmp.Or(m.next, m.producer)}, nil
+
+	by := m.newCaller(q, m.rng.IntN(2) == 0, m.rng)
+	clientIsFixed := m.next != nil || m.tx != nil
+	if clientIsFixed || (m.leased && m.rng.IntN(5) > 0) {
+		by = caller{heap: cmp.Or(m.next, m.producer)}
+		m.next = nil
 	}
 	m.recent = append(m.recent, fmt.Sprintf("%s %.400s (%s, atomically: %t)", name, fmt.Sprint(args), by, m.tx != nil))
+
 	var err error
 	if m.tx == nil {
-		a, err = m.sendAndRepeat(q, by, m.dice)
+		a, err = m.sendAndRepeat(q, by, m.rng)
 		m.over = m.over || err != nil
 	} else {
-		a, m.txErr = m.attempt(m.tx, q, by, m.cfg.Patience, m.dice)
+		a, m.txErr = m.attempt(m.tx, q, by, m.cfg.Patience, m.rng)
 	}
-	m.expect(a.code == want.code && (a.code != message.Done || a.text == want.text), "%s returned %s %q instead of %s %q", name, a.code, a.text, want.code, want.text)
-	m.expect(q.viaHTTP.receipt == "" || a.code != message.Done || a.receipt != "", "%s returned no receipt", name)
+
+	failed := a.code != message.Done
+	asPredicted := a.code == want.code && (failed || a.text == want.text)
+	m.expect(asPredicted, "%s returned %s %q instead of %s %q", name, a.code, a.text, want.code, want.text)
+	m.expect(q.viaHTTP.receipt == "" || failed || a.receipt != "", "%s returned no receipt", name)
 	return a
 }
 
@@ -133,7 +194,9 @@ func (q *request) askForReceipt() {
 		a.receipt = strings.Trim(fmt.Sprint(got.Leaves()), "[]")
 		return a, err
 	}
-	q.viaHTTP.receipt, q.viaHTTP.parse = "yes", func(x *response) (a reply) {
+
+	q.viaHTTP.receipt = "yes"
+	q.viaHTTP.parse = func(x *response) (a reply) {
 		if parse != nil {
 			a = parse(x)
 		}
@@ -144,7 +207,8 @@ func (q *request) askForReceipt() {
 
 // verify reads everything.
 func (m *model) verify() {
-	if m.readMemory(0, regionSize); !m.leased {
+	m.readMemory(0, regionSize)
+	if !m.leased {
 		m.list(client.TableQuery{Prefix: m.id + ".", Limit: 10}, m.keyNames())
 	}
 }
@@ -152,38 +216,51 @@ func (m *model) verify() {
 // transaction makes several changes, which often overlap, under conditions that may not hold.
 func (m *model) transaction() {
 	var t client.Transaction
-	want, key, before := message.Done, m.anyKey(), m.clone()
-	if at, n := m.anyRange(); m.dice.IntN(2) == 0 {
+	want := message.Done
+	key := m.anyKey()
+	before := m.clone()
+
+	// Choose the conditions.
+	at, n := m.anyRange()
+	if m.rng.IntN(2) == 0 {
 		t.If = append(t.If, client.TxCheck{Address: m.base + message.Addr(at), Data: slices.Clone(m.memory[at : at+n])})
-		if m.dice.IntN(4) == 0 {
-			t.If[0].Data[m.dice.IntN(n)]++
+		if m.rng.IntN(4) == 0 {
+			t.If[0].Data[m.rng.IntN(n)]++
 			want = message.Conflict
 		}
 	}
-	if k := m.keys[key]; m.dice.IntN(3) == 0 {
-		version := oneOf(m.dice, k.version, k.version, k.outdated)
-		t.If, want = append(t.If, client.TxCheck{Table: m.table, Key: key, Version: version}), cmp.Or(want, k.check(version))
+	if k := m.keys[key]; m.rng.IntN(3) == 0 {
+		version := oneOf(m.rng, k.version, k.version, k.outdated)
+		t.If = append(t.If, client.TxCheck{Table: m.table, Key: key, Version: version})
+		want = cmp.Or(want, k.check(version))
 	}
-	for range 1 + m.dice.IntN(6) {
-		x := m.keyChange(oneOf(m.dice, key, m.anyKey()))
-		if m.leased || m.dice.IntN(4) == 0 || m.misses(x) {
+
+	// Choose the changes. Each is applied to the copy for now, because it decides which changes are valid after it.
+	for range 1 + m.rng.IntN(6) {
+		x := m.keyChange(oneOf(m.rng, key, m.anyKey()))
+		if m.leased || m.rng.IntN(4) == 0 || m.misses(x) {
 			x = m.memoryChange()
 		}
 		m.apply(x)
 		t.Do = append(t.Do, x)
 	}
 	m.modelState = before
-	if m.transact(t, want); want == message.Conflict && m.dice.IntN(2) == 0 {
+
+	m.transact(t, want)
+	if want == message.Conflict && m.rng.IntN(2) == 0 {
 		m.transact(client.Transaction{Do: t.Do}, message.Done)
 	}
-	if m.verify(); m.awaitWatcher != nil {
+	m.verify()
+	if m.awaitWatcher != nil {
 		m.awaitWatcher()
 	}
 }
 
+// transact sends a transaction that must end with the code want, and applies it to the copy if that is Done.
 func (m *model) transact(t client.Transaction, want message.Code) {
 	q := m.run.transaction("", nil, history.Op{}, t)
-	if m.ask(history.Write, "transaction", q.viaHTTP.body, reply{code: want}, q.viaHTTP, q.viaGo); want == message.Done {
+	m.ask(history.Write, "transaction", q.viaHTTP.body, reply{code: want}, q.viaHTTP, q.viaGo)
+	if want == message.Done {
 		for _, x := range t.Do {
 			m.apply(x)
 		}
@@ -194,17 +271,33 @@ func (m *model) transact(t client.Transaction, want message.Code) {
 func (m *model) atomically() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Patience/3)
 	defer cancel()
-	before, abort := m.clone(), oneOf(m.dice, nil, nil, nil, io.EOF)
+	before := m.clone()
+	abort := oneOf(m.rng, nil, nil, nil, io.EOF)
 	err := m.producer.Atomically(ctx, func(tx *client.Tx) error {
-		m.modelState, m.tx, m.txErr, m.txWrong = before.clone(), tx, nil, ""
-		for range 1 + m.dice.IntN(5) {
-			oneOf(m.dice, m.changeKey, m.changeKey, m.changeKey, m.scan, m.removePrefix, m.changeMemory, m.changeMemory)()
+		m.modelState = before.clone()
+		m.tx = tx
+		m.txErr = nil
+		m.txWrong = ""
+		for range 1 + m.rng.IntN(5) {
+			step := oneOf(m.rng,
+				m.changeKey, m.changeKey, m.changeKey,
+				m.scan, m.removePrefix,
+				m.changeMemory, m.changeMemory,
+			)
+			step()
 		}
 		return cmp.Or(m.txErr, abort)
 	})
-	m.tx, m.txErr, m.recent = nil, nil, append(m.recent, fmt.Sprint("commit: ", err))
-	if m.over = m.over || !errors.Is(err, abort); err != nil {
-		m.modelState, m.txWrong = before, ""
+
+	m.tx = nil
+	m.txErr = nil
+	m.recent = append(m.recent, fmt.Sprint("commit: ", err))
+	if !errors.Is(err, abort) { // the outcome is unknown
+		m.over = true
+	}
+	if err != nil {
+		m.modelState = before
+		m.txWrong = ""
 	}
 	m.scenario.expect(m.txWrong == "", "%s", m.txWrong)
 	m.verify()
@@ -222,29 +315,37 @@ func (m *model) apply(x client.TxChange) {
 	}
 }
 
+// anyRange returns the offset and the length of a random part of the model's memory.
 func (m *model) anyRange() (at, n int) {
-	at = m.dice.IntN(regionSize)
-	return at, 1 + m.dice.IntN(regionSize-at)
+	at = m.rng.IntN(regionSize)
+	return at, 1 + m.rng.IntN(regionSize-at)
 }
 
+// memoryChange returns a random addition or write.
 func (m *model) memoryChange() client.TxChange {
 	at, n := m.anyRange()
-	if m.dice.IntN(2) == 0 {
-		return client.TxChange{Kind: client.TxAdd, Address: m.base + message.Addr(at/8*8), Delta: m.dice.Uint64()}
+	if m.rng.IntN(2) == 0 {
+		return client.TxChange{Kind: client.TxAdd, Address: m.base + message.Addr(at/8*8), Delta: m.rng.Uint64()}
 	}
-	return client.TxChange{Address: m.base + message.Addr(at), Data: oneOf(m.dice, letters(m.value(), n), letters(m.value(), n), make([]byte, n))}
+	data := oneOf(m.rng, letters(m.value(), n), letters(m.value(), n), make([]byte, n))
+	return client.TxChange{Address: m.base + message.Addr(at), Data: data}
 }
 
+// readMemory reads n bytes at an offset, and compares them with the copy.
 func (m *model) readMemory(at, n int) {
-	m.ask(history.Read, "read", at, reply{text: string(m.memory[at : at+n])},
-		to("GET /v1/memory/%s", m.base).provided("Range", fmt.Sprintf("bytes=%d-%d", at, at+n-1)).reading(func(x *response) reply { return reply{text: string(x.body)} }),
-		func(ctx context.Context, h *client.Heap) (reply, error) {
-			b := letters(0, n)
-			err := h.ReadAt(ctx, b, m.base+message.Addr(at))
-			return reply{text: string(b)}, err
-		})
+	want := reply{text: string(m.memory[at : at+n])}
+	viaHTTP := newHTTP("GET /v1/memory/%s", m.base).
+		withHeader("Range", fmt.Sprintf("bytes=%d-%d", at, at+n-1)).
+		withParser(func(x *response) reply { return reply{text: string(x.body)} })
+	viaGo := func(ctx context.Context, h *client.Heap) (reply, error) {
+		b := letters(0, n) // not zeros, so that bytes that the read skips are noticed
+		err := h.ReadAt(ctx, b, m.base+message.Addr(at))
+		return reply{text: string(b)}, err
+	}
+	m.ask(history.Read, "read", at, want, viaHTTP, viaGo)
 }
 
+// changeMemory makes a random change of the memory, and then reads a random range.
 func (m *model) changeMemory() {
 	switch x := m.memoryChange(); {
 	case x.Kind == client.TxAdd && m.tx != nil:
@@ -254,11 +355,13 @@ func (m *model) changeMemory() {
 		m.changeWord(x)
 	default:
 		at := int(x.Address - m.base)
-		m.ask(history.Write, "write", []int{at, len(x.Data)}, reply{},
-			to("PUT /v1/memory/%s", m.base).with("%s", x.Data).provided("Content-Range", fmt.Sprintf("bytes %d-%d/*", at, at+len(x.Data)-1)),
-			func(ctx context.Context, h *client.Heap) (reply, error) {
-				return acknowledged(h.WriteAt(ctx, x.Data, x.Address))
-			})
+		viaHTTP := newHTTP("PUT /v1/memory/%s", m.base).
+			withBody("%s", x.Data).
+			withHeader("Content-Range", fmt.Sprintf("bytes %d-%d/*", at, at+len(x.Data)-1))
+		viaGo := func(ctx context.Context, h *client.Heap) (reply, error) {
+			return acknowledged(h.WriteAt(ctx, x.Data, x.Address))
+		}
+		m.ask(history.Write, "write", []int{at, len(x.Data)}, reply{}, viaHTTP, viaGo)
 		m.apply(x)
 	}
 	m.readMemory(m.anyRange())
@@ -267,26 +370,35 @@ func (m *model) changeMemory() {
 // writeBatch writes ranges that overlap and nest, which must take effect in their order.
 func (m *model) writeBatch() {
 	var writes []batches.Range
-	for range 3 + m.dice.IntN(4) {
+	for range 3 + m.rng.IntN(4) {
 		at, n := m.anyRange()
-		x := batches.Range{Address: m.base + message.Addr(at), Data: letters(m.value(), oneOf(m.dice, regionSize-at, min(n, 4), min(n, 12)))}
+		v := m.value()
+		size := oneOf(m.rng, regionSize-at, min(n, 4), min(n, 12))
+		x := batches.Range{Address: m.base + message.Addr(at), Data: letters(v, size)}
 		writes = append(writes, x)
 		copy(m.memory[at:], x.Data)
 	}
-	body := list(writes, rangeJSON)
-	m.ask(history.Write, "write in a batch", body, reply{}, to("POST /v1/batch/write").with(`{"writes":%s}`, body),
-		func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, h.WriteBatch(ctx, writes) })
+
+	body := jsonList(writes, rangeJSON)
+	viaHTTP := newHTTP("POST /v1/batch/write").withBody(`{"writes":%s}`, body)
+	viaGo := func(ctx context.Context, h *client.Heap) (reply, error) {
+		return reply{}, h.WriteBatch(ctx, writes)
+	}
+	m.ask(history.Write, "write in a batch", body, reply{}, viaHTTP, viaGo)
 	m.readMemory(0, regionSize)
 }
 
 // changeWord adds to a word, or swaps it with a guess that may be wrong.
 func (m *model) changeWord(x client.TxChange) {
 	old := decodeWord(m.memory[x.Address-m.base:])
-	c := &cell{words: []message.Addr{x.Address}, seen: observation{value: old + m.dice.Uint64N(2)}}
-	q := oneOf(m.dice, addToWord, swapWord, swapWord)(m.run, c, nil)
+	c := &cell{words: []message.Addr{x.Address}, seen: observation{value: old + m.rng.Uint64N(2)}}
+	build := oneOf(m.rng, addToWord, swapWord, swapWord)
+	q := build(m.run, c, nil)
 	found := m.ask(history.Write, q.name, x.Address, reply{}, q.viaHTTP, q.viaGo).values[0]
 	m.expect(found == old, "%s found %d instead of %d", q.name, found, old)
-	if x.Delta = q.op.Arg - q.op.Old; q.op.Do == history.Add || q.op.Old == old {
+
+	x.Delta = q.op.Arg - q.op.Old // a successful swap is equivalent to this addition
+	if q.op.Do == history.Add || q.op.Old == old {
 		m.apply(x)
 	}
 }
@@ -295,11 +407,13 @@ func (m *model) changeWord(x client.TxChange) {
 func (m *model) lease() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
-	_, _ = m.producer.Lease(ctx, m.base, oneOf(m.dice, "r", "w", "w", "w"), time.Second) // the answers are the same without one
-	other := oneOf(m.dice, nil, nil, m.heaps[0], m.heaps[1])
+
+	_, _ = m.producer.Lease(ctx, m.base, oneOf(m.rng, "r", "w", "w", "w"), time.Second) // the answers are the same without one
+	other := oneOf(m.rng, nil, nil, m.heaps[0], m.heaps[1])
 	if other != nil {
-		_, _ = other.Lease(ctx, m.base, oneOf(m.dice, "r", "r", "w"), time.Second)
+		_, _ = other.Lease(ctx, m.base, oneOf(m.rng, "r", "r", "w"), time.Second)
 	}
+
 	for range 3 {
 		m.next = other
 		m.verify()
@@ -307,10 +421,12 @@ func (m *model) lease() {
 	}
 }
 
-// sync ends the time in which a fault may lose the writes so far.
+// sync writes back the cached writes, by syncing or releasing the lease. After that, a fault may no longer lose them.
 func (m *model) sync() {
-	q := oneOf(m.dice, syncLease, releaseLease)(m.run, &cell{words: []message.Addr{m.base}}, nil)
-	if _, err := m.attempt(m.serving, q, caller{heap: m.producer}, m.cfg.Timeout, m.dice); err == nil && !m.announced(leaderLoss, m.unsynced) {
+	build := oneOf(m.rng, syncLease, releaseLease)
+	q := build(m.run, &cell{words: []message.Addr{m.base}}, nil)
+	_, err := m.attempt(m.serving, q, caller{heap: m.producer}, m.cfg.Timeout, m.rng)
+	if err == nil && !m.announced(leaderLoss, m.unsynced) {
 		m.unsynced = 0
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"dmalloc/message"
 )
 
+// modelEdits is how many edits editStaleVersions makes.
 const modelEdits = 6
 
 // modelDocument is one version of a document. It merges edits without package document, which it checks.
@@ -29,15 +30,25 @@ func modelEntry(id string, n int) client.DocumentEntry {
 	return client.DocumentEntry{ID: id, Sig: fmt.Sprint(id, n), Body: message.JSON(entry{uint64(n)})}
 }
 
-// anyEdit returns edit number n, of a writer that has seen d. It changes no entry twice.
-func (d modelDocument) anyEdit(n int, dice *rand.Rand) *client.DocumentEdit {
-	e, ids := &client.DocumentEdit{ID: fmt.Sprint("edit", n), Rev: d.rev}, []string{"a", "b", "c", "d"}
-	for _, i := range dice.Perm(len(ids))[:1+dice.IntN(3)] {
-		c := client.DocumentChange{Kind: client.DocumentInsert, Entry: modelEntry(ids[i], n), Index: dice.IntN(5), After: oneOf(dice, nil, new(string), &ids[(i+1)%len(ids)])}
-		if at := d.find(ids[i]); at >= 0 {
-			modify := client.DocumentChange{Kind: client.DocumentModify, Entry: c.Entry, Was: d.entries[at].Sig}
-			c.Kind, c.Entry = client.DocumentMove, client.DocumentEntry{ID: ids[i]}
-			c = oneOf(dice, c, modify, modify, client.DocumentChange{Kind: client.DocumentRemove, Entry: c.Entry, Was: modify.Was})
+// anyEdit returns a random edit with the number n, from a writer that has seen d. It changes no entry twice.
+func (d modelDocument) anyEdit(n int, rng *rand.Rand) *client.DocumentEdit {
+	e := &client.DocumentEdit{ID: fmt.Sprint("edit", n), Rev: d.rev}
+	ids := []string{"a", "b", "c", "d"}
+	for _, i := range rng.Perm(len(ids))[:1+rng.IntN(3)] {
+		c := client.DocumentChange{
+			Kind:  client.DocumentInsert,
+			Entry: modelEntry(ids[i], n),
+			Index: rng.IntN(5),
+			After: oneOf(rng, nil, new(string), &ids[(i+1)%len(ids)]),
+		}
+		if at := d.find(ids[i]); at >= 0 { // the entry exists, so change it instead
+			sig := d.entries[at].Sig
+			move := c
+			move.Kind = client.DocumentMove
+			move.Entry = client.DocumentEntry{ID: ids[i]}
+			modify := client.DocumentChange{Kind: client.DocumentModify, Entry: c.Entry, Was: sig}
+			remove := client.DocumentChange{Kind: client.DocumentRemove, Entry: move.Entry, Was: sig}
+			c = oneOf(rng, move, modify, modify, remove)
 		}
 		e.Changes = append(e.Changes, c)
 	}
@@ -49,15 +60,19 @@ func (d modelDocument) merged(e *client.DocumentEdit, late bool) (_ modelDocumen
 	d.entries = slices.Clone(d.entries)
 	for _, c := range e.Changes {
 		at := d.find(c.Entry.ID)
-		if (at < 0) != (c.Kind == client.DocumentInsert) {
+		exists := at >= 0
+		inserts := c.Kind == client.DocumentInsert
+		if exists == inserts { // an insert needs a new entry, and any other change an existing one
 			report.Dropped = append(report.Dropped, c)
 			continue
 		}
-		if c.Was != "" && c.Was != d.entries[at].Sig {
-			if report.Met = append(report.Met, client.DocumentMet{Entry: d.entries[at], Refused: late}); late {
+		if c.Was != "" && c.Was != d.entries[at].Sig { // the writer has not seen the entry's current content
+			report.Met = append(report.Met, client.DocumentMet{Entry: d.entries[at], Refused: late})
+			if late {
 				continue
 			}
 		}
+
 		switch c.Kind {
 		case client.DocumentModify:
 			d.entries[at] = c.Entry
@@ -65,16 +80,18 @@ func (d modelDocument) merged(e *client.DocumentEdit, late bool) (_ modelDocumen
 			c.Entry = d.entries[at]
 			d.entries = slices.Delete(d.entries, at, at+1)
 		}
-		if c.After != nil && (*c.After == "" || d.find(*c.After) >= 0) {
+
+		if c.After != nil && (*c.After == "" || d.find(*c.After) >= 0) { // "" means the start of the document
 			c.Index = d.find(*c.After) + 1
 		}
-		if c.Kind == client.DocumentInsert || c.Kind == client.DocumentMove {
+		if inserts || c.Kind == client.DocumentMove {
 			d.entries = slices.Insert(d.entries, min(c.Index, len(d.entries)), c.Entry)
 		}
 	}
 	return d, report
 }
 
+// describeReport formats the conflicts and the dropped changes of an edit, for comparison.
 func describeReport(x client.Edited) (text string) {
 	for _, m := range x.Met {
 		text += fmt.Sprintf("met %s (refused: %t) ", m.Entry, m.Refused)
@@ -85,17 +102,22 @@ func describeReport(x client.Edited) (text string) {
 	return text
 }
 
-func staleEdits(r *run, c *cell, dice *rand.Rand) *request {
-	if c.live || c.open > 0 || dice.IntN(4) > 0 || r.clusterFormat.Load() < message.DedupFormat {
+// staleEdits occasionally starts the scenario editStaleVersions.
+func staleEdits(r *run, c *cell, rng *rand.Rand) *request {
+	if c.live || c.open > 0 {
 		return nil
 	}
-	return play("stale edits", editStaleVersions)(r, c, dice)
+	if rng.IntN(4) > 0 || r.clusterFormat.Load() < message.DedupFormat {
+		return nil
+	}
+	return play("stale edits", editStaleVersions)(r, c, rng)
 }
 
 // editStaleVersions edits random earlier versions of a document, and repeats some edits. The history begins at the second version.
 func editStaleVersions(s *scenario) {
 	name := s.object + "/" + s.id
 	defer s.discard("/v1/documents/%s", name)
+
 	var versions []modelDocument
 	var edits []*client.DocumentEdit
 	for n := range 2 {
@@ -107,20 +129,29 @@ func editStaleVersions(s *scenario) {
 		})
 		versions = append(versions, d)
 	}
+
 	for range modelEdits {
-		last, e := versions[len(versions)-1], oneOf(s.dice, versions...).anyEdit(len(versions), s.dice)
-		next, want := last.merged(e, e.Rev == versions[0].rev)
+		last := versions[len(versions)-1]
+		base := oneOf(s.rng, versions...)
+		e := base.anyEdit(len(versions), s.rng)
+		late := e.Rev == versions[0].rev
+		next, want := last.merged(e, late)
 		edits = append(edits, e)
+
 		got := s.edit(name, e)
-		s.expect(describeReport(got) == describeReport(want) || got.Repeated && describeReport(got) == "", // a stored reply has no report
-			"%+v of %s reported %q instead of %q", e, last, describeReport(got), describeReport(want))
-		if s.dice.IntN(3) == 0 {
-			s.edit(name, oneOf(s.dice, edits...))
+		gotText, wantText := describeReport(got), describeReport(want)
+		storedReply := got.Repeated && gotText == "" // it has no report
+		s.expect(gotText == wantText || storedReply, "%+v of %s reported %q instead of %q", e, last, gotText, wantText)
+		if s.rng.IntN(3) == 0 {
+			s.edit(name, oneOf(s.rng, edits...))
 		}
+
 		s.throughGo(history.Read, "get the merged document", func(ctx context.Context, h *client.Heap) error {
 			d, rev, err := h.Document(ctx, name)
-			if next.rev = rev; err == nil {
-				s.expect(modelDocument{entries: d.Entries}.String() == next.String(), "%+v of %s gave %s instead of %s", e, last, d.Entries, next)
+			next.rev = rev
+			if err == nil {
+				stored := modelDocument{entries: d.Entries}
+				s.expect(stored.String() == next.String(), "%+v of %s gave %s instead of %s", e, last, d.Entries, next)
 			}
 			return err
 		})

@@ -16,9 +16,10 @@ import (
 	"dmalloc/message"
 )
 
-// ttlUnit is so long that rounding to it hides the time that has passed, and any wrong clock.
+// ttlUnit is the unit of the model's TTLs. It is so long that rounding to it hides the elapsed time and any clock error.
 const ttlUnit = 3 * longTTL
 
+// modelKey is the model's copy of a key.
 type modelKey struct {
 	exists            bool
 	value             int64
@@ -26,13 +27,20 @@ type modelKey struct {
 	version, outdated uint64 // the present one and an earlier one; 0 if no answer has shown it
 }
 
+// check predicts the result of a change under the condition when, which is a version or one of package client's special values.
 func (k modelKey) check(when uint64) message.Code {
-	if when == client.AnyVersion || k.exists == (when != client.NoVersion) && (when == k.version || when == client.ExistingVersion) {
+	if when == client.AnyVersion {
+		return message.Done
+	}
+	mustExist := when != client.NoVersion
+	versionMatches := when == k.version || when == client.ExistingVersion
+	if k.exists == mustExist && versionMatches {
 		return message.Done
 	}
 	return message.Conflict
 }
 
+// after returns the key as a change leaves it.
 func (k modelKey) after(x client.TxChange) modelKey {
 	next := modelKey{exists: x.Kind != client.TxRemove, ttl: x.TTL, outdated: cmp.Or(k.version, k.outdated)}
 	switch x.Kind {
@@ -40,114 +48,148 @@ func (k modelKey) after(x client.TxChange) modelKey {
 		k.ttl = x.TTL
 		return k
 	case client.TxPut:
-		next.value = int64(parsed(x.Data).values[0])
+		next.value = int64(parseNumber(x.Data).values[0])
 	case client.TxIncrement:
 		next.value = k.value + int64(x.Delta)
 	}
-	if x.TTL == client.KeepTTL || x.Kind == client.TxIncrement && k.exists {
+
+	incrementsExisting := x.Kind == client.TxIncrement && k.exists
+	if x.TTL == client.KeepTTL || incrementsExisting {
 		next.ttl = k.ttl
 	}
 	return next
 }
 
-// keyNames are in the order of the table, which is not that of their text.
+// keyNames returns the model's keys in the table's order, which differs from the order of their text.
 func (m *model) keyNames() []string {
 	return []string{m.id + ".a,-3", m.id + ".a,9", m.id + ".a,10", m.id + ".ab,0", m.id + ".b,-1", m.id + ".b,255"}
 }
 
-func (m *model) anyKey() string    { return oneOf(m.dice, m.keyNames()...) }
-func (m *model) anyPrefix() string { return m.id + oneOf(m.dice, ".", ".a", ".a,", ".b") }
+func (m *model) anyKey() string    { return oneOf(m.rng, m.keyNames()...) }
+func (m *model) anyPrefix() string { return m.id + oneOf(m.rng, ".", ".a", ".a,", ".b") }
 
+// existing filters keys in place, and returns those that exist and have the prefix.
 func (m *model) existing(prefix string, keys []string) []string {
-	return slices.DeleteFunc(keys, func(key string) bool { return !m.keys[key].exists || !strings.HasPrefix(key, prefix) })
+	return slices.DeleteFunc(keys, func(key string) bool {
+		return !m.keys[key].exists || !strings.HasPrefix(key, prefix)
+	})
 }
 
+// anyCondition returns a random condition for a change of a key, which may or may not hold.
 func (m *model) anyCondition(key string) uint64 {
-	return oneOf(m.dice, client.AnyVersion, client.AnyVersion, client.NoVersion, client.ExistingVersion, m.keys[key].version, m.keys[key].outdated)
+	k := m.keys[key]
+	return oneOf(m.rng, client.AnyVersion, client.AnyVersion, client.NoVersion, client.ExistingVersion, k.version, k.outdated)
 }
 
+// keyChange returns a random change of a key.
 func (m *model) keyChange(key string) client.TxChange {
-	ttl := oneOf(m.dice, ttlUnit, 2*ttlUnit)
-	put := client.TxChange{Kind: client.TxPut, Data: decimal(m.value()), TTL: oneOf(m.dice, 0, ttl, client.KeepTTL)}
-	add := client.TxChange{Kind: client.TxIncrement, Delta: m.dice.Uint64N(9) - 4, TTL: oneOf(m.dice, 0, ttl)}
-	x := oneOf(m.dice, []client.TxChange{put, put, put, add, add, {Kind: client.TxRemove}, {Kind: client.TxExpire, TTL: ttl}, {Kind: client.TxPersist}}...)
-	x.Table, x.Key = m.table, key
+	ttl := oneOf(m.rng, ttlUnit, 2*ttlUnit)
+	put := client.TxChange{Kind: client.TxPut, Data: decimal(m.value()), TTL: oneOf(m.rng, 0, ttl, client.KeepTTL)}
+	add := client.TxChange{Kind: client.TxIncrement, Delta: m.rng.Uint64N(9) - 4, TTL: oneOf(m.rng, 0, ttl)}
+	remove := client.TxChange{Kind: client.TxRemove}
+	expire := client.TxChange{Kind: client.TxExpire, TTL: ttl}
+	persist := client.TxChange{Kind: client.TxPersist}
+
+	x := oneOf(m.rng, put, put, put, add, add, remove, expire, persist)
+	x.Table = m.table
+	x.Key = key
 	return x
 }
 
 // misses reports whether a change needs a key that does not exist.
 func (m *model) misses(x client.TxChange) bool {
-	return !m.keys[x.Key].exists && x.Kind != client.TxIncrement && (x.Kind != client.TxPut || x.TTL == client.KeepTTL)
+	createsKey := x.Kind == client.TxIncrement || (x.Kind == client.TxPut && x.TTL != client.KeepTTL)
+	return !m.keys[x.Key].exists && !createsKey
 }
 
-// learn checks the version that an answer has shown, if any.
+// learn checks and records the version that an answer has shown. 0 means that it has shown none.
 func (m *model) learn(key string, version uint64) {
-	if k := m.keys[key]; version != 0 {
-		m.expect(version == k.version || k.version == 0 && version > k.outdated, "%s has version %d, but should be %+v", key, version, k)
-		k.version = version
-		m.keys[key] = k
+	if version == 0 {
+		return
 	}
+	k := m.keys[key]
+	isNew := k.version == 0 && version > k.outdated
+	m.expect(version == k.version || isNew, "%s has version %d, but should be %+v", key, version, k)
+	k.version = version
+	m.keys[key] = k
 }
 
+// changeKey makes a random change of a key, and then reads the key.
 func (m *model) changeKey() {
 	x := m.keyChange(m.anyKey())
 	when := m.anyCondition(x.Key)
 	if x.Kind == client.TxIncrement || m.misses(x) {
 		when = client.AnyVersion
 	}
-	if m.tx == nil || !m.misses(x) { // which might fail only at the commit
+	if m.tx == nil || !m.misses(x) { // in a transaction, a missing key might be reported only at the commit
 		m.sendChange(x, when)
 	}
 	m.get(x.Key)
 }
 
+// get reads a key, and compares it with the copy.
 func (m *model) get(key string) {
 	want := reply{text: m.describe(key)}
 	if !m.keys[key].exists {
 		want.code = message.Missing
 	}
-	m.learn(key, m.ask(history.Read, "get", key, want, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
+	a := m.ask(history.Read, "get", key, want, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
 		row, err := h.TableGet(ctx, m.table, key)
 		return describeRows(row), err
-	}).version)
+	})
+	m.learn(key, a.version)
 }
 
+// sendChange sends a change of a key under a condition, and applies it to the copy if it should succeed.
 func (m *model) sendChange(x client.TxChange, when uint64) {
 	want := reply{code: m.keys[x.Key].check(when)}
 	if m.misses(x) {
 		want.code = message.Missing
 	}
+
 	q := m.keyRequest("change a key", &cell{name: x.Key}, history.Op{}, x, when)
-	q.viaHTTP.header[0] = strings.ToLower(q.viaHTTP.header[0]) // hides it from needsNoSpace, because these keys may grow
-	if a := m.ask(history.Write, q.name, []any{changeJSON(x), when}, want, q.viaHTTP, q.viaGo); want.code == message.Done {
+	// These keys may grow, so hide the If-Match header from needsNoSpace. HTTP ignores the case of header names.
+	q.viaHTTP.header[0] = strings.ToLower(q.viaHTTP.header[0])
+	a := m.ask(history.Write, q.name, []any{changeJSON(x), when}, want, q.viaHTTP, q.viaGo)
+	if want.code == message.Done {
 		m.apply(x)
 		m.learn(x.Key, a.version)
 	}
 }
 
-// putBatch has elements that fail, and several for one key.
+// putBatch sends a batch in which some elements fail, and several have the same key.
 func (m *model) putBatch() {
 	var puts []tables.Put
 	var want reply
 	for range 5 {
-		x := client.TxChange{Kind: client.TxPut, Key: m.anyKey(), Data: decimal(m.value()), TTL: oneOf(m.dice, 0, ttlUnit)}
+		x := client.TxChange{
+			Kind: client.TxPut,
+			Key:  m.anyKey(),
+			Data: decimal(m.value()),
+			TTL:  oneOf(m.rng, 0, ttlUnit),
+		}
 		when := m.anyCondition(x.Key)
 		puts = append(puts, tables.Put{Key: x.Key, Value: x.Data, When: &when, TTL: x.TTL})
 		code := m.keys[x.Key].check(when)
-		if want.text += code.String() + " "; code == message.Done {
+		want.text += code.String() + " "
+		if code == message.Done {
 			m.apply(x)
 		}
 	}
-	m.ask(history.Write, "put in a batch", string(message.JSON(puts)), want, httpRequest{}, func(ctx context.Context, h *client.Heap) (a reply, _ error) {
+
+	viaGo := func(ctx context.Context, h *client.Heap) (a reply, _ error) {
 		_, err := h.TablePutBatch(ctx, m.table, puts)
 		for i := range puts {
 			code := message.CodeOf(client.ErrorAt(err, i))
-			if a.text += code.String() + " "; code != message.Done && (code != message.Conflict || ctx.Err() != nil) {
+			a.text += code.String() + " "
+			conditionFailed := code == message.Conflict && ctx.Err() == nil // otherwise Conflict may mean a timeout
+			if code != message.Done && !conditionFailed {
 				return a, client.ErrorAt(err, i)
 			}
 		}
 		return a, nil
-	})
+	}
+	m.ask(history.Write, "put in a batch", string(message.JSON(puts)), want, httpRequest{}, viaGo)
 	m.scan()
 	m.awaitWatcher()
 }
@@ -160,25 +202,38 @@ func (m *model) describe(keys ...string) (text string) {
 	return text
 }
 
-// describeRows has the version of the last row.
+// describeRows returns a reply with a description of the rows, and the version of the last one.
 func describeRows(rows ...client.TableRow) (a reply) {
 	for _, x := range rows {
-		a.text += fmt.Sprintf(" %s=%s/%v", x.Key, x.Value, (time.Duration(x.LeftMS) * time.Millisecond).Round(ttlUnit))
+		left := time.Duration(x.LeftMS) * time.Millisecond
+		a.text += fmt.Sprintf(" %s=%s/%v", x.Key, x.Value, left.Round(ttlUnit))
 		a.version = x.Version
 	}
 	return a
 }
 
+// scan lists a random range of the keys, and counts those with a random prefix.
 func (m *model) scan() {
-	keys, from, end, prefix := m.keyNames(), m.dice.IntN(3), 3+m.dice.IntN(3), m.anyPrefix()
-	m.list(client.TableQuery{Prefix: oneOf(m.dice, "", prefix), From: keys[from], End: keys[end], Limit: 1 + m.dice.IntN(4)}, keys[from:end])
+	keys := m.keyNames()
+	from := m.rng.IntN(3)
+	end := 3 + m.rng.IntN(3)
+	prefix := m.anyPrefix()
+	q := client.TableQuery{
+		Prefix: oneOf(m.rng, "", prefix),
+		From:   keys[from],
+		End:    keys[end],
+		Limit:  1 + m.rng.IntN(4),
+	}
+	m.list(q, keys[from:end])
 	m.count(history.Read, "count", prefix, (*client.Heap).TableCount)
 }
 
-// list reads all pages of a range that has these keys. A page may end early.
+// list reads all pages of a range, and checks that it has exactly those of keys that exist. A page may end early.
 func (m *model) list(q client.TableQuery, keys []string) {
-	keys, q.Values = m.existing(q.Prefix, keys), true
-	a := m.ask(history.Read, "list", q, reply{text: m.describe(keys...)}, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
+	keys = m.existing(q.Prefix, keys)
+	q.Values = true
+	want := reply{text: m.describe(keys...)}
+	a := m.ask(history.Read, "list", q, want, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
 		rows, err := allRows(ctx, h, m.table, q)
 		return describeRows(rows...), err
 	})
@@ -187,9 +242,11 @@ func (m *model) list(q client.TableQuery, keys []string) {
 	}
 }
 
+// allRows reads all pages of a query.
 func allRows(ctx context.Context, h *client.Heap, table string, q client.TableQuery) ([]client.TableRow, error) {
 	rows, next, err := h.TableScan(ctx, table, q)
-	if q.From = next; next == "" || err != nil {
+	q.From = next
+	if next == "" || err != nil {
 		return rows, err
 	}
 	rest, err := allRows(ctx, h, table, q)
@@ -197,8 +254,14 @@ func allRows(ctx context.Context, h *client.Heap, table string, q client.TableQu
 }
 
 // count sends a request that returns the number of keys with a prefix.
-func (m *model) count(do history.Action, name, prefix string, f func(*client.Heap, context.Context, string, string) (uint64, error)) {
-	m.ask(do, name, prefix, reply{text: fmt.Sprint(len(m.existing(prefix, m.keyNames())))}, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
+func (m *model) count(
+	do history.Action,
+	name, prefix string,
+	f func(*client.Heap, context.Context, string, string) (uint64, error),
+) {
+	keys := m.existing(prefix, m.keyNames())
+	want := reply{text: fmt.Sprint(len(keys))}
+	m.ask(do, name, prefix, want, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
 		n, err := f(h, ctx, m.table, prefix)
 		return reply{text: fmt.Sprint(n)}, err
 	})
@@ -216,14 +279,23 @@ func (m *model) removePrefix() {
 func (m *model) removeKeys() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
-	done, put := make(chan error, 1), client.TxChange{Kind: client.TxPut, Table: m.table, Key: m.anyKey(), Data: decimal(1)}
-	m.servers.Go(func() { _, err := m.slow.TableRemovePrefix(ctx, m.table, m.id+"."); done <- err })
+
+	put := client.TxChange{Kind: client.TxPut, Table: m.table, Key: m.anyKey(), Data: decimal(1)}
+	done := make(chan error, 1)
+	m.servers.Go(func() {
+		_, err := m.slow.TableRemovePrefix(ctx, m.table, m.id+".")
+		done <- err
+	})
 	for i := 0; i < 8 && len(done) == 0 && wait.Sleep(ctx, longestPause/4); i++ {
 		m.sendChange(put, client.AnyVersion)
 	}
-	m.over = <-done != nil || m.over
+	if err := <-done; err != nil {
+		m.over = true
+	}
+
 	clear(m.keys)
-	m.transact(client.Transaction{Do: []client.TxChange{{Kind: client.TxRemove, Table: m.table, Key: put.Key}}}, message.Done)
+	remove := client.TxChange{Kind: client.TxRemove, Table: m.table, Key: put.Key}
+	m.transact(client.Transaction{Do: []client.TxChange{remove}}, message.Done)
 	m.verify()
 }
 
@@ -231,40 +303,52 @@ func (m *model) removeKeys() {
 func (m *model) startWatch() {
 	ctx, cancel := context.WithCancel(m.serving)
 	defer cancel()
-	defer m.watchKeys(ctx, m.slow, client.WatchOptions{Prefix: m.id + "."})()
+	await := m.watchKeys(ctx, m.slow, client.WatchOptions{Prefix: m.id + "."})
+	defer await()
+
 	for _, key := range m.keyNames() {
 		wait.Sleep(ctx, rand.N(5*longestPause))
-		kind := map[bool]client.TxKind{false: client.TxIncrement, true: client.TxRemove}[m.keys[key].exists]
+		kind := client.TxIncrement
+		if m.keys[key].exists {
+			kind = client.TxRemove
+		}
 		m.sendChange(client.TxChange{Kind: kind, Table: m.table, Key: key}, client.AnyVersion)
 	}
 }
 
-// watchKeys watches a prefix or a key. await returns when the watcher agrees with the table, after any rollback that has ended the
-// scenario. No later write can repair its copy. The watcher often stops at a position, also within a burst, and resumes there.
+// watchKeys watches a prefix or a key. The watcher often stops at a position, even within a burst of events, and resumes there.
+//
+// await returns when the watcher's copy agrees with the table. If a rollback has ended the scenario, it first waits for the end of
+// the rollback. No write follows meanwhile that could repair a wrong copy.
 func (m *model) watchKeys(ctx context.Context, h *client.Heap, o client.WatchOptions) (await func()) {
 	w := &watcher{name: fmt.Sprint("watcher of ", o), contents: map[string]string{}, last: map[string]event{}}
-	dice, resumed := m.newDice(), o
+	rng := m.newRNG()
+	resumed := o
 	m.servers.Go(func() {
 		for ok := true; ok; ok = wait.Sleep(ctx, retryPause/10) {
 			for e := range h.WatchTable(ctx, m.table, resumed) {
 				m.receive(w, event{kind: e.Kind, name: e.Row.Key, content: string(e.Row.Value), version: e.Row.Version})
-				if resumed.Resume = cmp.Or(e.Position, resumed.Resume); e.Position != "" && e.Row.Key != "" && dice.IntN(3) == 0 {
+				resumed.Resume = cmp.Or(e.Position, resumed.Resume)
+				resumable := e.Position != "" && e.Row.Key != ""
+				if resumable && rng.IntN(3) == 0 {
 					break
 				}
 			}
 		}
 	})
+
+	differs := func(x client.TableRow) bool { return w.contents[x.Key] != string(x.Value) }
 	return func() {
 		for ok := true; ok; ok = wait.Sleep(ctx, 3*retryPause) {
 			settled := !m.rolledBack(m.clock.Stamp()) || m.loading.Err() != nil
 			rows, err := allRows(ctx, m.heaps[1], m.table, client.TableQuery{Prefix: o.Prefix + o.Key, Values: true})
 			m.mu.Lock()
-			agrees := len(rows) == len(w.contents) && !slices.ContainsFunc(rows, func(x client.TableRow) bool { return w.contents[x.Key] != string(x.Value) })
+			agrees := len(rows) == len(w.contents) && !slices.ContainsFunc(rows, differs)
 			m.mu.Unlock()
 			if settled && err == nil && agrees {
 				return
 			}
 		}
-		m.find(history.Lost, "the %s never reached the state of the table", w.name)
+		m.addFinding(history.Lost, "the %s never reached the state of the table", w.name)
 	}
 }

@@ -19,36 +19,56 @@ type flag struct {
 	isSet func(context.Context, *client.Heap) (bool, error)
 }
 
-// newFlag returns a flag in a random company. Words lie before the memory of models, and are used in turn.
+// newFlag returns a flag in a random company.
 func (m *model) newFlag(ctx context.Context) flag {
 	v := m.value()
-	if m.dice.IntN(3) == 0 {
-		a := oneOf(m.dice, m.regions...) + regionSize + 8*message.Addr(m.flags.Add(1)%256)
-		return flag{func(ctx context.Context, h *client.Heap) error {
+	if m.rng.IntN(3) == 0 {
+		return m.wordFlag(v)
+	}
+	return m.keyFlag(ctx, v)
+}
+
+// wordFlag returns a flag that is set by writing v to a word. The words precede the memory of models, and are used in rotation.
+func (m *model) wordFlag(v uint64) flag {
+	a := oneOf(m.rng, m.regions...) + regionSize + 8*message.Addr(m.flags.Add(1)%256)
+	return flag{
+		set: func(ctx context.Context, h *client.Heap) error {
 			_, err := h.WriteAt(ctx, encodeWord(v), a)
 			return err
-		}, func(ctx context.Context, h *client.Heap) (bool, error) {
+		},
+		isSet: func(ctx context.Context, h *client.Heap) (bool, error) {
 			b := make([]byte, 8)
 			err := h.ReadAt(ctx, b, a)
 			return decodeWord(b) == v, err
-		}}
+		},
 	}
-	prefix, scan := fmt.Sprint(v, "."), m.dice.IntN(3) > 0
-	key := prefix + oneOf(m.dice, "", "3x", "x", "x")                      // before, between or after its neighbors
-	_ = m.putNeighbors(ctx, prefix, oneOf(m.dice, 0, 6, 6), m.cfg.Timeout) // the answers are the same without them
-	return flag{func(ctx context.Context, h *client.Heap) error {
-		_, err := h.TablePutTTL(ctx, m.object, key, decimal(v), client.AnyVersion, longTTL)
-		return err
-	}, func(ctx context.Context, h *client.Heap) (bool, error) {
-		if scan {
-			rows, err := allRows(ctx, h, m.object, client.TableQuery{Prefix: prefix})
-			return slices.ContainsFunc(rows, func(x client.TableRow) bool { return x.Key == key }), err
-		}
-		if _, err := h.TableGet(ctx, m.object, key); message.CodeOf(err) != message.Missing {
+}
+
+// keyFlag returns a flag that is set by creating a key, and read with either a scan or a get.
+func (m *model) keyFlag(ctx context.Context, v uint64) flag {
+	prefix := fmt.Sprint(v, ".")
+	scan := m.rng.IntN(3) > 0
+	key := prefix + oneOf(m.rng, "", "3x", "x", "x") // before, between or after its neighbors
+	neighbors := oneOf(m.rng, 0, 6, 6)
+	_ = m.putNeighbors(ctx, prefix, neighbors, m.cfg.Timeout) // the answers are the same without them
+
+	return flag{
+		set: func(ctx context.Context, h *client.Heap) error {
+			_, err := h.TablePutTTL(ctx, m.object, key, decimal(v), client.AnyVersion, longTTL)
+			return err
+		},
+		isSet: func(ctx context.Context, h *client.Heap) (bool, error) {
+			if scan {
+				rows, err := allRows(ctx, h, m.object, client.TableQuery{Prefix: prefix})
+				return slices.ContainsFunc(rows, func(x client.TableRow) bool { return x.Key == key }), err
+			}
+			_, err := h.TableGet(ctx, m.object, key)
+			if message.CodeOf(err) == message.Missing {
+				return false, nil
+			}
 			return true, err
-		}
-		return false, nil
-	}}
+		},
+	}
 }
 
 // writeSkew has two clients each set a flag and read that of the other. In any serial order, one of them finds it set. The second
@@ -56,32 +76,41 @@ func (m *model) newFlag(ctx context.Context) flag {
 func (m *model) writeSkew() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
-	flags, saw := [2]flag{m.newFlag(ctx), m.newFlag(ctx)}, [2]bool{}
-	turn := func(ctx context.Context, h *client.Heap, i int) (err error) {
-		if err = flags[i].set(ctx, h); err == nil {
-			saw[i], err = flags[1-i].isSet(ctx, h)
+
+	flags := [2]flag{m.newFlag(ctx), m.newFlag(ctx)}
+	var saw [2]bool // whether each client found the other's flag set
+	setAndRead := func(ctx context.Context, h *client.Heap, i int) (err error) {
+		if err := flags[i].set(ctx, h); err != nil {
+			return err
 		}
+		saw[i], err = flags[1-i].isSet(ctx, h)
 		return err
 	}
-	committing, first := make(chan struct{}), make(chan error, 1)
-	signal, delay := sync.OnceFunc(func() { close(committing) }), oneOf(m.dice, 0, 2*longestPause)
+
+	committing := make(chan struct{})
+	first := make(chan error, 1)
+	signal := sync.OnceFunc(func() { close(committing) })
+	delay := oneOf(m.rng, 0, 2*longestPause)
 	m.servers.Go(func() {
 		defer signal()
 		first <- m.slow.Atomically(ctx, func(tx *client.Tx) error {
-			err := turn(tx, m.slow, 0)
+			err := setAndRead(tx, m.slow, 0)
 			signal()
 			wait.Sleep(ctx, delay)
 			return err
 		})
 	})
+
 	<-committing
-	wait.Sleep(ctx, time.Duration(m.dice.Int64N(int64(longestPause))))
+	wait.Sleep(ctx, time.Duration(m.rng.Int64N(int64(longestPause))))
 	var second error
-	if m.dice.IntN(3) == 0 {
-		second = m.producer.Atomically(ctx, func(tx *client.Tx) error { return turn(tx, m.producer, 1) })
+	if m.rng.IntN(3) == 0 {
+		second = m.producer.Atomically(ctx, func(tx *client.Tx) error { return setAndRead(tx, m.producer, 1) })
 	} else {
-		second = turn(ctx, m.producer, 1)
+		second = setAndRead(ctx, m.producer, 1)
 	}
+
 	err := cmp.Or(<-first, second)
-	m.scenario.expect(err != nil || saw[0] || saw[1], "write skew: a transaction and another client each missed the write of the other")
+	serializable := saw[0] || saw[1]
+	m.scenario.expect(err != nil || serializable, "write skew: a transaction and another client each missed the write of the other")
 }

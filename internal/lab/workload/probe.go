@@ -10,19 +10,23 @@ import (
 	"dmalloc/message"
 )
 
-// Probe sends each kind of request of each workload once. It returns the first one of each workload that was refused, or not
-// answered before ctx ended. It ignores out_of_memory during MayFill, and too_old, which the Report judges.
+// Probe sends each kind of request of each workload once. For each workload, it returns the error of the first request that was
+// refused, or not answered before ctx ended. It ignores out_of_memory during MayFill, and too_old, which the Report checks.
 func (s *Set) Probe(ctx context.Context) error {
+	notScript := func(q *request) bool { return q.script == nil }
 	errs := make([]error, len(s.runs))
 	var all sync.WaitGroup
 	for i, r := range s.runs {
-		dice := s.newDice()
+		rng := s.newRNG()
 		all.Go(func() {
 			for _, build := range r.feature.requests {
-				if q := r.drawAnywhere(build, dice, func(q *request) bool { return q.script == nil }); q != nil {
-					if errs[i] = r.probe(ctx, q, dice); errs[i] != nil {
-						return
-					}
+				q := r.drawAnywhere(build, rng, notScript)
+				if q == nil {
+					continue
+				}
+				errs[i] = r.probe(ctx, q, rng)
+				if errs[i] != nil {
+					return
 				}
 			}
 		})
@@ -39,48 +43,60 @@ type variant struct {
 
 // sendUntried sends the variants that have never been answered, and runs the scripts that have never run.
 func (r *run) sendUntried() {
-	dice := r.newDice()
+	rng := r.newRNG()
 	for _, build := range r.feature.requests {
 		for _, overHTTP := range []bool{false, true} {
-			switch q := r.drawAnywhere(build, dice, func(q *request) bool { return !r.tried[variant{q.name, overHTTP && q.script == nil}] }); {
+			untried := func(q *request) bool {
+				return !r.tried[variant{name: q.name, overHTTP: overHTTP && q.script == nil}]
+			}
+			q := r.drawAnywhere(build, rng, untried)
+			switch {
 			case q == nil:
 			case q.script != nil:
-				r.perform(q, dice)
+				r.perform(q, rng)
 			default:
-				_, _ = r.send(q, r.newCaller(q, overHTTP, dice), dice) // it reports a failure
+				_, _ = r.send(q, r.newCaller(q, overHTTP, rng), rng) // it reports a failure
 				r.release(q)
 			}
 		}
 	}
 }
 
-// probe sends a request, which continues if ctx ends.
-func (r *run) probe(ctx context.Context, q *request, dice *rand.Rand) (err error) {
-	by, began, done := r.newCaller(q, dice.IntN(2) == 0, dice), r.clock.Stamp(), make(chan error, 1)
+// probe sends a request, and waits for its answer until ctx ends. The request itself continues after that.
+func (r *run) probe(ctx context.Context, q *request, rng *rand.Rand) (err error) {
+	by := r.newCaller(q, rng.IntN(2) == 0, rng)
+	began := r.clock.Stamp()
+	done := make(chan error, 1)
 	r.Set.requests.Go(func() {
 		defer r.release(q)
-		_, err := r.send(q, by, r.newDice())
+		_, err := r.send(q, by, r.newRNG())
 		done <- err
 	})
+
 	select {
 	case <-ctx.Done():
 		err = errors.New("no answer")
 	case err = <-done:
+		if err == nil || q.noCell {
+			return nil
+		}
+		// An HTTP request without a key may fail on an idle connection to a process that has ended.
+		staleConnection := by.heap == nil && by.key == "" && transient(err)
 		code := message.CodeOf(err)
-		once := by.heap == nil && by.key == "" && transient(err) // an idle connection may have been to a process that has ended
-		if err == nil || once || q.noCell || code == message.TooOld || code == message.OutOfMemory && r.mayBeFull(began) {
+		if staleConnection || code == message.TooOld || (code == message.OutOfMemory && r.mayBeFull(began)) {
 			return nil
 		}
 	}
 	return fmt.Errorf("%s: %s of %s (%s): %w", r.name, q.name, q.cells[0].name, by, err)
 }
 
-// drawAnywhere makes a wanted request for any cell that it applies to, and reserves its cells even if they have no room.
-func (r *run) drawAnywhere(build builder, dice *rand.Rand, wanted func(*request) bool) *request {
+// drawAnywhere builds a wanted request for any cell that it applies to, and reserves its cells even if that exceeds maxOpen.
+func (r *run) drawAnywhere(build builder, rng *rand.Rand, wanted func(*request) bool) *request {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, i := range dice.Perm(len(r.cells)) {
-		if q := build(r, r.cells[i], dice); q != nil && wanted(q) && r.admit(q, true) {
+	for _, i := range rng.Perm(len(r.cells)) {
+		q := build(r, r.cells[i], rng)
+		if q != nil && wanted(q) && r.admit(q, true) {
 			q.reserve(1)
 			return q
 		}

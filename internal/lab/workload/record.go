@@ -52,7 +52,8 @@ func (x delivery) leavesStepUndone(q *request) bool {
 
 // recordInCell adds a request to the history of its cell number i. r.mu is held.
 func (r *run) recordInCell(q *request, op history.Op, x delivery, i int) {
-	c, failed := q.cells[i], x.err != nil
+	c := q.cells[i]
+	failed := x.err != nil
 	losses := r.overlapping(c, op, history.Discard)
 	encloses := func(w *window) bool { return w.call < op.Call && op.Return < w.end }
 	if !failed && q.ttl == 0 && slices.ContainsFunc(losses, encloses) {
@@ -66,7 +67,7 @@ func (r *run) recordInCell(q *request, op history.Op, x delivery, i int) {
 	switch {
 	case failed || mayBeLost:
 		c.ops = append(c.ops, optional(op))
-	case len(losses) == 0 && q.refusals[x.reply.code] != nothing:
+	case len(losses) == 0 && q.refusals[x.reply.code] != noEffect:
 		c.add(q.completed(op, x.reply, i), x.reply.version)
 	}
 }
@@ -83,12 +84,15 @@ func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 	c.ops = append(c.ops, slices.Repeat([]history.Op{optional(op)}, n)...)
 	if op.Raced { // another attempt may still win the lock, and then releases it
 		late := optional(op)
-		late.Raced, late.Return = n == 0, op.Return+int64(r.cfg.Patience)
+		late.Raced = n == 0
+		late.Return = op.Return + int64(r.cfg.Patience)
 		c.ops = append(c.ops, late)
 	}
+
 	for _, w := range r.overlapping(c, op, history.Restore) {
 		undone := optional(op)
-		if undone.Return = min(op.Return, w.end); w.repeats == 0 {
+		undone.Return = min(op.Return, w.end)
+		if w.repeats == 0 {
 			undone.Before = w.call
 		}
 		c.ops = append(c.ops, undone)
@@ -102,8 +106,11 @@ func (r *run) addOp(c *cell, op history.Op) {
 	c.ops = append(c.ops, op)
 }
 
+// optional marks an operation as one that may or may not have taken effect.
 func optional(op history.Op) history.Op {
-	op.Unknown, op.Optional, op.Raced = true, true, false
+	op.Unknown = true
+	op.Optional = true
+	op.Raced = false
 	return op
 }
 
@@ -111,21 +118,26 @@ func optional(op history.Op) history.Op {
 func (q *request) completed(op history.Op, a reply, i int) history.Op {
 	switch q.refusals[a.code] {
 	case absent, present:
-		op.Do, op.Blind = history.Read, false
-	case unswapped:
-		op.Do, op.Blind = history.Swap, true
+		op.Do = history.Read
+		op.Blind = false
+	case mismatch:
+		op.Do = history.Swap
+		op.Blind = true
 	default:
 		op.Swapped = op.Do == history.Swap && (op.Blind || a.values[0] == op.Old)
 	}
+
 	if q.chosen && op.Swapped {
 		op.Arg = a.values[0]
 	}
 	if !op.Blind && op.Do != history.Write {
-		op.Got, op.Torn = a.values[min(i, len(a.values)-1)], a.torn
+		op.Got = a.values[min(i, len(a.values)-1)]
+		op.Torn = a.torn
 	}
 	return op
 }
 
+// add appends a completed operation to the cell's history, and remembers the value that it has shown.
 func (c *cell) add(op history.Op, version uint64) {
 	c.ops = append(c.ops, op)
 	switch {

@@ -19,12 +19,21 @@ func (r *run) expectNoLeftovers(ctx context.Context) {
 	if r.rolledBack(0) || r.lostStep.Load() {
 		return
 	}
-	ofScenario := regexp.MustCompile(`"` + regexp.QuoteMeta(r.object) + `-\d+"`)
+
 	var d *message.Directory
-	if err := r.insist(ctx, func(ctx context.Context) (err error) { d, err = r.heaps[0].Decided(ctx); return err }); err != nil {
-		r.find(history.Stuck, "cannot read the directory: %v", err)
-	} else if name := ofScenario.Find(message.JSON([]any{d.Tables, d.Jobs, d.Snapshots})); name != nil {
-		r.find(history.Unexpected, "the directory still lists %s, although its removal was acknowledged", name)
+	err := r.retry(ctx, func(ctx context.Context) (err error) {
+		d, err = r.heaps[0].Decided(ctx)
+		return err
+	})
+	if err != nil {
+		r.addFinding(history.Stuck, "cannot read the directory: %v", err)
+		return
+	}
+
+	ofScenario := regexp.MustCompile(`"` + regexp.QuoteMeta(r.object) + `-\d+"`)
+	listed := message.JSON([]any{d.Tables, d.Jobs, d.Snapshots})
+	if name := ofScenario.Find(listed); name != nil {
+		r.addFinding(history.Unexpected, "the directory still lists %s, although its removal was acknowledged", name)
 	}
 }
 
@@ -34,17 +43,20 @@ func (s *Set) Remove(ctx context.Context) (err error) {
 	defer cancel()
 	err = wait.Each(s.created, func(a message.Addr) error { return s.heaps[0].Free(ctx, a) })
 	s.created = nil // a freed address may be someone else's at the next call
-	return errors.Join(err, s.insist(ctx, func(context.Context) error { return s.removeNamed(ctx, s.heaps[0]) }))
+
+	namedErr := s.retry(ctx, func(context.Context) error { return s.removeNamed(ctx, s.heaps[0]) })
+	return errors.Join(err, namedErr)
 }
 
 // removeNamed removes the objects whose names or notes have the prefix. It succeeds only if it finds none.
 func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
-	tables, err1 := h.Tables(ctx)
-	namespaces, err2 := h.Namespaces(ctx)
-	names, err3 := h.Names(ctx)
-	modules, err4 := h.Jobs(ctx)
-	saved, err5 := h.Snapshots(ctx)
-	err := errors.Join(err1, err2, err3, err4, err5)
+	tables, tablesErr := h.Tables(ctx)
+	namespaces, namespacesErr := h.Namespaces(ctx)
+	names, namesErr := h.Names(ctx)
+	modules, modulesErr := h.Jobs(ctx)
+	saved, savedErr := h.Snapshots(ctx)
+	err := errors.Join(tablesErr, namespacesErr, namesErr, modulesErr, savedErr)
+
 	remove := func(name string, drop func(context.Context, string) error) {
 		if strings.HasPrefix(name, s.cfg.Prefix) {
 			err = errors.Join(err, fmt.Errorf("%s was still listed", name), drop(ctx, name))
@@ -65,6 +77,7 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	for _, x := range saved {
 		remove(x.Note, func(ctx context.Context, _ string) error { return h.DropSnapshot(ctx, x.ID) })
 	}
+
 	locks, _, _ := h.Locks(ctx, s.cfg.Prefix, 100) // an old format has none, and any that are missed expire
 	for _, l := range locks {
 		remove(l.Name, func(ctx context.Context, name string) error { return h.ReleaseLock(ctx, name, l.Token) })
@@ -75,11 +88,12 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 // AwaitEmpty follows Remove in a cluster that has no other users. It returns an error if an allocation has leaked. before lists
 // those that existed before Start.
 func (s *Set) AwaitEmpty(ctx context.Context, before []message.Allocation) error {
-	// A script cannot free a block that a rollback has brought back, or whose address it never got. Mallocs from runs have no key.
+	// A script cannot free a block that a rollback has brought back, or whose address it never received. An unanswered malloc
+	// from a preallocated run also leaks, because it has no idempotency key.
 	if s.rolledBack(0) || s.lostStep.Load() || s.settings.Runs > 0 {
 		return nil
 	}
-	return s.insist(ctx, func(ctx context.Context) error {
+	return s.retry(ctx, func(ctx context.Context) error {
 		left, err := s.heaps[0].Table(ctx, 0, len(before)+5)
 		left = slices.DeleteFunc(left, func(a message.Allocation) bool {
 			return slices.ContainsFunc(before, func(b message.Allocation) bool { return a.Address == b.Address })

@@ -11,15 +11,15 @@ import (
 // Counts says what a workload has done.
 type Counts struct {
 	Go, HTTP int // answered requests, by kind of client
-	Changes  int // of them, those that changed a cell
+	Changes  int // answered requests that changed a cell
 	Retries  int // attempts after the first
 	Repeats  int // answered requests that were sent again, and answered again
-	Events   int // that watchers received
+	Events   int // events that watchers received
 
 	TimedOut int // attempts at a change that ended at their deadline
 	Canceled int // attempts at a change that their client canceled
-	Waiters  int // of both, those that were waiting for a lock
-	Denied   int // failed changes that were held to their claim that nothing was changed
+	Waiters  int // timed-out or canceled attempts that were waiting for a lock
+	Denied   int // failed changes whose claim that nothing was changed is checked
 }
 
 // Add adds other to c.
@@ -40,7 +40,8 @@ func (c *Counts) Add(other Counts) {
 type Result struct {
 	Name string
 	Counts
-	Tally map[string]int // answers by the name of the request, followed by ": " and the code if it was refused, and notable events
+	// Tally counts notable events, and answers by the name of the request. A refusal adds ": " and its code to the name.
+	Tally map[string]int
 
 	findings  []history.Finding
 	histories map[string][]history.Op // by cell
@@ -57,12 +58,14 @@ func (r *run) tally(what string, n int) {
 	r.tallies[what] += n
 }
 
+// report ends all open windows, and collects the results of all workloads.
 func (s *Set) report() (all Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.windows {
 		s.end(w)
 	}
+
 	for _, r := range s.runs {
 		x := Result{
 			Name:      r.name,
@@ -76,15 +79,21 @@ func (s *Set) report() (all Report) {
 			x.histories[c.name] = slices.Clone(c.ops)
 			x.denied[c.name] = slices.Clone(c.denied)
 		}
-		if r.slowdown <= 1 && (x.Go == 0 || x.HTTP == 0 && s.cfg.URLs != nil || x.Changes == 0) {
-			x.findings = append(x.findings, history.Finding{Check: history.Idle, Text: "the run proves nothing, because a kind of client got no answer, or nothing was changed"})
+
+		httpUnanswered := x.HTTP == 0 && s.cfg.URLs != nil
+		idle := x.Go == 0 || httpUnanswered || x.Changes == 0
+		if idle && r.slowdown <= 1 { // an expensive workload may send too few requests
+			x.findings = append(x.findings, history.Finding{
+				Check: history.Idle,
+				Text:  "the run proves nothing, because a kind of client got no answer, or nothing was changed",
+			})
 		}
 		all = append(all, x)
 	}
 	return all
 }
 
-// Check checks the histories (WORKLOAD1), and returns all that is wrong.
+// Check checks the histories (WORKLOAD1), and returns all findings.
 func (x *Result) Check() []history.Finding {
 	found := slices.Clone(x.findings)
 	for name, ops := range x.histories {
@@ -107,6 +116,7 @@ func (r *run) begin() int64 {
 	return now
 }
 
+// recorded tells Settle that the request that began at a time is in the histories.
 func (r *run) recorded(began int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,22 +139,30 @@ func (s *Set) Settle(ctx context.Context) {
 			}
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.windows = slices.DeleteFunc(s.windows, func(w *window) bool { return w.end < int64(s.Now()-2*longestRepeat-w.skew) })
+	s.windows = slices.DeleteFunc(s.windows, func(w *window) bool {
+		oldestNeeded := s.Now() - 2*longestRepeat - w.skew
+		return w.end < int64(oldestNeeded)
+	})
 }
 
-// compact shortens the history of a cell, and returns the calls that are to be checked in exchange.
+// compact shortens the history of a cell. It returns the calls that it has removed, which the caller must check.
 func (r *run) compact(c *cell) (settled, denied []history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
+	// Keep everything from the start of the oldest request or window that has yet to be recorded.
 	before := slices.Min(append([]int64{r.clock.Stamp()}, r.pending...))
 	for _, w := range r.windows {
 		if _, ok := w.ops[c]; ok && w.end == history.Forever {
 			before = min(before, w.call)
 		}
 	}
-	if settled, c.ops = history.Compact(c.ops, before); len(r.findings) >= maxFindings {
+
+	settled, c.ops = history.Compact(c.ops, before)
+	if len(r.findings) >= maxFindings {
 		return nil, nil
 	}
 	return settled, slices.Clone(c.denied)

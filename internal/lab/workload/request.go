@@ -34,12 +34,12 @@ type request struct {
 	refusals map[message.Code]meaning
 
 	shows  uint64 // if not 0, the value that its success shows its cell to hold
-	chosen bool   // the cluster chooses the value that it writes, and the reply has it
-	noCell bool   // it neither reads nor changes its cell. It is sent once, and may fail
+	chosen bool   // the cluster chooses the value that it writes, and the reply has that value
+	noCell bool   // it neither reads nor changes its cell; it is sent once, and may fail
 	noKey  bool   // it takes no idempotency key
-	step   bool   // of a script, which needs its outcome
-	exempt bool   // from maxOpen, because it uses too many cells to find room in all
-	waits  bool   // for a lock
+	step   bool   // it is a step of a script, which needs its outcome
+	exempt bool   // maxOpen does not apply, because it uses so many cells that one is always busy
+	waits  bool   // it waits for a lock
 	upload bool   // it stores chunks, and fails with Conflict if a restore or a recovery may have removed some
 
 	key      string // its idempotency key over HTTP; "" for a new one
@@ -61,13 +61,13 @@ type request struct {
 type meaning int
 
 const (
-	nothing   meaning = iota + 1 // but that the request had no effect
-	absent                       // the cell held 0
-	present                      // the cell held the value in the reply
-	unswapped                    // the cell did not hold op.Old
+	noEffect meaning = iota + 1 // the request had no effect, and nothing more is known
+	absent                      // the cell held 0
+	present                     // the cell held the value in the reply
+	mismatch                    // the cell did not hold op.Old
 )
 
-// reply is an answer. Both kinds of clients give the same.
+// reply is the answer to a request. It is the same through both kinds of clients.
 type reply struct {
 	code    message.Code
 	values  [3]uint64 // by cell
@@ -82,7 +82,7 @@ func acknowledged[T any](_ T, err error) (reply, error) { return reply{}, err }
 
 func (q *request) changes() bool { return q.op.Do != history.Read && !q.noCell }
 
-// abandonable omits requests whose unknown outcome would explain almost any history.
+// abandonable reports whether a client may abandon q. It excludes requests whose unknown outcome would explain almost any history.
 func (q *request) abandonable() bool {
 	return !q.exempt && !q.chosen && q.cells[0].kind != nameCell
 }
@@ -104,9 +104,12 @@ func (q *request) retriedBy(by caller) bool {
 // needsNoSpace reports whether q must succeed on a full heap, because it deletes something or replaces an existing key's number.
 func (q *request) needsNoSpace() bool {
 	h := q.viaHTTP
-	return strings.HasPrefix(h.route, "DELETE ") && h.then == nil || strings.HasPrefix(h.route, "PUT /v1/tables/") && h.header[0] == "If-Match"
+	deletes := strings.HasPrefix(h.route, "DELETE ") && h.then == nil
+	overwrites := strings.HasPrefix(h.route, "PUT /v1/tables/") && h.header[0] == "If-Match"
+	return deletes || overwrites
 }
 
+// reserve adds n to the number of requests in progress on each of q's cells. Set.mu is held.
 func (q *request) reserve(n int) {
 	for _, c := range q.cells {
 		c.open += n
@@ -124,12 +127,14 @@ type caller struct {
 
 // attempt describes the next attempt.
 func (c caller) attempt() (a client.Attempt) {
-	switch a.Timed = c.first != nil; {
-	case !a.Timed:
-	case c.first.IsZero():
+	if c.first == nil {
+		return a
+	}
+	a.Timed = true
+	if c.first.IsZero() {
 		*c.first = time.Now()
-	default:
-		a.Age = time.Since(*c.first) + 1
+	} else {
+		a.Age = time.Since(*c.first) + 1 // only the first attempt has the age 0
 	}
 	return a
 }
@@ -149,14 +154,20 @@ func (c caller) String() string {
 }
 
 // newCaller returns an HTTP client or a random Go client for a request.
-func (r *run) newCaller(q *request, overHTTP bool, dice *rand.Rand) (by caller) {
-	if q.viaGo != nil && (!overHTTP || r.cfg.URLs == nil || q.viaHTTP.route == "") {
-		by.heap = r.heaps[dice.IntN(len(r.heaps))]
+func (r *run) newCaller(q *request, overHTTP bool, rng *rand.Rand) (by caller) {
+	canUseHTTP := r.cfg.URLs != nil && q.viaHTTP.route != ""
+	if q.viaGo != nil && (!overHTTP || !canUseHTTP) {
+		by.heap = r.heaps[rng.IntN(len(r.heaps))]
 	}
-	noKey := q.noKey || q.once || r.clusterFormat.Load() < message.DedupFormat || r.settings.Signed && q.cells[0].kind == registerCell
+	if !r.takesKey(q) {
+		return by
+	}
+
 	// The Go client deduplicates its own retries, so most programs use no key with it.
-	if q.changes() && !noKey && (by.heap == nil || q.step || dice.IntN(2) == 0) {
-		if by.key = crand.Text(); dice.IntN(2) == 0 {
+	needsKey := by.heap == nil || q.step
+	if needsKey || rng.IntN(2) == 0 {
+		by.key = crand.Text()
+		if rng.IntN(2) == 0 {
 			by.first = new(time.Time)
 		}
 		if by.heap == nil && q.key != "" {
@@ -166,26 +177,39 @@ func (r *run) newCaller(q *request, overHTTP bool, dice *rand.Rand) (by caller) 
 	return by
 }
 
+// takesKey reports whether a request may have an idempotency key.
+func (r *run) takesKey(q *request) bool {
+	if q.noKey || q.once || r.clusterFormat.Load() < message.DedupFormat {
+		return false
+	}
+	signedRegister := r.settings.Signed && q.cells[0].kind == registerCell
+	return q.changes() && !signedRegister
+}
+
 // perform sends a reserved request through a random client, or runs its script.
-func (r *run) perform(q *request, dice *rand.Rand) {
+func (r *run) perform(q *request, rng *rand.Rand) {
 	defer r.release(q)
 	if q.script != nil {
-		defer r.recorded(r.begin())
-		q.script(dice)
+		began := r.begin()
+		defer r.recorded(began)
+		q.script(rng)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.tried[variant{name: q.name}] = true
 		return
 	}
-	by := r.newCaller(q, dice.IntN(2) == 0, dice)
-	if q.viaGo != nil && q.op.Arg != 0 && dice.IntN(4) == 0 {
+
+	by := r.newCaller(q, rng.IntN(2) == 0, rng)
+	if q.viaGo != nil && q.op.Arg != 0 && rng.IntN(4) == 0 {
 		by = caller{heap: r.producer}
-	} else if q.cancelable() && dice.IntN(10) == 0 {
-		by = caller{heap: r.slow, haste: haste{limit: 1 + rand.N(longestPause/4<<dice.IntN(5)), cancels: true}}
+	} else if q.cancelable() && rng.IntN(10) == 0 {
+		longest := longestPause / 4 << rng.IntN(5)
+		by = caller{heap: r.slow, haste: haste{limit: 1 + rand.N(longest), cancels: true}}
 	}
-	_, _ = r.sendAndRepeat(q, by, dice) // it reports a failure
+	_, _ = r.sendAndRepeat(q, by, rng) // it reports a failure
 }
 
+// release ends the reservation of a request's cells.
 func (r *run) release(q *request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -193,45 +217,48 @@ func (r *run) release(q *request) {
 }
 
 // do sends a step of a script through a random client.
-func (r *run) do(q *request, dice *rand.Rand) (reply, error) {
+func (r *run) do(q *request, rng *rand.Rand) (reply, error) {
 	step := *q // earlier repeats may be reading q
 	step.step = true
-	return r.sendAndRepeat(&step, r.newCaller(&step, dice.IntN(2) == 0, dice), dice)
+	return r.sendAndRepeat(&step, r.newCaller(&step, rng.IntN(2) == 0, rng), rng)
 }
 
 // sendAndRepeat sends a request, and may repeat it later.
-func (r *run) sendAndRepeat(q *request, by caller, dice *rand.Rand) (reply, error) {
-	if q.slow && q.viaGo != nil && dice.IntN(2) == 0 {
+func (r *run) sendAndRepeat(q *request, by caller, rng *rand.Rand) (reply, error) {
+	if q.slow && q.viaGo != nil && rng.IntN(2) == 0 {
 		by = caller{heap: r.slow}
 	}
-	hasty := r.hurries.Load() > 0 || dice.IntN(3) == 0
+	hasty := r.hurries.Load() > 0 || rng.IntN(3) == 0
 	if hasty && !by.hurried() {
-		by = r.hurry(q, by, dice)
+		by = r.hurry(q, by, rng)
 	}
 
 	began := r.clock.Stamp()
-	a, err := r.send(q, by, dice)
+	a, err := r.send(q, by, rng)
 	if q.needsOutcome() && errors.As(err, new(givenUpError)) { // if the claim is false, the script sees two effects
-		by, began = by.anew(), r.clock.Stamp()
-		a, err = r.send(q, by, dice)
+		by = by.anew()
+		began = r.clock.Stamp()
+		a, err = r.send(q, by, rng)
 	}
 
 	if err == nil && by.key != "" {
 		by.haste = haste{}
-		r.Set.requests.Go(func() { r.repeatLater(q, by, began, a, r.newDice()) })
+		r.Set.requests.Go(func() { r.repeatLater(q, by, began, a, r.newRNG()) })
 	}
 	return a, err
 }
 
-func (r *run) repeatLater(q *request, by caller, began int64, first reply, dice *rand.Rand) {
-	for r.loading.Err() == nil && dice.IntN(5) < 3 {
+// repeatLater repeats an answered request a random number of times, after random delays.
+func (r *run) repeatLater(q *request, by caller, began int64, first reply, rng *rand.Rand) {
+	for r.loading.Err() == nil && rng.IntN(5) < 3 {
 		longest := time.Second
-		if dice.IntN(4) == 0 {
+		if rng.IntN(4) == 0 {
 			longest = r.cfg.Later // Finish cuts it short
 		}
 		// The logarithm of the delay is uniform, from 10 ms on.
-		wait.Sleep(r.delaying, time.Duration(math.Pow(longest.Seconds()*100, dice.Float64())*float64(10*time.Millisecond)))
-		r.repeat(q, by, began, first, dice)
+		factor := math.Pow(longest.Seconds()*100, rng.Float64())
+		wait.Sleep(r.delaying, time.Duration(factor*float64(10*time.Millisecond)))
+		r.repeat(q, by, began, first, rng)
 	}
 }
 
@@ -241,13 +268,14 @@ type givenUpError struct{ error }
 func (e givenUpError) Unwrap() error { return e.error }
 
 // send makes attempts until the request is answered or cannot be retried, and records it.
-func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
+func (r *run) send(q *request, by caller, rng *rand.Rand) (reply, error) {
 	op := q.op
-	op.Call, op.Via = r.begin(), fmt.Sprintf("%s, %s", q.name, by)
+	op.Call = r.begin()
+	op.Via = fmt.Sprintf("%s, %s", q.name, by)
 	defer r.recorded(op.Call)
 	earlier := r.newestOf(q.cells[0])
 
-	x := r.deliver(q, by, op.Call, dice)
+	x := r.deliver(q, by, op.Call, rng)
 	op.Return = r.clock.Stamp()
 
 	switch {
@@ -271,7 +299,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	return x.reply, x.err
 }
 
-// delivery is what has come of all attempts at a request.
+// delivery is the result of all attempts at a request.
 type delivery struct {
 	reply    reply
 	err      error
@@ -280,15 +308,15 @@ type delivery struct {
 }
 
 // deliver makes the attempts at a request that began at a stamp.
-func (r *run) deliver(q *request, by caller, began int64, dice *rand.Rand) (x delivery) {
+func (r *run) deliver(q *request, by caller, began int64, rng *rand.Rand) (x delivery) {
 	ctx, cancel := r.lifetime(q)
 	defer cancel()
 	usual := max(r.cfg.Timeout, q.viaHTTP.timeout)
-	timeout, ignore := r.planFirstAttempt(q, by, usual, dice)
+	timeout, ignore := r.planFirstAttempt(q, by, usual, rng)
 	deadline := time.Now().Add(timeout)
 
-	twin := r.sendTwin(ctx, q, by, dice)
-	x.reply, x.err = r.attempt(ctx, q, by, timeout, dice)
+	twin := r.sendTwin(ctx, q, by, rng)
+	x.reply, x.err = r.attempt(ctx, q, by, timeout, rng)
 	x.attempts = attempts{x.err}
 	x.overdue = !time.Now().Before(deadline)
 
@@ -305,7 +333,7 @@ func (r *run) deliver(q *request, by caller, began int64, dice *rand.Rand) (x de
 		if n := len(x.attempts); n > 1 {
 			wait.Sleep(ctx, retryPause*time.Duration(min(n-1, 5)))
 		}
-		x.reply, x.err = r.attempt(ctx, q, by, max(timeout, usual), dice)
+		x.reply, x.err = r.attempt(ctx, q, by, max(timeout, usual), rng)
 		x.attempts = append(x.attempts, x.err)
 		ignore = false
 	}
@@ -315,24 +343,30 @@ func (r *run) deliver(q *request, by caller, began int64, dice *rand.Rand) (x de
 		x.attempts = slices.Insert(x.attempts, 0, other.err)
 		bothAnswered := x.err == nil && other.err == nil
 		if bothAnswered && other.reply != x.reply && !r.forgotten(q, began) {
-			r.find(history.Repeated, "%s of %s (%s) was sent twice at once, and returned both %+v and %+v", q.name, q.cells[0].name, by, x.reply, other.reply)
+			r.addFinding(history.Repeated, "%s of %s (%s) was sent twice at once, and returned both %+v and %+v",
+				q.name, q.cells[0].name, by, x.reply, other.reply)
 		}
 	}
 	return x
 }
 
 // planFirstAttempt chooses the timeout of the first attempt, and whether its reply is ignored.
-func (r *run) planFirstAttempt(q *request, by caller, usual time.Duration, dice *rand.Rand) (timeout time.Duration, ignore bool) {
+func (r *run) planFirstAttempt(
+	q *request,
+	by caller,
+	usual time.Duration,
+	rng *rand.Rand,
+) (timeout time.Duration, ignore bool) {
 	mayRace := by.key != "" && !by.hurried()
 	switch {
-	case by.heap == r.slow && q.changes() && !by.hurried() && dice.IntN(4) == 0:
-		return time.Duration(1 + dice.Int64N(int64(300*time.Millisecond))), false
+	case by.heap == r.slow && q.changes() && !by.hurried() && rng.IntN(4) == 0:
+		return upTo(rng, 300*time.Millisecond), false
 	case !q.retriedBy(by) && by.heap != nil, by.heap == r.slow:
 		return r.cfg.Patience / 2, false
-	case mayRace && dice.IntN(8) == 0: // the retry may overtake this attempt
-		return time.Duration(1 + dice.Int64N(int64(2*time.Millisecond))), false
+	case mayRace && rng.IntN(8) == 0: // the retry may overtake this attempt
+		return upTo(rng, 2*time.Millisecond), false
 	}
-	return usual, mayRace && dice.IntN(8) == 0
+	return usual, mayRace && rng.IntN(8) == 0
 }
 
 // judgeFailure reports the error of a request unless a fault, or the caller's impatience, explains it.
@@ -342,27 +376,30 @@ func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 	retries := q.retriedBy(by)
 
 	switch {
-	case q.unrecorded && r.rolledBack(op.Call) && code != message.Internal:
-	case q.noCell && code != message.Internal:
-	case errors.As(err, new(givenUpError)):
+	case q.unrecorded && r.rolledBack(op.Call) && code != message.Internal: // a rollback has ended its script
+	case q.noCell && code != message.Internal: // it may fail
+	case errors.As(err, new(givenUpError)): // its caller was impatient
 	case transient(err):
 		if retries {
 			previous := x.attempts[max(0, len(x.attempts)-2)]
-			r.find(history.Stuck, "%s was not answered although the faults are over: %v; before that: %v", what, err, previous)
+			r.addFinding(history.Stuck, "%s was not answered although the faults are over: %v; before that: %v",
+				what, err, previous)
 		}
 	case code == message.OutOfMemory && !r.mayBeFull(op.Call):
-		r.find(history.Defect, "%s was refused although the heap has free space: %v", what, err)
+		r.addFinding(history.Defect, "%s was refused although the heap has free space: %v", what, err)
 	case code == message.OutOfMemory && q.needsNoSpace() && !message.IsDiskFull(err):
-		r.find(history.Defect, "%s was refused although it needs no space: %v", what, err)
+		r.addFinding(history.Defect, "%s was refused although it needs no space: %v", what, err)
 	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
-		r.find(history.Defect, "%s was refused although locks have a reserve: %v", what, err)
-	case hindered(code) && !retries && x.overdue:
-	case code == message.OutOfMemory:
-	case code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op)):
+		r.addFinding(history.Defect, "%s was refused although locks have a reserve: %v", what, err)
+	case hindered(code) && !retries && x.overdue: // it ran out of time while other transactions blocked it
+	case code == message.OutOfMemory: // the heap may be full
+	case code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op)): // its stored outcome may be lost
 	case r.evicted(err):
-	case code == message.Conflict && q.upload && r.forgotten(q, op.Call): // see "Commands of many steps" in docs/design/snapshots.md
+	case code == message.Conflict && q.upload && r.forgotten(q, op.Call):
+		// See "Commands of many steps" in docs/design/snapshots.md.
 	default:
-		r.find(history.Defect, "%s failed with %s after %.1f s, which no fault explains: %v", what, code, time.Duration(op.Return-op.Call).Seconds(), err)
+		r.addFinding(history.Defect, "%s failed with %s after %.1f s, which no fault explains: %v",
+			what, code, time.Duration(op.Return-op.Call).Seconds(), err)
 	}
 }
 
@@ -378,35 +415,45 @@ func (r *run) lifetime(q *request) (context.Context, context.CancelFunc) {
 	defer r.mu.Unlock()
 	ctx, cancel := context.WithCancel(r.serving)
 	stop := context.AfterFunc(r.era, cancel)
-	return ctx, func() { stop(); cancel() }
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // sendTwin sometimes begins an attempt that races with the first one, and otherwise returns nil. Only atomic requests promise equal
 // answers to both.
-func (r *run) sendTwin(ctx context.Context, q *request, by caller, dice *rand.Rand) <-chan delivery {
+func (r *run) sendTwin(ctx context.Context, q *request, by caller, rng *rand.Rand) <-chan delivery {
 	mayRace := by.key != "" && by.first == nil && !by.hurried()
-	if !mayRace || q.extraEffects > 0 || q.slow || dice.IntN(8) > 0 {
+	if !mayRace || q.extraEffects > 0 || q.slow || rng.IntN(8) > 0 {
 		return nil
 	}
 	result := make(chan delivery, 1)
 	r.Set.requests.Go(func() {
-		a, err := r.attempt(ctx, q, by, r.cfg.Timeout, r.newDice())
+		a, err := r.attempt(ctx, q, by, r.cfg.Timeout, r.newRNG())
 		result <- delivery{reply: a, err: err}
 	})
 	return result
 }
 
 // attempt sends a request once. A refusal that is an answer is in the reply, and not an error.
-func (r *run) attempt(ctx context.Context, q *request, by caller, timeout time.Duration, dice *rand.Rand) (a reply, err error) {
+func (r *run) attempt(
+	ctx context.Context,
+	q *request,
+	by caller,
+	timeout time.Duration,
+	rng *rand.Rand,
+) (a reply, err error) {
 	began := time.Now()
 	ctx, cancel := by.attemptContext(ctx, timeout)
 	defer cancel()
 
 	switch {
 	case by.heap == nil:
-		a, err = r.call(ctx, q.viaHTTP, by, dice)
+		a, err = r.call(ctx, q.viaHTTP, by, rng)
 	case by.key != "":
-		a, err = q.viaGo(ctx, by.heap.IdempotentAttempt(message.ClientID([]byte(by.key)), by.attempt()))
+		h := by.heap.IdempotentAttempt(message.ClientID([]byte(by.key)), by.attempt())
+		a, err = q.viaGo(ctx, h)
 	default:
 		a, err = q.viaGo(ctx, by.heap)
 	}
@@ -422,7 +469,7 @@ func (r *run) attempt(ctx context.Context, q *request, by caller, timeout time.D
 	case q.refusals[code] != 0 && !batch:
 		return reply{code: code}, nil
 	case err == nil && q.shows != 0:
-		return one(q.shows), nil
+		return valueReply(q.shows), nil
 	}
 	return a, err
 }
@@ -461,10 +508,11 @@ func (r *run) count(q *request, by caller, a reply, attempts int) {
 	}
 }
 
-// repeat sends an answered request again (WORKLOAD2). It is not recorded, so any effect that it has breaks WORKLOAD1.
-func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand.Rand) {
+// repeat sends an answered request again (WORKLOAD2). It is not recorded, so any effect that it has violates WORKLOAD1.
+func (r *run) repeat(q *request, by caller, began int64, first reply, rng *rand.Rand) {
 	ctx, cancel := r.lifetime(q)
 	defer cancel()
+
 	since := began
 	if q.lookedUp {
 		since = r.clock.Stamp()
@@ -472,19 +520,23 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand
 	if r.forgotten(q, since) || r.Now()-time.Duration(began) > longestRepeat {
 		return
 	}
+
 	if by.heap != nil {
-		by.heap = r.heaps[dice.IntN(len(r.heaps))]
+		by.heap = r.heaps[rng.IntN(len(r.heaps))]
 	}
 	op := q.op
-	op.Call, op.Via = r.begin(), fmt.Sprintf("%s repeated, %s", q.name, by)
+	op.Call = r.begin()
+	op.Via = fmt.Sprintf("%s repeated, %s", q.name, by)
 	defer r.recorded(op.Call)
-	again, err := r.attempt(ctx, q, by, r.cfg.Timeout, dice)
+	again, err := r.attempt(ctx, q, by, r.cfg.Timeout, rng)
+
 	switch {
-	case r.forgotten(q, since): // meanwhile, so it may have been taken for a new request
+	case r.forgotten(q, since): // the outcome was lost meanwhile, so the repeat may have been executed as a new request
 		r.record(q, op, delivery{err: message.Errorf(message.Retry, "the outcome is unknown")})
-	case transient(err), r.evicted(err), message.CodeOf(err) == message.TooOld && r.forgotten(q, began):
+	case transient(err), r.evicted(err): // no answer
+	case message.CodeOf(err) == message.TooOld && r.forgotten(q, began): // correctly refused
 	case err != nil || again != first:
-		r.find(history.Repeated, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
+		r.addFinding(history.Repeated, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
 			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)
 	default:
 		r.mu.Lock()

@@ -15,29 +15,34 @@ import (
 	"dmalloc/message"
 )
 
-// The number of a rowsCell decides which half of its keys exist, and is in the value of each. Only transactions change them. So
-// a listing, count, export or snapshot that is not from one instant shows rows that belong to no number.
+// A rowsCell is a set of keys. Its number decides which half of them exist, and is also in the value of each. Only transactions
+// change the keys, so a listing, count, export or snapshot that is not from one instant shows rows that match no number.
 
+// largestRow limits the letters in the value of a row.
 const largestRow = 200
 
 type row struct{ key, value string }
 
-// makeRows creates a cell for each number of keys. The home of a transaction may have no key of a small one.
+// makeRows returns a setup that creates one cell for each given number of keys. With a small cell, the home of a transaction may
+// store none of its keys.
 func makeRows(keys ...int) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
 		for i, c := range r.addCells(rowsCell, "r", len(keys)) {
-			c.size, c.roams = keys[i], true
+			c.size = keys[i]
+			c.roams = true
 		}
 		return makeTable(ctx, r.heaps[0], r.object, "text", "text")
 	}
 }
 
+// key returns the name of the cell's key number i.
 func (c *cell) key(i int) string { return fmt.Sprintf("%s-%02d", c.name, i) }
 
 // rows returns the rows that stand for a number, in order.
 func (c *cell) rows(v uint64) (all []row) {
 	value := string(padded(v, largestRow))
-	for i, rank := range rand.New(rand.NewPCG(v, 0)).Perm(c.size) {
+	ranks := rand.New(rand.NewPCG(v, 0)).Perm(c.size)
+	for i, rank := range ranks {
 		if v != 0 && rank < c.size/2 {
 			all = append(all, row{c.key(i), value})
 		}
@@ -45,17 +50,19 @@ func (c *cell) rows(v uint64) (all []row) {
 	return all
 }
 
-// numberOf is the inverse of model.
+// numberOf returns the number v for which model(v) equals found. The reply is torn if there is none.
 func numberOf(found []row, model func(uint64) []row) (a reply) {
 	if len(found) == 0 {
 		return a
 	}
-	if a = unpadded([]byte(found[0].value), largestRow); !slices.Equal(found, model(a.values[0])) {
+	a = unpadded([]byte(found[0].value), largestRow)
+	if !slices.Equal(found, model(a.values[0])) {
 		a.torn = fmt.Sprintf("%d rows, %.12s", len(found), found[:min(len(found), 8)])
 	}
 	return a
 }
 
+// plainRows converts listed rows, and removes the quotes from their values.
 func plainRows(listed ...client.TableRow) (all []row) {
 	for _, x := range listed {
 		all = append(all, row{x.Key, strings.Trim(string(x.Value), `"`)})
@@ -63,10 +70,15 @@ func plainRows(listed ...client.TableRow) (all []row) {
 	return all
 }
 
-// pagedRows reads the rows of a cell as two adjoining ranges, in pages. cut chooses the border and the size of a page.
+// pagedRows reads the rows of a cell as two adjacent ranges, in pages. cut chooses their boundary and the size of a page.
 func (r *run) pagedRows(ctx context.Context, h *client.Heap, c *cell, cut int) (all []row, err error) {
-	for _, q := range []client.TableQuery{{From: c.name, End: c.key(cut)}, {Prefix: c.name, From: c.key(cut)}} {
-		q.Values, q.Limit = true, c.size/4+cut%3
+	queries := []client.TableQuery{
+		{From: c.name, End: c.key(cut)},
+		{Prefix: c.name, From: c.key(cut)},
+	}
+	for _, q := range queries {
+		q.Values = true
+		q.Limit = c.size/4 + cut%3
 		for x, err := range h.TableRows(ctx, r.object, q) {
 			if err != nil {
 				return nil, err
@@ -81,11 +93,24 @@ func (r *run) pagedRows(ctx context.Context, h *client.Heap, c *cell, cut int) (
 func inconclusive() reply { return reply{code: message.Taken} }
 
 // readRows makes a read of many keys. Missing means that the table has been dropped.
-func readRows(c *cell, name string, viaHTTP httpRequest, viaGo func(context.Context, *client.Heap) (reply, error)) *request {
-	return &request{name: name, cells: []*cell{c}, op: history.Op{Do: history.Read}, slow: true, viaHTTP: viaHTTP, viaGo: viaGo,
-		refusals: map[message.Code]meaning{message.Missing: absent, message.Taken: nothing}}
+func readRows(
+	c *cell,
+	name string,
+	viaHTTP httpRequest,
+	viaGo func(context.Context, *client.Heap) (reply, error),
+) *request {
+	return &request{
+		name:     name,
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Read},
+		slow:     true,
+		viaHTTP:  viaHTTP,
+		viaGo:    viaGo,
+		refusals: map[message.Code]meaning{message.Missing: absent, message.Taken: noEffect},
+	}
 }
 
+// listRows reads a cell in one page. If there are more pages, the answer is inconclusive.
 func listRows(r *run, c *cell, _ *rand.Rand) *request {
 	page := func(rows []client.TableRow, more bool) reply {
 		if more {
@@ -93,12 +118,14 @@ func listRows(r *run, c *cell, _ *rand.Rand) *request {
 		}
 		return numberOf(plainRows(rows...), c.rows)
 	}
-	return readRows(c, "listing",
-		to("GET /v1/tables/%s?values=true&prefix=%s", r.object, c.name).reading(func(x *response) reply { return page(x.Keys, x.Next != "") }),
-		func(ctx context.Context, h *client.Heap) (reply, error) {
-			rows, next, err := h.TableScan(ctx, r.object, client.TableQuery{Prefix: c.name, Values: true})
-			return page(rows, next != ""), err
-		})
+
+	viaHTTP := newHTTP("GET /v1/tables/%s?values=true&prefix=%s", r.object, c.name).
+		withParser(func(x *response) reply { return page(x.Keys, x.Next != "") })
+	viaGo := func(ctx context.Context, h *client.Heap) (reply, error) {
+		rows, next, err := h.TableScan(ctx, r.object, client.TableQuery{Prefix: c.name, Values: true})
+		return page(rows, next != ""), err
+	}
+	return readRows(c, "listing", viaHTTP, viaGo)
 }
 
 // countRows counts the keys that begin with a cell's name. A keyCell has one.
@@ -107,19 +134,22 @@ func countRows(r *run, c *cell, _ *rand.Rand) *request {
 		switch int(n) {
 		case 0:
 			return reply{}
-		case max(1, c.size/2):
+		case max(1, c.size/2): // correct for every number but 0
 			return inconclusive()
 		}
 		return reply{torn: fmt.Sprintf("%d rows instead of %d", n, max(1, c.size/2))}
 	}
-	return readRows(c, "count",
-		to("GET /v1/tables/%s?count=true&prefix=%s", r.object, c.name).reading(func(x *response) reply { return counted(uint64(x.Count)) }),
-		func(ctx context.Context, h *client.Heap) (reply, error) {
-			n, err := h.TableCount(ctx, r.object, c.name)
-			return counted(n), err
-		})
+
+	viaHTTP := newHTTP("GET /v1/tables/%s?count=true&prefix=%s", r.object, c.name).
+		withParser(func(x *response) reply { return counted(uint64(x.Count)) })
+	viaGo := func(ctx context.Context, h *client.Heap) (reply, error) {
+		n, err := h.TableCount(ctx, r.object, c.name)
+		return counted(n), err
+	}
+	return readRows(c, "count", viaHTTP, viaGo)
 }
 
+// exportRows exports the whole table as CSV, and picks out the cell's rows.
 func exportRows(r *run, c *cell, _ *rand.Rand) *request {
 	exported := func(file []byte) reply {
 		lines, err := csv.NewReader(bytes.NewReader(file)).ReadAll()
@@ -134,42 +164,51 @@ func exportRows(r *run, c *cell, _ *rand.Rand) *request {
 		}
 		return numberOf(rows, c.rows)
 	}
-	return readRows(c, "export", to("GET /v1/export/%s", r.object).reading(func(x *response) reply { return exported(x.body) }),
-		func(ctx context.Context, h *client.Heap) (reply, error) {
-			var file bytes.Buffer
-			_, err := h.ExportTable(ctx, r.object, &file, client.ExportOptions{})
-			return exported(file.Bytes()), err
-		})
+
+	viaHTTP := newHTTP("GET /v1/export/%s", r.object).withParser(func(x *response) reply { return exported(x.body) })
+	viaGo := func(ctx context.Context, h *client.Heap) (reply, error) {
+		var file bytes.Buffer
+		_, err := h.ExportTable(ctx, r.object, &file, client.ExportOptions{})
+		return exported(file.Bytes()), err
+	}
+	return readRows(c, "export", viaHTTP, viaGo)
 }
 
+// writeRows gives a cell a new number in one transaction, which puts the rows of that number and removes all others.
 func writeRows(r *run, c *cell, _ *rand.Rand) *request {
 	var t client.Transaction
 	v := r.value()
-	for i, rows := 0, c.rows(v); i < c.size; i++ {
+	rows := c.rows(v)
+	for i := range c.size {
 		change := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: c.key(i)}
 		if len(rows) > 0 && rows[0].key == change.Key {
-			change.Kind, change.Data, rows = client.TxPut, message.JSON(rows[0].value), rows[1:]
+			change.Kind = client.TxPut
+			change.Data = message.JSON(rows[0].value)
+			rows = rows[1:]
 		}
 		t.Do = append(t.Do, change)
 	}
 	for i := range v % 7 { // absent keys outside the cell involve other companies
 		t.Do = append(t.Do, client.TxChange{Kind: client.TxRemove, Table: r.object, Key: fmt.Sprint("x", v+i)})
 	}
+
 	q := r.transaction("write rows in a transaction", []*cell{c}, history.Op{Do: history.Write, Arg: v}, t)
-	q.refusals = map[message.Code]meaning{message.Missing: nothing} // the table may be dropped
+	q.refusals = map[message.Code]meaning{message.Missing: noEffect} // the table may be dropped
 	return q
 }
 
 // addToRows replaces the rows that it has listed, so a commit that overlooks a change in their range loses an update. Adding 0
 // makes a read-only transaction.
-func addToRows(r *run, c *cell, dice *rand.Rand) *request {
-	cut, delta := dice.IntN(c.size), dice.Uint64N(2)
+func addToRows(r *run, c *cell, rng *rand.Rand) *request {
+	cut := rng.IntN(c.size)
+	delta := rng.Uint64N(2)
 	return optimistic(c, delta, func(tx *client.Tx, h *client.Heap) (reply, error) {
 		rows, err := r.pagedRows(tx, h, c, cut)
 		a := numberOf(rows, c.rows)
 		if err != nil || a.torn != "" || delta == 0 {
 			return a, err
 		}
+
 		_, err = h.TableRemovePrefix(tx, r.object, c.name)
 		for _, x := range c.rows(a.values[0] + delta) {
 			_, failure := h.TablePut(tx, r.object, x.key, message.JSON(x.value), client.AnyVersion)
@@ -179,24 +218,40 @@ func addToRows(r *run, c *cell, dice *rand.Rand) *request {
 	})
 }
 
-// dropRows takes several steps, but must look atomic, even if its client abandons it.
+// dropRows drops the table. That takes several steps, but must appear atomic, even if the client abandons it.
 func dropRows(r *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "drop the table", cells: []*cell{c}, op: history.Op{Do: history.Write}, slow: true,
+	return &request{
+		name:     "drop the table",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Write},
+		slow:     true,
 		refusals: map[message.Code]meaning{message.Missing: absent},
-		viaGo:    func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, h.DropTable(ctx, r.object) },
-		viaHTTP:  to("DELETE /v1/tables/%s", r.object)}
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			return reply{}, h.DropTable(ctx, r.object)
+		},
+		viaHTTP: newHTTP("DELETE /v1/tables/%s", r.object),
+	}
 }
 
 // refillRows creates the table again, and writes its rows.
-func refillRows(r *run, c *cell, dice *rand.Rand) *request {
-	write := writeRows(r, c, dice)
-	create := &request{name: "create the table", cells: []*cell{c}, noCell: true,
+func refillRows(r *run, c *cell, rng *rand.Rand) *request {
+	write := writeRows(r, c, rng)
+	create := &request{
+		name:   "create the table",
+		cells:  []*cell{c},
+		noCell: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return reply{}, makeTable(ctx, h, r.object, "text", "text")
-		}}
-	return &request{name: "refill", cells: []*cell{c}, script: func(dice *rand.Rand) {
-		if _, err := r.do(create, dice); err == nil {
-			_, _ = r.do(write, dice) // the history has the outcome
-		}
-	}}
+		},
+	}
+
+	return &request{
+		name:  "refill",
+		cells: []*cell{c},
+		script: func(rng *rand.Rand) {
+			if _, err := r.do(create, rng); err == nil {
+				_, _ = r.do(write, rng) // the history has the outcome
+			}
+		},
+	}
 }

@@ -22,48 +22,61 @@ import (
 type scenario struct {
 	*run
 	id         string // names its objects
-	dice       *rand.Rand
-	since      int64
+	rng        *rand.Rand
+	since      int64         // when it began
 	generation string        // fences its requests, because after a restore its addresses may be someone else's
 	check      string        // the kind of its findings
 	timeout    time.Duration // see httpRequest
-	over       bool
-	unsure     bool     // one of its requests may still take effect
-	key        string   // see keyFor
-	sent       sync.Map // the requests that have had that key
+	over       bool          // it has ended, so further steps do nothing
+	unsure     bool          // one of its requests may still take effect
+	key        string        // see keyFor
+	sent       sync.Map      // the requests that have had that key
 }
 
 // play makes a builder of a scenario.
 func play(name string, steps func(*scenario)) builder {
-	return on(hasHTTP, func(r *run, c *cell, _ *rand.Rand) *request {
-		return &request{name: name, cells: []*cell{c}, script: func(dice *rand.Rand) {
-			s := &scenario{run: r, id: fmt.Sprint(r.object, "-", r.value()), dice: dice, since: r.clock.Stamp(), check: history.Unexpected, key: crand.Text()}
-			ctx, cancel := context.WithTimeout(r.serving, r.cfg.Timeout)
-			defer cancel()
-			if d, err := r.heaps[0].Decided(ctx); err == nil {
-				s.generation = fmt.Sprint(d.Generations())
-				steps(s)
-			}
-		}}
+	return onlyIf(hasHTTP, func(r *run, c *cell, _ *rand.Rand) *request {
+		return &request{
+			name:  name,
+			cells: []*cell{c},
+			script: func(rng *rand.Rand) {
+				s := &scenario{
+					run:   r,
+					id:    fmt.Sprint(r.object, "-", r.value()),
+					rng:   rng,
+					since: r.clock.Stamp(),
+					check: history.Unexpected,
+					key:   crand.Text(),
+				}
+				ctx, cancel := context.WithTimeout(r.serving, r.cfg.Timeout)
+				defer cancel()
+				if d, err := r.heaps[0].Decided(ctx); err == nil {
+					s.generation = fmt.Sprint(d.Generations())
+					steps(s)
+				}
+			},
+		}
 	})
 }
 
 // alone starts an expensive scenario only while its workload has no other in progress.
 func alone(b builder) builder {
-	return on(func(r *run, _ *cell) bool {
+	allUnused := func(r *run, _ *cell) bool {
 		return !slices.ContainsFunc(r.cells, func(c *cell) bool { return c.open > 0 })
-	}, b)
+	}
+	return onlyIf(allUnused, b)
 }
 
 // build makes a request and sends it, for a script.
-func (r *run) build(b builder, c *cell, dice *rand.Rand) (reply, error) {
-	return r.do(r.newRequest(b, c, dice), dice)
+func (r *run) build(b builder, c *cell, rng *rand.Rand) (reply, error) {
+	return r.do(r.newRequest(b, c, rng), rng)
 }
 
-func (r *run) newRequest(b builder, c *cell, dice *rand.Rand) *request {
+// newRequest calls a builder with Set.mu held, as all builders expect.
+func (r *run) newRequest(b builder, c *cell, rng *rand.Rand) *request {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return b(r, c, dice)
+	return b(r, c, rng)
 }
 
 func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }
@@ -72,7 +85,7 @@ func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }
 func (s *scenario) expect(ok bool, format string, args ...any) {
 	if !ok && s.running() && !s.announced(registerLoss, s.since) { // registers store the modules of jobs
 		s.over = true
-		s.find(s.check, "%s: %s", s.id, fmt.Sprintf(format, args...))
+		s.addFinding(s.check, "%s: %s", s.id, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -83,17 +96,21 @@ func (s *scenario) step(q httpRequest, outcomes ...message.Code) *response {
 	}
 	q.generation = s.generation
 	x, code := s.exchange(q)
-	s.expect(slices.Contains(outcomes, code) || outcomes == nil && code == message.Done, "%s %.100q returned %s, expected %v: %.300s", q.route, q.body, code, outcomes, x.body)
+	expected := slices.Contains(outcomes, code) || (outcomes == nil && code == message.Done)
+	s.expect(expected, "%s %.100q returned %s, expected %v: %.300s", q.route, q.body, code, outcomes, x.body)
 	return x
 }
 
 // discard deletes a named object if it exists, even after the end.
-func (s *scenario) discard(format string, args ...any) { s.exchange(to("DELETE "+format, args...)) }
+func (s *scenario) discard(format string, args ...any) {
+	s.exchange(newHTTP("DELETE "+format, args...))
+}
 
-// keyFor gives all distinct requests the same idempotency key. None may be taken for a retry of another. It returns "" for a
-// request that was sent before, and in a cluster that does not tell all requests apart.
+// keyFor gives all distinct requests the same idempotency key, to check that the cluster takes none for a retry of another. It
+// returns "" for a request that was sent before, and in a format that does not tell all requests apart.
 func (s *scenario) keyFor(q httpRequest) string {
-	if _, again := s.sent.LoadOrStore(fmt.Sprint(q.route, q.header, q.body), true); again || s.settings.Version < message.DocumentConditionsFormat {
+	_, sentBefore := s.sent.LoadOrStore(fmt.Sprint(q.route, q.header, q.body), true)
+	if sentBefore || s.settings.Version < message.DocumentConditionsFormat {
 		return ""
 	}
 	return s.key
@@ -103,20 +120,44 @@ func (s *scenario) keyFor(q httpRequest) string {
 func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 	var last atomic.Pointer[response] // repetitions write it too
 	last.Store(new(response))
-	via.answered, via.timeout = last.Store, s.timeout
+	via.answered = last.Store
+	via.timeout = s.timeout
 	via.parse = func(x *response) reply { return reply{text: x.outcome()} }
-	q := &request{name: "step", cells: []*cell{{kind: keyCell, name: via.route}}, op: history.Op{Do: history.Write}, unrecorded: true, viaHTTP: via, key: s.keyFor(via),
-		refusals: map[message.Code]meaning{message.Missing: nothing, message.Conflict: nothing, message.Taken: nothing, message.Fenced: nothing,
-			message.NotAllocated: nothing, message.AlreadyFree: nothing, message.InvalidArgument: nothing, message.Lost: nothing, message.NoSuchJob: nothing}}
+
+	q := &request{
+		name:       "step",
+		cells:      []*cell{{kind: keyCell, name: via.route}},
+		op:         history.Op{Do: history.Write},
+		unrecorded: true,
+		viaHTTP:    via,
+		key:        s.keyFor(via),
+		refusals: map[message.Code]meaning{
+			message.Missing:         noEffect,
+			message.Conflict:        noEffect,
+			message.Taken:           noEffect,
+			message.Fenced:          noEffect,
+			message.NotAllocated:    noEffect,
+			message.AlreadyFree:     noEffect,
+			message.InvalidArgument: noEffect,
+			message.Lost:            noEffect,
+			message.NoSuchJob:       noEffect,
+		},
+	}
 	if strings.HasPrefix(via.route, "GET") || via.route == "POST /v1/jobs" { // the jobs here only read
 		q.op.Do = history.Read
 		q.once = strings.HasSuffix(via.route, "/file") // a large snapshot may outlast every attempt
 	}
-	a, err := s.do(q, s.dice)
-	s.over = s.over || err != nil
-	s.unsure = s.unsure || err != nil && (message.CodeOf(err) != message.OutOfMemory || message.IsDiskFull(err))
-	if err != nil && q.needsNoSpace() { // a full disk can refuse a removal
-		s.lostStep.Store(true)
+
+	a, err := s.do(q, s.rng)
+	if err != nil {
+		s.over = true
+		heapFull := message.CodeOf(err) == message.OutOfMemory && !message.IsDiskFull(err)
+		if !heapFull {
+			s.unsure = true
+		}
+		if q.needsNoSpace() { // a full disk can refuse a removal
+			s.lostStep.Store(true)
+		}
 	}
 	return last.Load(), a.code
 }
@@ -124,25 +165,35 @@ func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 // throughGo sends a step through a Go client, and reports whether the scenario continues. Nothing calls f after it has returned.
 func (s *scenario) throughGo(do history.Action, name string, f func(context.Context, *client.Heap) error) bool {
 	if s.running() {
-		_, err := s.do(&request{name: name, cells: []*cell{{kind: keyCell, name: s.id}}, op: history.Op{Do: do}, unrecorded: true, noKey: true,
-			viaGo: func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, f(ctx, h) }}, s.dice)
-		s.over = s.over || err != nil
+		q := &request{
+			name:       name,
+			cells:      []*cell{{kind: keyCell, name: s.id}},
+			op:         history.Op{Do: do},
+			unrecorded: true,
+			noKey:      true,
+			viaGo:      func(ctx context.Context, h *client.Heap) (reply, error) { return reply{}, f(ctx, h) },
+		}
+		if _, err := s.do(q, s.rng); err != nil {
+			s.over = true
+		}
 	}
 	return s.running()
 }
 
 // linger gives faults and repeated requests time to damage something.
-func (s *scenario) linger() { wait.Sleep(s.loading, time.Duration(s.dice.Int64N(int64(time.Second)))) }
+func (s *scenario) linger() { wait.Sleep(s.loading, time.Duration(s.rng.Int64N(int64(time.Second)))) }
 
-// expectBody reads something that must have a content.
+// expectBody sends a request whose response must have the given body, apart from surrounding spaces.
 func (s *scenario) expectBody(q httpRequest, want string) *response {
 	x := s.step(q)
-	s.expect(strings.TrimSpace(string(x.body)) == strings.TrimSpace(want), "%s returned %d bytes, %.100q, instead of %d bytes, %.100q", q.route, len(x.body), x.body, len(want), want)
+	same := strings.TrimSpace(string(x.body)) == strings.TrimSpace(want)
+	s.expect(same, "%s returned %d bytes, %.100q, instead of %d bytes, %.100q", q.route, len(x.body), x.body, len(want), want)
 	return x
 }
 
 // expectListed checks how often a listing has the scenario's name.
 func (s *scenario) expectListed(path string, want int) {
-	n := strings.Count(string(s.step(to("GET %s", path)).body), `"`+s.id+`"`)
+	listing := s.step(newHTTP("GET %s", path)).body
+	n := strings.Count(string(listing), `"`+s.id+`"`)
 	s.expect(n == want, "%s lists it %d times instead of %d", path, n, want)
 }

@@ -36,20 +36,20 @@ type Config struct {
 
 	// DialRelayed is Dial for a client that reaches only one node, which relays its requests to the others. It may be nil.
 	DialRelayed func() *client.Heap
-	// AnnouncesOutages promises a call of MayLoseLeader for every fault that may make a company unavailable.
+	// AnnouncesOutages promises that the caller calls MayLoseLeader for every fault that may make a company unavailable.
 	AnnouncesOutages bool
 
-	Prefix        string // of all names; "" means "w-". Remove removes everything that has it
+	Prefix        string // of all names; "" means "w-". Remove removes every object with this prefix
 	FirstRegister uint64 // the workloads use at most 16 registers from this one on; 0 means 1
 
-	Rate     int           // new requests a second, of each workload
+	Rate     int           // new requests per second, for each workload
 	Timeout  time.Duration // of one attempt
 	Later    time.Duration // the longest delay of a repeated request
 	Patience time.Duration // for setting up, and for each step of Finish
 	Skew     time.Duration // the largest difference between two clocks, apart from MaySkew
 }
 
-// Set is the workloads on one cluster. Upgraded, Moved, Finish, Close and Remove must not overlap other calls, except those that
+// Set runs the workloads on one cluster. Upgraded, Moved, Finish, Close and Remove must not overlap other calls, except those that
 // begin and end windows.
 type Set struct {
 	cfg           Config
@@ -57,28 +57,29 @@ type Set struct {
 	settings      message.Settings
 	cluster       string // its ID, which the HTTP clients name
 	clusterFormat atomic.Int64
-	values        atomic.Uint64   // makes each written value unique
-	snapshots     atomic.Uint64   // numbers them
-	heaps         [2]*client.Heap // the Go clients that all workloads share
-	slow, slower  *client.Heap    // pause at their messages
-	relayed       *client.Heap    // see Config.DialRelayed
-	undo          atomic.Pointer[Saved]
-	lostStep      atomic.Bool  // a step of a script has an unknown outcome
-	pauses        atomic.Int64 // in progress
-	hurries       atomic.Int64 // likewise
+	values        atomic.Uint64         // makes each written value unique
+	snapshots     atomic.Uint64         // numbers the snapshots
+	heaps         [2]*client.Heap       // the Go clients that all workloads share
+	slow, slower  *client.Heap          // clients that pause at their messages
+	relayed       *client.Heap          // see Config.DialRelayed
+	undo          atomic.Pointer[Saved] // the undo snapshot of the last restore
+	lostStep      atomic.Bool           // a step of a script has an unknown outcome
+	pauses        atomic.Int64          // calls of Pause in progress
+	hurries       atomic.Int64          // while this is positive, all callers are hasty
 	runs          []*run
 
-	// These end in turn: when no new requests are to start, when repeats are to wait no longer, and when everything is to end.
+	// These contexts end in order: loading when no new requests may start, delaying when repeats must stop waiting, and serving when
+	// everything must end.
 	loading, delaying, serving        context.Context
 	stopLoad, stopDelays, stopServing context.CancelFunc
 	requests, servers                 sync.WaitGroup
 
 	mu         sync.Mutex // guards what follows, and the mutable fields of runs and cells
 	windows    []*window
-	recoveries []int64        // when each one ended
-	moving     bool           // Moved is ending the requests to the old cluster, whose errors mean nothing
-	created    []message.Addr // the blocks of cells, also from attempts to set up that failed
-	newest     map[*cell]versioned
+	recoveries []int64             // when each recovery ended
+	moving     bool                // Moved is ending the requests to the old cluster, whose errors mean nothing
+	created    []message.Addr      // the blocks of cells, also from attempts to set up that failed
+	newest     map[*cell]versioned // the highest version seen of each cell
 
 	era    context.Context // ends when the next rollback is announced
 	endEra context.CancelFunc
@@ -89,8 +90,8 @@ type run struct {
 	*Set
 	feature
 	object string // the name of its table or namespace, and the prefix of its other names
-	// producer is a Go client that only stores values, as a program does that feeds data in. The other clients refresh their caches
-	// whenever they miss something, which hides what happens to one that does not.
+	// producer is a Go client that only stores values, like a program that feeds data in. The other clients refresh their caches
+	// after every miss, which would hide bugs that affect a client with a stale cache.
 	producer *client.Heap
 	cells    []*cell
 	watchers []*watcher
@@ -106,11 +107,13 @@ type run struct {
 // Start sets up the workloads that the cluster's format supports, and starts them. The caller must call Close, even after an error.
 func Start(ctx context.Context, cfg Config) (*Set, error) {
 	begin := time.Now()
-	cfg.Prefix, cfg.FirstRegister = cmp.Or(cfg.Prefix, "w-"), cmp.Or(cfg.FirstRegister, 1)
+	cfg.Prefix = cmp.Or(cfg.Prefix, "w-")
+	cfg.FirstRegister = cmp.Or(cfg.FirstRegister, 1)
 	s := &Set{cfg: cfg, clock: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 0)}
 	s.newest = map[*cell]versioned{}
 	s.era, s.endEra = context.WithCancel(context.Background())
 	s.connect(ctx)
+
 	for _, name := range cfg.Only {
 		if !slices.Contains(Names(), name) {
 			return s, fmt.Errorf("unknown workload %q: expected one of %s", name, strings.Join(Names(), ", "))
@@ -122,10 +125,13 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 // connect prepares s for the cluster that Config.Dial reaches.
 func (s *Set) connect(ctx context.Context) {
 	s.heaps = [2]*client.Heap{s.cfg.Dial(), s.cfg.Dial()}
-	s.slow, s.slower = slowed(s.cfg.Dial(), longestPause), slowed(s.cfg.Dial(), bulkPause)
+	s.slow = slowed(s.cfg.Dial(), longestPause)
+	s.slower = slowed(s.cfg.Dial(), bulkPause)
 	s.relayed = s.dialRelayed()
+
 	d, _ := s.heaps[0].Directory(ctx) // with an error, it is the one that Dial has read
-	s.settings, s.cluster = d.Settings, d.Settings.Cluster
+	s.settings = d.Settings
+	s.cluster = d.Settings.Cluster
 	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))
 	s.loading, s.stopLoad = context.WithCancel(s.serving)
 	s.delaying, s.stopDelays = context.WithCancel(s.serving)
@@ -140,10 +146,33 @@ func (s *Set) Moved(ctx context.Context) error {
 	s.mu.Unlock()
 	s.Close()
 	s.connect(ctx)
+	lossy := s.forgetOldCluster()
+
+	for _, r := range s.runs {
+		r.producer = s.cfg.Dial()
+		for _, c := range r.cells {
+			mayBeMissing := s.omitted(c) || (lossy && c.kind == registerCell)
+			if !mayBeMissing {
+				continue
+			}
+			q := writeRegister(r, c, nil)
+			if _, err := r.send(q, caller{heap: r.producer}, s.newRNG()); err != nil {
+				return err
+			}
+		}
+		r.start()
+	}
+	return s.Upgraded(ctx)
+}
+
+// forgetOldCluster discards what was learned from the cluster before a move. It reports whether the move is one that loses data.
+func (s *Set) forgetOldCluster() (lossy bool) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.moving = false
 	s.forgetUnknownVersions()
-	lossy := slices.ContainsFunc(s.windows, func(w *window) bool { return w.cause == rollback && w.end == history.Forever && w.restores == nil })
+	lossy = slices.ContainsFunc(s.windows, func(w *window) bool { return w.losesData() && w.isOpen() })
+
 	for _, r := range s.runs {
 		r.watchers = nil
 		for _, c := range r.cells {
@@ -153,44 +182,47 @@ func (s *Set) Moved(ctx context.Context) error {
 			}
 		}
 	}
-	s.mu.Unlock()
-	for _, r := range s.runs {
-		r.producer = s.cfg.Dial()
-		for _, c := range r.cells {
-			if s.omitted(c) || lossy && c.kind == registerCell { // the new cluster may lack it
-				if _, err := r.send(writeRegister(r, c, nil), caller{heap: r.producer}, s.newDice()); err != nil {
-					return err
-				}
-			}
-		}
-		r.start()
-	}
-	return s.Upgraded(ctx)
+	return lossy
 }
 
 // Upgraded starts the workloads that the cluster's format has not supported until now.
 func (s *Set) Upgraded(ctx context.Context) error {
 	var d *message.Directory
-	for _, h := range s.heaps {
-		if err := s.insist(ctx, func(ctx context.Context) (err error) { d, err = h.Decided(ctx); return err }); err != nil {
+	for _, h := range s.heaps { // both clients must learn the new format
+		err := s.retry(ctx, func(ctx context.Context) (err error) {
+			d, err = h.Decided(ctx)
+			return err
+		})
+		if err != nil {
 			return fmt.Errorf("read the directory: %w", err)
 		}
 	}
+
 	first := len(s.runs)
 	for _, f := range features() {
 		started := slices.ContainsFunc(s.runs, func(r *run) bool { return r.name == f.name })
-		if started || f.format > d.Format() || s.cfg.Only != nil && !slices.Contains(s.cfg.Only, f.name) {
+		selected := s.cfg.Only == nil || slices.Contains(s.cfg.Only, f.name)
+		if started || f.format > d.Format() || !selected {
 			continue
 		}
-		r := &run{Set: s, feature: f, producer: s.cfg.Dial(), object: s.cfg.Prefix + strings.ReplaceAll(f.name, " ", "-"), tallies: map[string]int{}, tried: map[variant]bool{}}
+
+		r := &run{
+			Set:      s,
+			feature:  f,
+			producer: s.cfg.Dial(),
+			object:   s.cfg.Prefix + strings.ReplaceAll(f.name, " ", "-"),
+			tallies:  map[string]int{},
+			tried:    map[variant]bool{},
+		}
 		r.recreated = time.Now()
-		if err := s.insist(ctx, func(context.Context) error { return r.create(ctx) }); err != nil {
+		if err := s.retry(ctx, func(context.Context) error { return r.create(ctx) }); err != nil {
 			return fmt.Errorf("set up the workload %q: %w", f.name, err)
 		}
 		s.mu.Lock()
 		s.runs = append(s.runs, r)
 		s.mu.Unlock()
 	}
+
 	s.clusterFormat.Store(int64(d.Format()))
 	for _, r := range s.runs[first:] {
 		r.start()
@@ -198,7 +230,7 @@ func (s *Set) Upgraded(ctx context.Context) error {
 	return nil
 }
 
-// create makes one attempt to set up. It is a long one, because an abandoned allocation would leak.
+// create makes one attempt to set up the workload. Its timeout is long, because an abandoned allocation would leak.
 func (r *run) create(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
 	defer cancel()
@@ -206,13 +238,14 @@ func (r *run) create(ctx context.Context) error {
 	return r.setUp(ctx, r)
 }
 
+// start starts the workload's servers, and the goroutine that generates its requests.
 func (r *run) start() {
 	r.vacated = make(chan *scenario, maxOpen*len(r.cells))
 	if r.serve != nil {
 		r.serve(r)
 	}
-	dice := r.newDice()
-	r.Set.requests.Go(func() { r.generate(r.loading, time.Second/time.Duration(r.cfg.Rate), dice) })
+	rng := r.newRNG()
+	r.Set.requests.Go(func() { r.generate(r.loading, time.Second/time.Duration(r.cfg.Rate), rng) })
 }
 
 // Burst has each workload start about n more requests within a time, and returns at once.
@@ -221,33 +254,35 @@ func (s *Set) Burst(n int, within time.Duration) {
 		s.requests.Go(func() {
 			ctx, cancel := context.WithTimeout(s.loading, within)
 			defer cancel()
-			r.generate(ctx, within/time.Duration(n), s.newDice())
+			r.generate(ctx, within/time.Duration(n), s.newRNG())
 		})
 	}
 }
 
-func (s *Set) newDice() *rand.Rand { return rand.New(rand.NewPCG(s.cfg.Seed, s.value())) }
+// newRNG returns a new random generator, for use by one goroutine.
+func (s *Set) newRNG() *rand.Rand { return rand.New(rand.NewPCG(s.cfg.Seed, s.value())) }
 
-// insist repeats a step until it succeeds or Config.Patience is over, and returns its last error.
-func (s *Set) insist(ctx context.Context, step func(context.Context) error) error {
-	for limit := time.Now().Add(s.cfg.Patience); ; {
+// retry repeats a step until it succeeds or Config.Patience is over, and returns its last error.
+func (s *Set) retry(ctx context.Context, step func(context.Context) error) error {
+	deadline := time.Now().Add(s.cfg.Patience)
+	for {
 		attempt, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		err := step(attempt)
 		cancel()
-		if err == nil || time.Now().After(limit) || !wait.Sleep(ctx, retryPause) {
+		if err == nil || time.Now().After(deadline) || !wait.Sleep(ctx, retryPause) {
 			return err
 		}
 	}
 }
 
 // generate starts requests at random intervals until ctx ends.
-func (r *run) generate(ctx context.Context, interval time.Duration, dice *rand.Rand) {
+func (r *run) generate(ctx context.Context, interval time.Duration, rng *rand.Rand) {
 	interval *= time.Duration(max(1, r.slowdown))
-	for wait.Sleep(ctx, time.Duration(dice.ExpFloat64()*float64(interval))) {
+	for wait.Sleep(ctx, time.Duration(rng.ExpFloat64()*float64(interval))) {
 		if r.pauses.Load() > 0 {
 			continue
 		}
-		own := rand.New(rand.NewPCG(dice.Uint64(), 0))
+		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
 		if q := r.draw(own); q != nil {
 			r.Set.requests.Go(func() { r.perform(q, own) })
 		}
@@ -260,14 +295,21 @@ func (s *Set) Pause() (resume func()) {
 	return sync.OnceFunc(func() { s.pauses.Add(-1) })
 }
 
-// draw makes a random request and reserves its cells. It returns nil if it finds none whose cells have room.
-func (r *run) draw(dice *rand.Rand) *request {
+// draw builds a random request and reserves its cells. It returns nil if it finds none whose cells are below maxOpen.
+func (r *run) draw(rng *rand.Rand) *request {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
+	busy := func(c *cell) bool { return c.open >= maxOpen }
 	for range 8 {
-		c := r.pick(dice)
-		q := r.feature.requests[dice.IntN(len(r.feature.requests))](r, c, dice)
-		if q != nil && (q.exempt || !slices.ContainsFunc(q.cells, func(c *cell) bool { return c.open >= maxOpen })) && r.admit(q, c == r.cells[0]) {
+		c := r.pick(rng)
+		build := oneOf(rng, r.feature.requests...)
+		q := build(r, c, rng)
+		if q == nil {
+			continue
+		}
+		fits := q.exempt || !slices.ContainsFunc(q.cells, busy)
+		if fits && r.admit(q, c == r.cells[0]) {
 			q.reserve(1)
 			return q
 		}
@@ -275,17 +317,18 @@ func (r *run) draw(dice *rand.Rand) *request {
 	return nil
 }
 
-// pick prefers the first cells. Requests race on those, while the others keep a wrong value until someone looks.
-func (r *run) pick(dice *rand.Rand) *cell {
-	x := dice.Float64()
+// pick returns a random cell, and prefers the first ones. Requests race on those, while the others change so rarely that a wrong
+// value stays until it is read.
+func (r *run) pick(rng *rand.Rand) *cell {
+	x := rng.Float64()
 	return r.cells[int(x*x*float64(len(r.cells)))]
 }
 
-// some returns c and up to two more cells for which ok is true.
-func (r *run) some(c *cell, dice *rand.Rand, ok func(*cell) bool) []*cell {
+// someCells returns c and up to two more cells for which ok is true.
+func (r *run) someCells(c *cell, rng *rand.Rand, ok func(*cell) bool) []*cell {
 	all := []*cell{c}
 	for range 2 {
-		if other := r.pick(dice); ok(other) && !slices.Contains(all, other) {
+		if other := r.pick(rng); ok(other) && !slices.Contains(all, other) {
 			all = append(all, other)
 		}
 	}
@@ -295,12 +338,14 @@ func (r *run) some(c *cell, dice *rand.Rand, ok func(*cell) bool) []*cell {
 // value returns a number that has not been written before.
 func (s *Set) value() uint64 { return s.values.Add(1) * 1000 }
 
-func (r *run) find(check, format string, args ...any) {
+// addFinding records a violation of the given kind, with the time at which it was found.
+func (r *run) addFinding(check, format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.findings) < maxFindings && !r.moving {
 		at := time.Duration(r.clock.Stamp()).Seconds()
-		r.findings = append(r.findings, history.Finding{Check: check, Text: fmt.Sprintf("at %.6f: ", at) + fmt.Sprintf(format, args...)})
+		text := fmt.Sprintf("at %.6f: ", at) + fmt.Sprintf(format, args...)
+		r.findings = append(r.findings, history.Finding{Check: check, Text: text})
 	}
 }
 
@@ -322,30 +367,41 @@ func (s *Set) Finish(ctx context.Context, idle time.Duration) Report {
 	s.stopLoad()
 	wait.Sleep(ctx, idle)
 	s.stopDelays()
+
+	// Each of the following phases runs only if the one before has finished within Config.Patience.
 	limit := time.AfterFunc(s.cfg.Patience, s.stopServing)
 	defer limit.Stop()
 	s.requests.Wait()
+
 	if limit.Reset(s.cfg.Patience) {
 		for _, r := range s.runs {
-			s.requests.Go(func() { r.readAll(); r.sendUntried() })
+			s.requests.Go(func() {
+				r.readAll()
+				r.sendUntried()
+			})
 		}
 		s.requests.Wait()
 	}
+
 	if limit.Stop() {
 		for _, r := range s.runs {
-			s.requests.Go(func() { r.awaitWatchers(ctx); r.expectNoLeftovers(ctx) })
+			s.requests.Go(func() {
+				r.awaitWatchers(ctx)
+				r.expectNoLeftovers(ctx)
+			})
 		}
 		s.requests.Wait()
 	}
 	return s.report()
 }
 
+// readAll reads every cell through both kinds of clients.
 func (r *run) readAll() {
-	dice := rand.New(rand.NewPCG(r.cfg.Seed, 0))
+	rng := rand.New(rand.NewPCG(r.cfg.Seed, 0))
 	for _, c := range r.cells {
 		for _, overHTTP := range []bool{false, true} {
-			q := r.newRequest(read, c, dice)
-			_, _ = r.send(q, r.newCaller(q, overHTTP, dice), dice) // it reports a failure
+			q := r.newRequest(read, c, rng)
+			_, _ = r.send(q, r.newCaller(q, overHTTP, rng), rng) // it reports a failure
 		}
 	}
 }

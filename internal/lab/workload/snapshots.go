@@ -10,11 +10,11 @@ import (
 	"dmalloc/message"
 )
 
-// Saved is a snapshot in the histories.
+// Saved identifies a snapshot in the histories.
 type Saved struct {
 	window
 	number   uint64
-	versions map[*cell]uint64 // the newest that were known when it began
+	versions map[*cell]uint64 // the newest versions that were known when it began
 }
 
 // Snapshot announces that a snapshot is being taken. Call end when it is complete, or has failed.
@@ -31,26 +31,35 @@ func (s *Set) omitted(c *cell) bool {
 	return c.kind == registerCell && s.clusterFormat.Load() < message.BackupsFormat
 }
 
-// Restore announces that a snapshot is being restored (WORKLOAD3). It must have all running workloads. Call end when the restore
-// is complete.
+// Restore announces that a snapshot is being restored (WORKLOAD3). The snapshot must include all running workloads. Call end when
+// the restore is complete.
 func (s *Set) Restore(saved *Saved) (end func()) {
 	undo := &Saved{window: window{cause: rollback, restores: saved}, number: s.snapshots.Add(1)}
 	s.undo.Store(undo)
 	return s.announce(&undo.window, func(c *cell) (history.Op, bool) {
-		// The undo snapshot may lack what is written to a register during the restore.
-		return history.Op{Do: history.Restore, Arg: saved.number, Old: undo.number, Blind: true,
-			Reissues: c.kind == lockCell, Unknown: c.kind == registerCell}, saved.ops[c].Old != 0
+		op := history.Op{
+			Do:       history.Restore,
+			Arg:      saved.number,
+			Old:      undo.number,
+			Blind:    true,
+			Reissues: c.kind == lockCell,
+			Unknown:  c.kind == registerCell, // the undo snapshot may lack what is written to a register during the restore
+		}
+		inSnapshot := saved.ops[c].Old != 0
+		return op, inSnapshot
 	})
 }
 
-// resumeDrop lets the nodes finish a drop that the snapshot may have caught halfway. It belongs to the end of the restore, because
-// Moved first records and ends the requests to the old cluster.
+// resumeDrop allows for the nodes finishing a drop that the snapshot may have caught halfway. It must run at the end of the restore,
+// because Moved first records and ends the requests to the old cluster.
 func (saved *Saved) resumeDrop(c *cell, from int64) {
 	removal := func(o history.Op) bool {
-		return o.Do == history.Write && o.Arg == 0 && o.Call < saved.end && saved.call < o.Return
+		overlaps := o.Call < saved.end && saved.call < o.Return
+		return o.Do == history.Write && o.Arg == 0 && overlaps
 	}
 	if c.dropped && slices.ContainsFunc(c.ops, removal) {
-		c.ops = append(c.ops, optional(history.Op{Do: history.Write, Call: from, Return: history.Forever, Via: "the nodes finish a restored drop"}))
+		drop := history.Op{Do: history.Write, Call: from, Return: history.Forever, Via: "the nodes finish a restored drop"}
+		c.ops = append(c.ops, optional(drop))
 	}
 }
 
@@ -62,7 +71,7 @@ func (s *Set) RestoreAgain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.windows {
-		if w.restores != nil && w.end == history.Forever {
+		if w.restores != nil && w.isOpen() {
 			w.repeats = min(w.repeats+1, 3) // many attempts fail early, and each would multiply the search
 		}
 	}
@@ -76,6 +85,7 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 	if err != nil {
 		return err
 	}
+
 	for _, r := range s.runs {
 		halfDropped, err := r.halfDropped(p)
 		if err != nil {
@@ -85,15 +95,20 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 			if _, ok := saved.ops[c]; !ok || c.kind == lockCell || (c.dropped && halfDropped) {
 				continue
 			}
+
 			a, err := r.readSaved(client.WithPast(ctx, p), h, p, c)
 			if err != nil {
 				return fmt.Errorf("read %s of %s from snapshot %.8s: %w", c.name, r.object, id, err)
 			}
-			if a.version != 0 && a.version < saved.versions[c] && !c.live && !c.dropped {
-				r.find(history.Stale, "snapshot %.8s has version %d of %s, which already had version %d", id, a.version, c.name, saved.versions[c])
+
+			outdated := a.version != 0 && a.version < saved.versions[c]
+			if outdated && !c.live && !c.dropped {
+				r.addFinding(history.Stale, "snapshot %.8s has version %d of %s, which already had version %d",
+					id, a.version, c.name, saved.versions[c])
 			}
-			if earlier := r.recordSaved(c, saved, a); !earlier.Blind && earlier.Got != a.values[0] {
-				r.find(history.Lost, "snapshot %.8s held %d in %s, and now holds %d", id, earlier.Got, c.name, a.values[0])
+			earlier := r.recordSaved(c, saved, a)
+			if !earlier.Blind && earlier.Got != a.values[0] {
+				r.addFinding(history.Lost, "snapshot %.8s held %d in %s, and now holds %d", id, earlier.Got, c.name, a.values[0])
 			}
 		}
 	}
@@ -103,28 +118,31 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 // halfDropped reports whether a snapshot hides the workload's table, whose keys could still be read when it was taken.
 func (r *run) halfDropped(p *client.Past) (bool, error) {
 	isDropped := slices.ContainsFunc(r.cells, func(c *cell) bool { return c.dropped })
-	if !isDropped || slices.ContainsFunc(p.Tables(), func(t message.Table) bool { return t.Name == r.object }) {
+	isOwn := func(t message.Table) bool { return t.Name == r.object }
+	if !isDropped || slices.ContainsFunc(p.Tables(), isOwn) {
 		return false, nil
 	}
 	return p.HasHiddenKeys()
 }
 
+// readSaved reads a cell from the snapshot p, which ctx must carry too.
 func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *cell) (a reply, err error) {
-	q := r.newRequest(read, c, r.newDice())
+	q := r.newRequest(read, c, r.newRNG())
 	switch {
 	case q.inSnapshot != nil:
 		a, err = q.inSnapshot(ctx, h)
 	case c.kind == registerCell:
 		for x, err := range p.Registers() {
 			if err != nil || x.Address == c.register {
-				return parsed(x.Value), err
+				return parseNumber(x.Value), err
 			}
 		}
 		a.torn = "no register"
 	case len(c.words) > 0:
 		b := make([]byte, 8)
 		for i := 0; i < len(c.words) && err == nil; i++ {
-			if err = p.ReadAt(b, c.words[i]); i > 0 && decodeWord(b) != a.values[0] {
+			err = p.ReadAt(b, c.words[i])
+			if i > 0 && decodeWord(b) != a.values[0] {
 				a.torn = fmt.Sprintf("different words %d and %d", a.values[0], decodeWord(b))
 			}
 			a.values[0] = decodeWord(b)
@@ -132,6 +150,7 @@ func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *
 	default:
 		a, err = q.viaGo(ctx, h)
 	}
+
 	if q.refusals[message.CodeOf(err)] == absent {
 		return reply{}, nil
 	}
@@ -142,9 +161,13 @@ func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *
 func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	op := &c.ops[slices.IndexFunc(c.ops, func(o history.Op) bool { return o.Call == saved.call && o.Old == saved.number })]
+	isSave := func(o history.Op) bool { return o.Call == saved.call && o.Old == saved.number }
+	op := &c.ops[slices.IndexFunc(c.ops, isSave)]
 	earlier = *op
 	earlier.Blind = earlier.Blind || c.bulk.failed[earlier.Got] // that import was in progress then, and reads now ignore its rows
-	op.Blind, op.Got, op.Torn = false, a.values[0], a.torn
+
+	op.Blind = false
+	op.Got = a.values[0]
+	op.Torn = a.torn
 	return earlier
 }

@@ -59,7 +59,8 @@ func makeScratch(ctx context.Context, r *run) error {
 func makeRecreated(ctx context.Context, r *run) error {
 	err := makeKeys(ctx, r)
 	for _, c := range r.cells {
-		c.dropped, c.roams = true, true
+		c.dropped = true
+		c.roams = true
 	}
 	return err
 }
@@ -69,35 +70,49 @@ func makeKeysAndWords(ctx context.Context, r *run) error {
 }
 
 // versionOf reads the version from an ETag.
-func versionOf(x *response) uint64 { return parsed([]byte(x.etag)).values[0] }
+func versionOf(x *response) uint64 { return parseNumber([]byte(x.etag)).values[0] }
 
 func getKey(r *run, c *cell, _ *rand.Rand) *request {
 	row := func(value []byte, version uint64) reply {
-		a := parsed(value)
+		a := parseNumber(value)
 		a.version = version
 		return a
 	}
-	return &request{name: "get", cells: []*cell{c}, op: history.Op{Do: history.Read},
+	return &request{
+		name:     "get",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Read},
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.TableGet(ctx, r.object, c.name)
 			return row(x.Value, x.Version), err
 		},
-		viaHTTP: to("GET /v1/tables/%s/%s", r.object, c.name).reading(func(x *response) reply { return row(x.body, versionOf(x)) })}
+		viaHTTP: newHTTP("GET /v1/tables/%s/%s", r.object, c.name).
+			withParser(func(x *response) reply { return row(x.body, versionOf(x)) }),
+	}
 }
 
-// put makes a request that puts a new value under a condition. Missing means that the table has been dropped.
+// put makes a request that puts a new value under the condition when. Missing means that the table has been dropped.
 func put(r *run, c *cell, name string, when uint64, ttl time.Duration) *request {
 	v := r.value()
-	q := r.keyRequest(name, c, history.Op{Do: history.Write, Arg: v, Blind: true}, client.TxChange{Kind: client.TxPut, Data: decimal(v), TTL: ttl}, when)
-	q.refusals[message.Missing] = nothing
+	op := history.Op{Do: history.Write, Arg: v, Blind: true}
+	change := client.TxChange{Kind: client.TxPut, Data: decimal(v), TTL: ttl}
+	q := r.keyRequest(name, c, op, change, when)
+	q.refusals[message.Missing] = noEffect
 	return q
 }
 
 // keyRequest makes a request for one change of a key under a condition. The default table is the workload's.
 func (r *run) keyRequest(name string, c *cell, op history.Op, x client.TxChange, when uint64) *request {
-	x.Table, x.Key = cmp.Or(x.Table, r.object), c.name
-	return &request{name: name, cells: []*cell{c}, op: op, ttl: max(x.TTL, 0), refusals: map[message.Code]meaning{message.Missing: absent}, viaHTTP: keyOverHTTP(x, when),
+	x.Table = cmp.Or(x.Table, r.object)
+	x.Key = c.name
+	return &request{
+		name:     name,
+		cells:    []*cell{c},
+		op:       op,
+		ttl:      max(x.TTL, 0),
+		refusals: map[message.Code]meaning{message.Missing: absent},
+		viaHTTP:  keyOverHTTP(x, when),
 		lookedUp: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (_ reply, err error) {
 			var row client.TableRow
@@ -116,69 +131,87 @@ func (r *run) keyRequest(name string, c *cell, op history.Op, x client.TxChange,
 				row, err = h.TablePutTTL(ctx, x.Table, x.Key, x.Data, when, x.TTL)
 			}
 			return reply{version: row.Version}, err
-		}}
+		},
+	}
 }
 
+// keyOverHTTP returns the HTTP form of a change of a key under the condition when.
 func keyOverHTTP(x client.TxChange, when uint64) httpRequest {
 	path := "/v1/tables/" + x.Table + "/" + x.Key
-	q := map[client.TxKind]httpRequest{
-		client.TxPut:       to("PUT %s%s", path, formatTTL("?ttl=%s", x.TTL)).with("%s", x.Data).reading(func(x *response) reply { return reply{version: versionOf(x)} }),
-		client.TxIncrement: to("POST %s/increment", path).with(`{"delta":%d%s}`, int64(x.Delta), formatTTL(`,"ttl":%q`, x.TTL)),
-		client.TxRemove:    to("DELETE %s", path),
-		client.TxExpire:    to("PUT %s/ttl", path).with(`{"ttl":%q}`, x.TTL),
-		client.TxPersist:   to("DELETE %s/ttl", path),
-	}[x.Kind]
+	var q httpRequest
+	switch x.Kind {
+	case client.TxPut:
+		q = newHTTP("PUT %s%s", path, formatTTL("?ttl=%s", x.TTL)).
+			withBody("%s", x.Data).
+			withParser(func(x *response) reply { return reply{version: versionOf(x)} })
+	case client.TxIncrement:
+		q = newHTTP("POST %s/increment", path).withBody(`{"delta":%d%s}`, int64(x.Delta), formatTTL(`,"ttl":%q`, x.TTL))
+	case client.TxRemove:
+		q = newHTTP("DELETE %s", path)
+	case client.TxExpire:
+		q = newHTTP("PUT %s/ttl", path).withBody(`{"ttl":%q}`, x.TTL)
+	case client.TxPersist:
+		q = newHTTP("DELETE %s/ttl", path)
+	}
+
 	switch when {
 	case client.AnyVersion:
 		return q
 	case client.NoVersion:
-		return q.provided("If-None-Match", "*")
+		return q.withHeader("If-None-Match", "*")
 	case client.ExistingVersion:
-		return q.provided("If-Match", "*")
+		return q.withHeader("If-Match", "*")
 	}
 	forms := []string{`"%d"`, `W/"%d"`, `"other", "%d"`} // the node evaluates a list itself
-	return q.provided("If-Match", fmt.Sprintf(forms[when%uint64(len(forms))], when))
+	form := forms[when%uint64(len(forms))]
+	return q.withHeader("If-Match", fmt.Sprintf(form, when))
 }
 
 func putKey(r *run, c *cell, _ *rand.Rand) *request {
 	return put(r, c, "put", client.AnyVersion, 0)
 }
 
-func putExpiring(r *run, c *cell, dice *rand.Rand) *request {
-	return put(r, c, "put with a TTL", client.AnyVersion, randomTTL(dice))
+func putExpiring(r *run, c *cell, rng *rand.Rand) *request {
+	return put(r, c, "put with a TTL", client.AnyVersion, randomTTL(rng))
 }
 
-func randomTTL(dice *rand.Rand) time.Duration {
-	return time.Duration(20+dice.IntN(1000)) * time.Millisecond
+func randomTTL(rng *rand.Rand) time.Duration {
+	return time.Duration(20+rng.IntN(1000)) * time.Millisecond
 }
 
 func putKeyIfAbsent(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put if absent", client.NoVersion, 0)
-	q.op.Do, q.refusals[message.Conflict] = history.Swap, unswapped
+	q.op.Do = history.Swap
+	q.refusals[message.Conflict] = mismatch
 	return q
 }
 
-// putKeyIfUnchanged learns nothing from a conflict, because a restore or a recovery gives a value a new version.
+// putKeyIfUnchanged puts a value if the key still has the version seen last. A conflict says nothing about the value, because a
+// restore or a recovery gives a value a new version.
 func putKeyIfUnchanged(r *run, c *cell, _ *rand.Rand) *request {
 	if c.seen.version == 0 {
 		return nil
 	}
 	q := put(r, c, "put if unchanged", c.seen.version, 0)
-	q.op.Do, q.op.Old, q.refusals[message.Conflict] = history.Swap, c.seen.value, nothing
+	q.op.Do = history.Swap
+	q.op.Old = c.seen.value
+	q.refusals[message.Conflict] = noEffect
 	return q
 }
 
 // putKeyUnlessTagged has a precondition that always holds. The node evaluates it again after each race that it loses.
 func putKeyUnlessTagged(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put unless tagged", client.AnyVersion, 0)
-	q.viaHTTP, q.refusals[message.Conflict] = q.viaHTTP.provided("If-None-Match", `"other"`), nothing
+	q.viaHTTP = q.viaHTTP.withHeader("If-None-Match", `"other"`)
+	q.refusals[message.Conflict] = noEffect
 	return q
 }
 
 func removeKey(r *run, c *cell, _ *rand.Rand) *request {
-	q := r.keyRequest("remove", c, history.Op{Do: history.Write}, client.TxChange{Kind: client.TxRemove}, client.AnyVersion)
+	change := client.TxChange{Kind: client.TxRemove}
+	q := r.keyRequest("remove", c, history.Op{Do: history.Write}, change, client.AnyVersion)
 	if c.dropped { // a table that is being dropped refuses changes while its keys can still be read
-		q.refusals[message.Missing] = nothing
+		q.refusals[message.Missing] = noEffect
 	}
 	return q
 }
@@ -186,12 +219,19 @@ func removeKey(r *run, c *cell, _ *rand.Rand) *request {
 // removePrefix removes the keys that begin with a cell's name. That is not atomic: a value that is put during the request may be
 // removed too.
 func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "remove by prefix", cells: []*cell{c}, op: history.Op{Do: history.Write}, extraEffects: maxOpen - 1,
+	return &request{
+		name:         "remove by prefix",
+		cells:        []*cell{c},
+		op:           history.Op{Do: history.Write},
+		extraEffects: maxOpen - 1,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			n, err := h.TableRemovePrefix(ctx, r.object, c.name)
-			return one(n), err
+			return valueReply(n), err
 		},
-		viaHTTP: to("POST /v1/tables/%s/remove", r.object).with(`{"prefix":%q}`, c.name).reading(func(x *response) reply { return one(uint64(x.Removed)) })}
+		viaHTTP: newHTTP("POST /v1/tables/%s/remove", r.object).
+			withBody(`{"prefix":%q}`, c.name).
+			withParser(func(x *response) reply { return valueReply(uint64(x.Removed)) }),
+	}
 }
 
 // recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches.
@@ -200,22 +240,31 @@ func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 		return nil
 	}
 	r.recreated = time.Now()
-	drop, create := to("DELETE /v1/tables/%s", r.object), to("PUT /v1/tables/%s", r.object).with(`{"keys":"text","type":"int"}`)
+
+	drop := newHTTP("DELETE /v1/tables/%s", r.object)
+	create := newHTTP("PUT /v1/tables/%s", r.object).withBody(`{"keys":"text","type":"int"}`)
 	drop.then = &create
-	return &request{name: "drop and create the table", cells: r.cells, op: history.Op{Do: history.Write}, exempt: true, viaHTTP: drop,
+	return &request{
+		name:    "drop and create the table",
+		cells:   r.cells,
+		op:      history.Op{Do: history.Write},
+		exempt:  true,
+		viaHTTP: drop,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			if err := h.DropTable(ctx, r.object); err != nil && message.CodeOf(err) != message.Missing {
 				return reply{}, err
 			}
 			return reply{}, ofLaterCall(makeTable(ctx, h, r.object, "text", "int"))
-		}}
+		},
+	}
 }
 
-// list joins the JSON that f makes of each item.
-func list[T any](items []T, f func(T) string) string {
+// jsonList returns a JSON array of the text that f makes of each item.
+func jsonList[T any](items []T, f func(T) string) string {
 	return "[" + strings.Join(mapped(items, f), ",") + "]"
 }
 
+// mapped returns the result of f for each item.
 func mapped[T, U any](items []T, f func(T) U) (all []U) {
 	for _, item := range items {
 		all = append(all, f(item))

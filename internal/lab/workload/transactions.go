@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// makeTransactional creates a group, which shows a transaction that is not atomic, and keys and words, on which transactions meet
-// plain requests. A recovery of any company may abort a transaction.
+// makeTransactional creates a group cell, which exposes a transaction that is not atomic, and keys and words, on which transactions
+// race with plain requests. The recovery of any company may abort a transaction, so it may affect every cell.
 func makeTransactional(ctx context.Context, r *run) error {
 	words, err := r.allocate(ctx, blocks)
 	err = cmp.Or(err, makeKeysAndWords(ctx, r))
@@ -26,28 +26,40 @@ func makeTransactional(ctx context.Context, r *run) error {
 	return err
 }
 
-// transaction makes a request of preconditions and changes. Its failure says nothing, because a group may be torn after a recovery.
+// transaction makes a request of preconditions and changes. A failed precondition says nothing about the cells, because a group may
+// be torn after a recovery.
 func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Transaction) *request {
-	checks := list(t.If, func(c client.TxCheck) string {
-		if c.Lock != "" {
-			return fmt.Sprintf(`{"lock":%q,"token":"%d"}`, c.Lock, c.Token)
-		}
-		if c.Table != "" {
-			return fmt.Sprintf(`{"table":%q,"key":%q,"version":"%d"}`, c.Table, c.Key, c.Version)
-		}
-		return fmt.Sprintf(`{"address":"%s","data":%s}`, c.Address, message.JSON(c.Data))
-	})
-	q := &request{name: name, cells: cells, op: op, slow: true, viaHTTP: to("POST /v1/transactions").with(`{"if":%s,"do":%s}`, checks, list(t.Do, changeJSON)),
+	checks := jsonList(t.If, checkJSON)
+	changes := jsonList(t.Do, changeJSON)
+	q := &request{
+		name:    name,
+		cells:   cells,
+		op:      op,
+		slow:    true,
+		viaHTTP: newHTTP("POST /v1/transactions").withBody(`{"if":%s,"do":%s}`, checks, changes),
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			_, _, err := h.Transact(ctx, t)
 			return reply{}, err
-		}}
+		},
+	}
 	if len(t.If) > 0 {
-		q.refusals = map[message.Code]meaning{message.Conflict: nothing}
+		q.refusals = map[message.Code]meaning{message.Conflict: noEffect}
 	}
 	return q
 }
 
+// checkJSON returns the HTTP form of a precondition.
+func checkJSON(c client.TxCheck) string {
+	if c.Lock != "" {
+		return fmt.Sprintf(`{"lock":%q,"token":"%d"}`, c.Lock, c.Token)
+	}
+	if c.Table != "" {
+		return fmt.Sprintf(`{"table":%q,"key":%q,"version":"%d"}`, c.Table, c.Key, c.Version)
+	}
+	return fmt.Sprintf(`{"address":"%s","data":%s}`, c.Address, message.JSON(c.Data))
+}
+
+// changeJSON returns the HTTP form of a change.
 func changeJSON(c client.TxChange) string {
 	key := fmt.Sprintf(`"table":%q,"key":%q%s`, c.Table, c.Key, formatTTL(`,"ttl":%q`, c.TTL))
 	switch c.Kind {
@@ -60,9 +72,11 @@ func changeJSON(c client.TxChange) string {
 	case client.TxPut:
 		return fmt.Sprintf(`{"put":{%s,"value":%s}}`, key, c.Data)
 	}
-	return fmt.Sprintf(`{%q:{%s}}`, map[client.TxKind]string{client.TxRemove: "remove", client.TxExpire: "expire", client.TxPersist: "persist"}[c.Kind], key)
+	names := map[client.TxKind]string{client.TxRemove: "remove", client.TxExpire: "expire", client.TxPersist: "persist"}
+	return fmt.Sprintf(`{%q:{%s}}`, names[c.Kind], key)
 }
 
+// formatTTL formats a TTL for a request. It returns "" if there is none.
 func formatTTL(format string, ttl time.Duration) string {
 	switch ttl {
 	case 0:
@@ -94,20 +108,30 @@ func holds(c *cell, v uint64) (all []client.TxCheck) {
 	return all
 }
 
-func writeAll(r *run, c *cell, dice *rand.Rand) *request {
-	cells, v := r.some(c, dice, func(*cell) bool { return true }), r.value()
+// writeAll writes the same new value to a few cells in one transaction.
+func writeAll(r *run, c *cell, rng *rand.Rand) *request {
+	cells := r.someCells(c, rng, func(*cell) bool { return true })
+	v := r.value()
 	changes := r.writes(cells, v)
-	if dice.IntN(100) == 0 && c.kind == keyCell && r.clusterFormat.Load() >= message.LargeTransactionsFormat { // exceed both older limits in one company
-		absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: fmt.Sprintf("%0*d", message.MaxData/message.MaxItems, v)}
+
+	// Occasionally exceed both limits of older formats in one company, by removing a long key that does not exist many times.
+	if rng.IntN(100) == 0 && c.kind == keyCell && r.clusterFormat.Load() >= message.LargeTransactionsFormat {
+		longKey := fmt.Sprintf("%0*d", message.MaxData/message.MaxItems, v)
+		absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: longKey}
 		changes = append(changes, slices.Repeat([]client.TxChange{absent}, message.MaxItems)...)
 	}
-	return r.transaction("write in a transaction", cells, history.Op{Do: history.Write, Arg: v}, client.Transaction{Do: changes})
+
+	op := history.Op{Do: history.Write, Arg: v}
+	return r.transaction("write in a transaction", cells, op, client.Transaction{Do: changes})
 }
 
 func swapGroup(r *run, c *cell, _ *rand.Rand) *request {
-	cells, old, v := []*cell{c}, c.seen.value, r.value()
-	return r.transaction("swap in a transaction", cells, history.Op{Do: history.Swap, Old: old, Arg: v, Blind: true},
-		client.Transaction{If: holds(c, old), Do: r.writes(cells, v)})
+	cells := []*cell{c}
+	old := c.seen.value
+	v := r.value()
+	op := history.Op{Do: history.Swap, Old: old, Arg: v, Blind: true}
+	t := client.Transaction{If: holds(c, old), Do: r.writes(cells, v)}
+	return r.transaction("swap in a transaction", cells, op, t)
 }
 
 func addToGroup(r *run, c *cell, _ *rand.Rand) *request {
@@ -122,20 +146,27 @@ func addToGroup(r *run, c *cell, _ *rand.Rand) *request {
 func readGroup(r *run, c *cell, _ *rand.Rand) *request {
 	guess := c.seen.value
 	q := r.transaction("read in a transaction", []*cell{c}, history.Op{Do: history.Read}, client.Transaction{If: holds(c, guess)})
-	q.viaHTTP.parse = func(*response) reply { return one(guess) }
-	q.viaGo = optimistic(c, 0, func(tx *client.Tx, _ *client.Heap) (reply, error) { return loadWords(tx, c) }).viaGo
+	q.viaHTTP.parse = func(*response) reply { return valueReply(guess) }
+	load := func(tx *client.Tx, _ *client.Heap) (reply, error) { return loadWords(tx, c) }
+	q.viaGo = optimistic(c, 0, load).viaGo
 	return q
 }
 
-// errTorn is how a function may react to inconsistent reads. Atomically must run it again all the same.
+// errTorn is what a transaction's function may return after inconsistent reads. Atomically must still run it again.
 var errTorn = errors.New("the reads are inconsistent")
 
 // optimistic makes a request that reads a cell and adds to it in Atomically.
 func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply, error)) *request {
-	q := &request{name: "read and write atomically", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: delta}, slow: true, once: true,
+	q := &request{
+		name:  "read and write atomically",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Add, Arg: delta},
+		slow:  true,
+		once:  true,
 		viaGo: func(ctx context.Context, h *client.Heap) (a reply, err error) {
 			err = h.Atomically(ctx, func(tx *client.Tx) (err error) {
-				if a, err = add(tx, h); err == nil && a.torn != "" && rand.IntN(2) == 0 {
+				a, err = add(tx, h)
+				if err == nil && a.torn != "" && rand.IntN(2) == 0 {
 					return errTorn
 				}
 				return err
@@ -144,36 +175,42 @@ func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply
 				return a, nil
 			}
 			return a, err
-		}}
+		},
+	}
 	if delta == 0 {
-		q.name, q.op.Do = "read atomically", history.Read
+		q.name = "read atomically"
+		q.op.Do = history.Read
 	}
 	return q
 }
 
 // inTransaction makes a change in Atomically. It also writes a spare object, so that the commit may need two phases.
 func inTransaction(change, write builder) builder {
-	return func(r *run, c *cell, dice *rand.Rand) *request {
-		alone, spare := change(r, c, dice), write(r, &cell{name: fmt.Sprint("spare", dice.IntN(4))}, dice)
-		steps := oneOf(dice, []*request{alone, spare}, []*request{spare, alone})
+	return func(r *run, c *cell, rng *rand.Rand) *request {
+		alone := change(r, c, rng)
+		spare := write(r, &cell{name: fmt.Sprint("spare", rng.IntN(4))}, rng)
+		steps := oneOf(rng, []*request{alone, spare}, []*request{spare, alone})
 		q := optimistic(c, 0, func(tx *client.Tx, h *client.Heap) (reply, error) {
 			if _, err := steps[0].viaGo(tx, h); err != nil {
 				return reply{}, err
 			}
 			return acknowledged(steps[1].viaGo(tx, h))
 		})
-		q.name, q.op, q.refusals = alone.name+" atomically", alone.op, alone.refusals
+		q.name = alone.name + " atomically"
+		q.op = alone.op
+		q.refusals = alone.refusals
 		return q
 	}
 }
 
-// addAtomically loses an update unless the commit validates its reads.
+// addAtomically reads a cell and stores its value plus 1. That loses updates unless the commit validates the reads.
 func addAtomically(r *run, c *cell, _ *rand.Rand) *request {
 	return optimistic(c, 1, func(tx *client.Tx, h *client.Heap) (reply, error) {
 		a, err := loadWords(tx, c)
 		if c.kind == keyCell {
-			if a, err = getKey(r, c, nil).viaGo(tx, h); err == nil || message.CodeOf(err) == message.Missing {
-				a = one(a.values[0]) // without the version, which is not that of the sum
+			a, err = getKey(r, c, nil).viaGo(tx, h)
+			if err == nil || message.CodeOf(err) == message.Missing {
+				a = valueReply(a.values[0]) // without the version, which is not that of the sum
 				_, err = h.TablePut(tx, r.object, c.name, decimal(a.values[0]+1), client.AnyVersion)
 			}
 			return a, err
@@ -185,9 +222,11 @@ func addAtomically(r *run, c *cell, _ *rand.Rand) *request {
 	})
 }
 
+// loadWords reads all words of a cell in a transaction. The reply is torn if they differ.
 func loadWords(tx *client.Tx, c *cell) (a reply, err error) {
 	for i := 0; i < len(c.words) && err == nil; i++ {
-		if a.values[i], err = tx.Load(c.words[i]); a.values[i] != a.values[0] {
+		a.values[i], err = tx.Load(c.words[i])
+		if a.values[i] != a.values[0] {
 			a.torn = fmt.Sprint("different words ", a.values[:i+1])
 		}
 	}

@@ -19,7 +19,8 @@ const largestValue = 5 * message.PageSize
 
 // letters returns n letters that depend on v and on their position, so that lost, stale and misplaced bytes show.
 func letters(v uint64, n int) []byte {
-	b, source := make([]byte, n), rand.NewPCG(v, 0)
+	b := make([]byte, n)
+	source := rand.NewPCG(v, 0)
 	for i := range b {
 		b[i] = 'g' + byte(source.Uint64()%16) // no hexadecimal digits, so that nothing takes them for a number
 	}
@@ -28,7 +29,8 @@ func letters(v uint64, n int) []byte {
 
 // sizeOf returns a size that depends on v. Its logarithm is uniform.
 func sizeOf(v uint64, largest int) int {
-	return int(math.Pow(float64(largest), rand.New(rand.NewPCG(v, 1)).Float64()))
+	exponent := rand.New(rand.NewPCG(v, 1)).Float64()
+	return int(math.Pow(float64(largest), exponent))
 }
 
 // padded returns a number that is followed by letters.
@@ -38,13 +40,15 @@ func padded(v uint64, largest int) []byte {
 
 // unpadded is the inverse of padded.
 func unpadded(b []byte, largest int) reply {
-	a := parsed(bytes.TrimRightFunc(b, func(r rune) bool { return r > '9' }))
+	digits := bytes.TrimRightFunc(b, func(r rune) bool { return r > '9' })
+	a := parseNumber(digits)
 	if !bytes.Equal(b, padded(a.values[0], largest)) {
 		return damaged(b)
 	}
 	return a
 }
 
+// damaged returns the reply for bytes that no request can have written.
 func damaged(b []byte) reply { return reply{torn: fmt.Sprintf("%d damaged bytes, %.24q", len(b), b)} }
 
 func makeValues(ctx context.Context, r *run) error {
@@ -52,16 +56,19 @@ func makeValues(ctx context.Context, r *run) error {
 	return makeTable(ctx, r.heaps[0], r.object, "text", "bytes")
 }
 
-// makeFiles stores the files at once, so that they are there for whatever happens to the cluster. Few runs can afford a file
-// that exceeds the default size of a chunk.
+// makeFiles stores the files during the setup, so that they exist for every fault. Only a few seeds get a file that exceeds the
+// default size of a chunk, because it is expensive.
 func makeFiles(ctx context.Context, r *run) error {
 	err := makeTable(ctx, r.heaps[0], r.object, "content", "bytes")
 	for i, c := range r.addCells(valueCell, "", 6) {
 		size := 500 + 1500*i
-		if i == 5 && r.cfg.Seed%7 == 3 && r.settings.Thresholds.FileChunkBytes == 0 {
+		getsLargeFile := r.cfg.Seed%7 == 3 && r.settings.Thresholds.FileChunkBytes == 0
+		if i == 5 && getsLargeFile {
 			size += message.MaxValue
 		}
-		c.file, c.roams, c.permanent = letters(uint64(i), size), true, i > 2
+		c.file = letters(uint64(i), size)
+		c.roams = true
+		c.permanent = i > 2
 		c.name = fmt.Sprintf("%x", sha256.Sum256(c.file))
 		err = cmp.Or(err, r.preset(ctx, loadValue(r, c, nil)))
 	}
@@ -75,14 +82,19 @@ func (r *run) preset(ctx context.Context, q *request) error {
 	return err
 }
 
+// saveValue reads a value or a file with TableSave.
 func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 	found := func(b []byte) reply {
 		if c.file != nil && bytes.Equal(b, c.file) {
-			return one(1)
+			return valueReply(1)
 		}
 		return unpadded(b, largestValue)
 	}
-	return &request{name: "save", cells: []*cell{c}, op: history.Op{Do: history.Read},
+
+	return &request{
+		name:     "save",
+		cells:    []*cell{c},
+		op:       history.Op{Do: history.Read},
 		once:     c.file != nil, // if a recovery has lost a chunk, every response over HTTP is cut off
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
@@ -90,18 +102,31 @@ func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 			_, err := h.TableSave(ctx, r.object, c.name, &b)
 			return found(b.Bytes()), err
 		},
-		viaHTTP: to("GET /v1/tables/%s/%s", r.object, c.name).reading(func(x *response) reply { return found(x.body) })}
+		viaHTTP: newHTTP("GET /v1/tables/%s/%s", r.object, c.name).
+			withParser(func(x *response) reply { return found(x.body) }),
+	}
 }
 
+// loadValue writes a value or a file with TableLoad.
 func loadValue(r *run, c *cell, _ *rand.Rand) *request {
-	v, data, route := uint64(1), c.file, to("POST /v1/tables/%s", r.object)
+	v := uint64(1)
+	data := c.file
+	route := newHTTP("POST /v1/tables/%s", r.object)
 	if c.file == nil {
 		v = r.value()
-		data, route = padded(v, largestValue), to("PUT /v1/tables/%s/%s", r.object, c.name)
+		data = padded(v, largestValue)
+		route = newHTTP("PUT /v1/tables/%s/%s", r.object, c.name)
 	}
-	return &request{name: "load", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v}, slow: c.file != nil, upload: c.file != nil,
+
+	return &request{
+		name:   "load",
+		cells:  []*cell{c},
+		op:     history.Op{Do: history.Write, Arg: v},
+		slow:   c.file != nil,
+		upload: c.file != nil,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return acknowledged(h.TableLoad(ctx, r.object, c.name, bytes.NewReader(data), client.AnyVersion))
 		},
-		viaHTTP: route.with("%s", data)}
+		viaHTTP: route.withBody("%s", data),
+	}
 }

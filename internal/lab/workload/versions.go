@@ -15,6 +15,7 @@ type versioned struct {
 	reusable  bool // the format lets a new table repeat the versions of a dropped one
 }
 
+// newestOf returns the highest version that any answer has shown for a cell.
 func (s *Set) newestOf(c *cell) versioned {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -25,11 +26,15 @@ func (s *Set) newestOf(c *cell) versioned {
 
 // checkVersion checks the version in an answer (WORKLOAD7). earlier is the newest that was known when the request began.
 func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned) {
-	if len(q.cells) != 1 || q.unrecorded || a.code != message.Done && a.version == 0 {
+	showsNothing := a.code != message.Done && a.version == 0
+	if len(q.cells) != 1 || q.unrecorded || showsNothing {
 		return
 	}
-	c, op := q.cells[0], q.completed(op, a, 0)
-	v, issues := versioned{version: a.version, call: op.Call, end: op.Return}, q.changes() && op.Do != history.Renew
+
+	c := q.cells[0]
+	op = q.completed(op, a, 0)
+	v := versioned{version: a.version, call: op.Call, end: op.Return}
+	issues := q.changes() && op.Do != history.Renew // the request creates a new version
 	switch {
 	case op.Do == history.Write || op.Swapped:
 		v.value = op.Arg
@@ -37,11 +42,13 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 		v.value = op.Got + op.Arg
 	}
 	if c.kind == lockCell {
-		v.version, issues = v.value, q.chosen
+		v.version = v.value
+		issues = q.chosen
 	}
 	if v.version == 0 || earlier.reusable {
 		return
 	}
+
 	r.mu.Lock()
 	newest := r.newest[c]
 	if v.version > newest.version {
@@ -49,26 +56,37 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 	}
 	since := history.Op{Call: earlier.call, Return: op.Return}
 	fellBack := c.live && r.overlapping(c, since, history.Discard) != nil
-	restored := slices.ContainsFunc(r.overlapping(c, since, history.Restore), func(w *window) bool { return earlier.end < w.call && w.end < op.Call })
+	inBetween := func(w *window) bool { return earlier.end < w.call && w.end < op.Call }
+	restored := slices.ContainsFunc(r.overlapping(c, since, history.Restore), inBetween)
 	r.mu.Unlock()
+
+	valuesDiffer := v.value != newest.value && min(v.value, newest.value) != 0
+	failedToGrow := v.version <= earlier.version && (issues || restored)
+	wentBack := v.version < earlier.version && !fellBack
 	switch {
-	case v.version == newest.version && v.value != newest.value && min(v.value, newest.value) != 0:
-		r.find(history.Twice, "version %d of %s stands for both %d and %d (%s)", v.version, c.name, newest.value, v.value, op.Via)
-	case v.version <= earlier.version && (issues || restored), v.version < earlier.version && !fellBack:
-		r.find(history.Stale, "%s has version or token %d (%s), but had %d at %.6f", c.name, v.version, op.Via, earlier.version, float64(earlier.end)/1e9)
+	case v.version == newest.version && valuesDiffer:
+		r.addFinding(history.Twice, "version %d of %s stands for both %d and %d (%s)",
+			v.version, c.name, newest.value, v.value, op.Via)
+	case failedToGrow || wentBack:
+		r.addFinding(history.Stale, "%s has version or token %d (%s), but had %d at %.6f",
+			c.name, v.version, op.Via, earlier.version, float64(earlier.end)/1e9)
 	}
 }
 
-// forgetUnknownVersions is for a move to a new cluster. That exceeds all versions and tokens of the old one, unless the old one
-// began a generation that the backup does not have. s.mu is held.
+// forgetUnknownVersions runs after a move to a new cluster. The new cluster's versions and tokens exceed all of the old one's,
+// unless the old one began a generation that the backup does not have. In that case, it forgets them. s.mu is held.
 func (s *Set) forgetUnknownVersions() {
-	var taken int64 // stays 0 for a stale replica, which may be of any age, and for a format that ignores the generation
+	// taken is when the backup was made. It stays 0 for a stale replica, which may be of any age, and for a format that ignores
+	// the generation.
+	var taken int64
 	for _, w := range s.windows {
-		if w.restores != nil && w.end == history.Forever && s.clusterFormat.Load() >= message.MinGenerationFormat {
+		if w.restores != nil && w.isOpen() && s.clusterFormat.Load() >= message.MinGenerationFormat {
 			taken = w.restores.call
 		}
 	}
-	if slices.ContainsFunc(s.windows, func(w *window) bool { return w.cause == rollback && taken < w.end && w.end != history.Forever }) {
+
+	rolledBackSince := func(w *window) bool { return w.cause == rollback && taken < w.end && !w.isOpen() }
+	if slices.ContainsFunc(s.windows, rolledBackSince) {
 		clear(s.newest)
 		for _, r := range s.runs {
 			r.lastToken = 0

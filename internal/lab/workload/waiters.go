@@ -17,13 +17,13 @@ const (
 	quitters        = 3                // waiters that give up, in one contest
 	contestPatience = 15 * time.Second // longer than a client tries to undo an acquisition
 	contestTTL      = 2 * contestPatience
-	longestArrival  = 10 * time.Millisecond  // of a waiter, after the contest has begun
-	longestHold     = 100 * time.Millisecond // of the first holder, after that
+	longestArrival  = 10 * time.Millisecond  // the latest that a waiter arrives after the contest has begun
+	longestHold     = 100 * time.Millisecond // the longest that the first holder keeps the lock after that
 )
 
-// contest checks that waiters which give up leave nothing behind (WORKLOAD11). It has a lock of its own, whose TTL is too long to
-// repair anything. One client holds the lock briefly, while several hasty waiters and a patient one queue for it. Whoever gets the
-// lock releases it at once, so it must soon be free, and nobody may be left waiting.
+// contest checks that waiters which give up leave nothing behind (WORKLOAD11). It has a lock of its own, whose TTL is too long for
+// expiry to hide a bug. One client holds the lock briefly, while several hasty waiters and a patient one queue for it. Whoever gets
+// the lock releases it at once, so it must soon be free, and nobody may be left waiting.
 type contest struct {
 	*run
 	lock  string
@@ -47,29 +47,33 @@ func contestLock(r *run, _ *cell, _ *rand.Rand) *request {
 	if r.contested.open > 0 {
 		return nil
 	}
-	return &request{name: "contest", cells: []*cell{&r.contested}, script: func(dice *rand.Rand) {
-		c := &contest{run: r, lock: fmt.Sprint(r.object, "-contest-", r.value()), since: r.clock.Stamp()}
-		c.play(dice)
-	}}
+	return &request{
+		name:  "contest",
+		cells: []*cell{&r.contested},
+		script: func(rng *rand.Rand) {
+			c := &contest{run: r, lock: fmt.Sprint(r.object, "-contest-", r.value()), since: r.clock.Stamp()}
+			c.play(rng)
+		},
+	}
 }
 
-func (c *contest) play(dice *rand.Rand) {
+func (c *contest) play(rng *rand.Rand) {
 	var waiters sync.WaitGroup
 	defer waiters.Wait()
 	ctx, cancel := context.WithTimeout(c.serving, contestPatience)
 	defer cancel()
 
-	token := c.acquire(ctx, "first", caller{heap: c.heaps[0]}, client.NoWait, dice)
-	hold := longestArrival + upTo(dice, longestHold)
+	token := c.acquire(ctx, "first", caller{heap: c.heaps[0]}, client.NoWait, rng)
+	hold := longestArrival + upTo(rng, longestHold)
 
 	// The waiters of one client form a queue of their own, and those of different clients meet at the leader.
-	shared := oneOf(dice, c.heaps[0], c.heaps[1], c.relayed)
+	shared := oneOf(rng, c.heaps[0], c.heaps[1], c.relayed)
 	for i := range quitters {
-		arrival := upTo(dice, longestArrival)
-		by, patience := c.drawQuitter(shared, hold-arrival, dice)
+		arrival := upTo(rng, longestArrival)
+		by, patience := c.drawQuitter(shared, hold-arrival, rng)
 		c.enter(ctx, &waiters, fmt.Sprint("quitter ", i), by, arrival, patience)
 	}
-	c.enter(ctx, &waiters, "patient", caller{heap: shared}, upTo(dice, longestArrival), contestTTL)
+	c.enter(ctx, &waiters, "patient", caller{heap: shared}, upTo(rng, longestArrival), contestTTL)
 
 	wait.Sleep(ctx, hold)
 	c.release(ctx, token)
@@ -77,23 +81,27 @@ func (c *contest) play(dice *rand.Rand) {
 }
 
 // upTo returns a random duration that is positive and at most the limit.
-func upTo(dice *rand.Rand, limit time.Duration) time.Duration {
-	return 1 + time.Duration(dice.Int64N(int64(limit)))
+func upTo(rng *rand.Rand, limit time.Duration) time.Duration {
+	return 1 + time.Duration(rng.Int64N(int64(limit)))
 }
 
 // drawQuitter chooses a client, and how it gives up: it is canceled, its deadline passes, or its wait is over. Most give up while
 // the lock is being handed over, which begins after untilRelease.
-func (c *contest) drawQuitter(shared *client.Heap, untilRelease time.Duration, dice *rand.Rand) (by caller, patience time.Duration) {
-	by = c.newCaller(c.acquisition("", 0), dice.IntN(3) == 0, dice)
+func (c *contest) drawQuitter(
+	shared *client.Heap,
+	untilRelease time.Duration,
+	rng *rand.Rand,
+) (by caller, patience time.Duration) {
+	by = c.newCaller(c.acquisition("", 0), rng.IntN(3) == 0, rng)
 	if by.heap != nil {
-		by.heap = oneOf(dice, shared, shared, by.heap)
+		by.heap = oneOf(rng, shared, shared, by.heap)
 	}
 
-	limit := untilRelease + upTo(dice, time.Millisecond<<dice.IntN(3))
-	if dice.IntN(3) == 0 {
-		limit = upTo(dice, untilRelease)
+	limit := untilRelease + upTo(rng, time.Millisecond<<rng.IntN(3))
+	if rng.IntN(3) == 0 {
+		limit = upTo(rng, untilRelease)
 	}
-	switch way := dice.IntN(4); {
+	switch way := rng.IntN(4); {
 	case way < 2:
 		by.haste = haste{limit: limit, cancels: true}
 	case way == 2 && by.heap != nil: // over HTTP, the timeout begins after the wait
@@ -105,15 +113,22 @@ func (c *contest) drawQuitter(shared *client.Heap, untilRelease time.Duration, d
 }
 
 // enter starts a waiter, which releases the lock if it gets it.
-func (c *contest) enter(ctx context.Context, all *sync.WaitGroup, name string, by caller, arrival, patience time.Duration) {
+func (c *contest) enter(
+	ctx context.Context,
+	all *sync.WaitGroup,
+	name string,
+	by caller,
+	arrival, patience time.Duration,
+) {
 	c.contenders.Store(name, waiting)
-	dice := c.newDice()
+	rng := c.newRNG()
 	all.Go(func() {
 		wait.Sleep(ctx, arrival)
-		c.release(ctx, c.acquire(ctx, name, by, patience, dice))
+		c.release(ctx, c.acquire(ctx, name, by, patience, rng))
 	})
 }
 
+// acquisition returns the request that waits for the contest's lock.
 func (c *contest) acquisition(holder string, patience time.Duration) *request {
 	const body = `{"ttl":"%s","wait":"%s","holder":%q}`
 	return &request{
@@ -123,17 +138,20 @@ func (c *contest) acquisition(holder string, patience time.Duration) *request {
 		waits: patience > 0,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.AcquireLock(ctx, c.lock, client.LockOptions{TTL: contestTTL, Wait: patience, Holder: holder})
-			return one(x.Token), err
+			return valueReply(x.Token), err
 		},
-		viaHTTP: to("POST /v1/locks/%s", c.lock).with(body, contestTTL, patience, holder).reading(token),
+		viaHTTP: newHTTP("POST /v1/locks/%s", c.lock).
+			withBody(body, contestTTL, patience, holder).
+			withParser(token),
 	}
 }
 
 // acquire makes one attempt and notes the contender's standing. It returns the token, or 0 after an error.
-func (c *contest) acquire(ctx context.Context, name string, by caller, patience time.Duration, dice *rand.Rand) uint64 {
-	a, err := c.attempt(ctx, c.acquisition(name, patience), by, contestTTL, dice)
+func (c *contest) acquire(ctx context.Context, name string, by caller, patience time.Duration, rng *rand.Rand) uint64 {
+	a, err := c.attempt(ctx, c.acquisition(name, patience), by, contestTTL, rng)
 
-	// Under a key, the lock is left for the retry. Over HTTP, the response may have been on its way.
+	// Only a Go client without an idempotency key undoes its request. With a key, the lock is left for the retry. Over HTTP, the
+	// response may have been on its way.
 	undoes := by.heap != nil && by.key == ""
 	switch {
 	case err == nil:
@@ -148,7 +166,8 @@ func (c *contest) acquire(ctx context.Context, name string, by caller, patience 
 	}
 
 	if message.CodeOf(err) == message.Internal {
-		c.find(history.Defect, "%s (%s) waited for lock %s, and failed with an error that no fault explains: %v", name, by, c.lock, err)
+		c.addFinding(history.Defect, "%s (%s) waited for lock %s, and failed with an error that no fault explains: %v",
+			name, by, c.lock, err)
 	}
 	return 0
 }
@@ -181,7 +200,7 @@ func (c *contest) awaitEnd(ctx context.Context) {
 	}
 
 	if c.serving.Err() == nil && !c.disturbed() {
-		c.find(history.Abandoned, "%v after some of its waiters gave up, lock %s %s", contestPatience, c.lock, state)
+		c.addFinding(history.Abandoned, "%v after some of its waiters gave up, lock %s %s", contestPatience, c.lock, state)
 	}
 }
 
@@ -194,11 +213,11 @@ func (c *contest) anyWaiting() bool {
 	return false
 }
 
-// judgeHolder releases the lock for a contender that will not do so, and reports one that cannot have got it.
+// judgeHolder releases the lock for a contender that will not do so itself, and reports a holder whose request was refused.
 func (c *contest) judgeHolder(ctx context.Context, held client.LockInfo) {
 	s, _ := c.contenders.Load(held.Holder)
 	if s == refused && !c.rolledBack(c.since) {
-		c.find(history.FalseClaim, "lock %s is held by %q, which was told that nothing was changed", c.lock, held.Holder)
+		c.addFinding(history.FalseClaim, "lock %s is held by %q, which was told that nothing was changed", c.lock, held.Holder)
 	}
 
 	leftToClient := s == waiting || (s == withdrawn && !c.disturbed())

@@ -42,10 +42,13 @@ type watcher struct {
 
 // event is what both kinds of watches report through both kinds of clients.
 type event struct {
-	kind, name, content, position string
-	version                       uint64
-	stale                         bool // the node says that it may be, as a replica that is catching up does after a reconnection
-	edits                         []string
+	kind     string
+	name     string // of the key or document
+	content  string // a key's value, or a document's hash
+	position string // at which a watch of keys can resume
+	version  uint64
+	stale    bool // it may be stale, because it comes from a replica that is catching up after a reconnection
+	edits    []string
 }
 
 // watch runs a watcher until the workload ends. follow returns when a connection has ended.
@@ -53,27 +56,39 @@ func (r *run) watch(name string, follow func(*watcher, *rand.Rand)) {
 	if name == httpWatcher && r.cfg.URLs == nil {
 		return
 	}
-	w := &watcher{name: name, contents: map[string]string{}, last: map[string]event{}, told: map[string]bool{}, behind: map[string]bool{}}
-	dice := rand.New(rand.NewPCG(r.cfg.Seed, uint64(len(r.watchers))))
+	w := &watcher{
+		name:     name,
+		contents: map[string]string{},
+		last:     map[string]event{},
+		told:     map[string]bool{},
+		behind:   map[string]bool{},
+	}
+	rng := rand.New(rand.NewPCG(r.cfg.Seed, uint64(len(r.watchers))))
 	r.watchers = append(r.watchers, w)
 	r.servers.Go(func() {
 		for ok := true; ok; ok = wait.Sleep(r.serving, retryPause) {
-			follow(w, dice)
+			follow(w, rng)
 		}
 	})
 }
 
+// receive applies an event to a watcher's copy, and reports an event that cannot be correct.
 func (r *run) receive(w *watcher, e event) {
 	intact := !r.rolledBack(0)
+
 	r.mu.Lock()
 	r.counts.Events++
 	wrong := w.apply(e)
-	if e.gone() && intact && w.last[e.name].version != 0 && slices.ContainsFunc(r.cells, func(c *cell) bool { return c.permanent && c.name == path.Base(e.name) }) {
+	isPermanent := func(c *cell) bool { return c.permanent && c.name == path.Base(e.name) }
+	removesExisting := e.gone() && w.last[e.name].version != 0
+	if removesExisting && intact && slices.ContainsFunc(r.cells, isPermanent) {
 		wrong = "although nothing removes it"
 	}
 	r.mu.Unlock()
+
 	if wrong != "" && !e.stale {
-		r.find(history.Stale, "the %s received the event %q for version %d of %s %s", w.name, e.kind, e.version, e.name, wrong)
+		r.addFinding(history.Stale, "the %s received the event %q for version %d of %s %s",
+			w.name, e.kind, e.version, e.name, wrong)
 	}
 }
 
@@ -90,6 +105,7 @@ func (w *watcher) apply(e event) (wrong string) {
 	for _, id := range e.edits {
 		w.told[id] = true
 	}
+
 	last := w.last[e.name]
 	switch e.kind {
 	case client.WatchReset:
@@ -98,103 +114,120 @@ func (w *watcher) apply(e event) (wrong string) {
 		delete(w.contents, e.name)
 		w.last[e.name] = event{kind: e.kind, version: last.version, stale: e.stale}
 	case client.WatchPut, client.DocumentWhole, client.DocumentChanged, client.DocumentCurrent:
-		w.contents[e.name], w.last[e.name] = e.content, e
-		if e.version < last.version || e.version == last.version && e.content != last.content && !last.stale {
+		w.contents[e.name] = e.content
+		w.last[e.name] = e
+		wentBack := e.version < last.version
+		contentDiffers := e.version == last.version && e.content != last.content && !last.stale
+		if wentBack || contentDiffers {
 			return fmt.Sprintf("after %q for version %d", last.kind, last.version)
 		}
 	}
 	return ""
 }
 
+// watchKeys starts a watcher of the workload's table through each kind of client.
 func watchKeys(r *run) {
-	r.cells[2].permanent, r.cells[5].permanent, r.cells[8].permanent = true, true, true
+	for _, i := range []int{2, 5, 8} {
+		r.cells[i].permanent = true
+	}
+
 	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
 		for e, err := range r.heaps[0].WatchTable(r.serving, r.object, client.WatchOptions{Resume: w.position}) {
 			if err == nil {
-				r.receive(w, event{e.Kind, e.Row.Key, string(e.Row.Value), e.Position, e.Row.Version, false, nil})
+				r.receive(w, event{
+					kind:     e.Kind,
+					name:     e.Row.Key,
+					content:  string(e.Row.Value),
+					position: e.Position,
+					version:  e.Row.Version,
+				})
 			} else if r.serving.Err() == nil {
-				r.find(history.Defect, "the watch ended: %v", err)
+				r.addFinding(history.Defect, "the watch ended: %v", err)
 			}
 		}
 	})
-	r.watch(httpWatcher, func(w *watcher, dice *rand.Rand) {
-		r.stream(w, to("GET /v1/tables/%s?watch=true", r.object).provided("Last-Event-ID", w.position), dice)
+	r.watch(httpWatcher, func(w *watcher, rng *rand.Rand) {
+		r.stream(w, newHTTP("GET /v1/tables/%s?watch=true", r.object).withHeader("Last-Event-ID", w.position), rng)
 	})
 }
 
+// watchDocuments starts a watcher of the workload's documents through each kind of client.
 func watchDocuments(r *run) {
 	seen := func(w *watcher) (all []client.Seen) {
 		for _, c := range r.cells {
 			s := client.Seen{Name: r.path(c)}
 			if hash, ok := w.contents[s.Name]; ok { // the version of a document that is gone would claim a copy
-				s.Hash, s.Rev = hash, w.last[s.Name].version
+				s.Hash = hash
+				s.Rev = w.last[s.Name].version
 			}
 			all = append(all, s)
 		}
 		return all
 	}
+
 	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
 		copies := map[string]*client.Document{}
 		err := r.heaps[0].WatchDocuments(r.serving, seen(w), func(e client.DocumentEvent) error {
 			if e.Kind == client.DocumentWhole {
 				copies[e.Name] = e.Document
 			} else if d := copies[e.Name]; d != nil && e.Kind == client.DocumentChanged {
-				if copies[e.Name] = client.ReplayDocument(d, e.Changes); client.DocumentHash(copies[e.Name]) != e.Hash {
-					r.find(history.Lost, "the changes from version %d of %s do not give version %d", e.From, e.Name, e.Rev)
+				copies[e.Name] = client.ReplayDocument(d, e.Changes)
+				if client.DocumentHash(copies[e.Name]) != e.Hash {
+					r.addFinding(history.Lost, "the changes from version %d of %s do not give version %d", e.From, e.Name, e.Rev)
 				}
 			}
 			r.receive(w, event{kind: e.Kind, name: e.Name, content: e.Hash, version: e.Rev, edits: e.Edits})
 			return nil
 		})
 		if r.serving.Err() == nil {
-			r.find(history.Defect, "the watch ended: %v", err)
+			r.addFinding(history.Defect, "the watch ended: %v", err)
 		}
 	})
-	r.watch(httpWatcher, func(w *watcher, dice *rand.Rand) {
-		r.stream(w, to("POST /v1/watch").with(`{"documents":%s}`, list(seen(w), func(s client.Seen) string {
-			return fmt.Sprintf(`[%q,%q,"%d"]`, s.Name, s.Hash, s.Rev)
-		})), dice)
+
+	r.watch(httpWatcher, func(w *watcher, rng *rand.Rand) {
+		documents := jsonList(seen(w), func(s client.Seen) string { return fmt.Sprintf(`[%q,%q,"%d"]`, s.Name, s.Hash, s.Rev) })
+		r.stream(w, newHTTP("POST /v1/watch").withBody(`{"documents":%s}`, documents), rng)
 	})
 }
 
 // stream passes server-sent events to a watcher. It leaves after a while, so that the watcher resumes at another node, but not
 // after the load has ended, because a new watch would repair a copy that is stuck.
-func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
+func (r *run) stream(w *watcher, q httpRequest, rng *rand.Rand) {
 	ctx, cancel := context.WithCancel(r.serving)
 	defer cancel()
 	silence := time.AfterFunc(r.cfg.Timeout, cancel)
 	defer silence.Stop()
-	defer time.AfterFunc(time.Duration(dice.Int64N(int64(longestStay))), func() {
+	stay := time.Duration(rng.Int64N(int64(longestStay)))
+	leave := time.AfterFunc(stay, func() {
 		if r.loading.Err() == nil {
 			cancel()
 		}
-	}).Stop()
-	a, err := r.open(ctx, q, caller{}, dice)
+	})
+	defer leave.Stop()
+
+	a, err := r.open(ctx, q, caller{}, rng)
 	if err != nil {
 		return
 	}
 	defer a.Body.Close()
-	if a.StatusCode != http.StatusOK && a.StatusCode != http.StatusMisdirectedRequest && a.StatusCode < http.StatusInternalServerError {
-		r.find(history.Defect, "%s was refused with status %d", q.route, a.StatusCode)
+	explainedByFault := a.StatusCode == http.StatusMisdirectedRequest || a.StatusCode >= http.StatusInternalServerError
+	if a.StatusCode != http.StatusOK && !explainedByFault {
+		r.addFinding(history.Defect, "%s was refused with status %d", q.route, a.StatusCode)
 	}
 	if w.position != "" && a.StatusCode == http.StatusOK {
 		r.tally("resumes", 1)
 	}
+
 	fields := map[string]string{}
 	for lines := bufio.NewScanner(a.Body); lines.Scan(); silence.Reset(longestSilence) {
 		if name, value, ok := strings.Cut(lines.Text(), ":"); ok {
 			fields[name] = strings.TrimPrefix(value, " ")
 			continue
 		}
-		var x struct {
-			Key, Name, Hash string
-			Value           json.RawMessage
-			Version, Rev    number
-			Fresh           *bool
-			Edits           []string
-		}
-		if json.Unmarshal([]byte(fields["data"]), &x) == nil { // a key has one field of each pair, and a document the other
-			r.receive(w, event{fields["event"], x.Key + x.Name, string(x.Value) + x.Hash, fields["id"], uint64(x.Version + x.Rev), x.Fresh != nil && !*x.Fresh, x.Edits})
+
+		// An empty line ends an event.
+		if e, ok := parseEvent(fields); ok {
+			r.receive(w, e)
 		}
 		if fields["event"] == client.WatchReady {
 			r.tally("watches", 1)
@@ -203,34 +236,66 @@ func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
 	}
 }
 
+// parseEvent converts the fields of a server-sent event. ok is false if its data is not valid JSON.
+func parseEvent(fields map[string]string) (e event, ok bool) {
+	var x struct {
+		Key, Name, Hash string
+		Value           json.RawMessage
+		Version, Rev    number
+		Fresh           *bool
+		Edits           []string
+	}
+	if json.Unmarshal([]byte(fields["data"]), &x) != nil {
+		return event{}, false
+	}
+
+	// A key has one field of each pair, and a document the other.
+	return event{
+		kind:     fields["event"],
+		name:     x.Key + x.Name,
+		content:  string(x.Value) + x.Hash,
+		position: fields["id"],
+		version:  uint64(x.Version + x.Rev),
+		stale:    x.Fresh != nil && !*x.Fresh,
+		edits:    x.Edits,
+	}, true
+}
+
 // awaitWatchers waits until every watcher has the final state.
 func (r *run) awaitWatchers(ctx context.Context) {
 	for _, w := range r.watchers {
-		if err := r.insist(ctx, func(ctx context.Context) error {
-			want, err := r.contents(ctx)
-			skewed := r.skewed(0) || r.cfg.Skew > time.Second
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			if skewed { // its deadline may be far away
-				delete(w.contents, unreadKey)
-			}
-			if err == nil && !maps.Equal(w.contents, want) {
-				err = fmt.Errorf("it has %v instead of %v", w.contents, want)
-			}
-			return err
-		}); err != nil {
-			r.find(history.Lost, "the %s did not reach the final state: %v", w.name, err)
+		err := r.retry(ctx, func(ctx context.Context) error { return r.checkCopy(ctx, w) })
+		if err != nil {
+			r.addFinding(history.Lost, "the %s did not reach the final state: %v", w.name, err)
 		} else if missed := r.missedEdits(w); missed != nil && !r.rolledBack(0) {
-			r.find(history.Lost, "the %s was never told of the acknowledged %s", w.name, strings.Join(missed, ", "))
+			r.addFinding(history.Lost, "the %s was never told of the acknowledged %s", w.name, strings.Join(missed, ", "))
 		}
 	}
 }
 
+// checkCopy returns an error unless a watcher's copy equals the cluster's current state.
+func (r *run) checkCopy(ctx context.Context, w *watcher) error {
+	want, err := r.contents(ctx)
+	skewed := r.skewed(0) || r.cfg.Skew > time.Second
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if skewed { // the key's deadline may be far away
+		delete(w.contents, unreadKey)
+	}
+	if err == nil && !maps.Equal(w.contents, want) {
+		err = fmt.Errorf("it has %v instead of %v", w.contents, want)
+	}
+	return err
+}
+
+// missedEdits returns, for each document, the first acknowledged edit that the watcher was not told of.
 func (r *run) missedEdits(w *watcher) (missed []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.cells {
-		if i := slices.IndexFunc(c.edits, func(id string) bool { return !w.told[id] }); i >= 0 && !w.behind[r.path(c)] {
+		i := slices.IndexFunc(c.edits, func(id string) bool { return !w.told[id] })
+		if i >= 0 && !w.behind[r.path(c)] {
 			missed = append(missed, c.edits[i]+" of "+c.name)
 		}
 	}
@@ -239,17 +304,20 @@ func (r *run) missedEdits(w *watcher) (missed []string) {
 
 // contents reads what a watcher's copy should be.
 func (r *run) contents(ctx context.Context) (map[string]string, error) {
-	all, h := map[string]string{}, r.heaps[1]
+	all := map[string]string{}
+	h := r.heaps[1]
 	for _, c := range r.cells {
 		var err error
 		if c.kind == keyCell {
 			var row client.TableRow
-			if row, err = h.TableGet(ctx, r.object, c.name); err == nil {
+			row, err = h.TableGet(ctx, r.object, c.name)
+			if err == nil {
 				all[c.name] = string(row.Value)
 			}
 		} else {
 			var d *client.Document
-			if d, _, err = h.Document(ctx, r.path(c)); err == nil {
+			d, _, err = h.Document(ctx, r.path(c))
+			if err == nil {
 				all[r.path(c)] = client.DocumentHash(d)
 			}
 		}

@@ -15,23 +15,28 @@ import (
 type cause int
 
 const (
-	saving   cause = iota
-	rollback       // the cluster may lose the stored outcomes of any requests, and not only of those on the window's cells
-	leaderLoss
-	registerLoss
-	fullHeap
-	wrongClocks
+	saving       cause = iota // a snapshot is being taken
+	rollback                  // the cluster may lose the stored outcomes of any requests, and not only of those on the window's cells
+	leaderLoss                // see MayLoseLeader
+	registerLoss              // see MayLoseRegisters
+	fullHeap                  // see MayFill
+	wrongClocks               // see MaySkew
 )
 
-// window is the time of an operation or a fault that changes what the cluster promises.
+// window is the period of an operation or a fault that changes what the cluster guarantees.
 type window struct {
 	cause     cause
 	ops       map[*cell]history.Op // what it does to cells; they join the histories when it ends
-	call, end int64
-	skew      time.Duration
-	restores  *Saved // nil if it is not a restore
-	repeats   int    // of the restore
+	call, end int64                // end is history.Forever while it is open
+	skew      time.Duration        // the additional difference between clocks
+	restores  *Saved               // nil if it is not a restore
+	repeats   int                  // how often the restore was repeated
 }
+
+func (w *window) isOpen() bool { return w.end == history.Forever }
+
+// losesData reports whether the window is a rollback to an unknown state, as opposed to the restore of a snapshot.
+func (w *window) losesData() bool { return w.cause == rollback && w.restores == nil }
 
 // clockLag bounds the time for which a company has no leader just after its recovery. Its clock stands still meanwhile, so it may
 // take a retry that began this much later for one from before the recovery.
@@ -40,11 +45,14 @@ const clockLag = 5 * time.Second
 // flushTime is twice the time for which a live document or a leased word may have a change that is not in the log.
 const flushTime = 2500 * time.Millisecond
 
-// announce begins a window. effect says what it does to a cell, and is false if it does nothing. It runs with s.mu held.
+// announce begins a window. effect returns what the window does to a cell, or false if it does nothing. effect runs with s.mu held.
 func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w.ops, w.call, w.end = map[*cell]history.Op{}, s.clock.Stamp(), history.Forever
+
+	w.ops = map[*cell]history.Op{}
+	w.call = s.clock.Stamp()
+	w.end = history.Forever
 	for _, r := range s.runs {
 		for _, c := range r.cells {
 			if op, ok := effect(c); ok {
@@ -52,6 +60,7 @@ func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end fu
 			}
 		}
 	}
+
 	s.windows = append(s.windows, w)
 	if w.cause == rollback {
 		s.endEra()
@@ -66,13 +75,18 @@ func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end fu
 
 // end ends a window if it is open. s.mu is held.
 func (s *Set) end(w *window) {
-	if w.end != history.Forever {
+	if !w.isOpen() {
 		return
 	}
+
 	w.end = s.clock.Stamp()
 	for c, op := range w.ops {
-		op.Call, op.Return = w.call, w.end
-		op.Unknown = op.Unknown || op.Do != history.Discard && len(s.overlapping(c, op, history.Discard)) > 0
+		op.Call = w.call
+		op.Return = w.end
+		if !op.Unknown && op.Do != history.Discard {
+			// A concurrent loss may have changed what the window saved or restored.
+			op.Unknown = len(s.overlapping(c, op, history.Discard)) > 0
+		}
 		c.ops = append(c.ops, op)
 		op.Optional = true
 		c.ops = append(c.ops, slices.Repeat([]history.Op{op}, w.repeats)...)
@@ -84,7 +98,9 @@ func (s *Set) end(w *window) {
 
 // mayLose begins a window in which some cells may lose changes.
 func (s *Set) mayLose(why cause, loses func(*cell) bool) (end func()) {
-	return s.announce(&window{cause: why}, func(c *cell) (history.Op, bool) { return history.Op{Do: history.Discard}, loses(c) })
+	return s.announce(&window{cause: why}, func(c *cell) (history.Op, bool) {
+		return history.Op{Do: history.Discard}, loses(c)
+	})
 }
 
 // MayFill announces that the heap or a disk may be full until end is called. At other times, out_of_memory is a finding.
@@ -103,12 +119,16 @@ func (s *Set) MaySkew(by time.Duration) (end func()) {
 
 // widen allows for the window's skew in the time at which a call's value expires.
 func (w *window) widen(op *history.Op) {
-	at, by := &op.Expires, int64(w.skew)
-	if at[0] == 0 || w.end < op.Call || w.call-by > at[1] {
+	earliest, latest := op.Expires[0], op.Expires[1]
+	skew := int64(w.skew)
+	if earliest == 0 { // it does not expire
 		return
 	}
-	at[0] = max(at[0]-by, min(at[0], w.call))
-	at[1] = min(at[1], history.Forever-by) + by
+	if w.end < op.Call || w.call-skew > latest { // the window misses its lifetime
+		return
+	}
+	op.Expires[0] = max(earliest-skew, min(earliest, w.call))
+	op.Expires[1] = min(latest, history.Forever-skew) + skew
 }
 
 // MayLoseLeader announces a fault that may depose a leader, which loses the latest changes of live documents, or cut off the
@@ -120,18 +140,26 @@ func (s *Set) MayLoseLeader() (end func()) {
 // flushed reports whether a live cell was last changed so long ago that it must have been written back. s.mu is held.
 func (s *Set) flushed(c *cell) bool {
 	recently := history.Op{Call: int64(s.Now() - flushTime), Return: history.Forever}
-	return c.open == 0 && c.seen.value != 0 && s.overlapping(c, recently, history.Discard) == nil &&
-		!slices.ContainsFunc(c.ops, func(o history.Op) bool {
-			return o.Changes() && (o.Do != history.Swap || o.Arg != 0) && o.Return > recently.Call
-		})
+	if c.open != 0 || c.seen.value == 0 || s.overlapping(c, recently, history.Discard) != nil {
+		return false
+	}
+	isRecentChange := func(o history.Op) bool {
+		swapsInZero := o.Do == history.Swap && o.Arg == 0
+		return o.Changes() && !swapsInZero && o.Return > recently.Call
+	}
+	return !slices.ContainsFunc(c.ops, isRecentChange)
 }
 
-// admit prepares the open windows for a request. A flushed cell is changed again only on demand, so that reads can show that it has
-// lost nothing. s.mu is held.
+// admit reports whether a request may start, and records that open leaderLoss windows may lose its changes. A cell that was already
+// flushed is changed only if demand is set, so that reads can show that it has lost nothing. s.mu is held.
 func (s *Set) admit(q *request, demand bool) bool {
+	mayChange := q.changes() || q.script != nil
 	for _, w := range s.windows {
+		if !mayChange || w.cause != leaderLoss || !w.isOpen() {
+			continue
+		}
 		for _, c := range q.cells {
-			if w.cause != leaderLoss || w.end != history.Forever || !c.live || !q.changes() && q.script == nil {
+			if !c.live {
 				continue
 			}
 			if _, loses := w.ops[c]; !loses && !demand {
@@ -149,11 +177,13 @@ func (s *Set) MayLose(ctx context.Context, h *client.Heap, company message.Compa
 	stored := map[*cell]bool{}
 	for _, r := range s.runs {
 		for _, c := range r.cells {
-			if stored[c], err = r.storedIn(ctx, h, c, company); err != nil {
+			stored[c], err = r.storedIn(ctx, h, c, company)
+			if err != nil {
 				return nil, fmt.Errorf("locate %s of %s: %w", c.name, r.object, err)
 			}
 		}
 	}
+
 	endWindow := s.mayLose(rollback, func(c *cell) bool { return stored[c] })
 	return func() {
 		endWindow()
@@ -168,7 +198,10 @@ func (s *Set) MayLose(ctx context.Context, h *client.Heap, company message.Compa
 func (s *Set) justRecovered(op history.Op) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.recoveries, func(end int64) bool { return end <= op.Call && op.Call-end < int64(clockLag)+op.Return-op.Call })
+	duration := op.Return - op.Call
+	return slices.ContainsFunc(s.recoveries, func(end int64) bool {
+		return end <= op.Call && op.Call-end < int64(clockLag)+duration
+	})
 }
 
 // forgotten reports whether the cluster may have lost the outcome of a request that began at a time.
