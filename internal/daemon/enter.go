@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/admin"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/sys/wait"
@@ -18,11 +19,10 @@ import (
 	"dmalloc/message"
 )
 
-const (
-	firstPause   = 20 * time.Millisecond // between surveys; it doubles while nothing changes
-	longestPause = 250 * time.Millisecond
-	connectTime  = 10 * time.Second // to connect to a member: about ten round trips, which may take 600 ms each
-)
+const connectTime = 10 * time.Second // to connect to a member: about ten round trips, which may take 600 ms each
+
+// surveyBackoff separates the surveys. It starts over when something changes.
+var surveyBackoff = backoff.Exponential{First: 20 * time.Millisecond, Max: 250 * time.Millisecond}
 
 // enter creates or joins a cluster for an empty node, by the rules of package founding. It has no time limit.
 func (s *standalone) enter(ctx context.Context) error {
@@ -62,7 +62,7 @@ func (s *standalone) enter(ctx context.Context) error {
 	// Survey the peers until their answers allow this node to found or join a cluster.
 	prober := discovery.Prober{TLS: own.TLS(), Guard: s.guard, Keys: s.keys()}
 	waiting := progress{s: s}
-	pause := firstPause
+	pause := surveyBackoff.First
 	for {
 		survey := prober.Survey(ctx, s.Peers)
 		if ctx.Err() != nil {
@@ -82,14 +82,14 @@ func (s *standalone) enter(ctx context.Context) error {
 		}
 
 		if step.Why != waiting.last {
-			pause = firstPause
+			pause = surveyBackoff.First
 		}
 		lobby.step.Store(&step)
 		waiting.report(step.Why, step.Conflict)
 		if !wait.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
-		pause = min(2*pause, longestPause)
+		pause = surveyBackoff.Next(pause)
 	}
 }
 

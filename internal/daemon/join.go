@@ -221,7 +221,7 @@ func (s *standalone) awaitGuard(ctx context.Context) error {
 		}
 
 		waiting.report("the cluster requires tokens, and no peer is up to share them; --token-file lets this node start first", false)
-		if !wait.Sleep(ctx, longestPause) {
+		if !wait.Sleep(ctx, surveyBackoff.Max) {
 			return ctx.Err()
 		}
 	}

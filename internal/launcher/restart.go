@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/message"
 )
 
-const (
-	minRestartDelay = 250 * time.Millisecond // after a crash; the delay doubles with each further one
-	maxRestartDelay = 30 * time.Second       // the longest delay
-	stableRun       = time.Minute            // a node that was alive for this long starts again at the shortest delay
-)
+const stableRun = time.Minute // a node that was alive for this long starts again at the shortest delay
+
+// restartBackoff is the wait before a crashed node is restarted.
+var restartBackoff = backoff.Exponential{First: 250 * time.Millisecond, Max: 30 * time.Second}
 
 // restarts is a member's state for Config.Restart.
 type restarts struct {
@@ -85,7 +85,7 @@ func (m *member) planRestart() string {
 		return fmt.Sprintf("node %s will not be restarted: %s", m.id, m.reason)
 	}
 
-	r.delay = min(max(2*r.delay, minRestartDelay), maxRestartDelay)
+	r.delay = restartBackoff.Next(r.delay)
 	r.due = time.Now().Add(r.delay)
 	return fmt.Sprintf("restarting node %s in %v", m.id, r.delay)
 }

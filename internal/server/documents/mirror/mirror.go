@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/documents/offline"
 	"dmalloc/message"
 )
@@ -31,15 +32,15 @@ type Config struct {
 	Sought <-chan [][]byte
 }
 
-const (
-	scanWorkers     = 16                     // documents that are checked for local edits concurrently
-	minRestartDelay = 500 * time.Millisecond // after a failed run; it doubles
-	maxRestartDelay = 30 * time.Second
-)
+// scanWorkers is how many documents are checked for local edits concurrently.
+const scanWorkers = 16
+
+// restartBackoff is the wait after a failed run.
+var restartBackoff = backoff.Exponential{First: 500 * time.Millisecond, Max: 30 * time.Second}
 
 // Run mirrors a company's documents of a namespace until ctx ends. It restarts after errors, with exponential backoff.
 func Run(ctx context.Context, cfg Config) {
-	for delay := minRestartDelay; ctx.Err() == nil; delay = min(2*delay, maxRestartDelay) {
+	for delay := restartBackoff.First; ctx.Err() == nil; delay = restartBackoff.Next(delay) {
 		err := run(ctx, &cfg)
 		if ctx.Err() != nil {
 			return

@@ -210,14 +210,14 @@ func TestSessions(t *testing.T) {
 		r.answer("watch a", paging.Fail)
 		update(paging.Request{Seq: 3}, "map[a:false]")
 		r.answer("", paging.Accept)
-		time.Sleep(firstRetry + 2*tickInterval)
+		time.Sleep(callBackoff.First + 2*tickInterval)
 		r.answer("watch a", paging.Accept)
 		update(paging.Request{Seq: 4, Ack: a}, "map[a:true]") // it acknowledges only the failure
 		update(paging.Request{Seq: 4, Ack: a}, "map[a:true]")
 		update(paging.Request{Seq: 5, Ack: a}, "map[]")
 		r.answer("", paging.Accept)
-		time.Sleep(sessionTimeout + 2*tickInterval)   // the client has crashed
-		time.Sleep(paging.CallTimeout + 2*firstRetry) // and the pager has missed the first call
+		time.Sleep(sessionTimeout + 2*tickInterval)          // the client has crashed
+		time.Sleep(paging.CallTimeout + 2*callBackoff.First) // and the pager has missed the first call
 		r.answer("unwatch a", paging.Accept)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dmalloc/internal/core/backoff"
 	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"
 )
@@ -15,9 +16,10 @@ const (
 	// pagerSession holds the documents that the pager reports as watched after a failover. Nothing renews it, so those that no
 	// client claims get their Unwatch call when it expires.
 	pagerSession = 0
-
-	firstRetry, lastRetry = time.Second, 32 * time.Second // between failed calls
 )
+
+// callBackoff separates the failed calls for one document.
+var callBackoff = backoff.Exponential{First: time.Second, Max: 32 * time.Second}
 
 // freshness is the outcome of a document's Watch call.
 type freshness uint8
@@ -230,8 +232,7 @@ func (n *namespace) notify(d *docState, kind paging.Kind) {
 		d.failures = 0
 		d.setState(supplied)
 	default:
-		backoff := min(firstRetry<<min(d.failures, 8), lastRetry)
-		d.retryAt = time.Now().Add(backoff)
+		d.retryAt = time.Now().Add(callBackoff.Delay(d.failures))
 		n.retries[d] = true
 		d.failures++
 		d.setState(unavailable)
