@@ -17,6 +17,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -305,10 +306,7 @@ func (c *Config) newSettings() (message.Settings, error) {
 	// Every company needs some memory, except for the first, which is the directory.
 	for _, company := range ring.Plan(s, nil).Companies[1:] {
 		if company.Capacity == 0 {
-			companies := fmt.Sprintf("%d companies", s.Companies)
-			if s.Companies == 1 {
-				companies = "1 company"
-			}
+			companies := plural.Count(s.Companies, "company")
 			return s, message.Errorf(message.InvalidArgument, "%s per node is not enough for %s; set --memory to at least %s",
 				message.SizeText(s.Memory), companies, message.FormatSize(ring.MinCompanyMemory))
 		}

@@ -15,6 +15,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -229,7 +230,7 @@ func (k *monkey) report() message.Monkey {
 func summary(status message.Monkey) string {
 	took := time.Duration(status.TookMS) * time.Millisecond
 	text := fmt.Sprintf("%s in %s, %s",
-		plural(status.Faults, "fault"), formatDuration(took), plural(status.Elections, "election"))
+		plural.Count(status.Faults, "fault"), formatDuration(took), plural.Count(status.Elections, "election"))
 	if status.LongestMS > 0 {
 		text += fmt.Sprintf(", longest time without a leader %.1f s", float64(status.LongestMS)/1000)
 	}
@@ -246,14 +247,6 @@ func summary(status message.Monkey) string {
 		text += "; now: " + status.Now
 	}
 	return text
-}
-
-// plural formats a count with its noun, as in "1 fault" or "2 faults".
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return strconv.Itoa(n) + " " + noun
 }
 
 // formatDuration rounds a duration for display: 7m, 1m30s, 4.2s.

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/watchdog"
 	"dmalloc/message"
@@ -340,10 +341,7 @@ func (c *coordinator) running() string {
 
 // rankList formats rank numbers for a message, as in "rank 1" or "ranks 1, 2".
 func rankList(numbers []string) string {
-	if len(numbers) == 1 {
-		return "rank " + numbers[0]
-	}
-	return "ranks " + strings.Join(numbers, ", ")
+	return plural.Noun(len(numbers), "rank") + " " + strings.Join(numbers, ", ")
 }
 
 // countRank counts one more rank that has reached a stage, and reports whether it was the last.
