@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"runtime"
+	"slices"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -174,11 +176,27 @@ type Fault struct {
 	Write   bool
 }
 
-// MessageSize is the size of each message that is read from a userfaultfd.
-const MessageSize = 32
+// messageSize is the size of each message that is read from a userfaultfd.
+const messageSize = 32
 
-// ParseFault decodes a message. It returns false if the message is not a page fault.
-func ParseFault(b []byte) (Fault, bool) {
+// ReadFaults calls handle for each page fault that it reads from a userfaultfd, until a read fails. It skips other messages.
+func ReadFaults(in io.Reader, handle func(Fault)) {
+	b := make([]byte, 16*messageSize)
+	for {
+		n, err := in.Read(b)
+		if err != nil {
+			return
+		}
+		for one := range slices.Chunk(b[:n], messageSize) {
+			if f, ok := parseFault(one); ok {
+				handle(f)
+			}
+		}
+	}
+}
+
+// parseFault decodes a message. It returns false if the message is not a page fault.
+func parseFault(b []byte) (Fault, bool) {
 	// The offsets are those of struct uffd_msg.
 	const flagWrite = 1
 	f := Fault{

@@ -77,21 +77,11 @@ func (r *faultRouter) Add(fd uffd.FD, route *faultRoute) (shared uffd.FD, remove
 // read dispatches the faults of an address space until its file is closed. It drops a fault that has no route: the caller that
 // later adds the route wakes the thread, which then faults again.
 func (r *faultRouter) read(s *addressSpace) {
-	in := nonblock.Wrap(s.file)
-	b := make([]byte, 16*uffd.MessageSize)
-	for {
-		n, err := in.Read(b)
-		if err != nil {
-			return
+	uffd.ReadFaults(nonblock.Wrap(s.file), func(f uffd.Fault) {
+		if route := r.find(s, f.Address); route != nil {
+			route.Handle(f)
 		}
-		for one := range slices.Chunk(b[:n], uffd.MessageSize) {
-			if f, ok := uffd.ParseFault(one); ok {
-				if route := r.find(s, f.Address); route != nil {
-					route.Handle(f)
-				}
-			}
-		}
-	}
+	})
 }
 
 // find returns the newest route that contains an address, or nil.

@@ -77,19 +77,9 @@ func (h *heap) attach(fd int) {
 
 // readFaults handles the program's faults until the heap is closed.
 func (h *heap) readFaults() {
-	in := nonblock.Wrap(h.faults)
-	b := make([]byte, 16*uffd.MessageSize)
-	for {
-		n, err := in.Read(b)
-		if err != nil {
-			return
-		}
-		for one := range slices.Chunk(b[:n], uffd.MessageSize) {
-			if f, ok := uffd.ParseFault(one); ok {
-				h.fault(f.Address / pageSize * pageSize)
-			}
-		}
-	}
+	uffd.ReadFaults(nonblock.Wrap(h.faults), func(f uffd.Fault) {
+		h.fault(f.Address / pageSize * pageSize)
+	})
 }
 
 // fault handles a page fault. It resumes the thread, or starts the jobs that will.
