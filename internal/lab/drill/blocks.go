@@ -23,7 +23,7 @@ type blockSet struct {
 	held    []message.Addr
 }
 
-// take allocates a block of each size for which there is space. The key of a malloc decides which company gets it.
+// take allocates a block of each size for which there is space. A malloc's idempotency key decides which company serves it.
 func (b *blockSet) take(ctx context.Context, sizes []uint64) error {
 	got := make([]message.Addr, len(sizes))
 	err := b.each(ctx, len(sizes), func(ctx context.Context, h *client.Heap, i int) error {
@@ -35,7 +35,9 @@ func (b *blockSet) take(ctx context.Context, sizes []uint64) error {
 		}
 		return err
 	})
-	b.held = append(b.held, slices.DeleteFunc(got, func(a message.Addr) bool { return a == 0 })...)
+
+	allocated := slices.DeleteFunc(got, func(a message.Addr) bool { return a == 0 })
+	b.held = append(b.held, allocated...)
 	return err
 }
 
@@ -43,13 +45,19 @@ func (b *blockSet) take(ctx context.Context, sizes []uint64) error {
 func (b *blockSet) release(ctx context.Context) error {
 	held := b.held
 	b.held = nil
-	return b.each(ctx, len(held), func(ctx context.Context, h *client.Heap, i int) error { return h.Free(ctx, held[i]) })
+	return b.each(ctx, len(held), func(ctx context.Context, h *client.Heap, i int) error {
+		return h.Free(ctx, held[i])
+	})
 }
 
+// blockRequest makes one attempt at request number i.
+type blockRequest func(ctx context.Context, h *client.Heap, i int) error
+
 // each sends n requests, and retries each until it succeeds or ctx ends.
-func (b *blockSet) each(ctx context.Context, n int, request func(ctx context.Context, h *client.Heap, i int) error) error {
+func (b *blockSet) each(ctx context.Context, n int, request blockRequest) error {
 	var wg sync.WaitGroup
-	errs, turns := make([]error, n), make(chan struct{}, maxBlockRequests)
+	errs := make([]error, n)
+	turns := make(chan struct{}, maxBlockRequests) // a semaphore
 	for i := range n {
 		turns <- struct{}{}
 		wg.Go(func() {
@@ -62,6 +70,7 @@ func (b *blockSet) each(ctx context.Context, n int, request func(ctx context.Con
 			})
 		})
 	}
+
 	wg.Wait()
 	return cmp.Or(errs...)
 }

@@ -56,6 +56,7 @@ func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Con
 		c.full = true
 		return errRecorderFull
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	err := do(ctx, &o)
@@ -63,10 +64,12 @@ func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Con
 	return err
 }
 
+// op describes a call to a target, without its arguments and result.
 func (c *caller) op(t *target, do history.Action) history.Op {
 	o := history.Op{Key: t.key, Do: do, Addr: t.addr, Size: uint64(t.width()), Mapped: t.mapped}
 	if c.cachesWrites && t.shape != register {
-		o.Back, o.Holder = true, c.home
+		o.Back = true
+		o.Holder = c.home
 	}
 	return o
 }
@@ -97,6 +100,7 @@ func (c *caller) readRegister(ctx context.Context, k history.Key) error {
 	})
 }
 
+// write writes a new value to a target. If large is set, a register's value is padded to largeValue bytes.
 func (c *caller) write(ctx context.Context, t *target, large bool) error {
 	o := c.op(t, history.Write)
 	o.Arg = c.log.Value()
@@ -112,6 +116,7 @@ func (c *caller) write(ctx context.Context, t *target, large bool) error {
 			}
 			return err
 		}
+
 		p := make([]byte, t.width()) // not c.buf: the heap may retain it after the call times out
 		fill(p, o.Arg)
 		w, err := c.heap.Write(ctx, p, t.addr)
@@ -120,9 +125,11 @@ func (c *caller) write(ctx context.Context, t *target, large bool) error {
 	})
 }
 
+// swap tries to replace the value that a client saw last with a new one.
 func (c *caller) swap(ctx context.Context, t *target) error {
 	o := c.op(t, history.Swap)
-	o.Arg, o.Old = c.log.Value(), t.seen.Load()
+	o.Arg = c.log.Value()
+	o.Old = t.seen.Load()
 	return c.call(ctx, o, func(ctx context.Context, o *history.Op) (err error) {
 		o.Got, o.Swapped, err = c.heap.CompareAndSwap(ctx, t.addr, o.Old, o.Arg)
 		if o.Swapped {
@@ -145,10 +152,12 @@ func (c *caller) add(ctx context.Context, t *target) error {
 
 // malloc allocates a block with a new cell.
 func (c *caller) malloc(ctx context.Context, s shape, number, size uint64) (t *target, err error) {
-	err = c.call(ctx, history.Op{Key: history.Key{Space: history.Table}, Do: history.Malloc, Size: size}, func(ctx context.Context, o *history.Op) error {
+	op := history.Op{Key: history.Key{Space: history.Table}, Do: history.Malloc, Size: size}
+	err = c.call(ctx, op, func(ctx context.Context, o *history.Op) error {
 		a, err := c.heap.Malloc(ctx, size)
 		if err == nil {
-			o.Addr, t = a.Address, newCell(s, number, a)
+			o.Addr = a.Address
+			t = newCell(s, number, a)
 			if a.Size != size {
 				o.Torn = fmt.Sprintf("%s with %d bytes", a.Address, a.Size)
 			}
@@ -159,7 +168,8 @@ func (c *caller) malloc(ctx context.Context, s shape, number, size uint64) (t *t
 }
 
 func (c *caller) free(ctx context.Context, a message.Allocation) error {
-	return c.call(ctx, history.Op{Key: history.Key{Space: history.Table}, Do: history.Free, Addr: a.Address, Size: a.Size}, func(ctx context.Context, o *history.Op) error {
+	op := history.Op{Key: history.Key{Space: history.Table}, Do: history.Free, Addr: a.Address, Size: a.Size}
+	return c.call(ctx, op, func(ctx context.Context, o *history.Op) error {
 		return c.heap.Free(ctx, a.Address)
 	})
 }
@@ -170,6 +180,7 @@ func (c *caller) peek(ctx context.Context, t *target) error {
 		p := c.buf[:t.width()]
 		err := c.heap.ReadAt(ctx, p, t.addr)
 		if err == nil {
+			// Record the first word that is not zero.
 			for i := 0; i < len(p) && o.Got == 0; i += 8 {
 				o.Got, _ = decode(p[i : i+8])
 			}

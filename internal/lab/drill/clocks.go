@@ -30,11 +30,13 @@ type skewAnnouncer struct {
 	maySkew func(by time.Duration) (end func())
 }
 
-// Do also announces a command that fails, because it may have taken effect. A fault without --for counts until the drill ends.
+// Do announces a clock fault before it runs the command, because even a command that fails may have taken effect. A fault without
+// --for counts until the drill ends.
 func (s skewAnnouncer) Do(ctx context.Context, line string) error {
 	if c, err := ParseCommand(line); err == nil && c.Kind() == Clock {
-		if end := s.maySkew(c.Amount.Abs()); c.For > 0 {
-			defer time.AfterFunc(c.For+skewLinger, end)
+		end := s.maySkew(c.Amount.Abs())
+		if c.For > 0 {
+			defer time.AfterFunc(c.For+skewLinger, end) // the timer starts when the command has returned
 		}
 	}
 	return s.Faults.Do(ctx, line)

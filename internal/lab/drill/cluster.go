@@ -43,9 +43,9 @@ type Cluster struct {
 	Programs *Programs
 	// Evidence holds the evidence against lying replicas of signed registers. It is nil if registers are not signed.
 	Evidence EvidenceStore
-	// HTTP says how to reach the nodes' HTTP API. nil: the drill does not use it, and does not check progress.
+	// HTTP says how to reach the nodes' HTTP API. If nil, the drill does not use the API, and does not check progress.
 	HTTP *HTTPAccess
-	// Command starts the user's program, just before the first fault. nil: there is none.
+	// Command starts the user's program, just before the first fault. It is nil if there is no such program.
 	Command func(ctx context.Context) (UserProcess, error)
 	// Announce reports the drill's phases, but not its faults, to observers of the cluster. It may be nil, and must not block for
 	// long.
@@ -77,28 +77,44 @@ type Config struct {
 	// Active lists the faults that were injected before the drill and have not ended, as commands.
 	Active []string
 
-	Clients         int           // 0 means 4
-	Mapped          int           // programs that map shared memory, each paired with an additional client
-	Rate            int           // maximum calls per second and client; 0 means 200
-	Timeout         time.Duration // per call; 0 means 4 s
-	HealTimeout     time.Duration // time limit for the cluster to become healthy; 0 means 60 s
-	RecoveryTimeout time.Duration // time limit after healing for every company, the registers and malloc to work; 0 means 10 s
-	CheckTimeout    time.Duration // time limit for the checker, after which the drill fails; 0 means 60 s or Length/4, whichever is longer
-	MaxCalls        int           // the drill fails after recording this many, of about 250 bytes each; 0 means enough for Rate, from 1 to 8 million
-	Registers       uint64        // the first register to use; registers that hold a value are skipped; 0 derives it from the seed
+	Clients int           // 0 means 4
+	Mapped  int           // programs that map shared memory, each paired with an additional client
+	Rate    int           // maximum calls per second and client; 0 means 200
+	Timeout time.Duration // per call; 0 means 4 s
+
+	// HealTimeout is the time limit for the cluster to become healthy; 0 means 60 s.
+	HealTimeout time.Duration
+	// RecoveryTimeout is the time limit after healing for every company, the registers and malloc to work; 0 means 10 s.
+	RecoveryTimeout time.Duration
+	// CheckTimeout is the time limit for the checker, after which the drill fails; 0 means 60 s or Length/4, whichever is longer.
+	CheckTimeout time.Duration
+	// MaxCalls is how many calls, of about 250 bytes each, can be recorded before the drill fails; 0 means enough for Rate, from
+	// 1 to 8 million.
+	MaxCalls int
+	// Registers is the first register to use; 0 derives it from the seed. Registers that hold a value are skipped.
+	Registers uint64
 }
 
 // WithDefaults fills in the defaults and validates the configuration.
 func (c Config) WithDefaults() (Config, error) {
-	c.Clients, c.Rate = cmp.Or(c.Clients, 4), cmp.Or(c.Rate, 200)
-	c.Timeout, c.HealTimeout, c.RecoveryTimeout = cmp.Or(c.Timeout, 4*time.Second), cmp.Or(c.HealTimeout, time.Minute), cmp.Or(c.RecoveryTimeout, 10*time.Second)
-	c.Registers = cmp.Or(c.Registers, 0xd000_0000_0000_0000|c.Seed<<20&0x0fff_ffff_fff0_0000)
+	c.Clients = cmp.Or(c.Clients, 4)
+	c.Rate = cmp.Or(c.Rate, 200)
+	c.Timeout = cmp.Or(c.Timeout, 4*time.Second)
+	c.HealTimeout = cmp.Or(c.HealTimeout, time.Minute)
+	c.RecoveryTimeout = cmp.Or(c.RecoveryTimeout, 10*time.Second)
+
+	// Each seed has its own range of 2^20 registers, among the addresses that begin with 0xd.
+	seedOffset := (c.Seed << 20) & 0x0fff_ffff_fff0_0000
+	c.Registers = cmp.Or(c.Registers, 0xd000_0000_0000_0000|seedOffset)
+
 	if c.Script != nil {
 		c.Length = cmp.Or(c.Length, scriptDuration(c.Script))
 	}
 	c.Length = cmp.Or(c.Length, 30*time.Second)
 	c.CheckTimeout = cmp.Or(c.CheckTimeout, max(time.Minute, c.Length/4))
-	c.MaxCalls = cmp.Or(c.MaxCalls, int(min(maxDefaultCalls, max(minDefaultCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients+c.Mapped)))))
+	enoughCalls := 2 * c.Length.Seconds() * float64(c.Rate) * float64(c.Clients+c.Mapped)
+	c.MaxCalls = cmp.Or(c.MaxCalls, int(min(maxDefaultCalls, max(minDefaultCalls, enoughCalls))))
+
 	if c.Kinds == nil {
 		c.Kinds = DefaultKinds()
 		if c.plan().Minority() < 1 {
@@ -111,12 +127,14 @@ func (c Config) WithDefaults() (Config, error) {
 	if n := len(c.IDs); n > 0 {
 		c.Next = cmp.Or(c.Next, c.IDs[n-1]+1)
 	}
+
+	negativeTimeout := c.Timeout < 0 || c.HealTimeout < 0 || c.RecoveryTimeout < 0 || c.CheckTimeout < 0
 	switch {
 	case c.Nodes < 1 || c.Companies < 0 || len(c.IDs) != c.Nodes:
 		return c, message.Errorf(message.InvalidArgument, "a drill requires a running cluster, but found %d nodes", c.Nodes)
 	case c.Clients < 1 || c.Clients > 256:
 		return c, message.Errorf(message.InvalidArgument, "invalid number of clients %d: expected 1 to 256", c.Clients)
-	case c.Rate < 1 || c.Timeout < 0 || c.HealTimeout < 0 || c.RecoveryTimeout < 0 || c.CheckTimeout < 0 || c.MaxCalls < 1 || c.Length < 0:
+	case c.Rate < 1 || negativeTimeout || c.MaxCalls < 1 || c.Length < 0:
 		return c, message.Errorf(message.InvalidArgument, "the durations, rates and limits of a drill must be positive")
 	}
 	return c, nil
@@ -129,7 +147,17 @@ const (
 )
 
 func (c Config) plan() Plan {
-	return Plan{Seed: c.Seed, Length: c.Length, Nodes: c.Nodes, Replicas: c.Replicas, Liars: c.Liars, Companies: c.Companies, Kinds: c.Kinds, Pace: c.Pace, ReplaceAfter: c.ReplaceAfter}
+	return Plan{
+		Seed:         c.Seed,
+		Length:       c.Length,
+		Nodes:        c.Nodes,
+		Replicas:     c.Replicas,
+		Liars:        c.Liars,
+		Companies:    c.Companies,
+		Kinds:        c.Kinds,
+		Pace:         c.Pace,
+		ReplaceAfter: c.ReplaceAfter,
+	}
 }
 
 // timetable returns the timetable for a plan that starts now.
@@ -155,7 +183,8 @@ func countFaults(steps []Step, replaceAfter time.Duration) map[string]int {
 
 // changesOwners reports whether the owners of companies may change while the steps are played.
 func (c Config) changesOwners(steps []Step) bool {
-	return c.plan().replaces() || slices.ContainsFunc(steps, func(s Step) bool { return s.Command.changesMembership() })
+	changesMembership := func(s Step) bool { return s.Command.changesMembership() }
+	return c.plan().replaces() || slices.ContainsFunc(steps, changesMembership)
 }
 
 // steps returns the script to play.

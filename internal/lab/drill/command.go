@@ -35,8 +35,8 @@ type NodeRef struct {
 	Company message.CompanyID
 }
 
-// nodeWho returns the NodeRef for a node ID.
-func nodeWho(n message.NodeID) NodeRef { return NodeRef{Node: n} }
+// nodeRef returns the NodeRef for a node ID.
+func nodeRef(n message.NodeID) NodeRef { return NodeRef{Node: n} }
 
 func (w NodeRef) String() string {
 	switch {
@@ -48,21 +48,26 @@ func (w NodeRef) String() string {
 	return fmt.Sprintf("@%s#%d", w.Role, w.Victim)
 }
 
-func parseWho(s string) (NodeRef, error) {
+// parseNodeRef parses a node ID, or a victim of the form @ROLE[:COMPANY]#NUMBER.
+func parseNodeRef(s string) (NodeRef, error) {
 	if !strings.HasPrefix(s, "@") {
 		n, err := strconv.ParseUint(s, 10, 32)
 		if err != nil || n >= message.MaxNodes {
-			return NodeRef{}, message.Errorf(message.InvalidArgument, "invalid node %s: expected a node ID; run `nodes` to list the nodes", message.Quote(s))
+			return NodeRef{}, message.Errorf(message.InvalidArgument,
+				"invalid node %s: expected a node ID; run `nodes` to list the nodes", message.Quote(s))
 		}
-		return nodeWho(message.NodeID(n)), nil
+		return nodeRef(message.NodeID(n)), nil
 	}
-	bad := message.Errorf(message.InvalidArgument, "invalid target %s: expected @leader:COMPANY#N, @backup:COMPANY#N, @any#N, @newest#N or @#N", message.Quote(s))
+
+	bad := message.Errorf(message.InvalidArgument,
+		"invalid target %s: expected @leader:COMPANY#N, @backup:COMPANY#N, @any#N, @newest#N or @#N", message.Quote(s))
 	role, number, ok := strings.Cut(s[1:], "#")
 	victim, err := strconv.Atoi(number)
 	if !ok || err != nil || victim < 1 {
 		return NodeRef{}, bad
 	}
-	role, company, of := strings.Cut(role, ":")
+
+	role, company, hasCompany := strings.Cut(role, ":")
 	w := NodeRef{Victim: victim, Role: Role(role)}
 	switch w.Role {
 	case Leader, Backup:
@@ -72,7 +77,7 @@ func parseWho(s string) (NodeRef, error) {
 		}
 		w.Company = message.CompanyID(c)
 	case Any, Newest, Same:
-		if of {
+		if hasCompany {
 			return NodeRef{}, bad
 		}
 	default:
@@ -98,6 +103,7 @@ type Command struct {
 	For     time.Duration // the fault expires after this long; 0 means never
 }
 
+// operand is the type of a command's positional argument.
 type operand uint8
 
 const (
@@ -159,7 +165,8 @@ func (c Command) String() string {
 		switch o {
 		case nodeOperand:
 			if len(nodes) > 0 {
-				words, nodes = append(words, nodes[0].String()), nodes[1:]
+				words = append(words, nodes[0].String())
+				nodes = nodes[1:]
 			}
 		case groupsOperand, nodeListOperand:
 			words = append(words, c.groups())
@@ -173,6 +180,7 @@ func (c Command) String() string {
 			words = append(words, strconv.Itoa(c.Lose)+"%")
 		}
 	}
+
 	if c.Wipe {
 		words = append(words, "--wipe")
 	}
@@ -217,16 +225,24 @@ func ParseCommand(line string) (Command, error) {
 	if len(words) == 0 {
 		return Command{}, message.Errorf(message.InvalidArgument, "empty command: expected a fault such as kill, pause or partition, or heal")
 	}
+
 	verb, rest := words[0], words[1:]
 	if len(rest) > 0 {
-		if _, known := syntaxOf(verb + " " + rest[0]); known || verb == "disk" || verb == "reg" || verb == "node" {
-			verb, rest = verb+" "+rest[0], rest[1:]
+		twoWords := verb + " " + rest[0]
+		_, known := syntaxOf(twoWords)
+		needsSecondWord := verb == "disk" || verb == "reg" || verb == "node"
+		if known || needsSecondWord {
+			verb = twoWords
+			rest = rest[1:]
 		}
 	}
 	f, ok := syntaxOf(verb)
 	if !ok {
-		return Command{}, message.Errorf(message.InvalidArgument, "unknown fault %s: expected kill, revive, pause, resume, partition, slow, drop, disk full, disk slow, corrupt, clock, lie, reg spread, node add, node remove or heal", message.Quote(verb))
+		return Command{}, message.Errorf(message.InvalidArgument,
+			"unknown fault %s: expected kill, revive, pause, resume, partition, slow, drop, disk full, disk slow, corrupt, "+
+				"clock, lie, reg spread, node add, node remove or heal", message.Quote(verb))
 	}
+
 	c := Command{Verb: verb}
 	rest, err := c.parseOptions(f, rest)
 	if err != nil {
@@ -235,8 +251,11 @@ func ParseCommand(line string) (Command, error) {
 	if verb == "kill all" && !c.Power {
 		return Command{}, message.Errorf(message.InvalidArgument, "`kill all` requires --power")
 	}
+
 	if len(rest) != len(f.operands) {
-		return Command{}, message.Errorf(message.InvalidArgument, "wrong number of arguments for %s: expected %d, but %s has %d", verb, len(f.operands), message.Quote(line), len(rest))
+		return Command{}, message.Errorf(message.InvalidArgument,
+			"wrong number of arguments for %s: expected %d, but %s has %d",
+			verb, len(f.operands), message.Quote(line), len(rest))
 	}
 	for i, o := range f.operands {
 		if err := c.parseOperand(o, rest[i]); err != nil {
@@ -244,7 +263,8 @@ func ParseCommand(line string) (Command, error) {
 		}
 	}
 	if len(c.Nodes) == 2 && c.Nodes[0] == c.Nodes[1] {
-		return Command{}, message.Errorf(message.InvalidArgument, "%s %s: a node has no link to itself; specify two different nodes", verb, c.Nodes[0])
+		return Command{}, message.Errorf(message.InvalidArgument,
+			"%s %s: a node has no link to itself; specify two different nodes", verb, c.Nodes[0])
 	}
 	return c, nil
 }
@@ -268,7 +288,9 @@ func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 			}
 			c.For = d
 		case strings.HasPrefix(words[i], "--"):
-			return nil, message.Errorf(message.InvalidArgument, "option %s is not valid for %s; --for TIME applies to faults that can expire, --wipe to revive, --power to kill, and --machine to kill and pause", message.Quote(words[i]), f.verb)
+			return nil, message.Errorf(message.InvalidArgument,
+				"option %s is not valid for %s; --for TIME applies to faults that can expire, --wipe to revive, "+
+					"--power to kill, and --machine to kill and pause", message.Quote(words[i]), f.verb)
 		default:
 			rest = append(rest, words[i])
 		}
@@ -280,18 +302,20 @@ func (c *Command) parseOperand(o operand, s string) (err error) {
 	switch o {
 	case nodeOperand:
 		var w NodeRef
-		w, err = parseWho(s)
+		w, err = parseNodeRef(s)
 		c.Nodes = append(c.Nodes, w)
 	case groupsOperand:
 		err = c.parseGroups(s)
 	case nodeListOperand:
-		err = c.parseGroup(s, message.Errorf(message.InvalidArgument, "invalid node list %s: a node is listed twice", message.Quote(s)))
+		errDuplicate := message.Errorf(message.InvalidArgument, "invalid node list %s: a node is listed twice", message.Quote(s))
+		err = c.parseGroup(s, errDuplicate)
 	case durationOperand:
 		c.Amount, err = parseDuration(s)
 	case offsetOperand:
 		c.Amount, err = parseOffset(s)
 	case lieOperand:
-		if c.Lie = s; !slices.Contains(faults.Lies(), s) {
+		c.Lie = s
+		if !slices.Contains(faults.Lies(), s) {
 			return message.Errorf(message.InvalidArgument, "invalid lie mode %s: expected old, other, silent or split", message.Quote(s))
 		}
 	case percentOperand:
@@ -307,34 +331,42 @@ func (c *Command) parseOperand(o operand, s string) (err error) {
 func parseDuration(s string) (time.Duration, error) {
 	d, err := message.ParseDuration(s)
 	if err != nil || d <= 0 || d > maxFaultDuration {
-		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s: expected a value such as 50ms or 5s, up to %v", message.Quote(s), maxFaultDuration)
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid duration %s: expected a value such as 50ms or 5s, up to %v", message.Quote(s), maxFaultDuration)
 	}
 	return d, nil
 }
 
 func parseOffset(s string) (time.Duration, error) {
 	d, err := message.ParseDuration(s)
-	if err != nil || d == 0 || d.Abs() > maxFaultDuration || (s[0] != '+' && s[0] != '-') {
-		return 0, message.Errorf(message.InvalidArgument, "invalid clock offset %s: expected a signed value such as +2s or -2s, up to %v", message.Quote(s), maxFaultDuration)
+	inRange := err == nil && d != 0 && d.Abs() <= maxFaultDuration
+	if !inRange || (s[0] != '+' && s[0] != '-') {
+		return 0, message.Errorf(message.InvalidArgument,
+			"invalid clock offset %s: expected a signed value such as +2s or -2s, up to %v", message.Quote(s), maxFaultDuration)
 	}
 	return d, nil
 }
 
+// parseGroups parses the sides of a partition. "@rest" may be the last side, or the first side of a one-way partition.
 func (c *Command) parseGroups(s string) error {
 	bad := func(why string) error {
-		return message.Errorf(message.InvalidArgument, "invalid partition %s: %s; expected a form such as 0,1|2,3,4, or 0>1 for one direction", message.Quote(s), why)
+		return message.Errorf(message.InvalidArgument,
+			"invalid partition %s: %s; expected a form such as 0,1|2,3,4, or 0>1 for one direction", message.Quote(s), why)
 	}
+
 	parts := strings.Split(s, "|")
 	if strings.Contains(s, ">") {
 		c.OneWay = true
 		parts = strings.Split(s, ">")
 	}
-	if len(parts) < 2 || c.OneWay && len(parts) != 2 {
+	if len(parts) < 2 || (c.OneWay && len(parts) != 2) {
 		return bad("it must have two sides")
 	}
+
 	for i, p := range parts {
 		if p == "@rest" && i == 0 && c.OneWay {
-			c.Rest, c.Inward = true, true
+			c.Rest = true
+			c.Inward = true
 			continue
 		}
 		if p == "@rest" && i == len(parts)-1 && !c.Inward {
@@ -348,16 +380,16 @@ func (c *Command) parseGroups(s string) error {
 	return nil
 }
 
-// parseGroup adds a comma-separated list of nodes to c.Groups. It returns twice if the command already names one of them.
-func (c *Command) parseGroup(s string, twice error) error {
+// parseGroup adds a comma-separated list of nodes to c.Groups. It returns errDuplicate if a node is named twice in the command.
+func (c *Command) parseGroup(s string, errDuplicate error) error {
 	var group []NodeRef
 	for name := range strings.SplitSeq(s, ",") {
-		w, err := parseWho(name)
+		w, err := parseNodeRef(name)
 		if err != nil {
 			return err
 		}
 		if slices.Contains(group, w) || slices.Contains(c.nodes(), w) {
-			return twice
+			return errDuplicate
 		}
 		group = append(group, w)
 	}

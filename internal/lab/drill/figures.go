@@ -40,9 +40,12 @@ func (f *KeyFigures) String() string {
 	return strings.Join([]string{
 		fmt.Sprintf("locks: %d acquired, %d renewed, %s under them; %s frozen past the deadline, %s fenced",
 			f.Locks, f.Renewals, count(f.Increments, "write"), count(f.Frozen, "holder"), count(f.Fenced, "request")),
-		fmt.Sprintf("expiry: %d keys with a short TTL, %d seen to expire, %d rewritten at their deadline", f.Expiring, f.Expired, f.Rewritten),
-		fmt.Sprintf("tables: %d transactions, %d listings, %d counts, %d exports, %d imports", f.Transactions, f.Listings, f.Counts, f.Exports, f.Imports),
-		fmt.Sprintf("key watches: %d events, %s; slots: %d moved in %s", f.Events, count(f.Resumes, "resumption"), f.Slots, count(f.Moves, "move")),
+		fmt.Sprintf("expiry: %d keys with a short TTL, %d seen to expire, %d rewritten at their deadline",
+			f.Expiring, f.Expired, f.Rewritten),
+		fmt.Sprintf("tables: %d transactions, %d listings, %d counts, %d exports, %d imports",
+			f.Transactions, f.Listings, f.Counts, f.Exports, f.Imports),
+		fmt.Sprintf("key watches: %d events, %s; slots: %d moved in %s",
+			f.Events, count(f.Resumes, "resumption"), f.Slots, count(f.Moves, "move")),
 	}, "\n  ")
 }
 
@@ -62,7 +65,7 @@ type HTTPFigures struct {
 	Routes      map[string]int `json:"routes"`   // answered requests, by route, without GET
 }
 
-// Repeats counts the answers to keyed requests that had been answered before.
+// Repeats counts the answers to requests whose idempotency key had been answered before.
 type Repeats struct {
 	Concurrent int   `json:"concurrent"` // sent at the same time as the first
 	Soon       int   `json:"soon"`       // within a second of the first answer
@@ -76,14 +79,19 @@ func (f *HTTPFigures) String() string {
 	if f.Skipped != "" {
 		return "HTTP was not tested and progress was not checked: " + f.Skipped
 	}
+
 	r := f.Repeats
+	oldest := (time.Duration(r.OldestMS) * time.Millisecond).Round(100 * time.Millisecond)
 	lines := []string{
-		fmt.Sprintf("HTTP: %d requests, %d of them unanswered; %d changes with idempotency keys; %d routes; %d table listings; %d table watches", f.Requests, f.Unanswered, f.Changes, len(f.Routes), f.Listings, f.Watches),
-		fmt.Sprintf("retries: %d concurrent, %d immediate, %d delayed (by up to %v); %d of them on another node", r.Concurrent, r.Soon, r.Later,
-			(time.Duration(r.OldestMS) * time.Millisecond).Round(100*time.Millisecond), r.OtherNode),
+		fmt.Sprintf("HTTP: %d requests, %d of them unanswered; %d changes with idempotency keys; %d routes; "+
+			"%d table listings; %d table watches",
+			f.Requests, f.Unanswered, f.Changes, len(f.Routes), f.Listings, f.Watches),
+		fmt.Sprintf("retries: %d concurrent, %d immediate, %d delayed (by up to %v); %d of them on another node",
+			r.Concurrent, r.Soon, r.Later, oldest, r.OtherNode),
 	}
 	if f.Filled > 0 || f.OutOfMemory > 0 {
-		lines = append(lines, fmt.Sprintf("full heap: filled %d times; %d HTTP changes were rejected for lack of space", f.Filled, f.OutOfMemory))
+		lines = append(lines, fmt.Sprintf("full heap: filled %d times; %d HTTP changes were rejected for lack of space",
+			f.Filled, f.OutOfMemory))
 	}
 	return strings.Join(lines, "\n  ")
 }
@@ -98,7 +106,7 @@ func (l *load) tally(names ...string) (n int) {
 	return n
 }
 
-// counts returns what a workload did, or all of them for "".
+// counts returns what the named workload did. An empty name selects the sum of all workloads.
 func (l *load) counts(name string) (sum workload.Counts) {
 	for _, x := range l.report {
 		if name == "" || name == x.Name {
@@ -110,7 +118,8 @@ func (l *load) counts(name string) (sum workload.Counts) {
 
 func (l *load) summary() string {
 	all := l.counts("")
-	return fmt.Sprintf("%s: %d requests answered, %d changes, %d events watched", count(len(l.report), "workload"), all.Go+all.HTTP, all.Changes, all.Events)
+	return fmt.Sprintf("%s: %d requests answered, %d changes, %d events watched",
+		count(len(l.report), "workload"), all.Go+all.HTTP, all.Changes, all.Events)
 }
 
 // keyFigures returns nil if the cluster's format has neither locks nor expiring keys.
@@ -119,22 +128,42 @@ func (l *load) keyFigures() *KeyFigures {
 		return nil
 	}
 	return &KeyFigures{
-		Locks: l.tally("acquire"), Increments: l.tally("write under a lock"), Renewals: l.tally("renew"),
-		Frozen: l.tally("frozen"), Fenced: l.tally("frozen", "renew: fenced", "release: fenced"),
-		Expiring: l.tally("put with a TTL"), Expired: l.tally("expired"), Rewritten: l.tally("rewritten"),
-		Transactions: l.tally("write rows in a transaction"), Listings: l.tally("listing", "scan"),
-		Counts: l.tally("count", "count: taken"), Exports: l.tally("export"), Imports: l.tally("import"),
-		Events: l.counts("key watches").Events, Resumes: l.tally("resumes"), Moves: l.moves, Slots: l.movedSlots}
+		Locks:        l.tally("acquire"),
+		Increments:   l.tally("write under a lock"),
+		Renewals:     l.tally("renew"),
+		Frozen:       l.tally("frozen"),
+		Fenced:       l.tally("frozen", "renew: fenced", "release: fenced"),
+		Expiring:     l.tally("put with a TTL"),
+		Expired:      l.tally("expired"),
+		Rewritten:    l.tally("rewritten"),
+		Transactions: l.tally("write rows in a transaction"),
+		Listings:     l.tally("listing", "scan"),
+		Counts:       l.tally("count", "count: taken"),
+		Exports:      l.tally("export"),
+		Imports:      l.tally("import"),
+		Events:       l.counts("key watches").Events,
+		Resumes:      l.tally("resumes"),
+		Moves:        l.moves,
+		Slots:        l.movedSlots,
+	}
 }
 
 func (l *load) httpFigures() *HTTPFigures {
 	if l.noHTTP != nil {
 		return &HTTPFigures{Skipped: l.noHTTP.Error(), Filled: l.filler.filled}
 	}
+
 	f := l.traffic.figures
-	f.Watches, f.Filled, f.Probes = l.tally("watches"), l.filler.filled, int(l.probes.succeeded.Load())
-	f.Rounds = map[string]int{"listing": f.Listings, "watching": f.Watches, "expiry": l.counts("expiry").HTTP, "durability": l.counts("values").HTTP,
-		"busy document": l.tally("busy document")}
+	f.Watches = l.tally("watches")
+	f.Filled = l.filler.filled
+	f.Probes = int(l.probes.succeeded.Load())
+	f.Rounds = map[string]int{
+		"listing":       f.Listings,
+		"watching":      f.Watches,
+		"expiry":        l.counts("expiry").HTTP,
+		"durability":    l.counts("values").HTTP,
+		"busy document": l.tally("busy document"),
+	}
 	for name, route := range typicalRoutes() {
 		f.Rounds[name] = f.Routes[route]
 	}
@@ -142,7 +171,8 @@ func (l *load) httpFigures() *HTTPFigures {
 	return &f
 }
 
-// typicalRoutes gives keys of HTTPFigures.Rounds, which are released, the route that each counts.
+// typicalRoutes maps keys of HTTPFigures.Rounds to the route whose requests each counts. The keys are part of the released JSON
+// report, so they must not change.
 func typicalRoutes() map[string]string {
 	return map[string]string{
 		"memory":         "PUT /v1/memory/{addr}",

@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	fullFor         = time.Second     // with no free space
-	nearlyFullFor   = 2 * time.Second // with the slack free
+	fullFor         = time.Second     // how long the heap has no free space in each cycle
+	nearlyFullFor   = 2 * time.Second // how long the slack is free in each cycle
 	slackPerCompany = 2 << 20         // bytes for each company, on average, that are free while the heap is nearly full
 	cyclesPerFill   = 10              // after these the filler starts over, because the other clients' data grows into the slack
-	smallestFill    = 64              // bytes
-	basePasses      = 12              // to fill an empty heap
-	slackPasses     = 3               // to fill the slack
+	smallestFill    = 64              // a company with fewer free bytes counts as full
+	basePasses      = 12              // passes of blockSet.fill for an empty heap
+	slackPasses     = 3               // passes of blockSet.fill for the slack
 )
 
 // filler keeps the heap nearly full, and makes it completely full every few seconds. It never writes to its blocks, so they take
@@ -26,7 +26,8 @@ type filler struct {
 	filled    int // how often it took the slack
 }
 
-// prepare leaves only the slack free.
+// prepare leaves only the slack free: it reserves the slack, fills the rest of the heap, and then frees the slack. Every step runs
+// even if an earlier one fails, and the first error is returned.
 func (f *filler) prepare(ctx context.Context) error {
 	return cmp.Or(
 		f.base.release(ctx),
@@ -41,7 +42,9 @@ func (f *filler) run(ctx context.Context, healed <-chan struct{}) (err error) {
 		err = f.slack.fill(ctx, slackPasses)
 		f.filled++
 		sleepUnlessStopped(ctx, healed, fullFor)
-		if err = cmp.Or(err, f.slack.release(ctx)); err == nil && f.filled%cyclesPerFill == 0 {
+
+		err = cmp.Or(err, f.slack.release(ctx))
+		if err == nil && f.filled%cyclesPerFill == 0 {
 			err = f.prepare(ctx)
 		}
 	}
@@ -52,14 +55,18 @@ func (f *filler) run(ctx context.Context, healed <-chan struct{}) (err error) {
 // other clients work meanwhile.
 func (b *blockSet) fill(ctx context.Context, passes int) error {
 	for range passes {
-		companies, _ := within(ctx, b.timeout, b.heap.Companies) // what a fault hides is left for the next pass
+		companies, _ := within(ctx, b.timeout, b.heap.Companies) // the next pass fills companies that are unreachable now
 		var sizes, halves []uint64
 		for _, c := range companies {
 			if c.Room >= smallestFill {
-				sizes, halves = append(sizes, c.Room), append(halves, c.Room/2)
+				sizes = append(sizes, c.Room)
+				halves = append(halves, c.Room/2)
 			}
 		}
-		if err := cmp.Or(b.take(ctx, sizes), b.take(ctx, halves)); err != nil {
+
+		wholeErr := b.take(ctx, sizes)
+		halfErr := b.take(ctx, halves)
+		if err := cmp.Or(wholeErr, halfErr); err != nil {
 			return err
 		}
 	}

@@ -19,8 +19,9 @@ import (
 func (r *run) finalCheck(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
 	defer cancel()
+
 	targets := r.work.keys.all()
-	var blocks []message.Allocation // that the clients may still hold
+	var blocks []message.Allocation // allocations that the clients may still hold
 	for _, w := range r.workers {
 		targets = append(targets, w.private...)
 		if !r.evidence.Shared { // the user's program may have been given the same address and size since
@@ -32,6 +33,7 @@ func (r *run) finalCheck(ctx context.Context) {
 			blocks = append(blocks, t.block)
 		}
 	}
+
 	if r.mapped != nil {
 		r.mapped.end(ctx)
 	}
@@ -40,10 +42,12 @@ func (r *run) finalCheck(ctx context.Context) {
 		wg.Go(func() { r.readThrough(ctx, n, targets) })
 	}
 	wg.Wait()
+
 	r.verify(ctx)
 	if err := r.load.remove(ctx); err != nil {
 		r.report(history.Stuck, "cannot remove the workloads' data after healing: %v", err)
 	}
+
 	heap, err := r.dial(ctx, message.NoNode)
 	if err == nil {
 		r.evidence.After, err = readTable(ctx, heap, r.cfg.Timeout)
@@ -53,6 +57,7 @@ func (r *run) finalCheck(ctx context.Context) {
 		return
 	}
 	r.evidence.AfterStamp = r.rec.Stamp()
+
 	r.freeAll(ctx, &caller{heap: heap, log: r.rec.LastLog(), timeout: r.cfg.Timeout}, blocks)
 	r.checkLeaks(ctx, heap, extents(blocks))
 }
@@ -74,6 +79,7 @@ func (r *run) verify(ctx context.Context) {
 	if r.cluster.Verify == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.HealTimeout/2)
 	defer cancel()
 	err := r.cluster.Verify(ctx)
@@ -113,9 +119,9 @@ func (c *caller) readAll(ctx context.Context, targets []*target) error {
 // freeAll frees the clients' allocations. Nothing allocates now, so a free is safe to repeat. Some are repeated deliberately, and
 // must find the address already free.
 func (r *run) freeAll(ctx context.Context, c *caller, blocks []message.Allocation) {
-	there := extents(r.evidence.After)
+	existing := extents(r.evidence.After)
 	for i, a := range blocks {
-		if !there[extent(a)] {
+		if !existing[extent(a)] {
 			continue // freed by an unanswered call, or lost; comparing the tables tells which
 		}
 		if err := retry(ctx, func() error { return unanswered(c.free(ctx, a)) }); err != nil {
@@ -129,42 +135,53 @@ func (r *run) freeAll(ctx context.Context, c *caller, blocks []message.Allocatio
 }
 
 // checkLeaks frees the allocations that unanswered mallocs left behind. It waits until all of the run's allocations are gone, or
-// until the cluster is idle.
+// until the cluster is idle. It records the final table in the evidence, where history.Check looks for leaks.
 func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent]bool) {
-	known := map[message.Addr]bool{}
+	preexisting := map[message.Addr]bool{}
 	for _, a := range r.evidence.Before {
-		known[a.Address] = true
+		preexisting[a.Address] = true
 	}
-	acked, lost := r.rec.Mallocs()
+	acked, unansweredSizes := r.rec.Mallocs()
 	shared := r.evidence.Shared
+
+	// freeOrphans returns how many of the run's allocations are in the table, and frees those of unanswered mallocs.
+	freeOrphans := func(table []message.Allocation) (left int) {
+		for _, a := range table {
+			mayBeUsers := shared && !held[extent(a)] // never free what the user's program may own
+			if preexisting[a.Address] || mayBeUsers {
+				continue
+			}
+			left++
+			if !acked[extent(a)] && slices.Contains(unansweredSizes, a.Size) {
+				call, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+				_ = heap.Free(call, a.Address) // the next poll shows whether it worked
+				cancel()
+			}
+		}
+		return left
+	}
+
 	var still idleDetector
 	for {
 		table, err := readTable(ctx, heap, r.cfg.Timeout)
 		var companies []client.Company
 		if err == nil {
-			left := 0
-			for _, a := range table {
-				if known[a.Address] || shared && !held[extent(a)] { // never free what the user's program may own
-					continue
-				}
-				left++
-				if !acked[extent(a)] && slices.Contains(lost, a.Size) {
-					call, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
-					_ = heap.Free(call, a.Address) // the next poll shows whether it worked
-					cancel()
-				}
-			}
+			left := freeOrphans(table)
 			var used uint64
-			if companies, used, err = readUsage(ctx, r.cluster.View, r.cfg.Timeout); err == nil {
+			companies, used, err = readUsage(ctx, r.cluster.View, r.cfg.Timeout)
+			if err == nil {
 				if onlyArenasChanged(r.evidence, companies) {
 					used = r.evidence.UsedBefore
 				}
-				r.evidence.End, r.evidence.UsedEnd, r.evidence.Tables = table, used, true
+				r.evidence.End = table
+				r.evidence.UsedEnd = used
+				r.evidence.Tables = true
 				if left == 0 && (shared || used == r.evidence.UsedBefore) {
 					return
 				}
 			}
 		}
+
 		if still.observe(time.Now(), err == nil, companies, table) {
 			return
 		}
@@ -181,6 +198,7 @@ func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent
 func readTable(ctx context.Context, heap Heap, limit time.Duration) ([]message.Allocation, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	const page = 1000
 	var all []message.Allocation
 	for from := message.Addr(0); ; {
@@ -216,17 +234,20 @@ func readUsage(ctx context.Context, view View, limit time.Duration) ([]client.Co
 // storedBytes returns the bytes that allocations and tables take, without the gaps between values.
 func storedBytes(companies []client.Company) (inBlocks, inTables uint64) {
 	for _, c := range companies {
-		inBlocks, inTables = inBlocks+c.Stored-c.InTables, inTables+c.InTables
+		inBlocks = inBlocks + c.Stored - c.InTables
+		inTables = inTables + c.InTables
 	}
 	return inBlocks, inTables
 }
 
-// onlyArenasChanged reports whether a change in the used bytes is no leak, because compaction can resize the arenas of values at any
-// time. The user's keys may have expired, and the workloads' last locks may not have yet. Older nodes report no bytes in tables.
+// onlyArenasChanged reports whether a change in the used bytes can be explained without a leak. Compaction can resize the arenas
+// that hold table values at any time. Also, the user's keys may have expired, and the workloads' last locks may not have expired yet.
 func onlyArenasChanged(e *history.Evidence, companies []client.Company) bool {
 	const arena = 64 << 10
 	inBlocks, inTables := storedBytes(companies)
-	return inTables+e.TablesBefore > 0 && inBlocks == e.BlocksBefore && inTables < e.TablesBefore+arena*uint64(len(companies)-1)
+	reportsTables := inTables+e.TablesBefore > 0                  // older nodes report no bytes in tables
+	tableLimit := e.TablesBefore + arena*uint64(len(companies)-1) // one more arena for each company but the directory
+	return reportsTables && inBlocks == e.BlocksBefore && inTables < tableLimit
 }
 
 // awaitHealthy waits until every company has a leader and all its owners in polls consecutive polls. If ctx ends first, the error
@@ -239,10 +260,14 @@ func awaitHealthy(ctx context.Context, view View, polls int) error {
 		if err != nil {
 			why = err.Error()
 		}
+
 		if why != "" {
 			healthy = 0
-		} else if healthy++; healthy >= polls {
-			return nil
+		} else {
+			healthy++
+			if healthy >= polls {
+				return nil
+			}
 		}
 		return message.Errorf(message.Unavailable, "%s", cmp.Or(why, "the cluster did not stay healthy"))
 	})

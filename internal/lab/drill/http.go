@@ -25,12 +25,13 @@ type HTTPAccess struct {
 	Nodes  func(ctx context.Context) ([]HTTPNode, error) // the current members, dead or alive
 	TLS    *tls.Config                                   // nil for plain HTTP
 	Token  string                                        // empty if none is needed or known
-	Routes []string                                      // by which requests are counted, such as "PUT /v1/names/{name}"
+	Routes []string                                      // the patterns by which requests are counted, such as "PUT /v1/names/{name}"
 }
 
 var (
 	errNoAccess = errors.New("cannot access the HTTP API")
-	errNoToken  = errors.New("the nodes require a token without scopes; use `dmalloc drill` or the shell of `dmalloc up`, which read one from --token-file")
+	errNoToken  = errors.New("the nodes require a token without scopes; " +
+		"use `dmalloc drill` or the shell of `dmalloc up`, which read one from --token-file")
 )
 
 // idleConnections is how many connections to a node the workloads keep open, besides those of the probes.
@@ -44,20 +45,29 @@ type httpAPI struct {
 	nodes     atomic.Pointer[[]HTTPNode]
 }
 
-// dialHTTP returns errNoAccess if this process cannot use the API, which is no failure of the cluster.
+// dialHTTP connects to the HTTP API. It returns errNoAccess if this process cannot use the API, which is not the cluster's fault.
 func (r *run) dialHTTP(ctx context.Context) (*httpAPI, error) {
 	if r.cluster.HTTP == nil {
 		return nil, errNoAccess
 	}
-	h := &httpAPI{access: *r.cluster.HTTP, timeout: r.cfg.Timeout,
-		transport: &http.Transport{TLSClientConfig: r.cluster.HTTP.TLS, MaxIdleConnsPerHost: r.cfg.Companies + idleConnections}}
+
+	h := &httpAPI{
+		access:  *r.cluster.HTTP,
+		timeout: r.cfg.Timeout,
+		transport: &http.Transport{
+			TLSClientConfig:     r.cluster.HTTP.TLS,
+			MaxIdleConnsPerHost: r.cfg.Companies + idleConnections,
+		},
+	}
 	r.closers = append(r.closers, h.transport.CloseIdleConnections)
 	err := h.refresh(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, url := range h.urls() {
-		if err = h.send(ctx, http.MethodGet, url+"/v1", ""); err == nil {
+		err = h.send(ctx, http.MethodGet, url+"/v1", "")
+		if err == nil {
 			return h, nil
 		}
 	}
@@ -106,12 +116,14 @@ func (h *httpAPI) send(ctx context.Context, method, url, body string) error {
 	if err != nil {
 		return err
 	}
+
 	a, err := h.RoundTrip(q)
 	if err != nil {
 		return err
 	}
 	defer a.Body.Close()
 	_, _ = io.Copy(io.Discard, a.Body) // only so that the connection can be reused
+
 	switch a.StatusCode {
 	case http.StatusOK:
 		return nil

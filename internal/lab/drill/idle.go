@@ -30,18 +30,22 @@ const (
 //
 // A new leader restarts those 2 s, and a returning owner may bring new state, so both restart the timer. So does a failed poll.
 type idleDetector struct {
-	seen  string
-	begin time.Time
-	polls int
+	seen  string    // the fingerprint of the last poll
+	begin time.Time // when that fingerprint first appeared
+	polls int       // consecutive polls with that fingerprint
 }
 
 // observe records a poll, and reports whether the cluster has been unchanged for long enough.
-func (s *idleDetector) observe(now time.Time, looked bool, companies []client.Company, table []message.Allocation) bool {
-	if !looked || unhealthyReason(companies) != "" {
+func (s *idleDetector) observe(
+	now time.Time, pollSucceeded bool, companies []client.Company, table []message.Allocation,
+) bool {
+	if !pollSucceeded || unhealthyReason(companies) != "" {
 		*s = idleDetector{}
 		return false
 	}
-	if seen := fingerprint(companies, table); s.polls == 0 || seen != s.seen {
+
+	seen := fingerprint(companies, table)
+	if s.polls == 0 || seen != s.seen {
 		*s = idleDetector{seen: seen, begin: now}
 	}
 	s.polls++

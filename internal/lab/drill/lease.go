@@ -30,6 +30,7 @@ func (c *caller) lease(ctx context.Context, t *target, mode string, length time.
 		c.full = true
 		return 0
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
 	l, err := c.heap.Lease(ctx, t.addr, mode, length)
@@ -44,12 +45,16 @@ func (c *caller) lease(ctx context.Context, t *target, mode string, length time.
 func (c *caller) writeBack(ctx context.Context, t *target, release bool) {
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
+
 	o := c.log.Start(c.op(t, history.Sync))
 	var err error
-	if !release {
+	if release {
+		_, err = c.heap.Release(ctx, t.addr)
+		if err == nil {
+			c.log.Released++
+		}
+	} else {
 		_, err = c.heap.Sync(ctx, t.addr)
-	} else if _, err = c.heap.Release(ctx, t.addr); err == nil {
-		c.log.Released++
 	}
 	if err == nil {
 		c.log.WroteBack(o)
@@ -66,8 +71,15 @@ type heldLease struct {
 // randomLease chooses the mode and length of a lease request.
 func (w *worker) randomLease() (mode string, length time.Duration) {
 	mode = "r"
-	if w.leases == AnyLease && (w.rng.IntN(2) == 0 || w.cachesWrites && w.rng.IntN(2) == 0) {
-		mode = "w"
+	if w.leases == AnyLease {
+		// Half of the leases are exclusive, or three quarters with write-back, which only exclusive leases exercise.
+		exclusive := w.rng.IntN(2) == 0
+		if !exclusive && w.cachesWrites {
+			exclusive = w.rng.IntN(2) == 0
+		}
+		if exclusive {
+			mode = "w"
+		}
 	}
 	return mode, minLease + time.Duration(w.rng.Int64N(int64(maxLease-minLease)))
 }
@@ -79,6 +91,7 @@ func (w *worker) toggleLease(ctx context.Context) {
 		w.held = heldLease{}
 		return
 	}
+
 	keys := w.work.keys
 	i := w.rng.IntN(len(keys.slots))
 	if keys.slots[i].shape == register {
@@ -87,15 +100,16 @@ func (w *worker) toggleLease(ctx context.Context) {
 	t, readOnly, create := keys.pick(i)
 	if t == nil {
 		if create {
-			keys.put(i, nil)
+			keys.put(i, nil) // leave the creation to the next client that picks the slot
 		}
 		return
 	}
+
 	mode, length := w.randomLease()
 	granted := w.lease(ctx, t, mode, length)
 	keys.done(i, t, readOnly, false)
 	if granted > 0 {
-		w.held = heldLease{i, t, time.Now().Add(granted)}
+		w.held = heldLease{slot: i, cell: t, until: time.Now().Add(granted)}
 	}
 }
 

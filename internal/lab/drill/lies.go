@@ -26,7 +26,8 @@ func (l *Lies) String() string {
 	if len(l.Lied) == 0 {
 		return "signed registers: no node returned false values"
 	}
-	return fmt.Sprintf("signed registers: found evidence against %d of the %d nodes that returned false values", len(l.Caught), len(l.Lied))
+	return fmt.Sprintf("signed registers: found evidence against %d of the %d nodes that returned false values",
+		len(l.Caught), len(l.Lied))
 }
 
 // liars returns the nodes that there is evidence against.
@@ -43,21 +44,25 @@ func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 	if r.cluster.Evidence == nil {
 		return
 	}
+
 	r.lies = &Lies{Lied: []message.NodeID{}, Caught: []message.NodeID{}}
 	for _, d := range r.player.spans() {
-		if c := d.Command; c.Kind() == Lie && c.Lie != "silent" && !slices.Contains(r.lies.Lied, c.Nodes[0].Node) {
+		c := d.Command
+		provableLie := c.Kind() == Lie && c.Lie != "silent"
+		if provableLie && !slices.Contains(r.lies.Lied, c.Nodes[0].Node) {
 			r.lies.Lied = append(r.lies.Lied, c.Nodes[0].Node)
 		}
 	}
 	slices.Sort(r.lies.Lied)
+
 	for _, l := range r.liars(ctx) {
-		before := slices.ContainsFunc(known, func(k client.Liar) bool { return k.Node == l.Node })
+		caughtBefore := slices.ContainsFunc(known, func(k client.Liar) bool { return k.Node == l.Node })
 		if slices.Contains(r.lies.Lied, l.Node) {
 			r.lies.Caught = append(r.lies.Caught, l.Node)
-			if !before {
+			if !caughtBefore {
 				_, _ = r.cluster.Evidence.Forgive(ctx, l.Node) // on failure the evidence stays, and is still true
 			}
-		} else if !before {
+		} else if !caughtBefore {
 			r.report(history.Slander, "found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)
 		}
 	}

@@ -62,7 +62,7 @@ func TestEvidenceAgainstAnHonestNodeFailsADrill(t *testing.T) {
 	c := &fakeEvidence{liars: []client.Liar{{Node: 0}, {Node: 1}, {Node: 2}}}
 	r := &run{cluster: Cluster{Evidence: c}, cfg: Config{Timeout: time.Second}, player: &player{now: func() time.Duration { return 0 }}}
 	for node, lie := range map[message.NodeID]string{1: "old", 2: "silent", 3: "other"} {
-		r.player.done = append(r.player.done, Done{Command: Command{Verb: "lie", Nodes: []NodeRef{nodeWho(node)}, Lie: lie}})
+		r.player.done = append(r.player.done, Done{Command: Command{Verb: "lie", Nodes: []NodeRef{nodeRef(node)}, Lie: lie}})
 	}
 	r.checkLiars(t.Context(), c.liars[:1])
 	one := []message.NodeID{1}

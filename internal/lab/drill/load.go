@@ -24,13 +24,15 @@ const (
 	loadSlowdown = 40
 	// maxLoadRate keeps the keyed requests of longestDelay well below the number that a company remembers.
 	maxLoadRate = 10
-	// loadRegisters is how far after Config.Registers the workloads' registers begin, and registerRange how many they may use.
-	loadRegisters, registerRange = 1 << 39, 16
+	// loadRegisters is how far after Config.Registers the workloads' registers begin.
+	loadRegisters = 1 << 39
+	// registerRange is how many registers the workloads may use.
+	registerRange = 16
 	// settleEvery is how often old history is checked and discarded.
 	settleEvery = 5 * time.Second
 )
 
-// load is package workload on the cluster of a drill, with the probes, the filler and the slot moves (DRILL91).
+// load runs package workload on the cluster of a drill, together with the probes, the filler and the slot moves (DRILL91).
 type load struct {
 	cfg    Config
 	heap   *client.Heap
@@ -58,35 +60,49 @@ func (r *run) startLoad(ctx context.Context) error {
 	if heap == nil || err != nil {
 		return err
 	}
+
 	blocks := blockSet{heap: heap, timeout: r.cfg.Timeout}
-	l := &load{cfg: r.cfg, heap: heap, prefix: "drill-" + strings.ToLower(rand.Text()[:8]) + "-", healed: make(chan struct{}),
-		filler: filler{companies: r.cfg.Companies, base: blocks, slack: blocks}}
+	l := &load{
+		cfg:    r.cfg,
+		heap:   heap,
+		prefix: "drill-" + strings.ToLower(rand.Text()[:8]) + "-",
+		healed: make(chan struct{}),
+		filler: filler{companies: r.cfg.Companies, base: blocks, slack: blocks},
+	}
 	r.load = l
 	cfg := l.workloadConfig()
-	if cfg.FirstRegister, err = r.unwrittenRegisters(ctx); err != nil {
+	cfg.FirstRegister, err = r.unwrittenRegisters(ctx)
+	if err != nil {
 		return err
 	}
-	switch api, err := r.dialHTTP(ctx); {
+
+	api, err := r.dialHTTP(ctx)
+	switch {
 	case errors.Is(err, errNoAccess):
 		l.noHTTP = err
 	case err != nil:
 		return err
 	default:
-		l.probes, l.traffic = &probes{api: api, blocks: blocks}, newTraffic(api, api.access.Routes)
-		cfg.HTTP, cfg.URLs = &http.Client{Transport: l.traffic}, api.urls
+		l.probes = &probes{api: api, blocks: blocks}
+		l.traffic = newTraffic(api, api.access.Routes)
+		cfg.HTTP = &http.Client{Transport: l.traffic}
+		cfg.URLs = api.urls
 		if err := l.probes.place(ctx, r.cfg.Companies); err != nil {
 			return err
 		}
 	}
+
 	var dialErr error
 	cfg.Dial = func() *client.Heap {
 		h, err := r.dialClient(ctx)
 		dialErr = cmp.Or(dialErr, err)
 		return cmp.Or(h, heap)
 	}
-	if l.set, err = workload.Start(ctx, cfg); err != nil || dialErr != nil {
+	l.set, err = workload.Start(ctx, cfg)
+	if err != nil || dialErr != nil {
 		return cmp.Or(dialErr, err)
 	}
+
 	r.player.cluster.Faults = skewAnnouncer{r.cluster.Faults, l.set.MaySkew}
 	l.set.MayFill() // for the whole run: the user's data, the filler and disk faults can all take the space
 	if r.cfg.FullHeap {
@@ -95,19 +111,36 @@ func (r *run) startLoad(ctx context.Context) error {
 	return nil
 }
 
-// workloadConfig leaves out live documents, which promise nothing while any leader may be deposed, and preallocation, whose
-// unanswered requests may leak.
+// workloadConfig selects and configures the workloads.
 func (l *load) workloadConfig() workload.Config {
 	only := slices.DeleteFunc(workload.Names(), func(name string) bool {
-		return name == "live documents" || name == "preallocation" || (name == "leases" || name == "leased model") && l.cfg.Leases == NoLeases
+		switch name {
+		case "live documents": // they guarantee nothing while any leader may be deposed
+			return true
+		case "preallocation": // its unanswered requests may leak
+			return true
+		case "leases", "leased model":
+			return l.cfg.Leases == NoLeases
+		}
+		return false
 	})
-	return workload.Config{Only: only, Seed: l.cfg.Seed, Prefix: l.prefix, Rate: min(max(1, l.cfg.Rate/loadSlowdown), maxLoadRate),
-		Timeout: l.cfg.Timeout, Later: longestDelay, Patience: l.cfg.HealTimeout, Skew: standingSkew(l.cfg.Active)}
+
+	return workload.Config{
+		Only:     only,
+		Seed:     l.cfg.Seed,
+		Prefix:   l.prefix,
+		Rate:     min(max(1, l.cfg.Rate/loadSlowdown), maxLoadRate),
+		Timeout:  l.cfg.Timeout,
+		Later:    longestDelay,
+		Patience: l.cfg.HealTimeout,
+		Skew:     standingSkew(l.cfg.Active),
+	}
 }
 
-// dialClient connects to the nodes in turn, for the rest of the run. It returns nil if the client lacks the full API.
+// dialClient connects a client for the rest of the run, each time to the next node. It returns nil if the client lacks the full API.
 func (r *run) dialClient(ctx context.Context) (*client.Heap, error) {
-	heap, err := r.dial(ctx, r.cfg.IDs[len(r.closers)%len(r.cfg.IDs)])
+	node := r.cfg.IDs[len(r.closers)%len(r.cfg.IDs)]
+	heap, err := r.dial(ctx, node)
 	h, _ := heap.(*client.Heap)
 	return h, err
 }
@@ -123,12 +156,14 @@ func (r *run) unwrittenRegisters(ctx context.Context) (first uint64, err error) 
 	return first, ctx.Err()
 }
 
-// run works beside the workloads until stop is closed. It ignores an interruption, after which the drill still heals and cleans up.
+// run runs the probes, the filler and the slot moves until stop is closed. It ignores an interruption, because an interrupted drill
+// still heals and cleans up.
 func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 	interruptible := ctx
 	ctx, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
 	var wg sync.WaitGroup
+
 	if l.probes != nil {
 		wg.Go(func() { l.stalls = l.probes.run(ctx, stop) })
 	}
@@ -138,54 +173,71 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 	if l.cfg.Companies > 1 && l.cfg.Format >= message.SlotMovesFormat {
 		wg.Go(func() { l.moveSlots(ctx, stop) })
 	}
+
 	// A busy machine can depose a leader or end a lease at any time, so the last window stays open. Only history before the open
 	// window can be settled.
-	for end := l.set.MayLoseLeader(); sleepUnlessStopped(ctx, stop, settleEvery); l.set.Settle(interruptible) {
-		next := l.set.MayLoseLeader()
-		end()
-		end = next
+	endWindow := l.set.MayLoseLeader()
+	for sleepUnlessStopped(ctx, stop, settleEvery) {
+		endNextWindow := l.set.MayLoseLeader()
+		endWindow()
+		endWindow = endNextWindow
+		l.set.Settle(interruptible)
 	}
+
 	l.set.Pause()
-	defer time.AfterFunc(l.cfg.HealTimeout, giveUp).Stop()
+	deadline := time.AfterFunc(l.cfg.HealTimeout, giveUp)
+	defer deadline.Stop()
 	wg.Wait()
 }
 
 // finish makes the workloads' final requests on the healed cluster, and checks their histories.
 func (l *load) finish(ctx context.Context) (found []history.Finding) {
 	if l.fillErr != nil {
-		found = append(found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("cannot fill and free the heap: %v", l.fillErr)})
+		text := fmt.Sprintf("cannot fill and free the heap: %v", l.fillErr)
+		found = append(found, history.Finding{Check: history.Stuck, Text: text})
 	}
+
 	l.report = l.set.Finish(context.WithoutCancel(ctx), 0)
 	for _, x := range l.report {
 		for _, f := range x.Check() {
 			f.Check = releasedCheck(x.Name, f)
-			f.Key, f.Requests = strings.TrimSuffix(x.Name+", "+f.Key, ", "), httpLines(f.Text)
+			f.Key = strings.TrimSuffix(x.Name+", "+f.Key, ", ")
+			f.Requests = httpLines(f.Text)
 			found = append(found, f)
 		}
 	}
 	return history.AtMost(found)
 }
 
-// releasedCheck names a wrong result after its feature, where the JSON report has a released value for that.
+// releasedCheck returns the check name under which the JSON report lists a finding of the named workload. Earlier releases named
+// some wrong results after their feature, and those names must not change.
 func releasedCheck(name string, f history.Finding) string {
+	wrongResult := slices.Contains([]string{history.NotLinear, history.Stale, history.Lost, history.Twice}, f.Check)
 	switch {
-	case !slices.Contains([]string{history.NotLinear, history.Stale, history.Lost, history.Twice}, f.Check):
+	case !wrongResult:
 		return f.Check
 	case name == "transactions" && f.Key == "group":
 		return "sum"
 	case name == "key watches" && f.Check != history.NotLinear:
 		return "watch"
+	case name == "locks":
+		return history.Locks
+	case name == "expiry" || name == "deadlines":
+		return "expiry"
+	case name == "rows":
+		return history.Torn
 	}
-	return cmp.Or(map[string]string{"locks": history.Locks, "expiry": "expiry", "deadlines": "expiry", "rows": history.Torn}[name], f.Check)
+	return f.Check
 }
 
-// remove removes all that startLoad has created, even if that failed. l may be nil.
+// remove removes all that startLoad has created, even if startLoad failed. l may be nil.
 func (l *load) remove(ctx context.Context) (err error) {
 	if l == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.cfg.HealTimeout)
 	defer cancel()
+
 	if l.set != nil {
 		l.set.Close()
 		err = l.set.Remove(ctx)

@@ -35,9 +35,15 @@ const (
 func (r *run) monitorLosses(ctx context.Context) (finish func() []history.Window) {
 	ctx = context.WithoutCancel(ctx) // an interrupted drill is checked too
 	var wg sync.WaitGroup
-	stop, seen := make(chan struct{}), map[message.NodeID]*[]lossSample{}
+	stop := make(chan struct{})
+	seen := map[message.NodeID]*[]lossSample{}
+
+	// Start a poller for each node, including those that join later.
 	wg.Go(func() {
-		for more := r.cfg.WriteBack && r.cluster.Losses != nil; more; more = sleepUnlessStopped(ctx, stop, lossPollInterval) {
+		if !r.cfg.WriteBack || r.cluster.Losses == nil {
+			return
+		}
+		for {
 			for _, n := range *r.work.nodes.Load() {
 				if seen[n] == nil {
 					samples := new([]lossSample)
@@ -45,8 +51,12 @@ func (r *run) monitorLosses(ctx context.Context) (finish func() []history.Window
 					wg.Go(func() { *samples = r.pollLosses(ctx, stop, n) })
 				}
 			}
+			if !sleepUnlessStopped(ctx, stop, lossPollInterval) {
+				return
+			}
 		}
 	})
+
 	return func() (all []history.Window) {
 		close(stop)
 		wg.Wait()
@@ -68,16 +78,22 @@ func (r *run) pollLosses(ctx context.Context, stop <-chan struct{}, n message.No
 		if err != nil {
 			return false // dead, paused or cut off; it may report its losses later
 		}
+
 		if k := len(all); k > 1 && all[k-1].LossReport == report && all[k-2].LossReport == report {
 			all = all[:k-1]
 		}
 		all = append(all, lossSample{asked, r.rec.Stamp(), report})
 		return true
 	}
+
 	for sleepUnlessStopped(ctx, stop, lossPollInterval) {
 		poll()
 	}
-	for tries := 0; tries < finalLossPolls && slices.Contains(*r.work.nodes.Load(), n) && !poll(); tries++ {
+	for range finalLossPolls {
+		member := slices.Contains(*r.work.nodes.Load(), n)
+		if !member || poll() {
+			break
+		}
 		wait.Sleep(ctx, lossPollInterval)
 	}
 	return all
@@ -89,14 +105,17 @@ func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.W
 	if len(all) == 0 {
 		return []history.Window{{Node: n, To: end, Died: true}}
 	}
+
 	for i, s := range all {
 		before := lossSample{LossReport: LossReport{Session: s.Session - 1}} // it may have restarted before the first sample
 		if i > 0 {
 			before = all[i-1]
 		}
+
 		died := s.Session != before.Session
 		if died {
-			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0}) // excuses a loss only if a command stopped the node
+			// This window excuses a loss only if a command stopped the node.
+			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0})
 			before.Lost = 0
 		}
 		if s.Lost > before.Lost {
@@ -108,7 +127,13 @@ func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.W
 
 // stops reports whether the command may end the process of node n.
 func (c Command) stops(n message.NodeID) bool {
-	return c.Verb == "kill all" || (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Nodes[0].Node == n
+	switch c.Verb {
+	case "kill all":
+		return true
+	case "kill", "disk full", "corrupt", "node remove":
+		return c.Nodes[0].Node == n
+	}
+	return false
 }
 
 // faultsOf describes the commands of a run for the checker.

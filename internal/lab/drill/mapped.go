@@ -52,9 +52,11 @@ func (t *MappedResult) String() string {
 
 const (
 	// MaxPrograms is the maximum number of programs in a drill.
-	MaxPrograms               = 64
-	sharedPages               = 128
-	programCallsPerClientCall = 8 // clients call less often, because each call takes a page away from the programs
+	MaxPrograms = 64
+	// sharedPages is the size of the shared memory, in pages.
+	sharedPages = 128
+	// Clients call less often than programs, because each of their calls takes a page away from the programs.
+	programCallsPerClientCall = 8
 )
 
 // mappedWorkload has programs and clients operate on the same words of one shared memory (DRILL71).
@@ -69,43 +71,63 @@ type mappedWorkload struct {
 	result   MappedResult
 }
 
+// newMappedWorkload allocates the shared memory, starts the programs, and stores the workload in r.mapped.
 func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 	if r.cluster.Programs == nil {
-		return message.Errorf(message.Unsupported, "this cluster's data format does not support shared memory; omit --mapped, or run `upgrade`")
+		return message.Errorf(message.Unsupported,
+			"this cluster's data format does not support shared memory; omit --mapped, or run `upgrade`")
 	}
+
 	c := &mappedWorkload{r: r, keys: &keyPool{slots: []slot{{shape: word}, {shape: word}, {shape: counter}}}}
-	if c.block, err = r.workers[0].heap.Malloc(ctx, sharedPages*message.PageSize); err != nil {
+	c.block, err = r.workers[0].heap.Malloc(ctx, sharedPages*message.PageSize)
+	if err != nil {
 		return err
 	}
 	r.mapped = c
+
 	if r.cfg.Format >= message.AcceptedFormat {
-		if c.locks, err = lockdrill.Start(ctx, r.cluster.Programs.Locks, r.cfg.IDs, r.cfg.Mapped+1, r.cfg.Seed); err != nil {
+		c.locks, err = lockdrill.Start(ctx, r.cluster.Programs.Locks, r.cfg.IDs, r.cfg.Mapped+1, r.cfg.Seed)
+		if err != nil {
 			return err
 		}
 		r.player.locks = c.locks
 	}
-	if slices.ContainsFunc(steps, func(s Step) bool { return s.Command.Machine && s.Command.Verb == "kill" }) { // DRILL71
+
+	// A killed machine may lose stores, so a script that kills one runs only the locks (DRILL71).
+	killsMachine := func(s Step) bool { return s.Command.Machine && s.Command.Verb == "kill" }
+	if slices.ContainsFunc(steps, killsMachine) {
 		if c.locks == nil {
-			return message.Errorf(message.Unsupported, "programs cannot recover from a killed machine in this cluster's data format; run `upgrade`")
+			return message.Errorf(message.Unsupported,
+				"programs cannot recover from a killed machine in this cluster's data format; run `upgrade`")
 		}
 		return nil
 	}
+	return c.startPrograms(ctx)
+}
+
+// startPrograms starts Config.Mapped programs on the nodes in turn, and pairs each with a client of the same node.
+func (c *mappedWorkload) startPrograms(ctx context.Context) error {
+	r := c.r
 	for i := 0; len(c.programs) < r.cfg.Mapped; i++ {
 		node := r.cfg.IDs[i%len(r.cfg.IDs)]
 		p, err := r.cluster.Programs.Start(ctx, node, c.block.Address)
 		if message.CodeOf(err) == message.NoSuchNode && i < len(r.cfg.IDs)*r.cfg.Mapped {
-			continue
+			continue // the node runs on another machine
 		}
 		if err != nil {
 			return err
 		}
 		c.programs = append(c.programs, p)
+
 		heap, err := r.dial(ctx, node)
 		if err != nil {
 			return err
 		}
 		for _, h := range []Heap{heap, mappedHeap{heap, p}} {
-			c.users = append(c.users, &worker{caller: caller{heap: h, log: r.rec.Log(), timeout: r.cfg.Timeout}, rng: rand.New(rand.NewPCG(^r.cfg.Seed, uint64(len(c.users))))})
+			c.users = append(c.users, &worker{
+				caller: caller{heap: h, log: r.rec.Log(), timeout: r.cfg.Timeout},
+				rng:    rand.New(rand.NewPCG(^r.cfg.Seed, uint64(len(c.users)))),
+			})
 		}
 	}
 	return nil
@@ -117,10 +139,20 @@ func (c *mappedWorkload) newTarget(_ context.Context, s shape) *target {
 	if n >= c.block.Size/8 {
 		return nil
 	}
-	offset := n/2%sharedPages*message.PageSize + (n/2/sharedPages*2+n%2)*8
-	return &target{shape: s, key: history.Key{Space: history.Cells, ID: c.r.work.numbers.Add(1)}, addr: c.block.Address + message.Addr(offset), mapped: true}
+
+	pair := n / 2
+	page := pair % sharedPages
+	wordInPage := pair/sharedPages*2 + n%2
+	offset := page*message.PageSize + wordInPage*8
+	return &target{
+		shape:  s,
+		key:    history.Key{Space: history.Cells, ID: c.r.work.numbers.Add(1)},
+		addr:   c.block.Address + message.Addr(offset),
+		mapped: true,
+	}
 }
 
+// work makes random calls through one client or program, until stop is closed or the recorder is full.
 func (c *mappedWorkload) work(ctx context.Context, stop <-chan struct{}, w *worker) {
 	interval := time.Second / time.Duration(c.r.cfg.Rate)
 	if _, program := w.heap.(mappedHeap); !program {
@@ -148,6 +180,7 @@ func (c *mappedWorkload) end(ctx context.Context) {
 		c.result.Clients += c.users[2*i].log.Answered()
 		c.result.Programs += c.users[2*i+1].log.Answered()
 	}
+
 	err := retry(ctx, func() error {
 		err := c.r.cluster.Programs.Unmap(ctx, c.block.Address)
 		if err == nil && c.locks != nil {
@@ -173,6 +206,7 @@ func (c *mappedWorkload) close(ctx context.Context) {
 		p.Close()
 	}
 	c.finishLocks(ctx) // if the drill did not start
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.HealTimeout)
 	defer cancel()
 	err := c.r.workers[0].heap.Free(ctx, c.block.Address)

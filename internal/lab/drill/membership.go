@@ -22,14 +22,19 @@ func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error
 	if !p.ownersChange || !c.takesOut() {
 		return nil
 	}
+
 	damages := c.damages(later)
 	err := retryFor(ctx, ownerWaitTimeout, func() error {
 		companies, err := within(ctx, viewTimeout, p.cluster.View.Companies)
 		out := len(p.state.Out(p.now()))
-		if err == nil && !slices.ContainsFunc(companies, func(c client.Company) bool { return c.Missing > out || damages && len(c.Moves) > 0 }) {
+		notReady := func(c client.Company) bool {
+			return c.Missing > out || (damages && len(c.Moves) > 0)
+		}
+		if err == nil && !slices.ContainsFunc(companies, notReady) {
 			return nil
 		}
-		return message.Errorf(message.Unavailable, "some companies still had too few owners after %v, so losing a disk could lose data", ownerWaitTimeout)
+		return message.Errorf(message.Unavailable,
+			"some companies still had too few owners after %v, so losing a disk could lose data", ownerWaitTimeout)
 	})
 	if damages {
 		return err
@@ -57,7 +62,14 @@ func (c Command) damages(later []Step) bool {
 
 // targets reports whether the command's first node is w.
 func (c Command) targets(w NodeRef) bool {
-	return len(c.Nodes) > 0 && c.Nodes[0].Victim == w.Victim && (w.Victim != 0 || c.Nodes[0].Node == w.Node)
+	if len(c.Nodes) == 0 {
+		return false
+	}
+	first := c.Nodes[0]
+	if w.Victim != 0 {
+		return first.Victim == w.Victim
+	}
+	return first.Victim == 0 && first.Node == w.Node
 }
 
 // refuse records that a command was not run because it was unsafe.
@@ -69,7 +81,9 @@ func (p *player) refuse(c Command, err error) {
 // kind returns the effective kind of the fault: a kill that lasted longer than replaceAfter counts as Replace.
 func (d Done) kind(replaceAfter time.Duration) Kind {
 	k := d.Command.Kind()
-	if (k == Kill || k == Power && !d.Command.blocks()) && replaceAfter > 0 && d.Until-d.At > replaceAfter {
+	killsOneNode := k == Kill || (k == Power && !d.Command.blocks())
+	longEnough := replaceAfter > 0 && d.Until-d.At > replaceAfter
+	if killsOneNode && longEnough {
 		return Replace
 	}
 	return k
@@ -96,14 +110,19 @@ func checkNodesExist(steps []Step, s *State) error {
 		c := step.Command
 		for _, w := range c.nodes() {
 			if w.Victim == 0 && !s.has(w.Node) {
-				return message.Errorf(message.NoSuchNode, "%s: node %s does not exist at that point in the script; the nodes are %s", c, w, nodeList(s.nodes))
+				return message.Errorf(message.NoSuchNode,
+					"%s: node %s does not exist at that point in the script; the nodes are %s", c, w, nodeList(s.nodes))
 			}
 		}
-		if c.changesMembership() && (len(c.Nodes) == 0 || c.Nodes[0].Victim == 0) {
+
+		// A victim is unknown until the script is played, so its removal cannot be applied here.
+		namesVictim := len(c.Nodes) > 0 && c.Nodes[0].Victim != 0
+		if c.changesMembership() && !namesVictim {
 			s.Do(0, c)
 		}
 		if len(s.nodes) == 0 {
-			return message.Errorf(message.InvalidArgument, "%s: this would remove the last node; delete this line from the script", c)
+			return message.Errorf(message.InvalidArgument,
+				"%s: this would remove the last node; delete this line from the script", c)
 		}
 	}
 	return nil
@@ -111,7 +130,9 @@ func checkNodesExist(steps []Step, s *State) error {
 
 // nodeList formats node IDs, as a range if they are consecutive.
 func nodeList(nodes []message.NodeID) string {
-	if n := len(nodes); n > 1 && int(nodes[n-1]-nodes[0]) == n-1 && slices.IsSorted(nodes) {
+	n := len(nodes)
+	consecutive := n > 1 && int(nodes[n-1]-nodes[0]) == n-1 && slices.IsSorted(nodes)
+	if consecutive {
 		return nodes[0].String() + " to " + nodes[n-1].String()
 	}
 	return history.Join(nodes, ", ", message.NodeID.String)
@@ -124,11 +145,19 @@ func (w *worker) followMembership(ctx context.Context) {
 	if n == w.home || time.Now().Before(w.retry) {
 		return
 	}
+
 	w.retry = time.Now().Add(time.Second) // do not flood a failing cluster with dials
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	if heap, done, err := w.dial(ctx, n); err == nil {
-		w.close()
-		w.heap, w.close, w.home, w.held, w.retry = heap, done, n, heldLease{}, time.Time{}
+	heap, done, err := w.dial(ctx, n)
+	if err != nil {
+		return
 	}
+
+	w.close()
+	w.heap = heap
+	w.close = done
+	w.home = n
+	w.held = heldLease{}
+	w.retry = time.Time{}
 }

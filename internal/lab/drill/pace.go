@@ -25,25 +25,34 @@ func (p Plan) pace(rows []kindSpec) pace {
 	if p.Pace == 0 {
 		return pace{gap: 1, hold: 1, margin: faultMargin}
 	}
-	out, back := 0, 0
+
+	outages := 0 // kinds that take nodes out
+	revives := 0 // kinds that end with a revive
 	for _, r := range rows {
 		if r.out > 0 || r.exclusive {
-			out++
+			outages++
 		}
 		if r.revives {
-			back++
+			revives++
 		}
 	}
-	c := pace{gap: float64(p.Pace) / float64(meanGap), margin: min(faultMargin, scaleDuration(p.Pace, 1.0/8)), revive: min(typicalReviveTime, scaleDuration(p.Pace, 1.0/3))}
+
+	c := pace{
+		gap:    float64(p.Pace) / float64(meanGap),
+		margin: min(faultMargin, scaleDuration(p.Pace, 1.0/8)),
+		revive: min(typicalReviveTime, scaleDuration(p.Pace, 1.0/3)),
+	}
 	c.hold = min(c.gap, maxHoldFactor)
-	if out > 0 {
-		room := float64(p.Pace) * float64(max(1, p.Minority())) * float64(len(rows)) / float64(out) // time available per such fault
-		taken := float64(c.margin) + float64(c.revive)*float64(back)/float64(out)
-		c.hold = min(c.hold, (0.85*room-taken)/float64(meanHold)) // leave slack, because durations vary
+	if outages > 0 {
+		// Each outage must fit into its share of the time, together with its margin and its revive.
+		available := float64(p.Pace) * float64(max(1, p.Minority())) * float64(len(rows)) / float64(outages)
+		overhead := float64(c.margin) + float64(c.revive)*float64(revives)/float64(outages)
+		c.hold = min(c.hold, (0.85*available-overhead)/float64(meanHold)) // leave slack, because durations vary
 	}
 	return c
 }
 
+// scaleDuration multiplies d by a factor. The result is in whole milliseconds, and at least one.
 func scaleDuration(d time.Duration, by float64) time.Duration {
 	return max(time.Millisecond, time.Duration(float64(d)*by).Truncate(time.Millisecond))
 }
@@ -75,8 +84,8 @@ type timetable struct {
 	begin  time.Duration
 	at     time.Duration // the current step's planned time, relative to begin
 	margin time.Duration
-	began  map[int]stepTime // by victim
-	ends   []stepTime
+	began  map[int]stepTime // when each victim's fault began
+	ends   []stepTime       // when the most recent faults ended, or will end
 }
 
 // due advances to step s and returns when to run it, which may be in the past.
@@ -84,12 +93,16 @@ func (t *timetable) due(s Step) time.Duration {
 	t.at += s.After
 	due := t.begin + t.at
 	c := s.Command
-	if m, some := t.began[c.victim()]; some && c.ends() {
-		return max(due, m.done+t.at-m.planned)
+
+	// A step that ends a fault is as late as the step that began it.
+	if start, ok := t.began[c.victim()]; ok && c.ends() {
+		return max(due, start.done+t.at-start.planned)
 	}
 	if c.Kind() == "" {
 		return due
 	}
+
+	// A new fault waits for those that were planned to end before it.
 	for _, m := range t.ends {
 		if m.planned+t.margin <= t.at {
 			due = max(due, m.done+t.margin)
@@ -110,6 +123,7 @@ func (t *timetable) done(c Command, now time.Duration) {
 	}
 }
 
+// note records the end of a fault, and forgets the oldest one if there are too many.
 func (t *timetable) note(m stepTime) {
 	const maxEnds = 64 // far fewer ends can be pending
 	if len(t.ends) == maxEnds {

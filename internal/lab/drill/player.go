@@ -30,14 +30,14 @@ type player struct {
 	now             func() time.Duration
 	say             func(string)
 	state           *State
-	victims         map[int]message.NodeID
+	victims         map[int]message.NodeID  // the node that was chosen for each victim number
 	failed          map[message.NodeID]bool // nodes whose fault could not be injected, so there is nothing to end
 	done            []Done
 	steps           []Step            // the commands that were actually run
 	restartFailures []history.Finding // nodes that did not start after a power failure
-	last            time.Duration
-	times           *timetable // nil when playing a given script rather than a plan
-	ownersChange    bool       // faults that take nodes out first wait in awaitOwners
+	last            time.Duration     // when the previous command returned
+	times           *timetable        // nil when playing a given script rather than a plan
+	ownersChange    bool              // faults that take nodes out first wait in awaitOwners
 	onMembership    func([]message.NodeID)
 	locks           *lockdrill.Workload // nil if no program uses locks
 }
@@ -53,19 +53,25 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 	for i, s := range steps {
 		// A script's pauses are kept in full even after a slow command, so that a fault with --for has expired before the next
 		// starts.
-		pause, c := s.After, s.Command
+		pause := s.After
+		c := s.Command
 		if p.times != nil {
 			due := p.times.due(s)
 			c = p.resolve(ctx, c) // before the pause, because finding the leader is slow on a busy machine
 			pause = due - p.now()
 		}
-		if !wait.Sleep(ctx, pause) || p.times != nil && p.now()-p.times.begin > limit {
+		if !wait.Sleep(ctx, pause) {
+			return
+		}
+		if p.times != nil && p.now()-p.times.begin > limit {
 			return
 		}
 		if c.Verb == "" {
 			continue
 		}
-		at, waited := p.now(), time.Duration(0)
+
+		at := p.now()
+		var waited time.Duration // for owners, and for a change of membership
 		if err := p.awaitOwners(ctx, c, steps[i+1:]); err != nil {
 			p.refuse(p.resolve(ctx, c), err)
 		} else {
@@ -75,6 +81,7 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 				waited = p.now() - at
 			}
 		}
+
 		if p.times != nil {
 			p.times.begin += waited // membership changes do not use up the time of a plan
 			p.times.done(s.Command, p.now())
@@ -87,9 +94,14 @@ func (p *player) do(ctx context.Context, c Command) {
 	if c.ends() && p.failed[c.Nodes[0].Node] {
 		return
 	}
-	if out := p.state.outOf(c); p.locks != nil && out != nil && (c.Machine || c.For > lockTakeover) {
+
+	// Before a long outage, move a lock to the affected nodes, so that another node has to take it over.
+	out := p.state.outOf(c)
+	mayLoseLocks := c.Machine || c.For > lockTakeover
+	if p.locks != nil && out != nil && mayLoseLocks {
 		p.locks.Trap(ctx, out, machineOutage)
 	}
+
 	at := p.now()
 	err := p.run(ctx, c)
 	switch {
@@ -98,7 +110,8 @@ func (p *player) do(ctx context.Context, c Command) {
 		err = nil // a full disk did not stop the node, or this replays the case below
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
 		if p.state.onlyLostPower(c.Nodes[0].Node) {
-			p.restartFailures = append(p.restartFailures, history.Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
+			text := fmt.Sprintf("after a power failure, %v", err)
+			p.restartFailures = append(p.restartFailures, history.Finding{Check: Unrecovered, Text: text})
 		}
 		p.say(fmt.Sprintf("%s: %v; deleting the node's files", c, err))
 		c.Wipe = true
@@ -106,11 +119,13 @@ func (p *player) do(ctx context.Context, c Command) {
 	case len(c.Nodes) == 1:
 		p.failed[c.Nodes[0].Node] = true
 	}
+
 	until := at
 	if c.blocks() {
 		until = p.now()
 	}
 	p.done = append(p.done, Done{At: at, Until: until, Command: c, Err: err})
+
 	switch {
 	case c.Verb == "kill all":
 		p.afterBlackout(ctx, err)
@@ -130,8 +145,8 @@ func (p *player) afterBlackout(ctx context.Context, err error) {
 	for _, n := range p.state.nodes {
 		p.state.end(n, "pause") // it has a new process
 		if err != nil && !slices.Contains(p.state.Out(p.now()), n) {
-			p.state.Do(p.now(), Command{Verb: "kill", Nodes: []NodeRef{nodeWho(n)}, Power: true})
-			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Nodes: []NodeRef{nodeWho(n)}})
+			p.state.Do(p.now(), Command{Verb: "kill", Nodes: []NodeRef{nodeRef(n)}, Power: true})
+			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Nodes: []NodeRef{nodeRef(n)}})
 		}
 	}
 }
@@ -139,7 +154,9 @@ func (p *player) afterBlackout(ctx context.Context, err error) {
 // run executes one command and appends it to the recorded script.
 func (p *player) run(ctx context.Context, c Command) error {
 	at := p.now()
-	p.steps = append(p.steps, Step{After: max(0, at-p.last).Round(time.Millisecond), Command: c})
+	pause := max(0, at-p.last).Round(time.Millisecond)
+	p.steps = append(p.steps, Step{After: pause, Command: c})
+
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	p.say(c.String())
@@ -152,6 +169,7 @@ func (p *player) run(ctx context.Context, c Command) error {
 func (p *player) resolve(ctx context.Context, c Command) Command {
 	out := p.state.Out(p.now())
 	var taken []message.NodeID // nodes that this command already names
+
 	resolveAll := func(refs []NodeRef) (resolved []NodeRef) {
 		for _, w := range refs {
 			if w.Victim != 0 {
@@ -159,21 +177,25 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 					p.victims[w.Victim] = p.choose(ctx, w, out, taken)
 					delete(p.failed, p.victims[w.Victim])
 				}
-				w = nodeWho(p.victims[w.Victim])
+				w = nodeRef(p.victims[w.Victim])
 			}
-			taken, resolved = append(taken, w.Node), append(resolved, w)
+			taken = append(taken, w.Node)
+			resolved = append(resolved, w)
 		}
 		return resolved
 	}
-	c.Nodes, c.Groups = resolveAll(c.Nodes), slices.Clone(c.Groups)
+
+	c.Nodes = resolveAll(c.Nodes)
+	c.Groups = slices.Clone(c.Groups)
 	for i, g := range c.Groups {
 		c.Groups[i] = resolveAll(g)
 	}
+
 	if c.Rest {
 		var rest []NodeRef
 		for _, n := range p.state.nodes {
 			if !slices.Contains(taken, n) {
-				rest = append(rest, nodeWho(n))
+				rest = append(rest, nodeRef(n))
 			}
 		}
 		if c.Inward {
@@ -181,7 +203,8 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 		} else {
 			c.Groups = append(c.Groups, rest)
 		}
-		c.Rest, c.Inward = false, false
+		c.Rest = false
+		c.Inward = false
 	}
 	return c
 }
@@ -192,6 +215,7 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 	free := func(n message.NodeID) bool {
 		return p.state.has(n) && !slices.Contains(out, n) && !slices.Contains(taken, n)
 	}
+
 	if w.Role == Leader || w.Role == Backup {
 		companies, _ := within(ctx, viewTimeout, p.cluster.View.Companies) // on failure, choose by number
 		for _, c := range companies {
@@ -201,6 +225,8 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 			if w.Role == Leader && c.Leader != nil && free(*c.Leader) {
 				return *c.Leader
 			}
+
+			// Choose a follower, also for a leader that is unknown or not free.
 			for i := range c.Owners {
 				n := c.Owners[(i+w.Victim)%len(c.Owners)]
 				if free(n) && (c.Leader == nil || n != *c.Leader) {
@@ -209,6 +235,7 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 			}
 		}
 	}
+
 	nodes := p.state.nodes
 	if w.Role == Newest {
 		for _, n := range slices.Backward(nodes) {
@@ -217,6 +244,8 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 			}
 		}
 	}
+
+	// Choose by number. The second pass accepts nodes that are out.
 	for _, avoid := range [][]message.NodeID{slices.Concat(out, taken), taken} {
 		for i := range nodes {
 			if n := nodes[(i+w.Victim)%len(nodes)]; !slices.Contains(avoid, n) {
@@ -247,14 +276,25 @@ func (p *player) spans() []Done {
 			continue
 		}
 		for _, e := range p.done[i+1:] {
-			if e.Command.Verb == "heal" && !needsRevive(d.Command.Verb) || (e.Command.Verb == "revive" || e.Command.Verb == "resume") &&
-				len(d.Command.Nodes) == 1 && d.Command.Nodes[0] == e.Command.Nodes[0] && d.Command.Kind() != "" {
+			if e.Command.endsFaultOf(d.Command) {
 				d.Until = e.At
 				break
 			}
 		}
 	}
 	return p.done
+}
+
+// endsFaultOf reports whether c ends the fault that an earlier command started.
+func (c Command) endsFaultOf(earlier Command) bool {
+	switch c.Verb {
+	case "heal":
+		return !needsRevive(earlier.Verb)
+	case "revive", "resume":
+		sameNode := len(earlier.Nodes) == 1 && earlier.Nodes[0] == c.Nodes[0]
+		return sameNode && earlier.Kind() != ""
+	}
+	return false
 }
 
 // Kind returns the kind of fault that the command starts, or "" if it only ends one.
@@ -278,7 +318,8 @@ func (p *player) findings() []history.Finding {
 	out := slices.Clone(p.restartFailures)
 	for _, d := range p.done {
 		if d.Err != nil && !errors.Is(d.Err, context.Canceled) { // an interrupted drill fails anyway
-			out = append(out, history.Finding{Check: history.NotInject, Text: fmt.Sprintf("cannot run `%s`: %v", d.Command, d.Err)})
+			text := fmt.Sprintf("cannot run `%s`: %v", d.Command, d.Err)
+			out = append(out, history.Finding{Check: history.NotInject, Text: text})
 		}
 	}
 	return out

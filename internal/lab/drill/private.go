@@ -25,20 +25,25 @@ const (
 // usePrivate takes an exclusive lease on one of the client's private allocations, writes it, and sometimes syncs or reads it. Other
 // clients rarely read it, so its writes stay cached for a while, until they are synced, revoked or lost.
 func (w *worker) usePrivate(ctx context.Context) {
-	t, now := w.private[w.rng.IntN(len(w.private))], time.Now()
-	switch d := w.rng.IntN(20); {
-	case now.After(t.leased) || d == 0:
+	t := w.private[w.rng.IntN(len(w.private))]
+	now := time.Now()
+	roll := w.rng.IntN(20)
+
+	switch {
+	case now.After(t.leased) || roll == 0: // take a new lease
 		length := minPrivateLease + time.Duration(w.rng.Int64N(int64(maxPrivateLease-minPrivateLease)))
-		t.leased = now.Add(w.lease(ctx, t, "w", length))
-	case d < 2:
+		granted := w.lease(ctx, t, "w", length)
+		t.leased = now.Add(granted)
+	case roll < 2: // release the lease
 		t.leased = time.Time{}
 		w.writeBack(ctx, t, true)
-	case d < 6:
+	case roll < 6: // sync
 		w.writeBack(ctx, t, false)
-	case d < 8 || t.unknown >= maxOpenWrites:
+	case roll < 8 || t.unknown >= maxOpenWrites:
 		_ = w.read(ctx, t)
 	default:
-		if history.Classify(w.write(ctx, t, false)) == history.Unknown {
+		err := w.write(ctx, t, false)
+		if history.Classify(err) == history.Unknown {
 			t.unknown++ // no lock: only this client writes it
 		}
 	}

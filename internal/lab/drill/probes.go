@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	probesPerSecond  = 60 // of all probes together, at most
+	probesPerSecond  = 60 // the limit for all probes together
 	minProbeInterval = 200 * time.Millisecond
-	refreshEvery     = 2 * time.Second // of the nodes' addresses
+	refreshEvery     = 2 * time.Second // how often the nodes' addresses are updated
 	// minStall is the shortest stall that is recorded, which bounds their number to two per company and second.
 	minStall = 500 * time.Millisecond
 )
@@ -36,6 +36,7 @@ type probeTarget struct {
 	stalls  []stall
 }
 
+// begin records the start of a probe.
 func (t *probeTarget) begin(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -44,7 +45,7 @@ func (t *probeTarget) begin(now time.Time) {
 	}
 }
 
-// end closes the current period without a success.
+// end closes the current period in which no probe succeeded, and records it as a stall if it was long enough.
 func (t *probeTarget) end(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -64,7 +65,8 @@ type probes struct {
 
 // place allocates words until it has one in each company that has space.
 func (p *probes) place(ctx context.Context, companies int) error {
-	for pass := 0; pass < 16 && len(p.targets) < companies; pass++ {
+	const maxPasses = 16
+	for pass := 0; pass < maxPasses && len(p.targets) < companies; pass++ {
 		if err := p.blocks.take(ctx, slices.Repeat([]uint64{8}, companies)); err != nil {
 			return err
 		}
@@ -87,12 +89,16 @@ func (p *probes) probe(ctx context.Context, id message.NodeID, t *probeTarget) {
 		if at < 0 {
 			return
 		}
+
 		t.begin(time.Now())
-		if p.api.send(ctx, http.MethodPost, nodes[at].URL+"/v1/memory/"+t.word.String()+"/cas", `{"old":0,"new":0}`) == nil {
+		url := nodes[at].URL + "/v1/memory/" + t.word.String() + "/cas"
+		if err := p.api.send(ctx, http.MethodPost, url, `{"old":0,"new":0}`); err == nil {
 			t.end(time.Now())
 			p.succeeded.Add(1)
 		}
-		wait.Sleep(ctx, max(minProbeInterval, time.Duration(len(nodes)*len(p.targets))*time.Second/probesPerSecond))
+
+		fairInterval := time.Duration(len(nodes)*len(p.targets)) * time.Second / probesPerSecond
+		wait.Sleep(ctx, max(minProbeInterval, fairInterval))
 	}
 }
 
@@ -113,6 +119,7 @@ func (p *probes) run(ctx context.Context, stop <-chan struct{}) (all []stall) {
 		more = sleepUnlessStopped(ctx, stop, refreshEvery)
 		_ = p.api.refresh(ctx) // a fault may prevent it
 	}
+
 	cancel()
 	wg.Wait()
 	for _, t := range p.targets {

@@ -21,7 +21,8 @@ func (p *Progress) String() string {
 	if p.LongestMS > 0 {
 		longest = fmt.Sprintf("%v (company %s)", time.Duration(p.LongestMS)*time.Millisecond, p.Company)
 	}
-	return fmt.Sprintf("longest stall with a connected majority: %s; the limit is %v", longest, time.Duration(p.LimitMS)*time.Millisecond)
+	limit := time.Duration(p.LimitMS) * time.Millisecond
+	return fmt.Sprintf("longest stall with a connected majority: %s; the limit is %v", longest, limit)
 }
 
 // period is a time interval, relative to the start of the run.
@@ -39,6 +40,7 @@ func (c Config) tolerates() int {
 // slow or lossy node counts as missing, and a command that ends a fault takes effect only when the next command starts.
 func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	done = slices.DeleteFunc(slices.Clone(done), func(d Done) bool { return d.Err != nil })
+
 	// The player is sequential, so a command has returned when the next one begins.
 	takesEffect := func(i int) time.Duration {
 		if verb := done[i].Command.Verb; verb != "revive" && verb != "resume" && verb != "heal" {
@@ -49,16 +51,20 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 		}
 		return end
 	}
+
+	// The set of impaired nodes can change only at these instants.
 	instants := []time.Duration{0, end}
 	for i, d := range done {
 		instants = append(instants, takesEffect(i), d.Until, d.At+d.Command.For)
 	}
 	slices.Sort(instants)
-	instants = slices.Compact(slices.DeleteFunc(instants, func(t time.Duration) bool { return t > end }))
+	instants = slices.DeleteFunc(instants, func(t time.Duration) bool { return t > end })
+	instants = slices.Compact(instants)
 
 	var periods []period
 	var lasting []Done // commands that have begun, and whose Until has not come
-	state, next := newState(c.IDs, c.Next), 0
+	state := newState(c.IDs, c.Next)
+	next := 0 // the first command that has not taken effect
 	for i, now := range instants[:len(instants)-1] {
 		for ; next < len(done) && takesEffect(next) <= now; next++ {
 			if d := done[next]; d.Command.Verb != "kill all" { // it lasts until it returns, regardless of --for
@@ -70,6 +76,7 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 		if impaired(state.Out(now), lasting, c.IDs) > c.tolerates() {
 			continue
 		}
+
 		if n := len(periods); n > 0 && periods[n-1].to == now {
 			periods[n-1].to = instants[i+1]
 		} else {
@@ -101,13 +108,17 @@ func (c Config) checkProgress(stalls []stall, begin time.Time, majority []period
 	var found []history.Finding
 	for _, s := range stalls {
 		for _, p := range majority {
-			from, to := max(p.from, s.from.Sub(begin)), min(p.to, s.to.Sub(begin))
+			from := max(p.from, s.from.Sub(begin))
+			to := min(p.to, s.to.Sub(begin))
 			if ms := (to - from).Milliseconds(); ms > out.LongestMS {
-				out.LongestMS, out.Company = ms, s.company
+				out.LongestMS = ms
+				out.Company = s.company
 			}
 			if to-from > limit {
-				found = append(found, history.Finding{Check: history.Stalled, Text: fmt.Sprintf("company %s accepted no writes through any node from %.1f s to %.1f s into the drill, although a majority of its owners was connected; the limit is %v",
-					s.company, from.Seconds(), to.Seconds(), limit)})
+				text := fmt.Sprintf("company %s accepted no writes through any node from %.1f s to %.1f s into the drill, "+
+					"although a majority of its owners was connected; the limit is %v",
+					s.company, from.Seconds(), to.Seconds(), limit)
+				found = append(found, history.Finding{Check: history.Stalled, Text: text})
 			}
 		}
 	}

@@ -13,12 +13,18 @@ import (
 func slowRecoveries(h *history.History, limit time.Duration) []history.Finding {
 	var out []history.Finding
 	for _, name := range slices.Sorted(maps.Keys(h.Back)) {
-		switch took := h.Back[name].Round(time.Millisecond); {
-		case took > limit && slices.Contains(h.Never, name):
-			out = append(out, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("%s: no call succeeded after healing; the last attempt ended after %v", name, took)})
-		case took > limit:
-			out = append(out, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("%s: the first successful call came %v after healing, but the limit is %v", name, took, limit)})
+		took := h.Back[name].Round(time.Millisecond)
+		if took <= limit {
+			continue
 		}
+
+		var text string
+		if slices.Contains(h.Never, name) {
+			text = fmt.Sprintf("%s: no call succeeded after healing; the last attempt ended after %v", name, took)
+		} else {
+			text = fmt.Sprintf("%s: the first successful call came %v after healing, but the limit is %v", name, took, limit)
+		}
+		out = append(out, history.Finding{Check: history.Stuck, Text: text})
 	}
 	return out
 }

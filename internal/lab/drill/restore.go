@@ -24,12 +24,15 @@ const (
 func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.HealTimeout)
 	defer cancel()
+
 	list, err := s.store.KeptSnapshots(ctx)
 	if err != nil {
 		s.report(history.Stuck, "cannot list the snapshots for the final check: %v", err)
 		return
 	}
-	var mine, good []string
+
+	var mine []string        // the IDs of this run's snapshots
+	var good []string        // those among them that are consistent
 	for _, x := range list { // includes those whose reply was lost
 		if x.Note != s.note {
 			continue
@@ -45,24 +48,30 @@ func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 			good = append(good, x.ID)
 		}
 	}
+
 	for _, t := range s.taken {
 		if !slices.Contains(mine, t.id) {
 			s.report(history.Lost, "snapshot %.8s was taken, but is not listed", t.id)
 		}
 	}
-	s.result.Taken, s.result.torn = len(mine), len(good)+s.result.Gone < len(mine)
+	s.result.Taken = len(mine)
+	s.result.torn = len(good)+s.result.Gone < len(mine)
+
 	if len(good) > 0 && mayRestore {
-		undo, ok := s.restore(ctx, good[rand.New(rand.NewPCG(s.cfg.Seed, 1)).IntN(len(good))])
+		rng := rand.New(rand.NewPCG(s.cfg.Seed, 1))
+		undo, ok := s.restore(ctx, good[rng.IntN(len(good))])
 		if !ok {
 			return // keep the snapshots: one holds the heap's previous state
 		}
 		mine = append(mine, undo...)
 	}
+
 	for _, id := range mine {
 		if err := s.store.DropSnapshot(ctx, id); err != nil {
 			s.report(history.Stuck, "cannot remove snapshot %.8s: %v", id, err)
 		}
 	}
+
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
 	defer cancel()
 	if err := freeAll(last, s.heap, s.words); err != nil {
@@ -89,15 +98,24 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 		s.report(history.Lost, "cannot read snapshot %.8s: %v", id, err)
 		return false
 	}
+
 	for i, n := range words {
+		// A counter may neither be ahead of the one before it, nor more than 1 behind the first (DRILL41).
 		if i > 0 && (n > words[i-1] || n+1 < words[0]) {
-			s.report(history.Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order and never had these values at the same time", id, s.text(words))
+			s.report(history.Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order "+
+				"and never had these values at the same time", id, s.text(words))
 			return false
 		}
 	}
+
 	at := slices.IndexFunc(s.taken, func(t ackedSnapshot) bool { return t.id == id })
-	if at >= 0 && len(words) > 0 && (words[0] < s.taken[at].low || words[0] > s.taken[at].high) {
-		s.report(history.Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken", id, s.text(words), s.taken[at].low, s.taken[at].high)
+	if at < 0 || len(words) == 0 {
+		return true // only an acknowledged snapshot has bounds on its first counter
+	}
+	low, high := s.taken[at].low, s.taken[at].high
+	if words[0] < low || words[0] > high {
+		s.report(history.Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken",
+			id, s.text(words), low, high)
 		return false
 	}
 	return true
@@ -106,7 +124,8 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 // read opens a snapshot and reads its counters. It retries, because nodes that were down may still be fetching data.
 func (s *snapshotWorkload) read(ctx context.Context, id string) (past SnapshotReader, words []uint64, err error) {
 	err = retryFor(ctx, s.cfg.RecoveryTimeout, func() error {
-		if past, err = s.store.Past(ctx, id); err == nil {
+		past, err = s.store.Past(ctx, id)
+		if err == nil {
 			words, err = s.wordsOf(past.ReadAt)
 		}
 		return err
@@ -118,21 +137,28 @@ func (s *snapshotWorkload) read(ctx context.Context, id string) (past SnapshotRe
 // interrupted drill skips the rest.
 func (s *snapshotWorkload) readWorkloads(ctx context.Context) {
 	for _, x := range s.taken {
-		for begin := time.Now(); ; wait.Sleep(ctx, pollInterval) {
+		begin := time.Now()
+		for {
 			attempt, cancel := context.WithTimeout(ctx, s.cfg.HealTimeout)
 			err := s.load.set.CheckSnapshot(attempt, s.load.heap, x.id, x.saved)
 			cancel()
-			if err == nil || ctx.Err() != nil || message.CodeOf(err) == message.Missing && s.mayBeGone(x.began.UnixMilli()) {
+			if err == nil || ctx.Err() != nil {
 				break
 			}
+			if message.CodeOf(err) == message.Missing && s.mayBeGone(x.began.UnixMilli()) {
+				break
+			}
+
 			if time.Since(begin) > s.cfg.RecoveryTimeout {
 				s.report(history.Lost, "cannot read snapshot %.8s: %v", x.id, err)
 				return
 			}
+			wait.Sleep(ctx, pollInterval)
 		}
 	}
 }
 
+// text formats the counters' values with their addresses.
 func (s *snapshotWorkload) text(words []uint64) string {
 	return fmt.Sprintf("%d at %s", words, s.words)
 }
@@ -145,15 +171,18 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []strin
 		s.report(history.Stuck, "cannot read the heap before restoring a snapshot: %v", err)
 		return nil, false
 	}
+
 	there, err := s.store.Restore(ctx, id)
 	if err != nil {
-		s.report(history.Stuck, "cannot restore snapshot %.8s after healing: %v; run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
+		s.report(history.Stuck, "cannot restore snapshot %.8s after healing: %v; "+
+			"run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
 		return nil, false
 	}
 	wrong := s.differs(ctx, id)
 	if wrong != "" {
 		s.report(history.Restoring, "after restoring snapshot %.8s, %s", id, wrong)
 	}
+
 	undo, words, err := s.read(ctx, there.Undo.ID)
 	if err == nil && !slices.Equal(words, before) {
 		err = fmt.Errorf("it contains %s, but before the restore the heap contained %s", s.text(words), s.text(before))
@@ -162,12 +191,15 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []strin
 		err = compareTables(undo, table)
 	}
 	if err != nil {
-		s.report(history.Restoring, "snapshot %.8s should match the heap just before %.8s was restored: %v; both snapshots were kept", there.Undo.ID, id, err)
+		s.report(history.Restoring, "snapshot %.8s should match the heap just before %.8s was restored: %v; both snapshots were kept",
+			there.Undo.ID, id, err)
 		return nil, false
 	}
+
 	back, err := s.store.Restore(ctx, there.Undo.ID)
 	if err != nil {
-		s.report(history.Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept", there.Undo.ID, id, err)
+		s.report(history.Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept",
+			there.Undo.ID, id, err)
 		return nil, false
 	}
 	if wrong := s.differs(ctx, there.Undo.ID); wrong != "" {
@@ -190,13 +222,15 @@ func (s *snapshotWorkload) readHeap(ctx context.Context) (words []uint64, table 
 // compareTables compares a snapshot's allocation table with the heap's. An allocation that was reserved or being freed may differ,
 // because that operation may have finished since.
 func compareTables(past SnapshotReader, table []message.Allocation) error {
-	then, now := map[history.Extent]bool{}, extents(table)
+	then := map[history.Extent]bool{}
+	now := extents(table)
 	for a, err := range past.Table(0) {
 		if err != nil {
 			return err
 		}
 		at := extent(a)
-		if then[at] = true; a.State == message.Allocated && !now[at] {
+		then[at] = true
+		if a.State == message.Allocated && !now[at] {
 			return fmt.Errorf("allocation %s (%d bytes) is in the snapshot but not in the heap", a.Address, a.Size)
 		}
 	}
@@ -215,26 +249,33 @@ func (s *snapshotWorkload) differs(ctx context.Context, id string) (wrong string
 	if err != nil {
 		return fmt.Sprintf("the snapshot could not be read: %v", err)
 	}
+
 	now, table, err := s.readHeap(ctx)
 	if err != nil {
 		return fmt.Sprintf("the heap could not be read: %v", err)
 	}
+
 	if !slices.Equal(words, now) {
 		return fmt.Sprintf("the heap contains %s, but the snapshot contains %s", s.text(now), s.text(words))
 	}
 	if err := compareTables(past, table); err != nil {
 		return err.Error()
 	}
+
 	for i := 0; i < len(table); i += 1 + len(table)/sampledAllocations {
 		a := table[i]
 		if a.State != message.Allocated {
 			continue
 		}
-		was, is := make([]byte, min(a.Size, maxSampleBytes)), make([]byte, min(a.Size, maxSampleBytes))
-		if err := cmp.Or(past.ReadAt(was, a.Address), s.heap.ReadAt(ctx, is, a.Address)); err != nil {
+		size := min(a.Size, maxSampleBytes)
+		inSnapshot := make([]byte, size)
+		inHeap := make([]byte, size)
+		snapshotErr := past.ReadAt(inSnapshot, a.Address)
+		heapErr := s.heap.ReadAt(ctx, inHeap, a.Address)
+		if err := cmp.Or(snapshotErr, heapErr); err != nil {
 			return fmt.Sprintf("%s could not be compared with the snapshot: %v", a.Address, err)
 		}
-		if !bytes.Equal(was, is) {
+		if !bytes.Equal(inSnapshot, inHeap) {
 			return fmt.Sprintf("the contents of %s differ from the snapshot", a.Address)
 		}
 	}

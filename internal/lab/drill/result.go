@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/lab/history"
 )
 
+// The values of Result.Verdict.
 const (
 	Pass = "pass"
 	Fail = "fail"
@@ -59,9 +60,9 @@ type Result struct {
 
 	History   history.History `json:"-"`
 	Done      []Done          `json:"-"` // the commands that were run
-	Steps     []Step          `json:"-"` // the same as a script
+	Steps     []Step          `json:"-"` // the same commands as a script
 	Workloads string          `json:"-"` // what package workload did, for people
-	heading   []string
+	heading   []string        // the comment lines at the top of Script
 }
 
 // OK reports whether the drill passed.
@@ -70,10 +71,27 @@ func (r *Result) OK() bool { return r.Verdict == Pass }
 // Script returns the commands that were run, for replay with drill --replay or in the shell.
 func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 
+// result assembles the Result of a finished run.
 func (r *run) result(e *history.Evidence) *Result {
-	out := &Result{Verdict: Pass, Seed: r.cfg.Seed, Operations: e.Tries, Unknown: e.Unknown(), Faults: map[string]int{}, Planned: r.planned, BackMS: map[string]int64{},
-		LongestMS: e.Longest.Milliseconds(), Where: e.Where, Findings: r.found, History: e.History,
-		Progress: r.progress, Command: r.commandResult, Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
+	out := &Result{
+		Verdict:    Pass,
+		Seed:       r.cfg.Seed,
+		Operations: e.Tries,
+		Unknown:    e.Unknown(),
+		Faults:     map[string]int{},
+		Planned:    r.planned,
+		BackMS:     map[string]int64{},
+		LongestMS:  e.Longest.Milliseconds(),
+		Where:      e.Where,
+		Findings:   r.found,
+		History:    e.History,
+		Progress:   r.progress,
+		Command:    r.commandResult,
+		Lies:       r.lies,
+		Done:       r.player.spans(),
+		Steps:      r.player.steps,
+	}
+
 	for _, d := range out.Done {
 		if k := d.kind(r.cfg.ReplaceAfter); k != "" && d.Err == nil {
 			out.Faults[string(k)]++
@@ -82,6 +100,7 @@ func (r *run) result(e *history.Evidence) *Result {
 	for name, took := range e.Back {
 		out.BackMS[name] = took.Milliseconds()
 	}
+
 	out.Leases = len(e.Grants)
 	if r.cfg.WriteBack && r.cfg.Leases != NoLeases {
 		out.Absorbed = e.Absorbed()
@@ -93,15 +112,21 @@ func (r *run) result(e *history.Evidence) *Result {
 		out.Mapped = &r.mapped.result
 	}
 	if r.load != nil {
-		out.Workloads, out.Keys, out.HTTP = r.load.summary(), r.load.keyFigures(), r.load.httpFigures()
+		out.Workloads = r.load.summary()
+		out.Keys = r.load.keyFigures()
+		out.HTTP = r.load.httpFigures()
 	}
+
 	if len(out.Findings) > 0 {
 		out.Verdict = Fail
 	}
+
 	// Show violations with a counterexample first, and incomplete checks last.
 	slices.SortStableFunc(out.Findings, func(a, b history.Finding) int { return cmp.Compare(rank(a), rank(b)) })
-	out.heading = []string{fmt.Sprintf("dmalloc drill --seed %d --for %v --clients %d: %s", r.cfg.Seed, r.cfg.Length, r.cfg.Clients, out.Verdict),
-		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies)}
+	out.heading = []string{
+		fmt.Sprintf("dmalloc drill --seed %d --for %v --clients %d: %s", r.cfg.Seed, r.cfg.Length, r.cfg.Clients, out.Verdict),
+		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies),
+	}
 	if r.mapped != nil {
 		out.heading = append(out.heading, fmt.Sprintf("--mapped %d", r.cfg.Mapped))
 	}
@@ -117,6 +142,7 @@ func (r *run) result(e *history.Evidence) *Result {
 	return out
 }
 
+// rank returns a finding's position in the report: lower ranks come first.
 func rank(f history.Finding) int {
 	switch {
 	case f.Check == history.Undecided || f.Check == history.Idle || f.Check == history.NotInject:
@@ -151,7 +177,9 @@ const maxShownCalls = 40 // of a counterexample in Story; WriteHTML shows all
 func (r *Result) Story() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s  seed %d\n", strings.ToUpper(r.Verdict), r.Seed)
-	fmt.Fprintf(&b, "  %d operations, %d with unknown outcome, %d rejected, %d unanswered reads\n", r.Operations, r.Unknown, r.History.Refused, r.History.Unread)
+	fmt.Fprintf(&b, "  %d operations, %d with unknown outcome, %d rejected, %d unanswered reads\n",
+		r.Operations, r.Unknown, r.History.Refused, r.History.Unread)
+
 	lineIf := func(show bool, format string, args ...any) {
 		if show {
 			fmt.Fprintf(&b, "  "+format+"\n", args...)
@@ -166,6 +194,7 @@ func (r *Result) Story() string {
 	lineIf(r.Mapped != nil, "%s", r.Mapped)
 	lineIf(r.HTTP != nil, "%s", r.HTTP)
 	lineIf(r.Command != nil, "%s", r.Command)
+
 	fmt.Fprintf(&b, "  faults: %s\n", r.faultList())
 	lineIf(r.missing() != "", "planned but skipped for lack of time: %s", r.missing())
 	fmt.Fprintf(&b, "  longest unavailability: %v", time.Duration(r.LongestMS)*time.Millisecond)
@@ -175,7 +204,9 @@ func (r *Result) Story() string {
 	b.WriteString("\n")
 	lineIf(r.Progress != nil, "%s", r.Progress)
 	name, took := slowestGroup(&r.History)
-	lineIf(name != "" && len(r.History.Never) == 0, "fully recovered within %v after healing (slowest: %s)", took.Round(time.Millisecond), name)
+	recovered := name != "" && len(r.History.Never) == 0
+	lineIf(recovered, "fully recovered within %v after healing (slowest: %s)", took.Round(time.Millisecond), name)
+
 	for _, f := range r.Findings {
 		fmt.Fprintf(&b, "  %s\n", f)
 	}
@@ -189,6 +220,7 @@ func (r *Result) Story() string {
 	return b.String()
 }
 
+// count formats a number with a noun in the singular or plural.
 func count(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun

@@ -50,43 +50,44 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	if say == nil {
 		say = func(string) {}
 	}
-	r := &run{cluster: cluster, say: say, cfg: cfg, begin: time.Now(), planned: countFaults(steps, cfg.ReplaceAfter), work: &sharedWork{keys: newKeyPool()}}
-	r.evidence = &history.Evidence{Shared: cluster.Command != nil}
-	r.work.nodes.Store(&cfg.IDs)
-	r.work.next.Store(cfg.Registers)
-	now := func() time.Duration { return time.Since(r.begin) }
-	r.rec = history.NewRecorder(now, cfg.MaxCalls)
-	r.player = &player{cluster: cluster, now: now, say: say, state: newState(cfg.IDs, cfg.Next), ownersChange: cfg.changesOwners(steps),
-		onMembership: func(nodes []message.NodeID) { r.work.nodes.Store(&nodes) },
-		victims:      map[int]message.NodeID{}, failed: map[message.NodeID]bool{}}
-	if cluster.Announce != nil { // the player does not announce faults: the nodes see those themselves
-		r.say = func(line string) { say(line); cluster.Announce(line) }
-	}
+
+	r := newRun(cluster, cfg, steps, say)
 	defer r.closeClients()
 	if err := r.prepare(ctx, steps); err != nil {
 		r.abandon(ctx)
 		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
-	losses, known := r.monitorLosses(ctx), r.liars(ctx)
+
+	finishLosses := r.monitorLosses(ctx)
+	knownLiars := r.liars(ctx)
 	r.injectFaults(ctx, steps)
 	if r.snaps != nil {
 		r.snaps.diskLosses = r.diskLosses()
 	}
+
 	r.add(r.mapped.finishLocks(ctx)...)
 	r.finishLoad(ctx)
 	if ctx.Err() != nil {
 		r.report(history.Idle, "the drill was interrupted; only the calls up to that point were checked")
 	}
+
 	r.say("reading all data through every node")
 	r.finalCheck(ctx)
+
 	evidence := r.evidence
 	evidence.History = r.rec.History()
-	evidence.Losses = history.Losses{Windows: losses(), Grants: evidence.Grants, Faults: faultsOf(r.player.spans())}
+	evidence.Losses = history.Losses{
+		Windows: finishLosses(),
+		Grants:  evidence.Grants,
+		Faults:  faultsOf(r.player.spans()),
+	}
+
 	r.say(fmt.Sprintf("checking %d calls", len(evidence.Ops)))
 	r.add(r.player.findings()...)
 	r.add(slowRecoveries(&evidence.History, r.cfg.RecoveryTimeout)...)
 	r.add(history.Check(*evidence, cfg.CheckTimeout)...)
-	r.checkLiars(ctx, known)
+
+	r.checkLiars(ctx, knownLiars)
 	if r.snaps != nil {
 		r.say("checking the snapshots")
 		r.snaps.check(ctx, !evidence.Shared) // a restore would change the data of the user's program
@@ -94,6 +95,41 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	}
 	r.mapped.close(ctx)
 	return r.result(evidence), nil
+}
+
+// newRun creates a run that will play the given steps. Its clock starts now.
+func newRun(cluster Cluster, cfg Config, steps []Step, say func(string)) *run {
+	r := &run{
+		cluster:  cluster,
+		say:      say,
+		cfg:      cfg,
+		begin:    time.Now(),
+		planned:  countFaults(steps, cfg.ReplaceAfter),
+		work:     &sharedWork{keys: newKeyPool()},
+		evidence: &history.Evidence{Shared: cluster.Command != nil},
+	}
+	r.work.nodes.Store(&cfg.IDs)
+	r.work.next.Store(cfg.Registers)
+	now := func() time.Duration { return time.Since(r.begin) }
+	r.rec = history.NewRecorder(now, cfg.MaxCalls)
+
+	r.player = &player{
+		cluster:      cluster,
+		now:          now,
+		say:          say,
+		state:        newState(cfg.IDs, cfg.Next),
+		ownersChange: cfg.changesOwners(steps),
+		onMembership: func(nodes []message.NodeID) { r.work.nodes.Store(&nodes) },
+		victims:      map[int]message.NodeID{},
+		failed:       map[message.NodeID]bool{},
+	}
+	if cluster.Announce != nil { // the player does not announce faults: the nodes see those themselves
+		r.say = func(line string) {
+			say(line)
+			cluster.Announce(line)
+		}
+	}
+	return r
 }
 
 // dial connects a client for the rest of the run.
@@ -119,17 +155,11 @@ func (r *run) prepare(ctx context.Context, steps []Step) error {
 	if err := awaitHealthy(ctx, r.cluster.View, 1); err != nil {
 		return err
 	}
-	for i := range r.cfg.Clients {
-		home := r.cfg.IDs[i%len(r.cfg.IDs)]
-		heap, done, err := r.cluster.Dial(ctx, home)
-		if err != nil {
-			return fmt.Errorf("client %d: %w", i, err)
-		}
-		w := &worker{dial: r.cluster.Dial, close: done, index: i, caller: caller{heap: heap, log: r.rec.Log(), timeout: r.cfg.Timeout, cachesWrites: r.cfg.WriteBack, home: home},
-			work: r.work, leases: r.cfg.Leases, rng: rand.New(rand.NewPCG(r.cfg.Seed, uint64(i)+1))}
-		r.closers = append(r.closers, func() { w.close() }) // w.close changes when the client reconnects
-		r.workers = append(r.workers, w)
+
+	if err := r.createWorkers(ctx); err != nil {
+		return err
 	}
+
 	if r.cluster.Snapshots != nil { // before the table is read, so that its allocations count as preexisting
 		if err := r.newSnapshotWorkload(ctx); err != nil {
 			return fmt.Errorf("snapshot workload: %w", err)
@@ -140,9 +170,11 @@ func (r *run) prepare(ctx context.Context, steps []Step) error {
 			return fmt.Errorf("shared-memory workload: %w", err)
 		}
 	}
+
 	e := r.evidence
 	var err error
-	if e.Before, err = readTable(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
+	e.Before, err = readTable(ctx, r.workers[0].heap, r.cfg.Timeout)
+	if err != nil {
 		return fmt.Errorf("read the allocation table: %w", err)
 	}
 	companies, used, err := readUsage(ctx, r.cluster.View, r.cfg.Timeout)
@@ -151,17 +183,52 @@ func (r *run) prepare(ctx context.Context, steps []Step) error {
 	}
 	e.UsedBefore = used
 	e.BlocksBefore, e.TablesBefore = storedBytes(companies)
+
 	if err := r.createFirstKeys(ctx); err != nil {
 		return err
 	}
-	if err := r.startLoad(ctx); err != nil || r.cluster.Command == nil {
+	if err := r.startLoad(ctx); err != nil {
 		return err
+	}
+
+	if r.cluster.Command == nil {
+		return nil
 	}
 	p, err := r.cluster.Command(ctx)
 	if err == nil {
 		r.command = watchCommand(p)
 	}
 	return err
+}
+
+// createWorkers connects the main clients to the nodes in turn.
+func (r *run) createWorkers(ctx context.Context) error {
+	for i := range r.cfg.Clients {
+		home := r.cfg.IDs[i%len(r.cfg.IDs)]
+		heap, done, err := r.cluster.Dial(ctx, home)
+		if err != nil {
+			return fmt.Errorf("client %d: %w", i, err)
+		}
+
+		w := &worker{
+			dial:  r.cluster.Dial,
+			close: done,
+			index: i,
+			caller: caller{
+				heap:         heap,
+				log:          r.rec.Log(),
+				timeout:      r.cfg.Timeout,
+				cachesWrites: r.cfg.WriteBack,
+				home:         home,
+			},
+			work:   r.work,
+			leases: r.cfg.Leases,
+			rng:    rand.New(rand.NewPCG(r.cfg.Seed, uint64(i)+1)),
+		}
+		r.closers = append(r.closers, func() { w.close() }) // w.close changes when the client reconnects
+		r.workers = append(r.workers, w)
+	}
+	return nil
 }
 
 // abandon cleans up after a run that failed to start. It ignores errors, because the caller reports why the run failed.
@@ -180,13 +247,16 @@ func (r *run) abandon(ctx context.Context) {
 	}
 }
 
+// createFirstKeys fills every slot of the key pool. It retries until ctx ends.
 func (r *run) createFirstKeys(ctx context.Context) error {
-	w, keys := r.workers[0], r.work.keys
+	w := r.workers[0]
+	keys := r.work.keys
 	for i := range keys.slots {
 		for keys.slots[i].t == nil {
 			keys.put(i, w.newTarget(ctx, keys.slots[i].shape))
 			if !wait.Sleep(ctx, time.Millisecond) {
-				return message.Errorf(message.Unavailable, "no allocation succeeded within %v; run `companies` to check the cluster", r.cfg.HealTimeout)
+				return message.Errorf(message.Unavailable,
+					"no allocation succeeded within %v; run `companies` to check the cluster", r.cfg.HealTimeout)
 			}
 		}
 	}
@@ -197,15 +267,19 @@ func (r *run) createFirstKeys(ctx context.Context) error {
 func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
-	play, enough := context.WithCancel(ctx) // faults without clients prove nothing
-	defer enough()
+	// The script stops as soon as the recorder is full, because faults without clients prove nothing.
+	play, stopPlaying := context.WithCancel(ctx)
+	defer stopPlaying()
+
 	for _, w := range r.workers {
 		wg.Go(func() {
-			if w.run(ctx, stop, time.Second/time.Duration(r.cfg.Rate)); w.full {
-				enough()
+			w.run(ctx, stop, time.Second/time.Duration(r.cfg.Rate))
+			if w.full {
+				stopPlaying()
 			}
 		})
 	}
+
 	if r.snaps != nil {
 		r.snaps.load = r.load
 		wg.Go(func() { r.snaps.count(ctx, stop) })
@@ -219,27 +293,31 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	if r.load != nil {
 		wg.Go(func() { r.load.run(ctx, stop) })
 	}
+
 	if r.cfg.Script == nil {
 		r.player.times = r.cfg.timetable(r.player.now())
 	}
-	r.player.play(play, steps, r.cfg.Length+2*faultMargin) // commands take time too, which must not lengthen the run
+	limit := r.cfg.Length + 2*faultMargin // commands take time too, which must not lengthen the run
+	r.player.play(play, steps, limit)
 	if play.Err() != nil && ctx.Err() == nil {
 		r.say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
 	}
+
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout+commandTimeout)
 	defer cancel()
-	early := r.command != nil && closed(r.command.process.Done())
+	commandEndedEarly := r.command != nil && closed(r.command.process.Done())
 	r.say("healing")
 	r.player.healAll(heal)
 	r.rec.Heal()
+
 	r.say("waiting for the cluster to recover")
-	whole, cancelWhole := context.WithTimeout(heal, r.cfg.HealTimeout)
-	defer cancelWhole()
+	recovery, cancelRecovery := context.WithTimeout(heal, r.cfg.HealTimeout)
+	defer cancelRecovery()
 	polls := 1
 	if r.player.ownersChange {
 		polls = 20 // the cluster also looks healthy between two changes of owners
 	}
-	if err := awaitHealthy(whole, r.cluster.View, polls); err != nil {
+	if err := awaitHealthy(recovery, r.cluster.View, polls); err != nil {
 		r.report(history.Stuck, "the cluster was still unhealthy %v after healing: %v", r.cfg.HealTimeout, err)
 	}
 	if r.load != nil {
@@ -250,11 +328,12 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 			r.report(history.Stuck, "%v within %v after healing", err, r.cfg.RecoveryTimeout)
 		}
 	}
+
 	close(stop)
 	if r.command != nil {
 		r.say("waiting for the command")
 		var failed []history.Finding
-		r.commandResult, failed = r.command.finish(ctx, r.cfg.RecoveryTimeout, early)
+		r.commandResult, failed = r.command.finish(ctx, r.cfg.RecoveryTimeout, commandEndedEarly)
 		r.add(failed...)
 	}
 	wg.Wait()
@@ -283,7 +362,8 @@ func (r *run) finishLoad(ctx context.Context) {
 	r.add(r.load.finish(ctx)...)
 	if r.load.probes != nil {
 		var stalled []history.Finding
-		r.progress, stalled = r.cfg.checkProgress(r.load.stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed())))
+		majority := r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed()))
+		r.progress, stalled = r.cfg.checkProgress(r.load.stalls, r.begin, majority)
 		r.add(stalled...)
 	}
 }

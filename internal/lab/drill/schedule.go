@@ -96,19 +96,25 @@ const maxWeight = 100 // of a kind in --faults
 func ParseKinds(list string) ([]Kind, error) {
 	var kinds []Kind
 	for _, word := range strings.Split(list, ",") {
-		name, number, weighed := strings.Cut(strings.TrimSpace(word), ":")
-		k, weight := Kind(name), 1
+		name, number, weighted := strings.Cut(strings.TrimSpace(word), ":")
+		k := Kind(name)
 		if !slices.Contains(Kinds(), k) {
-			return nil, message.Errorf(message.InvalidArgument, "unknown fault kind %s; choose from %s", message.Quote(word), kindList(Kinds()))
+			return nil, message.Errorf(message.InvalidArgument,
+				"unknown fault kind %s; choose from %s", message.Quote(word), kindList(Kinds()))
 		}
-		if weighed {
+
+		weight := 1
+		if weighted {
 			var err error
-			if weight, err = strconv.Atoi(number); err != nil || weight < 1 || weight > maxWeight {
-				return nil, message.Errorf(message.InvalidArgument, "invalid weight in %s: expected 1 to %d, such as kill:3", message.Quote(word), maxWeight)
+			weight, err = strconv.Atoi(number)
+			if err != nil || weight < 1 || weight > maxWeight {
+				return nil, message.Errorf(message.InvalidArgument,
+					"invalid weight in %s: expected 1 to %d, such as kill:3", message.Quote(word), maxWeight)
 			}
 		}
+
 		if slices.Contains(kinds, k) {
-			if weighed {
+			if weighted {
 				return nil, message.Errorf(message.InvalidArgument, "%s is listed twice in %s", k, message.Quote(list))
 			}
 			continue
@@ -118,6 +124,7 @@ func ParseKinds(list string) ([]Kind, error) {
 	return kinds, nil
 }
 
+// kindList formats kinds in the syntax of ParseKinds.
 func kindList(kinds []Kind) string {
 	var words []string
 	for i, k := range kinds {
@@ -153,8 +160,10 @@ type Plan struct {
 	Companies int // not counting the directory
 	// ReplaceAfter is how long a node may be dead before its replicas are reassigned; 0 means never.
 	ReplaceAfter time.Duration
-	Kinds        []Kind        // a kind that appears twice is drawn twice as often
-	Pace         time.Duration // the mean time between fault starts; 0 means about 0.85 s, or longer if the faults' durations require it
+	// Kinds lists the kinds to draw from. A kind that appears twice is drawn twice as often.
+	Kinds []Kind
+	// Pace is the mean time between fault starts; 0 means about 0.85 s, or longer if the faults' durations require it.
+	Pace time.Duration
 }
 
 const (
@@ -184,15 +193,16 @@ type planner struct {
 	Plan
 	rng     *rand.Rand
 	pace    pace
-	at      time.Duration
+	at      time.Duration // the current time in the plan
 	due     time.Duration // when the next fault would start if it did not have to wait
 	events  []event
 	ongoing []plannedFault
-	victims int
+	victims int           // victim numbers used so far
 	nodes   int           // cluster size after the steps so far
 	longCut time.Duration // the earliest time for the next long one-way cut
 }
 
+// event is a command at a planned time.
 type event struct {
 	at time.Duration
 	c  Command
@@ -212,25 +222,39 @@ func (p Plan) Steps() ([]Step, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &planner{Plan: p, nodes: p.Nodes, pace: p.pace(rows), rng: rand.New(rand.NewPCG(p.Seed, 0x6472696c6c))}
+
+	g := &planner{
+		Plan:  p,
+		nodes: p.Nodes,
+		pace:  p.pace(rows),
+		rng:   rand.New(rand.NewPCG(p.Seed, 0x6472696c6c)), // "drill" in ASCII
+	}
 	g.at = g.between(200*time.Millisecond, min(time.Second, p.Length/4+200*time.Millisecond))
 	g.due = g.at
-	for again := (*kindSpec)(nil); ; {
+
+	var again *kindSpec // a kind that did not fit, and is tried again
+	for {
+		// Draw the duration. The plan is complete when not even the shortest fault has time to end.
 		hold := g.between(minHold, maxHold)
 		if g.rng.IntN(4) == 0 {
 			hold = g.between(minHold, 2*minHold)
 		}
-		hold = min(g.pace.scaleHold(hold), (p.Length - g.at - 2*g.pace.margin).Truncate(time.Millisecond))
+		hold = min(g.pace.scaleHold(hold), g.timeLeft().Truncate(time.Millisecond))
 		if hold < g.pace.scaleHold(minHold) {
 			break
 		}
+
+		// Draw the kind.
 		row := rows[g.rng.IntN(len(rows))]
 		if again != nil {
 			row = *again
 		} else if row.kind == Power && (g.Minority() == 0 || g.rng.IntN(blackoutOneIn) == 0) {
 			row = blackoutSpec()
 		}
-		if row = g.substitute(row); !g.possible(row) {
+		row = g.substitute(row)
+
+		// If the fault cannot start now, advance the time and draw again.
+		if !g.possible(row) {
 			g.at += g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			again = nil
 			continue
@@ -242,6 +266,7 @@ func (p Plan) Steps() ([]Step, error) {
 			}
 			continue
 		}
+
 		again = nil
 		row.plan(g, hold)
 		if row.revives {
@@ -249,8 +274,10 @@ func (p Plan) Steps() ([]Step, error) {
 		}
 		g.next()
 	}
+
 	slices.SortStableFunc(g.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	g.event(p.Length.Truncate(time.Millisecond), Command{Verb: "heal"})
+
 	steps := make([]Step, len(g.events))
 	last := time.Duration(0)
 	for i, e := range g.events {
@@ -260,11 +287,15 @@ func (p Plan) Steps() ([]Step, error) {
 	return steps, nil
 }
 
+// timeLeft returns the longest duration that a fault which starts now may have.
+func (g *planner) timeLeft() time.Duration { return g.Length - g.at - 2*g.pace.margin }
+
 // specs returns the plan's kinds, each repeated by its weight, or an error if the plan is invalid for the cluster.
 func (p Plan) specs() ([]kindSpec, error) {
 	switch {
 	case p.Nodes < 1 || p.Nodes > message.MaxNodes:
-		return nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d for a drill: expected 1 to %d", p.Nodes, message.MaxNodes)
+		return nil, message.Errorf(message.InvalidArgument,
+			"invalid number of nodes %d for a drill: expected 1 to %d", p.Nodes, message.MaxNodes)
 	case p.Length < time.Second:
 		return nil, message.Errorf(message.InvalidArgument, "a drill of %v is too short; the minimum is 1s", p.Length)
 	case p.Pace != 0 && (p.Pace < minPace || p.Pace > maxPace):
@@ -272,6 +303,7 @@ func (p Plan) specs() ([]kindSpec, error) {
 	case len(p.Kinds) == 0:
 		return nil, message.Errorf(message.InvalidArgument, "no fault kinds specified; choose from %s", kindList(Kinds()))
 	}
+
 	var rows []kindSpec
 	for _, r := range kindSpecs() {
 		n := weight(p.Kinds, r.kind)
@@ -281,8 +313,13 @@ func (p Plan) specs() ([]kindSpec, error) {
 		if r.links && p.Nodes < 2 {
 			return nil, message.Errorf(message.InvalidArgument, "%s requires at least two nodes; remove it from --faults", r.kind)
 		}
-		if r.out > p.Minority() && r.kind != Power && (r.kind != Lie || p.Liars == 0) {
-			return nil, message.Errorf(message.InvalidArgument, "%s would break a majority: the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); use more replicas, or the fault kind majority to test this deliberately",
+
+		// On a cluster that tolerates no failure, Power hits all nodes. Signed registers have their own tolerance for lies.
+		exempt := r.kind == Power || (r.kind == Lie && p.Liars != 0)
+		if r.out > p.Minority() && !exempt {
+			return nil, message.Errorf(message.InvalidArgument,
+				"%s would break a majority: the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); "+
+					"use more replicas, or the fault kind majority to test this deliberately",
 				r.kind, p.Nodes, p.Replicas)
 		}
 		if err := p.checkMembershipKind(r.kind); err != nil {
@@ -290,8 +327,10 @@ func (p Plan) specs() ([]kindSpec, error) {
 		}
 		rows = append(rows, slices.Repeat([]kindSpec{r}, n)...)
 	}
+
 	if len(rows) != len(p.Kinds) {
-		return nil, message.Errorf(message.InvalidArgument, "%s contains an unknown fault kind; choose from %s", message.Quote(kindList(p.Kinds)), kindList(Kinds()))
+		return nil, message.Errorf(message.InvalidArgument,
+			"%s contains an unknown fault kind; choose from %s", message.Quote(kindList(p.Kinds)), kindList(Kinds()))
 	}
 	return rows, nil
 }
@@ -299,24 +338,36 @@ func (p Plan) specs() ([]kindSpec, error) {
 // fits reports whether the fault may start now and, if not, when to try again.
 func (g *planner) fits(row kindSpec) (start time.Duration, fits bool) {
 	g.ongoing = slices.DeleteFunc(g.ongoing, func(f plannedFault) bool { return f.ends+g.pace.margin <= g.at })
-	out, lying, slow, next := 0, 0, 0, time.Duration(0)
+
+	var (
+		out   int // nodes that are out or lying
+		lying int
+		mild  int           // faults that take no node out
+		next  time.Duration // when the first ongoing fault is over
+	)
 	for _, f := range g.ongoing {
-		if out += f.out; f.lies {
+		out += f.out
+		if f.lies {
 			lying++
 		}
 		if f.out == 0 {
-			slow++
+			mild++
 		}
-		if next == 0 || f.ends+g.pace.margin < next {
-			next = f.ends + g.pace.margin
+
+		over := f.ends + g.pace.margin
+		if next == 0 || over < next {
+			next = over
 		}
 		if f.exclusive && (row.out > 0 || row.exclusive) {
-			return f.ends + g.pace.margin, false
+			return over, false
 		}
 	}
-	switch {
-	case row.exclusive && len(g.ongoing) > slow, row.out > 0 && out+row.out > g.maxFaulty(), row.out > 0 && row.kind != Lie && out-lying+row.out > g.Minority(),
-		row.out == 0 && !row.exclusive && slow >= maxMildFaults:
+
+	notAlone := row.exclusive && len(g.ongoing) > mild
+	tooManyFaulty := row.out > 0 && out+row.out > g.maxFaulty()
+	breaksMajority := row.out > 0 && row.kind != Lie && out-lying+row.out > g.Minority()
+	tooManyMild := row.out == 0 && !row.exclusive && mild >= maxMildFaults
+	if notAlone || tooManyFaulty || breaksMajority || tooManyMild {
 		return next, false
 	}
 	return 0, true
@@ -332,7 +383,8 @@ func (g *planner) gap() time.Duration {
 
 // between returns a random duration from low to high, in whole milliseconds.
 func (g *planner) between(low, high time.Duration) time.Duration {
-	return low.Truncate(time.Millisecond) + time.Duration(g.rng.Int64N(int64(high-low)/1e6+1))*time.Millisecond
+	choices := int64(high-low)/int64(time.Millisecond) + 1
+	return low.Truncate(time.Millisecond) + time.Duration(g.rng.Int64N(choices))*time.Millisecond
 }
 
 func (g *planner) event(at time.Duration, c Command) { g.events = append(g.events, event{at, c}) }
@@ -367,7 +419,8 @@ func (g *planner) link() []NodeRef {
 	g.victims++
 	b := NodeRef{Victim: g.victims, Role: Any}
 	if a.Role != Any {
-		b.Role, b.Company = Backup, a.Company
+		b.Role = Backup
+		b.Company = a.Company
 	}
 	return []NodeRef{a, b}
 }

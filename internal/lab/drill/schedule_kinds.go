@@ -14,7 +14,8 @@ func (g *planner) timed(c Command, out int) {
 
 // outage takes a victim out with one command, and brings it back with another after hold.
 func (g *planner) outage(v NodeRef, start, end Command, hold time.Duration, exclusive bool) {
-	start.Nodes, end.Nodes = []NodeRef{v}, []NodeRef{sameVictim(v)}
+	start.Nodes = []NodeRef{v}
+	end.Nodes = []NodeRef{sameVictim(v)}
 	g.event(g.at, start)
 	g.event(g.at+hold, end)
 	g.markOngoing(hold, 1, exclusive)
@@ -48,7 +49,8 @@ func (g *planner) oneWay(hold time.Duration) {
 	l := g.link()
 	c := Command{Verb: "partition", Groups: [][]NodeRef{{l[0]}, {l[1]}}, OneWay: true, For: hold}
 	if g.rng.IntN(2) == 0 {
-		c.Groups, c.Rest = c.Groups[:1], true
+		c.Groups = c.Groups[:1]
+		c.Rest = true
 	}
 	g.timed(c, 1)
 }
@@ -130,10 +132,19 @@ const (
 // oneWayLong usually cuts a node's incoming traffic. The node keeps sending, so it looks alive to all others.
 func (g *planner) oneWayLong(hold time.Duration) {
 	if g.at >= g.longCut {
-		long := min(maxLongCut, g.Length/longCutShare, g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
-		hold, g.longCut = max(hold, long), g.at+longCutShare*maxLongCut
+		long := min(maxLongCut, g.Length/longCutShare, g.timeLeft()).Truncate(time.Millisecond)
+		hold = max(hold, long)
+		g.longCut = g.at + longCutShare*maxLongCut
 	}
-	g.timed(Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, Inward: g.rng.IntN(4) > 0, OneWay: true, For: hold}, 1)
+
+	g.timed(Command{
+		Verb:   "partition",
+		Groups: [][]NodeRef{{g.victim()}},
+		Rest:   true,
+		Inward: g.rng.IntN(4) > 0,
+		OneWay: true,
+		For:    hold,
+	}, 1)
 }
 
 // Other nodes take over the locks of a failed machine after lockTakeover.
@@ -145,12 +156,17 @@ const (
 // machine kills, pauses or isolates a machine. One time in four, it returns before it has lost its locks.
 func (g *planner) machine(hold time.Duration) {
 	if g.rng.IntN(4) > 0 {
-		hold = max(hold, min(machineOutage, g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond))
+		hold = max(hold, min(machineOutage, g.timeLeft()).Truncate(time.Millisecond))
 	}
 	if g.rng.IntN(3) == 0 {
 		g.partition(hold)
 		return
 	}
-	v, verbs := g.victim(), [][2]string{{"kill", "revive"}, {"pause", "resume"}}[g.rng.IntN(2)]
-	g.outage(v, Command{Verb: verbs[0], Machine: true}, Command{Verb: verbs[1]}, hold, false)
+
+	v := g.victim()
+	start, end := "kill", "revive"
+	if g.rng.IntN(2) == 1 {
+		start, end = "pause", "resume"
+	}
+	g.outage(v, Command{Verb: start, Machine: true}, Command{Verb: end}, hold, false)
 }

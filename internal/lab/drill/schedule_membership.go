@@ -16,23 +16,31 @@ const (
 // minNodes returns the smallest cluster size that a plan may leave: enough for all replicas of a company and of a signed register.
 func (p Plan) minNodes() int { return max(minRemainingNodes, p.Replicas, 3*p.Liars+1) }
 
+// replaces reports whether the cluster replaces a dead node soon enough for a drill to wait for it.
 func (p Plan) replaces() bool { return p.ReplaceAfter > 0 && p.ReplaceAfter <= maxReplaceAfter }
 
 // checkMembershipKind rejects Leave or Replace if the cluster or the plan's length does not allow it.
 func (p Plan) checkMembershipKind(k Kind) error {
+	minLength := p.ReplaceAfter + minReplaceTime + 2*time.Second // for Replace; faults begin within a second
 	switch {
 	case k == Leave && p.Nodes <= p.minNodes() && !slices.Contains(p.Kinds, Join):
-		return message.Errorf(message.InvalidArgument, "leave removes a node, but at least %d of the %d nodes must remain; use more nodes, or add the fault kind join", p.minNodes(), p.Nodes)
+		return message.Errorf(message.InvalidArgument,
+			"leave removes a node, but at least %d of the %d nodes must remain; use more nodes, or add the fault kind join",
+			p.minNodes(), p.Nodes)
 	case k == Replace && !p.replaces():
 		after := "is never"
 		if p.ReplaceAfter > 0 {
 			after = "is " + p.ReplaceAfter.String()
 		}
-		return message.Errorf(message.InvalidArgument, "replace waits for other nodes to replace a dead node, but this cluster's --replace-after %s; start the cluster with --replace-after between 1s and %v", after, maxReplaceAfter)
-	case k == Replace && p.Length < p.ReplaceAfter+minReplaceTime+2*time.Second: // faults begin within a second
-		return message.Errorf(message.InvalidArgument, "%v is too short for replace with --replace-after %v; use %v or longer", p.Length, p.ReplaceAfter, p.ReplaceAfter+minReplaceTime+2*time.Second)
+		return message.Errorf(message.InvalidArgument,
+			"replace waits for other nodes to replace a dead node, but this cluster's --replace-after %s; "+
+				"start the cluster with --replace-after between 1s and %v", after, maxReplaceAfter)
+	case k == Replace && p.Length < minLength:
+		return message.Errorf(message.InvalidArgument,
+			"%v is too short for replace with --replace-after %v; use %v or longer", p.Length, p.ReplaceAfter, minLength)
 	case k == Replace && p.Nodes <= p.Replicas:
-		return message.Errorf(message.InvalidArgument, "replace needs a spare node, but there are %d nodes for %d replicas; use more nodes", p.Nodes, p.Replicas)
+		return message.Errorf(message.InvalidArgument,
+			"replace needs a spare node, but there are %d nodes for %d replicas; use more nodes", p.Nodes, p.Replicas)
 	}
 	return nil
 }
@@ -70,7 +78,8 @@ func (g *planner) join(hold time.Duration) {
 func (g *planner) leave(hold time.Duration) {
 	v := g.victim()
 	if g.rng.IntN(4) > 0 {
-		v.Role, v.Company = Newest, 0
+		v.Role = Newest
+		v.Company = 0
 	}
 	g.nodes--
 	g.event(g.at, Command{Verb: "node remove", Nodes: []NodeRef{v}})
@@ -85,6 +94,7 @@ const (
 
 func (g *planner) replace(time.Duration) {
 	v := g.victim()
-	hold := min(g.ReplaceAfter+g.between(minReplaceTime, maxReplaceTime), g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
+	hold := g.ReplaceAfter + g.between(minReplaceTime, maxReplaceTime)
+	hold = min(hold, g.timeLeft()).Truncate(time.Millisecond)
 	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, hold, true)
 }

@@ -28,7 +28,9 @@ func Script(steps []Step, heading ...string) string {
 	}
 	for _, s := range steps {
 		for pause := s.After; pause > 0; pause -= maxSleep {
-			b.WriteString("sleep " + strconv.FormatFloat(float64(min(pause, maxSleep).Round(time.Millisecond).Milliseconds())/1000, 'f', -1, 64) + "\n")
+			ms := min(pause, maxSleep).Round(time.Millisecond).Milliseconds()
+			seconds := strconv.FormatFloat(float64(ms)/1000, 'f', -1, 64)
+			b.WriteString("sleep " + seconds + "\n")
 		}
 		if s.Command.Verb != "" {
 			b.WriteString(s.Command.String() + "\n")
@@ -55,10 +57,15 @@ func ParseScript(text string) ([]Step, error) {
 		if err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "line %d of the script: %v", i+1, err)
 		}
-		if pause += step.After; step.Command.Verb != "" {
-			steps, pause = append(steps, Step{pause, step.Command}), 0
+
+		// Sleeps add up until the next command.
+		pause += step.After
+		if step.Command.Verb != "" {
+			steps = append(steps, Step{After: pause, Command: step.Command})
+			pause = 0
 		}
 	}
+
 	if pause > 0 {
 		steps = append(steps, Step{After: pause})
 	}
@@ -72,13 +79,15 @@ func parseLine(line string) (Step, error) {
 		c, err := ParseCommand(line)
 		return Step{Command: c}, err
 	}
+
 	if len(words) == 2 {
 		s, err := strconv.ParseFloat(words[1], 64)
 		if err == nil && s >= 0 && s <= maxSleep.Seconds() {
 			return Step{After: time.Duration(math.Round(s*1000)) * time.Millisecond}, nil
 		}
 	}
-	return Step{}, message.Errorf(message.InvalidArgument, "invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), maxSleep.Seconds())
+	return Step{}, message.Errorf(message.InvalidArgument,
+		"invalid command %s: expected sleep and a number of seconds from 0 to %.0f", message.Quote(line), maxSleep.Seconds())
 }
 
 // scriptDuration returns how long a script takes if its commands take no time.

@@ -41,8 +41,8 @@ func TestParseCommandRefuses(t *testing.T) {
 
 func TestParseScript(t *testing.T) {
 	steps, err := ParseScript("# a drill\n\n  sleep 1.25\nsleep 0.5\nkill 1 \nrevive 1\nsleep 2\n")
-	want := []Step{{1750 * time.Millisecond, Command{Verb: "kill", Nodes: []NodeRef{nodeWho(1)}}},
-		{0, Command{Verb: "revive", Nodes: []NodeRef{nodeWho(1)}}}, {After: 2 * time.Second}}
+	want := []Step{{1750 * time.Millisecond, Command{Verb: "kill", Nodes: []NodeRef{nodeRef(1)}}},
+		{0, Command{Verb: "revive", Nodes: []NodeRef{nodeRef(1)}}}, {After: 2 * time.Second}}
 	if err != nil || !reflect.DeepEqual(steps, want) {
 		t.Errorf("%v %v", steps, err)
 	}

@@ -32,16 +32,24 @@ func (l *load) moveSomeSlots(ctx context.Context, rng *rand.Rand) int {
 	if err != nil {
 		return 0
 	}
-	own := slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return !strings.HasPrefix(t.Name, l.prefix) })
+
+	own := slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool {
+		return !strings.HasPrefix(t.Name, l.prefix)
+	})
 	if len(own) == 0 {
 		return 0
 	}
 	t := &own[rng.IntN(len(own))]
+
+	// Choose one slot, and each other slot of its company with a probability of one half.
 	first := rng.IntN(t.SlotCount())
 	from := t.SlotOwner(first)
 	slots := slices.DeleteFunc(t.SlotsOf(from), func(s int) bool { return s != first && rng.IntN(2) == 0 })
-	to := message.CompanyID(1 + (int(from)+rng.IntN(l.cfg.Companies-1))%l.cfg.Companies)
-	if l.heap.MoveSlots(ctx, t.Name, slots, to) != nil {
+
+	// Choose any other company. Companies are numbered from 1.
+	skip := rng.IntN(l.cfg.Companies - 1)
+	to := message.CompanyID(1 + (int(from)+skip)%l.cfg.Companies)
+	if err := l.heap.MoveSlots(ctx, t.Name, slots, to); err != nil {
 		return 0
 	}
 	return len(slots)

@@ -52,7 +52,7 @@ type Snapshots struct {
 	Refused  int  `json:"refused"`  // failed attempts, mostly because a company had no majority
 	Gone     int  `json:"gone"`     // lost with a majority of the disks
 	Restored bool `json:"restored"` // one was restored, and the heap matched it
-	torn     bool
+	torn     bool // at least one was inconsistent or unreadable
 }
 
 func (s *Snapshots) String() string {
@@ -110,7 +110,9 @@ func (r *run) newSnapshotWorkload(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := &snapshotWorkload{store: r.cluster.Snapshots, heap: heap, cfg: r.cfg, note: fmt.Sprintf("drill %d of %s", r.cfg.Seed, time.Now().UTC().Format("2006-01-02 15:04:05.000"))}
+
+	note := fmt.Sprintf("drill %d of %s", r.cfg.Seed, time.Now().UTC().Format("2006-01-02 15:04:05.000"))
+	s := &snapshotWorkload{store: r.cluster.Snapshots, heap: heap, cfg: r.cfg, note: note}
 	r.snaps = s
 	s.words, err = allocateSpread(ctx, heap, min(maxSpreadCompanies, r.cfg.Companies))
 	return err
@@ -128,6 +130,7 @@ func allocateSpread(ctx context.Context, heap Heap, companies int) (words []mess
 			}
 			return words, err
 		}
+
 		if c, _ := a.Address.Company(); seen[c] {
 			others = append(others, a.Address)
 		} else {
@@ -141,6 +144,7 @@ func allocateSpread(ctx context.Context, heap Heap, companies int) (words []mess
 	return words, freeAll(ctx, heap, others)
 }
 
+// freeAll frees the given addresses, and ignores those that are already free.
 func freeAll(ctx context.Context, heap Heap, all []message.Addr) error {
 	for _, a := range all {
 		if err := heap.Free(ctx, a); err != nil && message.CodeOf(err) != message.AlreadyFree {
@@ -152,7 +156,8 @@ func freeAll(ctx context.Context, heap Heap, all []message.Addr) error {
 
 // count increments the counters in order until stop is closed.
 func (s *snapshotWorkload) count(ctx context.Context, stop <-chan struct{}) {
-	for n := uint64(0); sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(s.cfg.Rate)); n++ {
+	interval := backgroundSlowdown * time.Second / time.Duration(s.cfg.Rate)
+	for n := uint64(0); sleepUnlessStopped(ctx, stop, interval); n++ {
 		s.requested.Store(n + 1)
 		for _, a := range s.words {
 			if !s.increment(ctx, stop, a, n) {
@@ -170,6 +175,7 @@ func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, 
 		call, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		now, _, err := s.heap.CompareAndSwap(call, a, n, n+1)
 		cancel()
+
 		switch {
 		case err == nil && (now == n || now == n+1):
 			return true
@@ -180,6 +186,7 @@ func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, 
 			s.report(history.Lost, "the counter at %s is missing, although no client freed it: %v", a, err)
 			return false
 		}
+
 		if !sleepUnlessStopped(ctx, stop, pollInterval) {
 			return false
 		}
@@ -191,10 +198,11 @@ func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
 	rng := rand.New(rand.NewPCG(s.cfg.Seed, 0))
 	mean := max(s.cfg.Length/40, min(3*time.Second, s.cfg.Length/3), time.Millisecond)
 	for sleepUnlessStopped(ctx, stop, mean/2+time.Duration(rng.Int64N(int64(mean)))) {
-		if s.snap(ctx) != nil {
+		if err := s.snap(ctx); err != nil {
 			s.result.Refused++
 		}
 	}
+
 	if len(s.taken) > 0 || ctx.Err() != nil {
 		return
 	}
@@ -205,6 +213,7 @@ func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
 	}
 }
 
+// snap takes one snapshot, and records the bounds on its first counter.
 func (s *snapshotWorkload) snap(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
@@ -214,10 +223,12 @@ func (s *snapshotWorkload) snap(ctx context.Context) error {
 		x.saved, end = s.load.set.Snapshot()
 		defer end()
 	}
-	is, err := s.store.Snap(ctx, s.note)
+
+	created, err := s.store.Snap(ctx, s.note)
 	switch message.CodeOf(err) {
 	case message.Done:
-		x.id, x.high = is.ID, s.requested.Load()
+		x.id = created.ID
+		x.high = s.requested.Load()
 		s.taken = append(s.taken, x)
 	case message.Broken:
 		s.report(history.Diverged, "%v", err)

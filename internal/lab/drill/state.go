@@ -26,6 +26,7 @@ func newState(nodes []message.NodeID, next message.NodeID) *State {
 	return &State{nodes: slices.Clone(nodes), next: next}
 }
 
+// firstNodes returns the node IDs 0 to n-1.
 func firstNodes(n int) []message.NodeID {
 	all := make([]message.NodeID, max(0, n))
 	for i := range all {
@@ -48,7 +49,9 @@ func (s *State) Do(at time.Duration, c Command) {
 	case "node remove":
 		n := c.Nodes[0].Node
 		s.nodes = slices.DeleteFunc(s.nodes, func(x message.NodeID) bool { return x == n })
-		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool { return len(a.command.Nodes) == 1 && a.command.Nodes[0].Node == n })
+		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool {
+			return len(a.command.Nodes) == 1 && a.command.Nodes[0].Node == n
+		})
 	case "revive":
 		s.end(c.Nodes[0].Node, "kill", "disk full", "corrupt", "pause")
 	case "resume":
@@ -78,6 +81,7 @@ func (s *State) expire(at time.Duration) {
 	})
 }
 
+// end removes the faults of node n that one of the verbs started.
 func (s *State) end(n message.NodeID, verbs ...string) {
 	s.active = slices.DeleteFunc(s.active, func(a activeFault) bool {
 		return slices.Contains(verbs, a.command.Verb) && a.command.Nodes[0].Node == n
@@ -94,10 +98,13 @@ func (s *State) outOf(c Command) []message.NodeID {
 	case "partition":
 		largest := 0
 		for i, g := range c.Groups {
-			if len(g) > len(c.Groups[largest]) || c.OneWay && i > 0 && len(g) == len(c.Groups[largest]) {
+			size, largestSize := len(g), len(c.Groups[largest])
+			winsTie := c.OneWay && i > 0 // of two equal sides of a one-way cut, the sender is out
+			if size > largestSize || (size == largestSize && winsTie) {
 				largest = i
 			}
 		}
+
 		var out []message.NodeID
 		for i, g := range c.Groups {
 			for _, w := range g {
@@ -114,7 +121,7 @@ func (s *State) outOf(c Command) []message.NodeID {
 // onlyLostPower reports whether a node is down by a power failure, and nothing else has harmed its files.
 func (s *State) onlyLostPower(n message.NodeID) (only bool) {
 	for _, a := range s.active {
-		if c := a.command; c.targets(nodeWho(n)) {
+		if c := a.command; c.targets(nodeRef(n)) {
 			if c.Verb == "corrupt" {
 				return false
 			}
@@ -137,20 +144,20 @@ func (s *State) Out(at time.Duration) []message.NodeID {
 
 // HealCommands returns the commands that end all active faults: resumes first, then a heal for links and disks, then revives.
 func (s *State) HealCommands() []Command {
-	var first, last []Command
+	var resumes, revives []Command
 	for _, n := range s.nodes {
 		for _, a := range s.active {
 			if len(a.command.Nodes) != 1 || a.command.Nodes[0].Node != n {
 				continue
 			}
 			if a.command.Verb == "pause" {
-				first = append(first, Command{Verb: "resume", Nodes: []NodeRef{nodeWho(n)}})
+				resumes = append(resumes, Command{Verb: "resume", Nodes: []NodeRef{nodeRef(n)}})
 			}
 			if needsRevive(a.command.Verb) {
-				last = append(last, Command{Verb: "revive", Nodes: []NodeRef{nodeWho(n)}})
+				revives = append(revives, Command{Verb: "revive", Nodes: []NodeRef{nodeRef(n)}})
 				break
 			}
 		}
 	}
-	return slices.Concat(first, []Command{{Verb: "heal"}}, last)
+	return slices.Concat(resumes, []Command{{Verb: "heal"}}, revives)
 }

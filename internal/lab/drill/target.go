@@ -44,9 +44,12 @@ type target struct {
 	leased   time.Time      // when the owning client's lease on a private target expires
 
 	// Guarded by keyPool.mu. For a private target, only its client accesses them.
-	ops, open, unknown int
+	ops     int // calls so far
+	open    int // writes in flight
+	unknown int // writes with an unknown outcome
 }
 
+// width returns the size of a cell in bytes.
 func (t *target) width() int {
 	if t.shape == span {
 		return spanSize
@@ -56,8 +59,14 @@ func (t *target) width() int {
 
 // newCell places a cell in a new allocation: a word at its start, or a span across a page boundary.
 func newCell(s shape, number uint64, a message.Allocation) *target {
-	t := &target{shape: s, key: history.Key{Space: history.Cells, ID: number}, block: a, addr: (a.Address + 7) &^ 7}
+	t := &target{
+		shape: s,
+		key:   history.Key{Space: history.Cells, ID: number},
+		block: a,
+		addr:  (a.Address + 7) &^ 7, // the first aligned word
+	}
 	if s == span {
+		// Find the first page boundary that has half a span of the allocation before it.
 		edge := (a.Address + spanSize/2 + message.PageSize - 1) / message.PageSize * message.PageSize
 		t.addr = edge - spanSize/2
 	}
@@ -77,10 +86,13 @@ func fill(p []byte, v uint64) {
 // decodeCell stores the value of a cell's bytes in o.
 func decodeCell(o *history.Op, p []byte) {
 	o.Got, o.Torn = decode(p)
-	if half := len(p) / 2; o.Torn != "" && len(p) == spanSize {
-		_, first := decode(p[:half])
-		tail, second := decode(p[half:])
-		o.Tail, o.Split = tail, first == "" && second == ""
+	if o.Torn != "" && len(p) == spanSize {
+		// The cell is torn. It is "split" if each page's half has one value, which write-back may explain.
+		half := len(p) / 2
+		_, headTorn := decode(p[:half])
+		tail, tailTorn := decode(p[half:])
+		o.Tail = tail
+		o.Split = headTorn == "" && tailTorn == ""
 	}
 }
 
@@ -89,7 +101,8 @@ func decode(p []byte) (v uint64, torn string) {
 	v = binary.LittleEndian.Uint64(p)
 	for i := 8; i+8 <= len(p); i += 8 {
 		if w := binary.LittleEndian.Uint64(p[i:]); w != v {
-			return v, fmt.Sprintf("%s in bytes 0 to 7 and %s in bytes %d to %d", history.FormatValue(v), history.FormatValue(w), i, i+7)
+			return v, fmt.Sprintf("%s in bytes 0 to 7 and %s in bytes %d to %d",
+				history.FormatValue(v), history.FormatValue(w), i, i+7)
 		}
 	}
 	return v, ""
@@ -101,10 +114,12 @@ func registerValue(v uint64, size int) []byte {
 	return []byte(text + strings.Repeat(".", max(0, size-len(text))))
 }
 
+// decodeRegister reverses registerValue. If registerValue cannot have produced p, torn describes it.
 func decodeRegister(p []byte) (v uint64, torn string) {
 	text := strings.TrimRight(string(p), ".")
 	v, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || (len(p) != len(text) && len(p) != largeValue) {
+	validPadding := len(p) == len(text) || len(p) == largeValue
+	if err != nil || !validPadding {
 		return 0, fmt.Sprintf("%d bytes starting with %s", len(p), message.Quote(string(p[:min(len(p), 40)])))
 	}
 	return v, ""
@@ -121,7 +136,7 @@ type keyPool struct {
 type slot struct {
 	shape  shape
 	t      *target
-	making bool
+	making bool // a client is creating the target
 }
 
 func newKeyPool() *keyPool {
@@ -143,8 +158,10 @@ func (r *keyPool) pick(i int) (t *target, readOnly, create bool) {
 		s.making = true
 		return nil, false, create
 	}
+
 	s.t.ops++
-	if readOnly = s.t.open+s.t.unknown >= maxOpenWrites; !readOnly {
+	readOnly = s.t.open+s.t.unknown >= maxOpenWrites
+	if !readOnly {
 		s.t.open++
 	}
 	return s.t, readOnly, false
@@ -154,7 +171,8 @@ func (r *keyPool) pick(i int) (t *target, readOnly, create bool) {
 func (r *keyPool) put(i int, t *target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.slots[i].t, r.slots[i].making = t, false
+	r.slots[i].t = t
+	r.slots[i].making = false
 }
 
 // done ends the use that pick began, and retires a target that has had too many calls or unknown outcomes.
@@ -167,7 +185,9 @@ func (r *keyPool) done(i int, t *target, readOnly, unknown bool) {
 	if unknown {
 		t.unknown++
 	}
-	if r.slots[i].t == t && (t.ops >= maxKeyCalls || t.unknown >= maxOpenWrites) {
+
+	exhausted := t.ops >= maxKeyCalls || t.unknown >= maxOpenWrites
+	if r.slots[i].t == t && exhausted {
 		r.slots[i].t = nil
 		r.retired = append(r.retired, t)
 	}

@@ -14,7 +14,7 @@ import (
 const (
 	// soon separates immediate repeats from delayed ones.
 	soon = time.Second
-	// longestDelay of a repeat is well within the time for which the cluster remembers a key, so that an outage may postpone it.
+	// longestDelay is the longest delay of a repeat. The cluster remembers a key much longer, so an outage may postpone the repeat.
 	longestDelay = 5 * time.Minute
 )
 
@@ -29,13 +29,19 @@ type traffic struct {
 	pruned  time.Time
 }
 
+// firstAnswer says where and when a request with an idempotency key was first answered.
 type firstAnswer struct {
 	host string
 	at   time.Time
 }
 
 func newTraffic(next http.RoundTripper, routes []string) *traffic {
-	t := &traffic{next: next, routes: http.NewServeMux(), figures: HTTPFigures{Routes: map[string]int{}}, answers: map[string]firstAnswer{}}
+	t := &traffic{
+		next:    next,
+		routes:  http.NewServeMux(),
+		figures: HTTPFigures{Routes: map[string]int{}},
+		answers: map[string]firstAnswer{},
+	}
 	for _, route := range routes {
 		t.routes.Handle(route, http.NotFoundHandler())
 	}
@@ -45,6 +51,7 @@ func newTraffic(next http.RoundTripper, routes []string) *traffic {
 func (t *traffic) RoundTrip(q *http.Request) (*http.Response, error) {
 	sent := time.Now()
 	a, err := t.next.RoundTrip(q)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.figures.Requests++
@@ -52,10 +59,12 @@ func (t *traffic) RoundTrip(q *http.Request) (*http.Response, error) {
 		t.figures.Unanswered++
 		return a, err
 	}
+
 	if _, route := t.routes.Handler(q); route != "" {
 		t.figures.Routes[route]++
 	}
-	if q.Method == http.MethodGet && path.Dir(q.URL.Path) == "/v1/tables" && q.URL.Query().Has("values") {
+	listsTable := q.Method == http.MethodGet && path.Dir(q.URL.Path) == "/v1/tables" && q.URL.Query().Has("values")
+	if listsTable {
 		t.figures.Listings++
 	}
 	if a.StatusCode == http.StatusInsufficientStorage {
@@ -85,13 +94,16 @@ func (t *traffic) countKeyed(request, host string, sent time.Time) {
 		maps.DeleteFunc(t.answers, func(_ string, a firstAnswer) bool { return now.Sub(a.at) > 2*longestDelay })
 		t.pruned = now
 	}
+
 	first, repeated := t.answers[request]
 	if !repeated {
 		t.answers[request] = firstAnswer{host, now}
 		t.figures.Changes++
 		return
 	}
-	r, delay := &t.figures.Repeats, sent.Sub(first.at)
+
+	r := &t.figures.Repeats
+	delay := sent.Sub(first.at)
 	switch {
 	case delay < 0:
 		r.Concurrent++

@@ -63,7 +63,9 @@ func watchCommand(p UserProcess) *userCommand {
 }
 
 // finish waits for the program to exit, then sends it SIGTERM, then kills it. early says that it ended before the faults did.
-func (c *userCommand) finish(ctx context.Context, patience time.Duration, early bool) (*CommandResult, []history.Finding) {
+func (c *userCommand) finish(
+	ctx context.Context, patience time.Duration, early bool,
+) (*CommandResult, []history.Finding) {
 	out := &CommandResult{Early: early}
 	sleepUnlessStopped(ctx, c.process.Done(), patience)
 	if !closed(c.process.Done()) {
@@ -71,18 +73,27 @@ func (c *userCommand) finish(ctx context.Context, patience time.Duration, early 
 		c.process.Terminate()
 		sleepUnlessStopped(context.WithoutCancel(ctx), c.process.Done(), terminateGrace)
 	}
+
 	status, err := c.process.Kill()
-	out.RanMS, out.Status = (<-c.ended).Sub(c.began).Milliseconds(), status.ExitStatus()
+	ended := <-c.ended
+	out.RanMS = ended.Sub(c.began).Milliseconds()
+	out.Status = status.ExitStatus()
 	if status.Signaled() {
-		out.Status, out.Signal = 128+int(status.Signal()), unix.SignalName(status.Signal())
+		out.Status = 128 + int(status.Signal())
+		out.Signal = unix.SignalName(status.Signal())
+	}
+
+	failure := func(text string) []history.Finding {
+		return []history.Finding{{Check: history.CommandFailed, Text: text}}
 	}
 	switch {
 	case err != nil:
-		return nil, []history.Finding{{Check: history.CommandFailed, Text: fmt.Sprintf("the command's exit status is unknown: %v", err)}}
+		return nil, failure(fmt.Sprintf("the command's exit status is unknown: %v", err))
 	case out.Status == 0:
 		return out, nil
 	case out.Terminated:
-		return out, []history.Finding{{Check: history.CommandFailed, Text: out.String() + "; only exit status 0 passes, so make it exit with 0 on SIGTERM, or give it more time with --for"}}
+		const advice = "; only exit status 0 passes, so make it exit with 0 on SIGTERM, or give it more time with --for"
+		return out, failure(out.String() + advice)
 	}
-	return out, []history.Finding{{Check: history.CommandFailed, Text: out.String()}}
+	return out, failure(out.String())
 }

@@ -22,8 +22,8 @@ type worker struct {
 	// The client's connection; see followMembership.
 	dial  Dial
 	close func()
-	index int
-	retry time.Time
+	index int       // the client's number, which selects its node
+	retry time.Time // the earliest time for the next attempt to reconnect
 
 	// leases selects which leases it takes.
 	leases Leasing
@@ -59,7 +59,8 @@ func (w *sharedWork) size(minSize uint64) (number, size uint64) {
 
 // run takes at most one step per interval, until stop is closed or the recorder is full.
 func (w *worker) run(ctx context.Context, stop <-chan struct{}, interval time.Duration) {
-	for next := time.Now(); !w.full && sleepUnlessStopped(ctx, stop, time.Until(next)); {
+	next := time.Now()
+	for !w.full && sleepUnlessStopped(ctx, stop, time.Until(next)) {
 		w.followMembership(ctx)
 		next = time.Now().Add(interval)
 		w.step(ctx)
@@ -69,7 +70,8 @@ func (w *worker) run(ctx context.Context, stop <-chan struct{}, interval time.Du
 // step performs one random action of a few calls.
 func (w *worker) step(ctx context.Context) {
 	caches := w.cachesWrites && w.leases == AnyLease
-	switch retired := w.work.keys.oldest(); {
+	retired := w.work.keys.oldest()
+	switch {
 	case retired != nil:
 		w.readAndFree(ctx, retired)
 	case w.leases != NoLeases && w.rng.IntN(leaseOneIn) == 0:
@@ -78,13 +80,21 @@ func (w *worker) step(ctx context.Context) {
 		w.usePrivate(ctx)
 	case caches && w.rng.IntN(visitOneIn) == 0:
 		w.visit(ctx)
-	case w.rng.IntN(8) == 0 || !w.useSlot(ctx, w.work.keys, w.pickSlot(), w.newTarget):
+	case w.rng.IntN(8) == 0:
 		w.churn(ctx)
+	default:
+		used := w.useSlot(ctx, w.work.keys, w.pickSlot(), w.newTarget)
+		if !used {
+			w.churn(ctx)
+		}
 	}
 }
 
+// targetMaker creates an unused target of a shape, or returns nil if it cannot.
+type targetMaker func(context.Context, shape) *target
+
 // useSlot makes one random call to the hot key in a slot, or creates that key. It returns false if another client is creating it.
-func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget func(context.Context, shape) *target) bool {
+func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget targetMaker) bool {
 	t, readOnly, create := keys.pick(i)
 	if t == nil {
 		if create {
@@ -92,16 +102,19 @@ func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget fu
 		}
 		return create
 	}
-	var err error // of a change
-	switch d := w.rng.IntN(100); {
-	case readOnly || d < 50:
+
+	var err error // stays nil after a read
+	roll := w.rng.IntN(100)
+	switch {
+	case readOnly || roll < 50:
 		_ = w.read(ctx, t)
-	case t.shape == word && d < 65:
+	case t.shape == word && roll < 65:
 		err = w.swap(ctx, t)
-	case t.shape == word && d < 80, t.shape == counter:
+	case t.shape == word && roll < 80, t.shape == counter:
 		err = w.add(ctx, t)
 	default:
-		err = w.write(ctx, t, d == 99)
+		large := roll == 99
+		err = w.write(ctx, t, large)
 	}
 	keys.done(i, t, readOnly, history.Classify(err) == history.Unknown)
 	return true
@@ -114,7 +127,9 @@ func (w *worker) newTarget(ctx context.Context, s shape) *target {
 		t, _ := w.malloc(ctx, s, number, size)
 		return t
 	}
-	if id := w.work.next.Add(1) - 1; w.unwritten(ctx, id) {
+
+	id := w.work.next.Add(1) - 1
+	if w.unwritten(ctx, id) {
 		return &target{shape: s, key: history.Key{Space: history.Registers, ID: id}}
 	}
 	return nil
@@ -137,6 +152,7 @@ func (w *worker) churn(ctx context.Context) {
 		w.readAndFree(ctx, t)
 		return
 	}
+
 	t := w.newTarget(ctx, span)
 	if t == nil {
 		return
@@ -144,7 +160,9 @@ func (w *worker) churn(ctx context.Context) {
 	w.private = append(w.private, t)
 	_ = w.read(ctx, t)
 	w.work.private.add(t)
-	if w.leases != NoLeases && w.rng.IntN(4) == 0 { // a free must end the lease, so that no cached copy serves the freed bytes
+
+	// Sometimes take a lease. The free must end it, so that no cached copy serves the freed bytes.
+	if w.leases != NoLeases && w.rng.IntN(4) == 0 {
 		mode, length := w.randomLease()
 		w.lease(ctx, t, mode, length)
 	}
@@ -158,8 +176,10 @@ func (w *worker) readAndFree(ctx context.Context, t *target) {
 	if t.shape == register {
 		return
 	}
-	switch err := w.free(ctx, t.block); {
-	case w.full:
+
+	err := w.free(ctx, t.block)
+	switch {
+	case w.full: // the free was not sent, so leave the block to the final check
 		w.private = append(w.private, t)
 	case err == nil:
 		_ = w.peek(ctx, t)
