@@ -11,9 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// kept is the state of the part of a cell that is in one page. If nothing is pending, the log has one of the values in base; there are
-// several only between a loss and the next read. Otherwise last is the latest absorbed value, and base lists what the log may have
-// instead: its earlier value, and the values absorbed since.
+// pageState is the state of the part of a cell that is in one page. If nothing is pending, the log has one of the values in base;
+// there are several only between a loss and the next read. Otherwise last is the latest absorbed value, and base lists what the log
+// may have instead: its earlier value, and the values absorbed since.
 //
 //	absorb v:  add last to base, last = v    sync, or access elsewhere:  base = last
 //	loss:      add last to base              write v through the log:    base = v
@@ -21,14 +21,14 @@ import (
 // A loss can leave any of these values, because it is unknown which were flushed. Once one is observed, the others are gone
 // permanently. Their order is not tracked: a write with an unknown outcome can fall between any two, so the number of states would
 // explode.
-type kept struct {
+type pageState struct {
 	base    []uint64 // sorted
 	last    uint64
 	pending bool
 }
 
 // visible returns the values that a read can return.
-func (k kept) visible() []uint64 {
+func (k pageState) visible() []uint64 {
 	if k.pending {
 		return []uint64{k.last}
 	}
@@ -36,49 +36,57 @@ func (k kept) visible() []uint64 {
 }
 
 // sees reports whether a read can return v, and returns the state after that read.
-func (k kept) sees(v uint64) (kept, bool) {
+func (k pageState) sees(v uint64) (pageState, bool) {
 	if k.pending {
 		return k, k.last == v
 	}
-	return kept{base: []uint64{v}}, slices.Contains(k.base, v)
+	return pageState{base: []uint64{v}}, slices.Contains(k.base, v)
 }
 
-func (k kept) absorb(v uint64) kept { return kept{k.lose().base, v, true} }
+// absorb returns the state after the holder has cached a write of v.
+func (k pageState) absorb(v uint64) pageState {
+	return pageState{base: k.lose().base, last: v, pending: true}
+}
 
-func (k kept) commit() kept { return kept{base: k.visible()} }
+// commit returns the state after the holder has written back its pending value.
+func (k pageState) commit() pageState { return pageState{base: k.visible()} }
 
-func (k kept) lose() kept {
+// lose returns the state after a loss, when the log may or may not have the pending value.
+func (k pageState) lose() pageState {
 	i, found := slices.BinarySearch(k.base, k.last)
 	if !k.pending || found {
-		return kept{base: k.base}
+		return pageState{base: k.base}
 	}
-	return kept{base: slices.Insert(slices.Clone(k.base), i, k.last)}
+	return pageState{base: slices.Insert(slices.Clone(k.base), i, k.last)}
 }
 
 // backState is the state of a cell whose latest writes may exist only at one holder. A cell that spans two pages has two independent
 // parts; other cells use the first.
 type backState struct {
-	parts  [2]kept
+	parts  [2]pageState
 	holder message.NodeID // the node that has the pending writes
 }
 
 func (s backState) pending() bool { return s.parts[0].pending }
 
 // each applies f to both parts.
-func (s backState) each(f func(kept) kept) backState {
-	return backState{[2]kept{f(s.parts[0]), f(s.parts[1])}, s.holder}
+func (s backState) each(f func(pageState) pageState) backState {
+	return backState{parts: [2]pageState{f(s.parts[0]), f(s.parts[1])}, holder: s.holder}
 }
 
 // logged returns the state in which the log has one of the given values, and nothing is pending.
 func logged(values ...uint64) backState {
-	return backState{parts: [2]kept{{base: values}, {base: values}}}
+	return backState{parts: [2]pageState{{base: values}, {base: values}}}
 }
 
 // backModel specifies a cell under write-back (HISTORY13). Without losses it is equivalent to cellModel.
 func backModel() porcupine.Model {
 	m := newModel(logged(0), backStep, backState.String)
 	m.Equal = func(a, b any) bool { return a.(backState).key() == b.(backState).key() }
-	m.Hash = func(state any) uint64 { return uint64(crc32.ChecksumIEEE([]byte(state.(backState).key()))) }
+	m.Hash = func(state any) uint64 {
+		key := state.(backState).key()
+		return uint64(crc32.ChecksumIEEE([]byte(key)))
+	}
 	return m
 }
 
@@ -106,43 +114,49 @@ func (s backState) String() string {
 	return words
 }
 
+// backStep is the step function of backModel. It returns the state after a call, and whether the call's result is possible.
 func backStep(s backState, o Op) (next backState, ok bool) {
 	if o.Code != message.Done {
 		return s, false
 	}
+
+	holderHasPending := s.pending() && s.holder == o.Holder
 	switch o.Do {
 	case Loss:
-		if s.pending() && s.holder == o.Holder {
-			return s.each(kept.lose), true
+		if holderHasPending {
+			return s.each(pageState.lose), true
 		}
 		return s, true
 	case Sync:
-		if s.pending() && s.holder == o.Holder {
-			return s.each(kept.commit), true
+		if holderHasPending {
+			return s.each(pageState.commit), true
 		}
 		return s, true
 	case Hold: // a lease is granted only after the previous holder, even the same node, has flushed
-		return s.each(kept.commit), true
+		return s.each(pageState.commit), true
 	}
+
 	// The holder flushes before another node accesses the cell.
-	foreign := !s.pending() || s.holder != o.Holder
-	if foreign && !(o.Unknown && o.Do == Swap) {
-		s = s.each(kept.commit)
+	unansweredSwap := o.Unknown && o.Do == Swap
+	if !holderHasPending && !unansweredSwap {
+		s = s.each(pageState.commit)
 	}
+
 	switch o.Do {
 	case Read:
 		return s.read(o)
 	case Write:
 		// Treating an unanswered write as absorbed also covers the case that it reached the log.
-		if o.Absorbed || o.Unknown && o.Back {
+		if o.Absorbed || (o.Unknown && o.Back) {
 			s.holder = o.Holder
-			return s.each(func(k kept) kept { return k.absorb(o.Arg) }), true
+			return s.each(func(k pageState) pageState { return k.absorb(o.Arg) }), true
 		}
 		return logged(o.Arg), true
 	}
-	return s.count(o)
+	return s.readModifyWrite(o)
 }
 
+// read applies a Read, which may have seen a different value in each page.
 func (s backState) read(o Op) (next backState, ok bool) {
 	tail := o.Got
 	if o.Torn != "" {
@@ -151,13 +165,14 @@ func (s backState) read(o Op) (next backState, ok bool) {
 		}
 		tail = o.Tail
 	}
-	first, ok := s.parts[0].sees(o.Got)
-	second, both := s.parts[1].sees(tail)
-	return backState{[2]kept{first, second}, s.holder}, ok && both
+
+	first, firstOK := s.parts[0].sees(o.Got)
+	second, secondOK := s.parts[1].sees(tail)
+	return backState{parts: [2]pageState{first, second}, holder: s.holder}, firstOK && secondOK
 }
 
-// count applies a Swap or an Add. These go through the log after all absorbed writes, and never span pages.
-func (s backState) count(o Op) (next backState, ok bool) {
+// readModifyWrite applies a Swap or an Add. These go through the log after all absorbed writes, and never span pages.
+func (s backState) readModifyWrite(o Op) (next backState, ok bool) {
 	now := s.parts[0].visible()
 	switch {
 	case o.Do == Add && o.Unknown:

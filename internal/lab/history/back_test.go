@@ -168,8 +168,8 @@ func TestWhatIsALoss(t *testing.T) {
 func TestAbsorbedAreCounted(t *testing.T) {
 	const a, b, c = 1 << 40, 2 << 40, 3 << 40
 	all := &Absorbed{Lost: map[message.NodeID]int{}}
-	all.tell([]Op{absorbed(1, a, 1, 2), note(1, Sync, 3, 4), absorbed(1, b, 5, 6), absorbed(1, c, 7, 8), note(1, Loss, 9, 12), by(2, r(aCell, a, 13, 14))})
-	all.tell([]Op{absorbed(2, a, 1, 2)})
+	all.countKey([]Op{absorbed(1, a, 1, 2), note(1, Sync, 3, 4), absorbed(1, b, 5, 6), absorbed(1, c, 7, 8), note(1, Loss, 9, 12), by(2, r(aCell, a, 13, 14))})
+	all.countKey([]Op{absorbed(2, a, 1, 2)})
 	if got := all.String(); got != "write-back: 4 writes cached, 1 confirmed as written back, 2 lost (node 1: 2)" {
 		t.Error(got)
 	}

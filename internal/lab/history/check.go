@@ -48,7 +48,7 @@ type Finding struct {
 	Check string `json:"check"`
 	Key   string `json:"key,omitempty"`
 	Text  string `json:"text"`
-	Ops   []Op   `json:"-"` // the shortest counter-example that was found, where calls show it
+	Ops   []Op   `json:"-"` // the shortest counterexample that was found, if calls show the violation
 	At    int64  `json:"-"` // from CheckObject: the stamp until which the history could be explained
 	space Space
 
@@ -69,17 +69,19 @@ type Evidence struct {
 	After      []message.Allocation // when the clients had stopped, before the final frees
 	End        []message.Allocation // after the final frees
 	AfterStamp int64                // the stamp at which After was read; 0 means after all calls
-	UsedBefore uint64
-	// BlocksBefore and TablesBefore divide UsedBefore, without the gaps between values.
+
+	UsedBefore uint64 // bytes that the companies used when the run began
+	// BlocksBefore and TablesBefore are the parts of UsedBefore in allocations and in tables, without the gaps between values.
 	BlocksBefore, TablesBefore uint64
-	UsedEnd                    uint64
-	Tables                     bool   // the tables above were read
-	Shared                     bool   // the user's program used the heap too, so unknown allocations are not errors
-	Losses                     Losses // of absorbed writes
+	UsedEnd                    uint64 // bytes that they used after the final frees
+
+	Tables bool   // the tables above were read
+	Shared bool   // the user's program used the heap too, so unknown allocations are not errors
+	Losses Losses // of absorbed writes
 }
 
 const (
-	maxFindings = 20 // listed; more are counted
+	maxFindings = 20 // findings that are listed; further ones are only counted
 	maxShrunk   = 3  // findings whose counterexamples are shrunk, smallest history first
 	shrinkTime  = 500 * time.Millisecond
 )
@@ -88,32 +90,43 @@ const (
 func Check(e Evidence, limit time.Duration) []Finding {
 	deadline := time.Now().Add(limit)
 	keys, parts := split(e.Ops)
-	e.lose(keys, parts)
-	found := slices.Concat(whole(&e), tables(&e), tags(e.Ops), tokens(e.Grants))
+	e.addLosses(keys, parts)
+	found := slices.Concat(checkWholeRun(&e), checkTables(&e), tags(e.Ops), tokens(e.Grants))
+
+	// Check each key twice. The search decides, and the simple checks give the clearer description.
 	var illegal []Finding
 	for _, k := range keys {
 		ops := parts[k]
-		plain := plainly(k, ops)
+		simple := findSimpleViolation(k, ops)
 		verdict, shown, why := judge(k.Space, ops, deadline)
 		switch {
 		case verdict == porcupine.Illegal:
-			f := Finding{Check: NotLinear, Key: k.String(), space: k.Space, Text: fmt.Sprintf("these %d calls are not linearizable: no order explains their results", len(ops))}
-			if plain != nil {
-				f.Check, f.Text = plain.Check, plain.Text
+			f := Finding{
+				Check: NotLinear,
+				Key:   k.String(),
+				space: k.Space,
+				Text:  fmt.Sprintf("these %d calls are not linearizable: no order explains their results", len(ops)),
+			}
+			if simple != nil {
+				f.Check = simple.Check
+				f.Text = simple.Text
 			}
 			f.Ops = shown
 			illegal = append(illegal, f)
-		case plain != nil: // the search gave up, or one of the two checkers has a bug
-			found = append(found, *plain)
+		case simple != nil: // the search gave up, or one of the two checkers has a bug
+			found = append(found, *simple)
 		case verdict == porcupine.Unknown:
 			found = append(found, undecided(k, ops, why))
 		}
 	}
-	slices.SortStableFunc(illegal, func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) })
+
+	// Shrink the shortest counterexamples, and list them first.
+	byLength := func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) }
+	slices.SortStableFunc(illegal, byLength)
 	for i := range illegal[:min(len(illegal), maxShrunk)] {
 		illegal[i].Ops = Shrink(illegal[i].space, illegal[i].Ops, deadline.Add(limit/2))
 	}
-	slices.SortStableFunc(illegal, func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) })
+	slices.SortStableFunc(illegal, byLength)
 	return AtMost(slices.Concat(illegal, found))
 }
 
@@ -124,17 +137,21 @@ func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult
 	if s == Table {
 		parts = pieces(ops)
 	}
+
 	verdict = porcupine.Ok
 	for _, part := range parts {
 		left := time.Until(deadline)
 		if left <= 0 {
 			return porcupine.Unknown, ops, ""
 		}
-		switch now, reason := judgeOne(s, part, max(left/2, time.Millisecond)); now {
+
+		partVerdict, reason := judgeOne(s, part, max(left/2, time.Millisecond))
+		switch partVerdict {
 		case porcupine.Illegal:
 			return porcupine.Illegal, part, ""
 		case porcupine.Unknown:
-			verdict, why = porcupine.Unknown, reason
+			verdict = porcupine.Unknown
+			why = reason
 		}
 	}
 	return verdict, ops, why
@@ -143,7 +160,8 @@ func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult
 // judgeOne checks one history with the search that suits it.
 func judgeOne(s Space, ops []Op, limit time.Duration) (verdict porcupine.CheckResult, why string) {
 	if s == Cells && slices.ContainsFunc(ops, func(o Op) bool { return o.Back }) {
-		return (&orderSearch{deadline: time.Now().Add(limit)}).checkLosses(ops)
+		search := &orderSearch{deadline: time.Now().Add(limit)}
+		return search.checkLosses(ops)
 	}
 	if s != Table && unknowns(ops) > 3 { // with fewer, resolving costs more than it saves
 		ops = resolve(ops)
@@ -157,9 +175,14 @@ func undecided(k Key, ops []Op, why string) Finding {
 	if why != "" {
 		text = "could not be checked: " + why + "; use fewer clients"
 	}
-	return Finding{Check: Undecided, Key: k.String(), Text: fmt.Sprintf("%d calls (%d with unknown outcome) %s", len(ops), unknowns(ops), text)}
+	return Finding{
+		Check: Undecided,
+		Key:   k.String(),
+		Text:  fmt.Sprintf("%d calls (%d with unknown outcome) %s", len(ops), unknowns(ops), text),
+	}
 }
 
+// unknowns counts the calls whose outcome is unknown.
 func unknowns(ops []Op) (n int) {
 	for _, o := range ops {
 		if o.Unknown {
@@ -186,10 +209,17 @@ func AtMost(all []Finding) []Finding {
 func Picture(w io.Writer, f Finding, faults []Fault) error {
 	model := modelOf(f.space, f.Ops)
 	_, info := porcupine.CheckOperationsVerbose(model, operations(f.Ops), shrinkTime)
+
 	var notes []porcupine.Annotation
 	for _, d := range faults {
-		notes = append(notes, porcupine.Annotation{Tag: "faults", Start: d.At.Nanoseconds(), End: d.Until.Nanoseconds(),
-			Description: d.Text, Details: d.Details, BackgroundColor: "#f4d7a4"})
+		notes = append(notes, porcupine.Annotation{
+			Tag:             "faults",
+			Start:           d.At.Nanoseconds(),
+			End:             d.Until.Nanoseconds(),
+			Description:     d.Text,
+			Details:         d.Details,
+			BackgroundColor: "#f4d7a4",
+		})
 	}
 	info.AddAnnotations(notes)
 	return porcupine.Visualize(model, info, w)

@@ -139,7 +139,7 @@ func TestTables(t *testing.T) {
 		{"bytes left at the end", Leak, Evidence{UsedBefore: 5, UsedEnd: 21}},
 	} {
 		c.e.Before, c.e.Tables = other, true
-		found := tables(&c.e)
+		found := checkTables(&c.e)
 		if c.check == "" && len(found) > 0 || c.check != "" && (len(found) == 0 || found[0].Check != c.check) {
 			t.Errorf("%s: found %v, want %q", c.name, found, c.check)
 		}
@@ -311,7 +311,7 @@ func TestPlainChecksAgree(t *testing.T) {
 		victim := rapid.SampledFrom(reads).Draw(t, "victim")
 		i := slices.Index(ops, victim)
 		ops[i].Got = rapid.SampledFrom(reads).Draw(t, "value").Got + rapid.SampledFrom([]uint64{0, 0, 0, 1}).Draw(t, "more")
-		plain := plainly(aCell, ops)
+		plain := findSimpleViolation(aCell, ops)
 		if legal(ops) {
 			if plain != nil {
 				t.Fatalf("%s in a legal history:\n%s", plain, lines(ops))

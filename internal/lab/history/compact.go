@@ -9,8 +9,9 @@ import (
 // longestDelay is how long after its call Compact lets an unanswered change take effect.
 const longestDelay = int64(5 * time.Minute)
 
-// Compact divides an object's history into a beginning that can be checked now, and a short history that later calls can be checked
-// with. ops has all calls that began before a time. Compact does not search, and its results share no memory.
+// Compact divides an object's history into a beginning that can be checked now (settled), and a short history that later calls can
+// be checked with (kept). ops must have all calls that began before the given time. Compact does not search, and its results share
+// no memory.
 //
 // It divides the history at calls that overlap no other and determine the content. Of the pieces, it keeps the last one, and those
 // that take or restore a snapshot.
@@ -19,31 +20,49 @@ func Compact(ops []Op, before int64) (settled, kept []Op) {
 	ended := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Return == Forever })
 	slices.SortStableFunc(ended, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
 	expiring := anyExpires(ops)
-	var start int
-	var busy, cut int64
+
+	var start int  // the index at which the current piece begins
+	var busy int64 // the latest return so far
+	var cut int64  // the return of the call at which the history was last divided
 	for i, o := range ended {
-		alone := busy < o.Call && o.Return < before && (i+1 == len(ended) || o.Return < ended[i+1].Call)
+		afterPrevious := busy < o.Call
+		beforeNext := o.Return < before && (i+1 == len(ended) || o.Return < ended[i+1].Call)
 		busy = max(busy, o.Return)
-		if write, ok := asWrite(o, expiring); ok && alone {
+
+		write, determinesContent := asWrite(o, expiring)
+		if determinesContent && afterPrevious && beforeNext {
 			if slices.ContainsFunc(ended[start:i], func(o Op) bool { return o.Do == Save || o.Do == Restore }) {
 				kept = append(kept, ended[start:i]...)
 			}
-			ended[i], start, cut = write, i, o.Return
+			ended[i] = write
+			start = i
+			cut = o.Return
 		}
 	}
+
+	// Drop the unanswered calls that can take effect neither after the cut nor during a call that is kept.
 	unanswered = slices.DeleteFunc(unanswered, func(o Op) bool {
 		last := o.Call + longestDelay
-		return last < cut && !slices.ContainsFunc(kept, func(k Op) bool { return o.Call < k.Return && k.Call < last })
+		overlaps := func(k Op) bool { return o.Call < k.Return && k.Call < last }
+		return last < cut && !slices.ContainsFunc(kept, overlaps)
 	})
 	return until(ops, cut), slices.Concat(kept, ended[start:], unanswered)
 }
 
 // asWrite returns a write that leaves the same content as a call, if the call alone determines that.
 func asWrite(o Op, expiring bool) (write Op, ok bool) {
-	write = Op{Do: Write, Arg: o.Arg, Expires: o.Expires, Call: o.Call, Return: o.Return, Via: "stands for earlier calls"}
+	write = Op{
+		Do:      Write,
+		Arg:     o.Arg,
+		Expires: o.Expires,
+		Call:    o.Call,
+		Return:  o.Return,
+		Via:     "stands for earlier calls",
+	}
 	if o.Do == Read {
 		write.Arg = o.Got
-		return write, (!expiring || o.Got == 0) && !o.Blind && o.Torn == ""
+		expiryKnown := !expiring || o.Got == 0 // a read does not show when its value expires
+		return write, expiryKnown && !o.Blind && o.Torn == ""
 	}
 	return write, !o.Unknown && (o.Do == Write || o.Swapped)
 }

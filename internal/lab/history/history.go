@@ -50,8 +50,8 @@ const (
 	Hold // the client's node was granted a lease
 	Loss // a node may have lost absorbed writes; added by Losses, not called by a client
 
-	Save    // snapshot number Old was taken. It holds Got unless Blind, and anything if Unknown
-	Restore // snapshot number Arg was restored. At the same instant, it takes an undo snapshot as Save does
+	Save    // snapshot number Old was taken. It holds Got, unless the call is Blind; if Unknown, it may hold anything
+	Restore // snapshot number Arg was restored. At the same instant, an undo snapshot is taken as by Save
 	Discard // an operation, such as recover, that may lose acknowledged changes
 
 	Update // a write that needs an existing value, and keeps its expiry
@@ -74,14 +74,20 @@ type Op struct {
 	Return int64        // Forever if it is unknown
 	Mapped bool         // the cell is in shared memory
 
-	Via      string   // how the call was made; shown in its line if not empty
-	Expires  [2]int64 // the earliest and latest stamp at which the written value expires; zero for never. An Add sets it only in an empty cell
-	Blind    bool     // the reply does not say what the cell held
-	Optional bool     // it took effect before Return, or never
-	Reissues bool     // a Restore replaces a value other than 0 by one that the cluster chooses
-	Raced    bool     // marks a refused call, and an optional one with the same Call that can take effect only after it
-	Before   int64    // if not 0, it can take effect only before the Restore that has this Call
+	Via string // how the call was made; shown in its line if not empty
 
+	// The next fields are for CheckObject.
+
+	// Expires has the earliest and latest stamp at which the written value expires; zero for never. An Add sets the expiry only in
+	// an empty cell.
+	Expires  [2]int64
+	Blind    bool  // the reply does not say what the cell held
+	Optional bool  // it took effect before Return, or never
+	Reissues bool  // a Restore replaces a value other than 0 by one that the cluster chooses
+	Raced    bool  // marks a refused call, and an optional one with the same Call that can take effect only after it
+	Before   int64 // if not 0, it can take effect only before the Restore that has this Call
+
+	// The result.
 	Unknown bool         // it may have taken effect, or may do so later
 	Code    message.Code // Done, or a refusal that is itself an answer, such as already_free
 	Got     uint64       // the value found; 0 if nothing was ever written
@@ -91,6 +97,7 @@ type Op struct {
 	Split   bool        // torn at a page boundary, with one value in each page
 	Tail    uint64      // if Split, the value in the second page
 
+	// Write-back.
 	Back     bool           // write-back is enabled, and the call was made through Holder
 	Holder   message.NodeID // the node whose leases the call may have used, or that suffered the Loss
 	Absorbed bool           // a write that was acknowledged from the holder's cache
@@ -99,7 +106,29 @@ type Op struct {
 
 // Changes reports whether the call can modify the heap.
 func (o Op) Changes() bool {
-	return o.Do == Write || o.Do == Swap || o.Do == Add || o.Do == Malloc || o.Do == Free || o.Do == Update || o.Do == Renew
+	switch o.Do {
+	case Write, Swap, Add, Malloc, Free, Update, Renew:
+		return true
+	}
+	return false
+}
+
+// mayStoreArg reports whether the call stored Arg, or may have: it is a write, or a swap that is not known to have failed.
+func (o Op) mayStoreArg() bool {
+	return o.Do == Write || (o.Do == Swap && (o.Swapped || o.Unknown))
+}
+
+// failedSwap reports whether the call is a swap that certainly changed nothing.
+func (o Op) failedSwap() bool { return o.Do == Swap && !o.Unknown && !o.Swapped }
+
+// forgetResult turns the call into one that was never answered.
+func (o *Op) forgetResult() {
+	o.Unknown = true
+	o.Return = Forever
+	o.Got = 0
+	o.Swapped = false
+	o.Torn = ""
+	o.Absorbed = false
 }
 
 // group names the unit of availability that the call needs: a company, the registers, shared memory or the allocator.
@@ -194,20 +223,25 @@ func seconds(stamp int64) string {
 	return fmt.Sprintf("%.6f", time.Duration(stamp).Seconds())
 }
 
-// valueSpare is the number of low bits that a written value leaves clear for additions.
-const valueSpare = 8
+// A written value has the client's number plus 1 in its high bits, then the number of the write, and then the spare bits.
+const (
+	valueSpare  = 8  // the number of low bits that a written value leaves clear for additions
+	clientShift = 40 // the position of the client's number
+)
 
 // MakeValue returns the value for a client's numbered write (HISTORY4).
 func MakeValue(client int, number uint32) uint64 {
-	return uint64(client+1)<<40 | uint64(number)<<valueSpare
+	return uint64(client+1)<<clientShift | uint64(number)<<valueSpare
 }
 
 // FormatValue formats a value: c3.17 is write 17 of client 3. Small values, such as counters, are shown as numbers.
 func FormatValue(v uint64) string {
-	if v>>40 == 0 {
+	if v>>clientShift == 0 {
 		return fmt.Sprint(v)
 	}
-	s := fmt.Sprintf("c%d.%d", v>>40-1, uint32(v>>valueSpare))
+
+	client := (v >> clientShift) - 1
+	s := fmt.Sprintf("c%d.%d", client, uint32(v>>valueSpare))
 	if sum := v & (1<<valueSpare - 1); sum > 0 {
 		s += fmt.Sprintf("+%d", sum)
 	}

@@ -13,7 +13,7 @@ import (
 //
 // CheckLedger searches, so it suits histories of some dozens of transactions.
 
-// MaxAccounts is the number of accounts that Check supports.
+// MaxAccounts is the number of accounts that CheckLedger supports.
 const MaxAccounts = 10
 
 // Balances has an amount for each account. Amounts wrap around, so adding -n withdraws n.
@@ -21,9 +21,10 @@ type Balances [MaxAccounts]uint64
 
 // LedgerTxn is what one transaction read and changed.
 type LedgerTxn struct {
-	Read         [MaxAccounts]bool
-	Saw, Add     Balances
-	Call, Return int64 // Return is history.Forever if the outcome is unknown
+	Read         [MaxAccounts]bool // the accounts that it read
+	Saw          Balances          // what it found in them
+	Add          Balances          // what it added to each account
+	Call, Return int64             // Return is history.Forever if the outcome is unknown
 }
 
 // CheckLedger returns the verdict on BANK1, strict serializability, for accounts that each began with the given deposit.
@@ -32,21 +33,29 @@ func CheckLedger(txns []LedgerTxn, deposit uint64, limit time.Duration) porcupin
 	for i := range first {
 		first[i] = deposit
 	}
+
 	ops := make([]porcupine.Operation, len(txns))
 	for i := range txns {
 		ops[i] = porcupine.Operation{ClientId: i, Input: &txns[i], Call: txns[i].Call, Return: txns[i].Return}
 	}
-	return porcupine.CheckOperationsTimeout(porcupine.Model{Init: func() any { return first }, Step: stepLedger}, ops, limit)
+
+	model := porcupine.Model{
+		Init: func() any { return first },
+		Step: stepLedger,
+	}
+	return porcupine.CheckOperationsTimeout(model, ops, limit)
 }
 
 // stepLedger commits a transaction if its reads match the state. Otherwise only an unanswered one is legal, because it may have aborted.
 func stepLedger(state, input, _ any) (bool, any) {
-	s, t := state.(Balances), input.(*LedgerTxn)
+	s := state.(Balances)
+	t := input.(*LedgerTxn)
 	for i, read := range t.Read {
 		if read && s[i] != t.Saw[i] {
 			return t.Return == Forever, state
 		}
 	}
+
 	for i := range s {
 		s[i] += t.Add[i]
 	}

@@ -26,7 +26,9 @@ func Linearizable(ops []Op, limit time.Duration) error {
 	keys, parts := split(ops)
 	for _, k := range keys {
 		sortByCall(parts[k])
-		switch verdict, _ := judgeOne(k.Space, parts[k], max(time.Until(deadline), time.Millisecond)); verdict {
+		timeLeft := max(time.Until(deadline), time.Millisecond)
+		verdict, _ := judgeOne(k.Space, parts[k], timeLeft)
+		switch verdict {
 		case porcupine.Unknown:
 			return fmt.Errorf("the %d calls to %s could not be checked within %v; use fewer clients", len(parts[k]), k, limit)
 		case porcupine.Illegal:
@@ -39,7 +41,13 @@ func Linearizable(ops []Op, limit time.Duration) error {
 
 // ParseGot sets the result of a read from a value that was stored in decimal. An empty text means that nothing was written.
 func (o *Op) ParseGot(text string) {
-	if o.Got, _ = strconv.ParseUint(text, 10, 64); text != "" && (o.Got == 0 || text != strconv.FormatUint(o.Got, 10)) {
+	o.Got, _ = strconv.ParseUint(text, 10, 64)
+	if text == "" {
+		return
+	}
+
+	// Clients write only positive numbers, in their shortest form.
+	if o.Got == 0 || text != strconv.FormatUint(o.Got, 10) {
 		o.Torn = message.Quote(text)
 	}
 }

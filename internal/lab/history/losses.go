@@ -42,8 +42,8 @@ type Fault struct {
 // slowestFlush is how long after a lease has expired its holder may keep trying to flush before it reports a loss.
 const slowestFlush = 35 * time.Second
 
-// lose adds the Loss operations to the histories of cells.
-func (e *Evidence) lose(keys []Key, parts map[Key][]Op) {
+// addLosses adds the Loss operations to the histories of cells.
+func (e *Evidence) addLosses(keys []Key, parts map[Key][]Op) {
 	for _, k := range keys {
 		if k.Space != Cells {
 			continue
@@ -57,75 +57,110 @@ func (e *Evidence) lose(keys []Key, parts map[Key][]Op) {
 
 // of returns the Loss operations for one key, whose calls must be sorted by Call.
 func (l *Losses) of(k Key, ops []Op) (out []Op) {
-	add := func(w Window, o Op, from, to int64) {
+	cached := func(o Op) bool { return o.Back && o.mayBeAbsorbed() }
+	if !slices.ContainsFunc(ops, cached) {
+		return nil
+	}
+
+	// newLoss returns a Loss of the window's node, for the cell of the given write.
+	newLoss := func(w Window, write Op, from, to int64) Op {
+		return Op{
+			Key:    k,
+			Do:     Loss,
+			Addr:   write.Addr,
+			Size:   write.Size,
+			Client: lossClient,
+			Back:   true,
+			Holder: w.Node,
+			Call:   from,
+			Return: to,
+		}
+	}
+
+	// addPossible adds a Loss that need not happen. Several windows can have the same cause, and then they extend one Loss.
+	addPossible := func(w Window, write Op, from, to int64) {
 		from = min(from, to-1)
-		i := slices.IndexFunc(out, func(x Op) bool { return !x.Sure && x.Holder == w.Node && x.Call == from }) // several windows can have the same cause
+		i := slices.IndexFunc(out, func(x Op) bool { return !x.Sure && x.Holder == w.Node && x.Call == from })
 		if i < 0 {
-			out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.Node, Call: from, Return: to})
+			out = append(out, newLoss(w, write, from, to))
 			return
 		}
 		out[i].Return = max(out[i].Return, to)
 	}
-	if !slices.ContainsFunc(ops, func(o Op) bool { return o.Back && o.Do == Write && (o.Absorbed || o.Unknown) }) {
-		return nil
-	}
-	here := l.leasesOf(k, ops)
+
+	leases := l.leasesOf(k, ops)
 	for _, w := range l.Windows {
-		for _, r := range l.reasons(here, w, ops) {
+		for _, r := range l.reasons(leases, w, ops) {
 			for at := r.from; ; {
-				open := unsettled(ops, w, at)
+				open := unflushed(ops, w, at)
 				if len(open) == 0 {
 					break
 				}
+
 				from := max(at, open[0].Call)
-				to, lost := decided(ops, open, w, from)
+				to, lost := lossEnd(ops, open, w, from)
 				if lost {
-					add(w, open[0], from, to)
+					addPossible(w, open[0], from, to)
 				}
 				if to == w.To || !r.death {
 					break // an expired lease loses once, but a process may have died at any time in its window
 				}
 				at = to + 1
 			}
-			if open := unsettled(ops, w, r.from); r.death && w.Sure && len(open) > 0 {
-				o := open[0]
-				out = append(out, Op{Key: k, Do: Loss, Addr: o.Addr, Size: o.Size, Client: lossClient, Back: true, Holder: w.Node, Call: w.From, Return: w.To, Sure: true})
+
+			// If the process certainly ended, a loss must happen within the window (HISTORY11).
+			open := unflushed(ops, w, r.from)
+			if r.death && w.Sure && len(open) > 0 {
+				loss := newLoss(w, open[0], w.From, w.To)
+				loss.Sure = true
+				out = append(out, loss)
 			}
 		}
 	}
 	return out
 }
 
+// mayBeAbsorbed reports whether the call is a write that was absorbed or not answered.
+func (o Op) mayBeAbsorbed() bool {
+	return o.Do == Write && (o.Absorbed || o.Unknown)
+}
+
 // lossClient is the client number of Loss operations.
 const lossClient = 1 << 30
 
-// unsettled returns the writes that the window's node may have absorbed and not flushed at a given time: those since the last call that
-// proves a flush.
-func unsettled(ops []Op, w Window, at int64) (open []Op) {
-	level := int64(-1)
+// unflushed returns the writes that the window's node may have absorbed and not flushed at a given time: those since the last call
+// that proves a flush.
+func unflushed(ops []Op, w Window, at int64) (open []Op) {
+	lastFlush := int64(-1)
 	for _, o := range ops {
-		if o.Return < at && o.levels(w.Node) {
-			level = max(level, o.Call)
+		if o.Return < at && o.provesFlush(w.Node) {
+			lastFlush = max(lastFlush, o.Call)
 		}
 	}
+
 	for _, o := range ops {
-		if o.Holder == w.Node && o.Do == Write && (o.Absorbed || o.Unknown) && o.Call < w.To && o.Return >= level {
+		inPeriod := o.Call < w.To && o.Return >= lastFlush
+		if o.Holder == w.Node && o.mayBeAbsorbed() && inPeriod {
 			open = append(open, o)
 		}
 	}
 	return open
 }
 
-// decided returns the latest time of a loss that began at from: the return of the next call that proves a flush. There was no loss if
+// lossEnd returns the latest time of a loss that began at from: the return of the next call that proves a flush. There was no loss if
 // that call saw the last absorbed value, or was a successful sync before the window.
-func decided(ops, open []Op, w Window, from int64) (at int64, lost bool) {
-	at, lost = w.To, true
+func lossEnd(ops, open []Op, w Window, from int64) (at int64, lost bool) {
+	at = w.To
+	lost = true
 	for _, o := range ops {
-		if o.Call <= from || o.Call <= open[0].Return || o.Return >= at || !o.levels(w.Node) {
+		afterStart := o.Call > from && o.Call > open[0].Return
+		if !afterStart || o.Return >= at || !o.provesFlush(w.Node) {
 			continue
 		}
+
 		at = o.Return
-		lost = !o.sees(open) && !(o.Do == Sync && o.Return < w.From)
+		syncedBeforeWindow := o.Do == Sync && o.Return < w.From
+		lost = !o.sees(open) && !syncedBeforeWindow
 	}
 	return at, lost
 }
@@ -136,30 +171,47 @@ func (o Op) sees(open []Op) bool {
 		return false
 	}
 	i := slices.IndexFunc(open, func(x Op) bool { return x.Arg == o.Got })
-	return i >= 0 && !slices.ContainsFunc(open, func(y Op) bool { return y.Arg != o.Got && y.Return > open[i].Call && y.Call < o.Return })
+	if i < 0 {
+		return false
+	}
+
+	// The write is the last one only if no other can have taken effect between it and the read.
+	mayFollow := func(y Op) bool {
+		return y.Arg != o.Got && y.Return > open[i].Call && y.Call < o.Return
+	}
+	return !slices.ContainsFunc(open, mayFollow)
 }
 
 // reason is a cause of the loss in a window, and the time from which it applies.
 type reason struct {
 	from  int64
-	death bool
+	death bool // the process ended; otherwise a lease expired
 }
 
 // reasons returns the possible causes of a key's loss in a window.
-func (l *Losses) reasons(here []Grant, w Window, ops []Op) (out []reason) {
+func (l *Losses) reasons(leases []Grant, w Window, ops []Op) (out []reason) {
 	if w.Died {
-		if !slices.ContainsFunc(l.Faults, func(d Fault) bool {
+		stoppedNode := func(d Fault) bool {
 			return d.Stops(w.Node) && int64(d.At) <= w.To && int64(d.Until) >= w.From
-		}) {
+		}
+		if !slices.ContainsFunc(l.Faults, stoppedNode) {
 			return nil
 		}
-		out = append(out, reason{w.From, true})
+		out = append(out, reason{from: w.From, death: true})
 	}
-	for _, g := range here {
-		over := g.over()
-		if g.Lease.Holder == w.Node && over <= w.To && over >= w.From-int64(slowestFlush) &&
-			slices.ContainsFunc(ops, func(o Op) bool { return o.Holder == w.Node && o.Do == Write && g.Call <= o.Return && o.Call <= over }) {
-			out = append(out, reason{over, false})
+
+	for _, g := range leases {
+		expiry := g.earliestExpiry()
+		nearWindow := expiry <= w.To && expiry >= w.From-int64(slowestFlush)
+		if g.Lease.Holder != w.Node || !nearWindow {
+			continue
+		}
+
+		writtenUnderLease := func(o Op) bool {
+			return o.Holder == w.Node && o.Do == Write && g.Call <= o.Return && o.Call <= expiry
+		}
+		if slices.ContainsFunc(ops, writtenUnderLease) {
+			out = append(out, reason{from: expiry})
 		}
 	}
 	return out
@@ -174,9 +226,10 @@ func (l *Losses) leasesOf(k Key, ops []Op) (out []Grant) {
 			here = append(here, g)
 		}
 	}
+
 	replaced := func(g Grant) bool {
 		return slices.ContainsFunc(here, func(n Grant) bool {
-			return n.Lease.Holder == g.Lease.Holder && n.Lease.Token > g.Lease.Token && n.Return <= g.over()
+			return n.Lease.Holder == g.Lease.Holder && n.Lease.Token > g.Lease.Token && n.Return <= g.earliestExpiry()
 		})
 	}
 	for _, g := range here {
@@ -187,23 +240,35 @@ func (l *Losses) leasesOf(k Key, ops []Op) (out []Grant) {
 	return out
 }
 
-// over returns the earliest time at which the leader may have expired a lease. Even one with a fast clock waits for the full length.
-func (g Grant) over() int64 { return g.Call + int64(g.Lease.LengthMS)*int64(time.Millisecond) }
+// earliestExpiry returns the earliest time at which the leader may have expired a lease. Even a leader with a fast clock waits for
+// the full length.
+func (g Grant) earliestExpiry() int64 {
+	return g.Call + int64(g.Lease.LengthMS)*int64(time.Millisecond)
+}
 
-// levels reports whether the call's reply proves that node n had no unflushed write to the key: either n flushed, as it also does
-// before it requests a lease, or the call went through another node.
-func (o Op) levels(n message.NodeID) bool {
+// provesFlush reports whether the call's reply proves that node n had no unflushed write to the key: either n flushed, as it also
+// does before it requests a lease, or the call went through another node.
+func (o Op) provesFlush(n message.NodeID) bool {
 	switch {
 	case o.Unknown || o.Do == Loss || o.Do == Peek:
 		return false
 	case o.Holder != n:
 		return o.Do != Sync
 	}
-	return o.Do == Sync || o.Do == Hold || o.Do == Swap || o.Do == Add || o.Do == Write && !o.Absorbed
+
+	switch o.Do {
+	case Sync, Hold, Swap, Add:
+		return true
+	case Write:
+		return !o.Absorbed
+	}
+	return false
 }
 
+// covers reports whether the lease was requested for key k, or includes address a.
 func (g Grant) covers(k Key, a message.Addr) bool {
-	return g.Key == k || g.Lease.Address <= a && a < g.Lease.Address+message.Addr(g.Lease.Size)
+	end := g.Lease.Address + message.Addr(g.Lease.Size)
+	return g.Key == k || (g.Lease.Address <= a && a < end)
 }
 
 // Absorbed summarizes the fate of the absorbed writes.
@@ -216,18 +281,18 @@ type Absorbed struct {
 // Absorbed counts the absorbed writes by their fate.
 func (e *Evidence) Absorbed() *Absorbed {
 	keys, parts := split(e.Ops)
-	e.lose(keys, parts)
+	e.addLosses(keys, parts)
 	a := &Absorbed{Lost: map[message.NodeID]int{}}
 	for _, k := range keys {
 		if k.Space == Cells {
-			a.tell(parts[k])
+			a.countKey(parts[k])
 		}
 	}
 	return a
 }
 
-// tell adds the writes of one key, whose calls must be sorted by Call, to the counts.
-func (a *Absorbed) tell(ops []Op) {
+// countKey adds the writes of one key, whose calls must be sorted by Call, to the counts.
+func (a *Absorbed) countKey(ops []Op) {
 	lost := map[int]bool{}
 	for _, l := range ops {
 		if l.Do != Loss {
@@ -240,32 +305,37 @@ func (a *Absorbed) tell(ops []Op) {
 			}
 		}
 	}
+
 	for i, o := range ops {
 		if !o.Absorbed {
 			continue
 		}
 		a.Writes++
-		if !lost[i] && slices.ContainsFunc(ops[i:], func(later Op) bool { return o.Return < later.Call && later.levels(o.Holder) }) {
+		flushedLater := func(later Op) bool { return o.Return < later.Call && later.provesFlush(o.Holder) }
+		if !lost[i] && slices.ContainsFunc(ops[i:], flushedLater) {
 			a.Synced++
 		}
 	}
 }
 
-// missing returns the absorbed writes that are shown to be lost, because a read during the loss, or the first read after it, returned
-// an older value. A read of a later or concurrent write proves nothing.
-func missing(ops []Op, l Op) (lost []int) {
-	for _, look := range ops {
-		if look.Do != Read || look.Code != message.Done || look.Split || look.Call < l.Call {
+// missing returns the indexes of the absorbed writes that are shown to be lost, because a read during the loss, or the first read
+// after it, returned an older value. A read of a later or concurrent write proves nothing.
+func missing(ops []Op, loss Op) (lost []int) {
+	for _, read := range ops {
+		wholeValue := read.Do == Read && read.Code == message.Done && !read.Split
+		if !wholeValue || read.Call < loss.Call {
 			continue
 		}
-		if seen, known := written(ops, look.Got); known {
+
+		if writtenAt, known := written(ops, read.Got); known {
 			for i, o := range ops {
-				if o.Absorbed && o.Holder == l.Holder && o.Call > seen && o.Return < min(look.Call, l.Return) {
+				skipped := o.Call > writtenAt && o.Return < min(read.Call, loss.Return)
+				if o.Absorbed && o.Holder == loss.Holder && skipped {
 					lost = append(lost, i)
 				}
 			}
 		}
-		if look.Call > l.Return {
+		if read.Call > loss.Return {
 			break
 		}
 	}
@@ -277,9 +347,11 @@ func written(ops []Op, v uint64) (at int64, known bool) {
 	if v == 0 {
 		return 0, true
 	}
-	i := slices.IndexFunc(ops, func(o Op) bool { return (o.Do == Write || o.Do == Swap) && o.Arg == v && !o.Unknown })
+	i := slices.IndexFunc(ops, func(o Op) bool {
+		return (o.Do == Write || o.Do == Swap) && o.Arg == v && !o.Unknown
+	})
 	if i < 0 {
-		return 0, false // a sum
+		return 0, false // the value is the result of an addition
 	}
 	return ops[i].Return, true
 }
@@ -291,6 +363,7 @@ func (a *Absorbed) String() string {
 		total += a.Lost[n]
 		words = append(words, fmt.Sprintf("node %s: %d", n, a.Lost[n]))
 	}
+
 	writes := "writes"
 	if a.Writes == 1 {
 		writes = "write"

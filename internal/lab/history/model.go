@@ -27,6 +27,7 @@ func newModel[S any](initial S, step func(S, Op) (S, bool), format func(S) strin
 // cellModel specifies a register or a byte range that is read and written as a whole. Its initial value is 0.
 func cellModel() porcupine.Model { return newModel(0, cellStep, FormatValue) }
 
+// cellStep returns the value after a call, and whether the call's result is possible if the cell held s.
 func cellStep(s uint64, o Op) (next uint64, ok bool) {
 	if o.Code != message.Done {
 		return s, false // a live allocation must not refuse a call
@@ -66,7 +67,8 @@ func (e Extent) String() string { return fmt.Sprintf("%s+%d", e.Addr, e.Size) }
 
 // tableModel specifies a set of allocations that never overlap. States are immutable.
 func tableModel() porcupine.Model {
-	m := newModel(nil, tableStep, func(live []Extent) string { return "{" + Join(live, " ", Extent.String) + "}" })
+	format := func(live []Extent) string { return "{" + Join(live, " ", Extent.String) + "}" }
+	m := newModel(nil, tableStep, format)
 	m.Equal = func(a, b any) bool { return slices.Equal(a.([]Extent), b.([]Extent)) }
 	m.Hash = func(state any) (hash uint64) {
 		for _, e := range state.([]Extent) {
@@ -77,12 +79,21 @@ func tableModel() porcupine.Model {
 	return m
 }
 
+// tableStep returns the live allocations after a call, sorted by address, and whether the call's result is possible.
 func tableStep(live []Extent, o Op) (next []Extent, ok bool) {
-	i, found := slices.BinarySearchFunc(live, o.Addr, func(e Extent, a message.Addr) int { return cmp.Compare(e.Addr, a) })
+	i, found := slices.BinarySearchFunc(live, o.Addr, func(e Extent, a message.Addr) int {
+		return cmp.Compare(e.Addr, a)
+	})
+
 	switch o.Do {
 	case Malloc:
+		if o.Code != message.Done || o.Torn != "" || found {
+			return live, false
+		}
 		e := Extent{o.Addr, o.Size}
-		if o.Code != message.Done || o.Torn != "" || found || i > 0 && live[i-1].end() > e.Addr || i < len(live) && live[i].Addr < e.end() {
+		overlapsPrevious := i > 0 && live[i-1].end() > e.Addr
+		overlapsNext := i < len(live) && live[i].Addr < e.end()
+		if overlapsPrevious || overlapsNext {
 			return live, false
 		}
 		return slices.Insert(slices.Clone(live), i, e), true
@@ -108,6 +119,7 @@ func modelOf(s Space, ops []Op) porcupine.Model {
 	return cellModel()
 }
 
+// lossy reports whether a history has a Loss.
 func lossy(ops []Op) bool { return slices.ContainsFunc(ops, func(o Op) bool { return o.Do == Loss }) }
 
 // operations converts a history for porcupine.
@@ -133,13 +145,15 @@ func split(ops []Op) (keys []Key, parts map[Key][]Op) {
 		}
 		parts[o.Key] = append(parts[o.Key], o)
 	}
+
 	keys = slices.SortedFunc(maps.Keys(parts), func(a, b Key) int {
 		return cmp.Or(cmp.Compare(a.Space, b.Space), cmp.Compare(a.ID, b.ID))
 	})
 	return keys, parts
 }
 
-// tableGroups divides the address space into numbered ranges such that no allocation spans two of them.
+// tableGroups divides the address space into numbered ranges such that no allocation spans two of them. It returns a function that
+// maps an address to the number of its range.
 func tableGroups(ops []Op) func(message.Addr) uint64 {
 	var all []Extent
 	for _, o := range ops {
@@ -148,6 +162,7 @@ func tableGroups(ops []Op) func(message.Addr) uint64 {
 		}
 	}
 	slices.SortFunc(all, func(a, b Extent) int { return cmp.Compare(a.Addr, b.Addr) })
+
 	var begins []message.Addr
 	end := message.Addr(0)
 	for _, e := range all {
@@ -156,6 +171,7 @@ func tableGroups(ops []Op) func(message.Addr) uint64 {
 		}
 		end = max(end, e.end())
 	}
+
 	return func(a message.Addr) uint64 {
 		i, found := slices.BinarySearch(begins, a)
 		if !found {

@@ -34,18 +34,23 @@ type objectState struct {
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
-	// Ruling out every order costs far more than finding one. So the first checks admit optional calls as soon as they get stuck.
+	// Ruling out every order costs far more than finding one. So the first attempts give up on a search that makes no progress, and
+	// admit optional calls at once.
 	for _, patience := range []int{1 << 12, 1 << 18} {
-		if f := (&orderSearch{patience: patience}).check(name, ops); f == nil || f.Check != Undecided {
+		search := &orderSearch{patience: patience}
+		f := search.check(name, ops)
+		if f == nil || f.Check != Undecided {
 			return f
 		}
 	}
 	return new(orderSearch).check(name, ops)
 }
 
+// check makes one attempt of CheckObject.
 func (s *orderSearch) check(name string, ops []Op) *Finding {
 	expiring := anyExpires(ops) // if so, an unknown content may have a deadline
 	s.apply = func(from objectState, o Op) []objectState { return from.apply(o, expiring) }
+
 	// Each optional call multiplies the states of the search, and few have an effect that anyone sees. So the search begins without
 	// them, and admits only those that explain a violation.
 	admitted := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Optional })
@@ -55,49 +60,67 @@ func (s *orderSearch) check(name string, ops []Op) *Finding {
 		if result == porcupine.Ok {
 			return nil
 		}
+
 		var needed []Op
 		needed, optional, result = explain(optional, at, result, func(more []Op) porcupine.CheckResult {
 			result, _ := s.run(slices.Concat(admitted, more), at)
 			return result
 		})
+
 		switch result {
 		case porcupine.Illegal:
 			return violation(name, ops, at)
 		case porcupine.Unknown:
 			f := violation(name, ops, at)
-			f.Check, f.Text = Undecided, "the search was cut short, and so far "+f.Text
+			f.Check = Undecided
+			f.Text = "the search was cut short, and so far " + f.Text
 			return f
 		}
 		admitted = append(admitted, needed...)
 	}
 }
 
-// explain divides optional calls into a few with which the history passes check at a time, and the rest. It tries each call alone,
-// and then ever more of the latest ones. It gets the result without any of them, and returns that of the last check.
-func explain(optional []Op, at int64, without porcupine.CheckResult, check func(more []Op) porcupine.CheckResult) (needed, rest []Op, result porcupine.CheckResult) {
+// explain looks for a few optional calls with which the history passes check until the given time, and returns them and the rest.
+// It tries each call alone, and then growing sets of the latest ones. without is the result of check with no optional call, and
+// result is that of the last check.
+func explain(
+	optional []Op, at int64, without porcupine.CheckResult, check func(more []Op) porcupine.CheckResult,
+) (needed, rest []Op, result porcupine.CheckResult) {
 	slices.SortStableFunc(optional, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
 	end := sort.Search(len(optional), func(i int) bool { return optional[i].Call > at })
+
 	for i := end - 1; i >= 0; i-- {
-		if o := optional[i]; check([]Op{o}) == porcupine.Ok {
+		o := optional[i]
+		if check([]Op{o}) == porcupine.Ok {
 			return []Op{o}, slices.Delete(optional, i, i+1), porcupine.Ok
 		}
 	}
+
+	// No single call is enough. Each round adds half as many calls again, plus two.
 	start := end
-	for result = without; result != porcupine.Ok && start > 0; result = check(optional[start:end]) {
+	result = without
+	for result != porcupine.Ok && start > 0 {
 		start = max(0, start-2-(end-start)/2)
+		result = check(optional[start:end])
 	}
 	if result != porcupine.Ok {
 		return nil, optional, result
 	}
-	needed, rest = slices.Clone(optional[start:end]), slices.Concat(optional[:start], optional[end:])
-	for i := len(needed) - 1; i >= 0; i-- { // a call that never ends would burden all later checks
-		if fewer := slices.Concat(needed[:i], needed[i+1:]); check(fewer) == porcupine.Ok {
-			needed, rest = fewer, append(rest, needed[i])
+
+	// Remove the calls that are not needed, because one that never ends would slow down all later checks.
+	needed = slices.Clone(optional[start:end])
+	rest = slices.Concat(optional[:start], optional[end:])
+	for i := len(needed) - 1; i >= 0; i-- {
+		fewer := slices.Concat(needed[:i], needed[i+1:])
+		if check(fewer) == porcupine.Ok {
+			rest = append(rest, needed[i])
+			needed = fewer
 		}
 	}
 	return needed, rest, porcupine.Ok
 }
 
+// byReturn returns a copy of ops, sorted by Return.
 func byReturn(ops []Op) []Op {
 	return slices.SortedStableFunc(slices.Values(ops), func(a, b Op) int { return cmp.Compare(a.Return, b.Return) })
 }
@@ -107,17 +130,23 @@ func violation(name string, ops []Op, at int64) *Finding {
 	ops = byReturn(ops)
 	returned := sort.Search(len(ops), func(i int) bool { return ops[i].Return > at })
 	shown := slices.DeleteFunc(ops[max(0, returned-shownCalls):], func(o Op) bool { return o.Call > at })
-	return &Finding{Check: NotLinear, Key: name, At: at,
-		Text: fmt.Sprintf("no order of the calls explains the one that returned at %s:\n%s", seconds(at), objectLines(shown))}
+	return &Finding{
+		Check: NotLinear,
+		Key:   name,
+		At:    at,
+		Text:  fmt.Sprintf("no order of the calls explains the one that returned at %s:\n%s", seconds(at), objectLines(shown)),
+	}
 }
 
 // until returns the history as it was known at a time.
 func until(ops []Op, end int64) (known []Op) {
 	for _, o := range ops {
 		if o.Return > end {
-			o.Unknown, o.Return = true, Forever
+			o.Unknown = true
+			o.Return = Forever
 		}
-		if o.Call <= end && !(o.Unknown && o.Do == Read) {
+		unansweredRead := o.Unknown && o.Do == Read
+		if o.Call <= end && !unansweredRead {
 			known = append(known, o)
 		}
 	}
@@ -129,9 +158,12 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 	if o.Raced && !o.Optional {
 		s.refused = max(s.refused, o.Call)
 	}
-	if o.Before != 0 && s.restored == o.Before || o.Raced && s.refused < o.Call {
+	tooLate := o.Before != 0 && s.restored == o.Before
+	tooEarly := o.Raced && s.refused < o.Call
+	if tooLate || tooEarly {
 		return nil
 	}
+
 	switch o.Do {
 	case Save, Restore:
 		c, ok := s.now.save(o, expiring)
@@ -139,7 +171,9 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 			return nil
 		}
 		if o.Do == Restore {
-			if s.now, s.restored = s.saved[o.Arg], o.Call; o.Reissues && s.now.value != 0 {
+			s.now = s.saved[o.Arg]
+			s.restored = o.Call
+			if o.Reissues && s.now.value != 0 {
 				s.now = content{unknown: true}
 			}
 		}
@@ -153,7 +187,7 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 	default:
 		for _, c := range s.now.during(o, expiring) {
 			if c, ok := c.step(o); ok {
-				next = append(next, objectState{c, s.saved, s.restored, s.refused})
+				next = append(next, objectState{now: c, saved: s.saved, restored: s.restored, refused: s.refused})
 			}
 		}
 		return next
@@ -161,21 +195,26 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 	return []objectState{s}
 }
 
-// save returns what a snapshot holds, and whether that is possible. It may hold a value that is overdue.
+// save returns what a snapshot holds, and whether that is possible. A snapshot may hold a value that should have expired.
 func (c content) save(o Op, expiring bool) (saved content, ok bool) {
 	if o.Unknown {
-		c, o.Unknown = content{unknown: true}, false
+		c = content{unknown: true}
+		o.Unknown = false
 	}
+
 	for _, c := range append([]content{c}, c.during(o, expiring)...) {
-		if o.Blind || c.unknown && o.Torn != "" || !c.unknown && o.Torn == "" && c.value == o.Got {
+		bothArbitrary := c.unknown && o.Torn != ""
+		sameValue := !c.unknown && o.Torn == "" && c.value == o.Got
+		if o.Blind || bothArbitrary || sameValue {
 			return c, true
 		}
 	}
 	return c, false
 }
 
-// during returns what a call may have found.
+// during returns the contents that a call may have found, given that the value may have expired by then.
 func (c content) during(o Op, expiring bool) []content {
+	// The reply of an answered call may reveal an unknown value, but not when it expires.
 	if c.unknown && !o.Unknown && o.Torn == "" {
 		if o.Swapped {
 			c = content{value: o.Old}
@@ -187,10 +226,11 @@ func (c content) during(o Op, expiring bool) []content {
 		}
 		return []content{c}
 	}
+
 	switch {
-	case c.expires[0] == 0 || o.Return < c.expires[0]:
+	case c.expires[0] == 0 || o.Return < c.expires[0]: // certainly not expired
 		return []content{c}
-	case o.Call > c.expires[1]:
+	case o.Call > c.expires[1]: // certainly expired
 		return []content{{}}
 	}
 	return []content{c, {}}
@@ -198,12 +238,13 @@ func (c content) during(o Op, expiring bool) []content {
 
 // step returns the content after a call, and whether the call's result is possible.
 func (c content) step(o Op) (next content, ok bool) {
+	createsAnyValue := o.Do == Swap && o.Unknown && o.Old == 0 && o.Arg == 0 // see CheckObject
 	switch {
 	case o.Do == Write:
 		return content{value: o.Arg, expires: o.Expires}, true
 	case c.unknown:
 		return c, true
-	case o.Do == Swap && o.Unknown && o.Old == 0 && o.Arg == 0 && c.value == 0:
+	case createsAnyValue && c.value == 0:
 		return content{unknown: true}, true
 	case (o.Do == Update || o.Do == Renew) && c.value == 0:
 		return c, o.Unknown
@@ -212,11 +253,16 @@ func (c content) step(o Op) (next content, ok bool) {
 	case o.Do == Renew:
 		return content{value: c.value, expires: o.Expires}, true
 	}
+
 	if o.Blind {
 		o.Got = c.value
 	}
 	next = c
-	if next.value, ok = cellStep(c.value, o); o.Do == Swap && c.value == o.Old || o.Do == Add && c.value == 0 {
+	next.value, ok = cellStep(c.value, o)
+
+	replaced := o.Do == Swap && c.value == o.Old
+	created := o.Do == Add && c.value == 0
+	if replaced || created {
 		next.expires = o.Expires
 	}
 	return next, ok
@@ -226,17 +272,44 @@ func objectLines(ops []Op) string { return Join(ops, "\n", ObjectLine) }
 
 // ObjectLine describes a call for a finding.
 func ObjectLine(o Op) string {
-	text := map[Action]string{Read: "read", Write: fmt.Sprint("write ", o.Arg), Add: fmt.Sprint("add ", o.Arg),
-		Update: fmt.Sprint("update to ", o.Arg), Renew: "renew",
-		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: fmt.Sprint("snapshot ", o.Old), Restore: fmt.Sprint("restore ", o.Arg, ", undo ", o.Old),
-		Discard: "changes may be lost"}[o.Do]
+	text := objectCall(o)
+	reportsValue := o.Do == Read || o.Do == Add || o.Do == Save || o.Do == Restore
 	switch {
 	case o.Unknown:
 		text += " -> unknown"
+	case o.Do == Swap && o.Swapped:
+		text += " -> swapped"
 	case o.Do == Swap:
-		text += map[bool]string{true: " -> swapped", false: " -> not swapped"}[o.Swapped]
-	case (o.Do == Read || o.Do == Add || o.Do == Save || o.Do == Restore) && !o.Blind:
+		text += " -> not swapped"
+	case reportsValue && !o.Blind:
 		text += " -> " + cmp.Or(o.Torn, fmt.Sprint(o.Got))
 	}
-	return strings.TrimRight(fmt.Sprintf("%11s to %11s  %-42s %s", seconds(o.Call), seconds(o.Return), text, o.Via), " ")
+
+	line := fmt.Sprintf("%11s to %11s  %-42s %s", seconds(o.Call), seconds(o.Return), text, o.Via)
+	return strings.TrimRight(line, " ")
+}
+
+// objectCall describes a call without its result.
+func objectCall(o Op) string {
+	switch o.Do {
+	case Read:
+		return "read"
+	case Write:
+		return fmt.Sprint("write ", o.Arg)
+	case Add:
+		return fmt.Sprint("add ", o.Arg)
+	case Update:
+		return fmt.Sprint("update to ", o.Arg)
+	case Renew:
+		return "renew"
+	case Swap:
+		return fmt.Sprint("swap ", o.Old, " for ", o.Arg)
+	case Save:
+		return fmt.Sprint("snapshot ", o.Old)
+	case Restore:
+		return fmt.Sprint("restore ", o.Arg, ", undo ", o.Old)
+	case Discard:
+		return "changes may be lost"
+	}
+	return ""
 }

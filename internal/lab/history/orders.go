@@ -24,64 +24,87 @@ type prefix struct {
 
 // prefixKey is equal for two prefixes if one covers the other.
 type prefixKey struct {
-	now           content
-	due, required int // required is a hash of the open calls that are not optional
+	now      content
+	due      int
+	required int // a hash of the open calls that are not optional
 }
 
 // orderSearch is a depth-first search for a legal order, with just-in-time linearization (Lowe, 2017). Unlike porcupine, it skips a
 // prefix that has only used more optional calls than another, or differs only in snapshots that no later call restores. Otherwise
 // each snapshot and each optional call would multiply the work for the rest of the history.
 type orderSearch struct {
-	apply    func(objectState, Op) []objectState // the specification
-	passive  func(Op) bool                       // if such a call leaves the content unchanged, applying it at once excludes no order; may be nil
-	deadline time.Time                           // zero for none
-	patience int                                 // steps without progress after which a run gives up; 0 for no limit
-	steps    int                                 // of all runs
+	// apply is the specification: it returns the states that a call can lead to.
+	apply func(objectState, Op) []objectState
+	// passive selects calls that can be applied at once, without excluding any order, if they leave the content unchanged. It may
+	// be nil.
+	passive func(Op) bool
 
-	ops      []Op
-	begin    [][]int // by call: those that begin between the previous return and its own
-	class    []int   // by call: equal for interchangeable ones, of which it is enough to try the one that returns first
-	restores []int
-	seen     map[prefixKey][]prefix
-	stack    []prefix
+	deadline time.Time // zero for none
+	patience int       // steps without progress after which a run gives up; 0 for no limit
+	steps    int       // of all runs
+
+	// The state of the current run.
+	ops      []Op                   // sorted by Return
+	begin    [][]int                // by call: those that begin between the previous return and its own
+	class    []int                  // by call: equal for interchangeable ones, of which it is enough to try the one that returns first
+	restores []int                  // the calls that restore a snapshot
+	seen     map[prefixKey][]prefix // every prefix that was pushed
+	stack    []prefix               // those that are not extended yet
 }
 
 // run checks the calls that returned until end. Unless they are legal, at is the first return that no order has explained.
 func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at int64) {
 	ops = byReturn(ops)
-	s.ops, s.begin, s.seen = ops, make([][]int, len(ops)+1), map[prefixKey][]prefix{}
-	s.class, s.restores, s.stack = classify(ops), nil, nil
+	s.ops = ops
+	s.begin = make([][]int, len(ops)+1)
+	s.seen = map[prefixKey][]prefix{}
+	s.class = classify(ops)
+	s.restores = nil
+	s.stack = nil
 	for i, o := range ops {
 		first := sort.Search(i, func(j int) bool { return ops[j].Return >= o.Call })
-		if s.begin[first] = append(s.begin[first], i); o.Do == Restore {
+		s.begin[first] = append(s.begin[first], i)
+		if o.Do == Restore {
 			s.restores = append(s.restores, i)
 		}
 	}
+
 	s.push(prefix{open: s.begin[0]})
-	for visited, progress := 0, s.steps; len(s.stack) > 0; visited++ {
+	progress := s.steps // the step count when at last advanced
+	for visited := 0; len(s.stack) > 0; visited++ {
 		p := s.stack[len(s.stack)-1]
 		if p.due == len(ops) || ops[p.due].Return > end {
 			return porcupine.Ok, end
 		}
 		if ops[p.due].Return > at {
-			at, progress = ops[p.due].Return, s.steps
+			at = ops[p.due].Return
+			progress = s.steps
 		}
-		if s.patience > 0 && s.steps-progress > s.patience || s.steps > maxSteps || visited+len(s.stack) > maxPrefixes || s.late() {
+
+		stuck := s.patience > 0 && s.steps-progress > s.patience
+		tooLarge := s.steps > maxSteps || visited+len(s.stack) > maxPrefixes
+		if stuck || tooLarge || s.late() {
 			return porcupine.Unknown, at
 		}
+
 		s.stack = s.stack[:len(s.stack)-1]
 		s.extend(p)
 	}
 	return porcupine.Illegal, at
 }
 
-// classify numbers the calls by their effects. During a long outage, many deletions of one object pile up.
+// classify numbers the calls so that interchangeable ones have the same number: equal neighbors, and deletions that differ only in
+// their times and route. During a long outage, many deletions of one object pile up.
 func classify(ops []Op) []int {
-	class, deletions := make([]int, len(ops)), map[Op]int{}
+	class := make([]int, len(ops))
+	deletions := map[Op]int{}
 	for i, o := range ops {
-		switch class[i] = i + 1; {
+		class[i] = i + 1
+		switch {
 		case o.Do == Write && o.Arg == 0 && !o.Raced:
-			o.Call, o.Return, o.Via = 0, 0, ""
+			o.Call = 0
+			o.Return = 0
+			o.Via = ""
 			deletions[o] = cmp.Or(deletions[o], class[i])
 			class[i] = deletions[o]
 		case i > 0 && o == ops[i-1]:
@@ -97,13 +120,16 @@ func (s *orderSearch) late() bool { return !s.deadline.IsZero() && time.Now().Af
 func (s *orderSearch) extend(p prefix) {
 	unchanged := func(next objectState) bool { return next.now == p.now }
 	for i, n := range p.open {
-		if s.passive != nil && s.passive(s.ops[n]) && slices.ContainsFunc(s.apply(p.objectState, s.ops[n]), unchanged) {
+		passive := s.passive != nil && s.passive(s.ops[n])
+		if passive && slices.ContainsFunc(s.apply(p.objectState, s.ops[n]), unchanged) {
 			s.push(prefix{p.objectState, p.due, slices.Concat(p.open[:i], p.open[i+1:])})
 			return
 		}
 	}
+
 	for i, n := range slices.Backward(p.open) {
-		if slices.ContainsFunc(p.open[:i], func(earlier int) bool { return s.class[earlier] == s.class[n] }) {
+		sameClass := func(earlier int) bool { return s.class[earlier] == s.class[n] }
+		if slices.ContainsFunc(p.open[:i], sameClass) {
 			continue
 		}
 		s.steps++
@@ -114,6 +140,8 @@ func (s *orderSearch) extend(p prefix) {
 			s.push(prefix{state, p.due, slices.Concat(p.open[:i], p.open[i+1:])})
 		}
 	}
+
+	// An optional call that is due may also never take effect.
 	if s.ops[p.due].Optional {
 		s.push(prefix{p.objectState, p.due, p.open[1:]})
 	}
@@ -126,20 +154,26 @@ func (s *orderSearch) push(p prefix) {
 		p.open = slices.Concat(p.open, s.begin[p.due])
 		slices.Sort(p.open)
 	}
+
 	key := prefixKey{now: p.now, due: p.due}
 	for _, n := range p.open {
 		if !s.ops[n].Optional {
 			key.required = key.required*1021 + n
 		}
 	}
-	if !slices.ContainsFunc(s.seen[key], func(known prefix) bool { return s.covers(known, p) }) {
-		s.seen[key], s.stack = append(s.seen[key], p), append(s.stack, p)
+
+	coversP := func(known prefix) bool { return s.covers(known, p) }
+	if !slices.ContainsFunc(s.seen[key], coversP) {
+		s.seen[key] = append(s.seen[key], p)
+		s.stack = append(s.stack, p)
 	}
 }
 
 // covers reports whether every order that can follow q can also follow p. Their keys are equal.
 func (s *orderSearch) covers(p, q prefix) bool {
 	s.steps++
+
+	// p must have all of q's open calls, and any others must be optional.
 	for _, n := range p.open {
 		if len(q.open) > 0 && q.open[0] == n {
 			q.open = q.open[1:]
@@ -147,6 +181,13 @@ func (s *orderSearch) covers(p, q prefix) bool {
 			return false
 		}
 	}
-	differs := func(n int) bool { return n >= p.due && p.saved[s.ops[n].Arg] != q.saved[s.ops[n].Arg] }
-	return len(q.open) == 0 && p.restored == q.restored && p.refused == q.refused && !slices.ContainsFunc(s.restores, differs)
+	if len(q.open) > 0 || p.restored != q.restored || p.refused != q.refused {
+		return false
+	}
+
+	// They must agree on every snapshot that is still to be restored.
+	differs := func(n int) bool {
+		return n >= p.due && p.saved[s.ops[n].Arg] != q.saved[s.ops[n].Arg]
+	}
+	return !slices.ContainsFunc(s.restores, differs)
 }

@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// enough is the length up to which a history is checked without being divided.
-const enough = 64
+// maxUndivided is the length up to which a history is checked without being divided.
+const maxUndivided = 64
 
 // pieces divides the allocator's history into parts that are all legal if and only if the whole is (HISTORY6). The checker's work is
 // quadratic in a history's length, and a long run reuses every address many times.
@@ -23,8 +23,9 @@ func pieces(ops []Op) [][]Op {
 	return out
 }
 
+// halves cuts a long history near its middle, and then does the same with each part.
 func halves(ops []Op) [][]Op {
-	if len(ops) <= enough {
+	if len(ops) <= maxUndivided {
 		return [][]Op{ops}
 	}
 	for _, at := range cuts(ops) {
@@ -32,6 +33,7 @@ func halves(ops []Op) [][]Op {
 		if !sure || len(live) > at/2 { // too many calls would be checked twice
 			continue
 		}
+
 		out := halves(ops[:at:at])
 		for _, part := range neighbours(slices.Concat(live, ops[at:])) {
 			if !slices.ContainsFunc(part, func(o Op) bool { return o.Call >= ops[at].Call }) {
@@ -55,8 +57,13 @@ func cuts(ops []Op) []int {
 		}
 		latest = max(latest, o.Return)
 	}
-	slices.SortStableFunc(all, func(a, b int) int { return cmp.Compare(distance(a, len(ops)/2), distance(b, len(ops)/2)) })
-	return all[:min(len(all), 8)]
+
+	const maxCuts = 8
+	middle := len(ops) / 2
+	slices.SortStableFunc(all, func(a, b int) int {
+		return cmp.Compare(distance(a, middle), distance(b, middle))
+	})
+	return all[:min(len(all), maxCuts)]
 }
 
 func distance(a, b int) int { return max(a-b, b-a) }
@@ -64,24 +71,28 @@ func distance(a, b int) int { return max(a-b, b-a) }
 // liveAfter returns, in call order, the mallocs of the allocations that are live after ops, whose outcomes must all be known. Sure is
 // false if the result depends on the order of concurrent calls.
 func liveAfter(ops []Op) (live []Op, sure bool) {
+	// place sums up the calls to one address.
 	type place struct {
-		count  int
-		last   Op
-		latest int64 // return of a malloc
+		count  int   // mallocs minus successful frees
+		last   Op    // the malloc that was called last
+		latest int64 // the latest return of a malloc
 		clear  bool  // every other malloc at this address returned before last was called
 	}
 	places := map[message.Addr]*place{}
-	for _, o := range ops { // by call
+	for _, o := range ops { // in call order
 		p := cmp.Or(places[o.Addr], &place{latest: -1})
 		places[o.Addr] = p
 		switch {
 		case o.Do == Malloc:
 			p.clear = p.latest < o.Call
-			p.count, p.last, p.latest = p.count+1, o, max(p.latest, o.Return)
+			p.count = p.count + 1
+			p.last = o
+			p.latest = max(p.latest, o.Return)
 		case o.Code == message.Done:
 			p.count--
 		}
 	}
+
 	for _, p := range places {
 		switch {
 		case p.count == 1 && !p.clear:
@@ -122,13 +133,15 @@ func settled(ops []Op) []Op {
 			continue
 		}
 		if here == nil {
-			out, here = slices.Clone(ops), map[message.Addr][]int{}
+			out = slices.Clone(ops)
+			here = map[message.Addr][]int{}
 			for j, o := range ops {
 				here[o.Addr] = append(here[o.Addr], j)
 			}
 		}
 		if end, sure := endOf(out, here[u.Addr], i); sure {
-			out[i].Unknown, out[i].Return = false, end
+			out[i].Unknown = false
+			out[i].Return = end
 		}
 	}
 	return out
@@ -140,27 +153,42 @@ const maxTried = 16
 // endOf returns the latest time by which the free at index i must have happened, if there is one. That is the return of an overlapping
 // malloc, if the other frees are too few to have freed all earlier allocations at the address.
 func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
-	from, tried := ops[i].Addr, 0
+	from := ops[i].Addr
+	tried := 0
 	for m := i + 1; m < len(ops) && tried < maxTried; m++ {
 		over := ops[m]
-		if over.Do != Malloc || over.Addr+message.Addr(max(over.Size, 1)) <= from || over.Addr >= from+message.Addr(ops[i].Size) {
+		if over.Do != Malloc {
+			continue
+		}
+		endsBefore := over.Addr+message.Addr(max(over.Size, 1)) <= from
+		beginsAfter := over.Addr >= from+message.Addr(ops[i].Size)
+		if endsBefore || beginsAfter {
 			continue
 		}
 		tried++
-		lives, frees, smallest := 0, 0, uint64(1<<63)
-		alone := true
+
+		// Count the earlier allocations at the address, and the other frees that can have ended them in time.
+		var mallocs, frees int
+		smallest := uint64(1 << 63) // the size of the smallest of those allocations
+		alone := true               // no other such free has an unknown outcome
 		for _, j := range here {
-			switch o := ops[j]; {
+			o := ops[j]
+			switch {
 			case o.Do == Malloc && o.Return < over.Call:
-				lives, smallest = lives+1, min(smallest, max(o.Size, 1))
-			case o.Do == Malloc || j == i || o.Call > over.Return || o.Code != message.Done:
+				mallocs++
+				smallest = min(smallest, max(o.Size, 1))
+			case o.Do == Malloc || j == i:
+			// A later malloc, or the free in question.
+			case o.Call > over.Return || o.Code != message.Done:
+			// A free that came too late, or was refused.
 			case o.Unknown:
 				alone = false
 			default:
 				frees++
 			}
 		}
-		if alone && lives > frees && over.Addr < from+message.Addr(smallest) {
+
+		if alone && mallocs > frees && over.Addr < from+message.Addr(smallest) {
 			return over.Return, true
 		}
 	}

@@ -140,7 +140,7 @@ func TestPiecesAreShort(t *testing.T) {
 	for _, p := range all {
 		longest = max(longest, len(p))
 	}
-	if longest > 20*enough {
+	if longest > 20*maxUndivided {
 		t.Errorf("a piece of %d calls", longest)
 	}
 	t.Logf("%d pieces of at most %d calls", len(all), longest)

@@ -15,9 +15,9 @@ import (
 // Recorder records the calls of clients. Each client has its own Log, which needs no lock.
 type Recorder struct {
 	now      func() time.Duration
-	last     atomic.Int64
-	clients  atomic.Int64
-	kept     atomic.Int64
+	last     atomic.Int64 // the latest stamp
+	clients  atomic.Int64 // client numbers used so far
+	kept     atomic.Int64 // calls that counted against maxCalls
 	healed   atomic.Int64 // the stamp of Heal; 0 before it
 	seen     sync.Map     // the groups in which a call has succeeded since Heal
 	maxCalls int64
@@ -55,7 +55,7 @@ func (r *Recorder) Log() *Log {
 // LastLog returns a log that is exempt from the limit, for the few calls that check and clean up after a run.
 func (r *Recorder) LastLog() *Log {
 	l := r.Log()
-	l.room = true
+	l.unlimited = true
 	return l
 }
 
@@ -77,16 +77,16 @@ func (r *Recorder) Mallocs() (acked map[Extent]bool, lost []uint64) {
 
 // Log holds the calls of one client, in order.
 type Log struct {
-	r       *Recorder
-	client  int
-	numbers uint32
-	ops     []Op
-	tries   []try
-	defects []string
-	lost    []uint64 // sizes of mallocs with unknown outcome
-	refused int
-	unread  int
-	room    bool // exempt from the recorder's limit
+	r         *Recorder
+	client    int
+	numbers   uint32 // values handed out so far
+	ops       []Op
+	tries     []try
+	defects   []string // calls that were answered with an internal error
+	lost      []uint64 // sizes of mallocs with unknown outcome
+	refused   int
+	unread    int  // reads without an answer
+	unlimited bool // exempt from the recorder's limit
 
 	grants   []Grant
 	Released int // leases that the client gave back
@@ -107,22 +107,26 @@ func (l *Log) Value() uint64 {
 
 // Begin stamps a call. It returns false if the recorder is full, and then the call must not be made.
 func (l *Log) Begin(o Op) (Op, bool) {
-	if !l.room && l.r.kept.Add(1) > l.r.maxCalls {
-		return o, false
+	if !l.unlimited {
+		kept := l.r.kept.Add(1)
+		if kept > l.r.maxCalls {
+			return o, false
+		}
 	}
 	return l.Start(o), true
 }
 
 // Start stamps a call that does not count against the recorder's limit.
 func (l *Log) Start(o Op) Op {
-	o.Client, o.Call = l.client, l.r.Stamp()
+	o.Client = l.client
+	o.Call = l.r.Stamp()
 	return o
 }
 
 // Granted records that a Hold was answered with a lease. The call joins the cell's history only under write-back.
 func (l *Log) Granted(o Op, lease message.Lease) {
 	o.Return = l.r.Stamp()
-	l.grants = append(l.grants, Grant{o.Client, o.Key, o.Call, o.Return, lease})
+	l.grants = append(l.grants, Grant{Client: o.Client, Key: o.Key, Call: o.Call, Return: o.Return, Lease: lease})
 	if o.Back {
 		l.ops = append(l.ops, o)
 	}
@@ -154,14 +158,17 @@ const maxDefects = 8 // internal errors that one log keeps
 func (l *Log) End(o Op, err error) Outcome {
 	end := l.r.Stamp()
 	out := Classify(err)
+
 	available := out == Answered || message.CodeOf(err) == message.OutOfMemory // a full heap is not an outage
-	l.tries = append(l.tries, try{o.group(), o.Call, end, available})
+	l.tries = append(l.tries, try{group: o.group(), call: o.Call, end: end, ok: available})
 	if out == Answered && l.r.healed.Load() > 0 {
 		l.r.seen.LoadOrStore(o.group(), true)
 	}
+
 	switch out {
 	case Answered:
-		o.Return, o.Code = end, message.CodeOf(err)
+		o.Return = end
+		o.Code = message.CodeOf(err)
 		if o.Code == message.NotWritten && o.Do == Read {
 			o.Code = message.Done // a register that was never written reads as 0
 		}
@@ -171,12 +178,15 @@ func (l *Log) End(o Op, err error) Outcome {
 	case Unknown:
 		l.unknown(o)
 	}
-	if e, ok := errors.AsType[*message.Error](err); ok && e.Code == message.Internal && len(l.defects) < maxDefects {
+
+	e, ok := errors.AsType[*message.Error](err)
+	if ok && e.Code == message.Internal && len(l.defects) < maxDefects {
 		l.defects = append(l.defects, o.String()+": "+err.Error())
 	}
 	return out
 }
 
+// unknown records a call whose outcome is unknown.
 func (l *Log) unknown(o Op) {
 	switch {
 	case !o.Changes():
@@ -185,8 +195,8 @@ func (l *Log) unknown(o Op) {
 		// Its address is unknown, so it constrains nothing. The final table shows whether it happened.
 		l.lost = append(l.lost, o.Size)
 	default:
-		o.Unknown, o.Return, o.Code = true, Forever, message.Done
-		o.Got, o.Swapped, o.Torn, o.Absorbed = 0, false, "", false
+		o.forgetResult()
+		o.Code = message.Done
 		o.Client = int(l.r.clients.Add(1)) - 1 // a client with a pending call makes no others (HISTORY2)
 		l.ops = append(l.ops, o)
 	}
@@ -216,13 +226,13 @@ type History struct {
 	Ops     []Op // sorted by Call
 	Tries   int  // all calls, whatever their outcome
 	Refused int
-	Unread  int      // reads without an answer
-	Lost    []uint64 // sizes asked for by mallocs with unknown outcome
-	Defects []string // answers with code internal
-	Grants  []Grant  // leases that were granted
-	Given   int      // leases that were released
-	Full    bool     // the recorder reached its limit
-	Longest time.Duration
+	Unread  int                      // reads without an answer
+	Lost    []uint64                 // sizes asked for by mallocs with unknown outcome
+	Defects []string                 // answers with code internal
+	Grants  []Grant                  // leases that were granted
+	Given   int                      // leases that were released
+	Full    bool                     // the recorder reached its limit
+	Longest time.Duration            // the longest time for which some group had no successful call
 	Where   string                   // the group that was longest without a success
 	Back    map[string]time.Duration // how long each group took to work again after Heal
 	Never   []string                 // groups that never did
@@ -237,7 +247,8 @@ func (r *Recorder) History() History {
 	for _, l := range r.logs {
 		h.Ops = append(h.Ops, l.ops...)
 		tries = append(tries, l.tries...)
-		if !l.room { // nobody calls in the time before the final checks, which must not count as an outage
+		// Leave out the final checks. Nobody calls in the time before them, which must not count as an outage.
+		if !l.unlimited {
 			steady = append(steady, l.tries...)
 		}
 		h.Refused += l.refused
@@ -247,6 +258,7 @@ func (r *Recorder) History() History {
 		h.Grants = append(h.Grants, l.grants...)
 		h.Given += l.Released
 	}
+
 	sortByCall(h.Ops)
 	h.Tries = len(tries)
 	h.Longest, h.Where = longestGap(steady)
@@ -267,8 +279,9 @@ func longestGap(tries []try) (longest time.Duration, where string) {
 	}
 	for name, all := range groups {
 		d := groupGap(all)
-		if d > longest || d == longest && name < where {
-			longest, where = d, name
+		if d > longest || (d == longest && name < where) {
+			longest = d
+			where = name
 		}
 	}
 	return longest, where
@@ -278,7 +291,9 @@ func longestGap(tries []try) (longest time.Duration, where string) {
 // call that ended after it. It ends at the next success, or with the last call.
 func groupGap(all []try) (longest time.Duration) {
 	slices.SortFunc(all, func(a, b try) int { return cmp.Compare(a.end, b.end) })
-	end, earliest := all[len(all)-1].end, int64(Forever) // of the gap after t, and the earliest call that ended after t
+
+	end := all[len(all)-1].end // the end of the gap after t
+	earliest := int64(Forever) // the start of the earliest call that ended after t
 	for _, t := range slices.Backward(all) {
 		if t.ok {
 			longest = max(longest, time.Duration(end-max(t.end, earliest)))

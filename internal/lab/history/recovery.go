@@ -9,7 +9,11 @@ import (
 // back returns how long each group took to complete a call successfully, measured from since or from the group's first attempt,
 // whichever is later. A group without a success is measured to its last call, and listed in never.
 func back(tries []try, since int64) (took map[string]time.Duration, never []string) {
-	type group struct{ begin, ok, last int64 }
+	type group struct {
+		begin int64 // the start of the first attempt, but not before since
+		ok    int64 // the end of the first success, or Forever
+		last  int64 // the end of the last attempt
+	}
 	groups := map[string]*group{}
 	for _, t := range tries {
 		if t.end <= since {
@@ -20,11 +24,13 @@ func back(tries []try, since int64) (took map[string]time.Duration, never []stri
 			g = &group{begin: Forever, ok: Forever}
 			groups[t.group] = g
 		}
-		g.begin, g.last = min(g.begin, max(t.call, since)), max(g.last, t.end)
+		g.begin = min(g.begin, max(t.call, since))
+		g.last = max(g.last, t.end)
 		if t.ok {
 			g.ok = min(g.ok, t.end)
 		}
 	}
+
 	took = map[string]time.Duration{}
 	for name, g := range groups {
 		// Calls that began after the first success do not affect the result.

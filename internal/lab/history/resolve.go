@@ -17,22 +17,52 @@ func resolve(ops []Op) []Op {
 	if slices.ContainsFunc(ops, func(o Op) bool { return o.Do == Add }) {
 		spare = 1<<valueSpare - 1
 	}
-	if !sumsTell(ops) || !distinct(ops, spare) {
+	if !sumsFit(ops) || !distinct(ops, spare) {
 		return ops
 	}
-	first := map[uint64]int64{} // the earliest return of a call that saw each value
+
+	first := firstObservations(ops, spare)
+	if _, seen := first[unseen]; seen {
+		return ops
+	}
+
+	out := slices.Clone(ops)
+	for i := range out {
+		o := &out[i]
+		at, observed := first[o.Arg]
+		switch {
+		case o.Do != Write && o.Do != Swap:
+		case !observed && o.Unknown:
+			o.Do = Hold // marks it for deletion
+		case !observed:
+			o.Arg = unseen // unobserved values are interchangeable, so this reduces the number of states
+		case o.Unknown && at > o.Call:
+			o.Return = at
+			if o.Do == Swap {
+				o.Unknown = false
+				o.Swapped = true
+			}
+		}
+	}
+	return slices.DeleteFunc(out, func(o Op) bool { return o.Do == Hold && o.Unknown })
+}
+
+// firstObservations returns, for each value without its spare bits, the earliest time by which some call had seen it.
+func firstObservations(ops []Op, spare uint64) map[uint64]int64 {
+	first := map[uint64]int64{}
 	see := func(v uint64, at int64) (changed bool) {
 		v &^= spare
-		if was, some := first[v]; some && was <= at {
+		if was, ok := first[v]; ok && was <= at {
 			return false
 		}
 		first[v] = at
 		return true
 	}
+
 	for _, o := range ops {
 		switch {
 		case o.Unknown:
-		case o.Do == Read || o.Do == Add || o.Do == Swap && !o.Swapped:
+		case o.Do == Read || o.Do == Add || o.failedSwap():
 			see(o.Got, o.Return)
 			if o.Split {
 				see(o.Tail, o.Return)
@@ -41,35 +71,18 @@ func resolve(ops []Op) []Op {
 			see(o.Old, o.Return)
 		}
 	}
-	for changed := true; changed; { // seeing the result of an unanswered swap proves that the swap saw its expected value
+
+	// Seeing the result of an unanswered swap proves that the swap saw its expected value. Such swaps can form chains.
+	for changed := true; changed; {
 		changed = false
 		for _, o := range ops {
-			if at, some := first[o.Arg]; some && o.Unknown && o.Do == Swap {
+			at, observed := first[o.Arg]
+			if observed && o.Unknown && o.Do == Swap {
 				changed = see(o.Old, at) || changed
 			}
 		}
 	}
-	if _, seen := first[unseen]; seen {
-		return ops
-	}
-	out := slices.Clone(ops)
-	for i := range out {
-		o := &out[i]
-		at, some := first[o.Arg]
-		switch {
-		case o.Do != Write && o.Do != Swap:
-		case !some && o.Unknown:
-			o.Do = Hold // marks it for deletion
-		case !some:
-			o.Arg = unseen // unobserved values are interchangeable, so this reduces the number of states
-		case o.Unknown && at > o.Call:
-			o.Return = at
-			if o.Do == Swap {
-				o.Unknown, o.Swapped = false, true
-			}
-		}
-	}
-	return slices.DeleteFunc(out, func(o Op) bool { return o.Do == Hold && o.Unknown })
+	return first
 }
 
 // distinct reports whether all written values differ from each other and from the initial 0, and leave the spare bits clear.

@@ -11,13 +11,16 @@ import (
 // was exceeded, unless that was time.
 //
 // Porcupine does not finish on some of these histories: an absorbed write can revert to many values, and a loss can happen anywhere
-// in a long period. orderSearch does, because losses are optional calls. It sees an object whose value is the number of a backState.
+// in a long period. orderSearch does finish, because it treats losses as optional calls. It checks objects with numeric values, so
+// each backState gets a number.
 func (s *orderSearch) checkLosses(ops []Op) (verdict porcupine.CheckResult, why string) {
 	ops = slices.Clone(resolve(ops))
 	for i, o := range ops {
 		ops[i].Optional = optional(o)
 	}
-	states, numbers := []backState{logged(0)}, map[string]uint64{logged(0).key(): 0}
+
+	states := []backState{logged(0)}
+	numbers := map[string]uint64{logged(0).key(): 0} // indexes into states, by key
 	s.passive = func(o Op) bool { return !o.Changes() && o.Do != Loss }
 	s.apply = func(from objectState, o Op) []objectState {
 		next, ok := backStep(states[from.now.value], o)
@@ -31,6 +34,7 @@ func (s *orderSearch) checkLosses(ops []Op) (verdict porcupine.CheckResult, why 
 		}
 		return []objectState{{now: content{value: numbers[key]}}}
 	}
+
 	verdict, at := s.run(ops, Forever)
 	if verdict == porcupine.Unknown && !s.late() {
 		why = fmt.Sprintf("at %s, too many orders were possible", seconds(at))
@@ -39,4 +43,8 @@ func (s *orderSearch) checkLosses(ops []Op) (verdict porcupine.CheckResult, why 
 }
 
 // optional reports whether a call may never take effect.
-func optional(o Op) bool { return o.Do == Loss && !o.Sure || o.Unknown && o.Return == Forever }
+func optional(o Op) bool {
+	possibleLoss := o.Do == Loss && !o.Sure
+	unanswered := o.Unknown && o.Return == Forever
+	return possibleLoss || unanswered
+}

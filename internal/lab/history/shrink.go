@@ -21,10 +21,12 @@ func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 		verdict, _ := judgeOne(s, ops, shrinkTime)
 		return verdict == porcupine.Illegal
 	}
+
 	ops = beginning(ops, illegal)
 	for size := len(units(s, ops)); size >= 1; size /= 2 {
 		ops = without(s, ops, size, illegal)
 	}
+
 	// A removal can make further removals possible.
 	for before := len(ops) + 1; len(ops) < before; {
 		before = len(ops)
@@ -42,6 +44,7 @@ func beginning(ops []Op, illegal func([]Op) bool) []Op {
 		}
 	}
 	slices.Sort(ends)
+
 	i := sort.Search(len(ends), func(i int) bool { return illegal(knownAt(ops, ends[i])) })
 	if i == len(ends) {
 		return ops
@@ -59,8 +62,8 @@ func knownAt(ops []Op, t int64) []Op {
 			out = append(out, o)
 		case o.Unknown, o.Do == Loss: // these may still take effect
 			out = append(out, o)
-		case o.Changes() && o.Do != Malloc && o.Code == message.Done && (o.Do != Swap || o.Swapped):
-			o.Unknown, o.Return, o.Got, o.Swapped, o.Torn, o.Absorbed = true, Forever, 0, false, "", false
+		case o.Changes() && o.Do != Malloc && o.Code == message.Done && !o.failedSwap():
+			o.forgetResult()
 			out = append(out, o)
 		}
 	}
@@ -77,12 +80,14 @@ func without(s Space, ops []Op, size int, illegal func([]Op) bool) []Op {
 				drop[j] = true
 			}
 		}
+
 		var rest []Op
 		for j, o := range ops {
 			if !drop[j] {
 				rest = append(rest, o)
 			}
 		}
+
 		if len(rest) > 0 && illegal(rest) {
 			ops = rest
 			all = units(s, ops)
@@ -105,15 +110,15 @@ func units(s Space, ops []Op) [][]int {
 	}
 	var out [][]int
 	for i, o := range ops {
-		if o.Do == Read || o.Do == Sync || o.Do == Hold || o.Do == Swap && !o.Unknown && !o.Swapped {
+		if o.Do == Read || o.Do == Sync || o.Do == Hold || o.failedSwap() {
 			out = append(out, []int{i})
 		}
 	}
 	return append(out, valueUnits(ops)...)
 }
 
-// sumsTell reports whether the total of all additions fits into a value's spare bits.
-func sumsTell(ops []Op) bool {
+// sumsFit reports whether the total of all additions fits into a value's spare bits.
+func sumsFit(ops []Op) bool {
 	var sum uint64
 	for _, o := range ops {
 		if o.Do == Add {
@@ -123,13 +128,15 @@ func sumsTell(ops []Op) bool {
 	return sum < 1<<valueSpare
 }
 
-// valueUnits groups the calls by the written or initial value that they concern. A sum identifies its base value only if sumsTell. An
+// valueUnits groups the calls by the written or initial value that they concern. A sum identifies its base value only if sumsFit. An
 // addition with an unknown outcome may belong to any value, so it is in no unit.
 func valueUnits(ops []Op) [][]int {
-	if !sumsTell(ops) {
+	if !sumsFit(ops) {
 		return nil
 	}
 	base := func(v uint64) uint64 { return v >> valueSpare << valueSpare }
+
+	// A union-find structure joins the values that one call links.
 	parent := map[uint64]uint64{}
 	var root func(v uint64) uint64
 	root = func(v uint64) uint64 {
@@ -148,13 +155,15 @@ func valueUnits(ops []Op) [][]int {
 			parent[root(base(o.Got))] = root(base(o.Tail))
 		}
 	}
+
 	sets := map[uint64][]int{}
 	for i, o := range ops {
-		if o.Do == Add && o.Unknown || o.Do == Sync || o.Do == Hold || o.Do == Loss {
+		unansweredAdd := o.Do == Add && o.Unknown
+		if unansweredAdd || o.Do == Sync || o.Do == Hold || o.Do == Loss {
 			continue
 		}
 		v := o.Got
-		if o.Do == Write || o.Do == Swap && (o.Swapped || o.Unknown) {
+		if o.mayStoreArg() {
 			v = o.Arg
 		}
 		r := root(base(v))
@@ -170,6 +179,7 @@ func allocationUnits(ops []Op) [][]int {
 	for _, o := range ops {
 		joined[o.Addr] = joined[o.Addr] || o.Unknown
 	}
+
 	lives := map[Extent][]int{}
 	for i, o := range ops {
 		e := Extent{o.Addr, o.Size}

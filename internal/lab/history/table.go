@@ -9,36 +9,50 @@ import (
 	"dmalloc/message"
 )
 
-// tables compares the cluster's allocation table with the clients' calls.
-func tables(e *Evidence) []Finding {
+// checkTables compares the cluster's allocation table with the clients' calls.
+func checkTables(e *Evidence) []Finding {
 	if !e.Tables {
 		return nil
 	}
+
 	before := map[message.Addr]bool{}
 	for _, a := range e.Before {
 		before[a.Address] = true
 	}
 	out := append(overlaps(e.After), unaccounted(e, before)...)
+
 	must, _, _ := holdings(opsUntilAfter(e))
 	for _, a := range e.End {
-		// On a heap that the user's program used too, only the run's own allocations must be gone.
-		if _, ours := must[Extent{a.Address, a.Size}]; e.Shared && ours || !e.Shared && !before[a.Address] {
-			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s (%d bytes, %s) is still allocated after the drill freed all its allocations", a.Address, a.Size, a.State)})
+		leaked := !before[a.Address]
+		if e.Shared {
+			// On a heap that the user's program used too, only the run's own allocations must be gone.
+			_, leaked = must[Extent{a.Address, a.Size}]
+		}
+		if leaked {
+			text := fmt.Sprintf("%s (%d bytes, %s) is still allocated after the drill freed all its allocations",
+				a.Address, a.Size, a.State)
+			out = append(out, Finding{Check: Leak, Text: text})
 		}
 	}
+
 	if !e.Shared && e.UsedEnd != e.UsedBefore {
-		out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("the companies used %d bytes before the drill, but %d after everything was freed", e.UsedBefore, e.UsedEnd)})
+		text := fmt.Sprintf("the companies used %d bytes before the drill, but %d after everything was freed",
+			e.UsedBefore, e.UsedEnd)
+		out = append(out, Finding{Check: Leak, Text: text})
 	}
 	return out
 }
 
+// overlaps finds entries of an allocation table that share bytes.
 func overlaps(table []message.Allocation) []Finding {
 	table = slices.Clone(table)
 	slices.SortFunc(table, func(a, b message.Allocation) int { return cmp.Compare(a.Address, b.Address) })
 	var out []Finding
 	for i := 1; i < len(table); i++ {
-		if a, b := table[i-1], table[i]; a.Address+message.Addr(a.Size) > b.Address {
-			out = append(out, Finding{Check: Overlap, Text: fmt.Sprintf("allocation %s (%d bytes) overlaps allocation %s in the allocation table", a.Address, a.Size, b.Address)})
+		a, b := table[i-1], table[i]
+		if a.Address+message.Addr(a.Size) > b.Address {
+			text := fmt.Sprintf("allocation %s (%d bytes) overlaps allocation %s in the allocation table", a.Address, a.Size, b.Address)
+			out = append(out, Finding{Check: Overlap, Text: text})
 		}
 	}
 	return out
@@ -46,7 +60,9 @@ func overlaps(table []message.Allocation) []Finding {
 
 // holdings derives from the replies which allocations must exist, which may exist, and which were freed.
 func holdings(ops []Op) (must, may, freed map[Extent]Op) {
-	must, may, freed = map[Extent]Op{}, map[Extent]Op{}, map[Extent]Op{}
+	must = map[Extent]Op{}
+	may = map[Extent]Op{}
+	freed = map[Extent]Op{}
 	for _, o := range ops {
 		if o.Key.Space != Table {
 			continue
@@ -82,6 +98,7 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 			asked[o.Size]++
 		}
 	}
+
 	must, may, freed := holdings(opsUntilAfter(e))
 	var out []Finding
 	for _, a := range e.After {
@@ -94,19 +111,25 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 			delete(must, at)
 		case isMay || before[a.Address] || e.Shared:
 		case isFreed:
-			out = append(out, Finding{Check: Leak, Text: fmt.Sprintf("%s, but the block is still in the allocation table", f), Ops: []Op{f}, space: Table})
+			text := fmt.Sprintf("%s, but the block is still in the allocation table", f)
+			out = append(out, Finding{Check: Leak, Text: text, Ops: []Op{f}, space: Table})
 		case lost[a.Size] > 0:
 			lost[a.Size]--
 		case asked[a.Size] > 0 || slices.Contains(e.Lost, a.Size):
-			out = append(out, Finding{Check: Twice, Text: fmt.Sprintf("%s (%d bytes) is allocated, but all mallocs of that size are accounted for, so one of them was applied twice", a.Address, a.Size)})
+			text := fmt.Sprintf("%s (%d bytes) is allocated, but all mallocs of that size are accounted for, "+
+				"so one of them was applied twice", a.Address, a.Size)
+			out = append(out, Finding{Check: Twice, Text: text})
 		default:
-			out = append(out, Finding{Check: Invented, Text: fmt.Sprintf("%s (%d bytes) is allocated, but no client requested that size", a.Address, a.Size)})
+			text := fmt.Sprintf("%s (%d bytes) is allocated, but no client requested that size", a.Address, a.Size)
+			out = append(out, Finding{Check: Invented, Text: text})
 		}
 	}
+
 	gone := slices.Collect(maps.Values(must))
 	sortByCall(gone)
 	for _, m := range gone {
-		out = append(out, Finding{Check: Lost, Text: fmt.Sprintf("%s was acknowledged and never freed, but is missing from the allocation table", m), Ops: []Op{m}, space: Table})
+		text := fmt.Sprintf("%s was acknowledged and never freed, but is missing from the allocation table", m)
+		out = append(out, Finding{Check: Lost, Text: text, Ops: []Op{m}, space: Table})
 	}
 	return out
 }

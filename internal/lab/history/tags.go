@@ -18,32 +18,47 @@ func tags(ops []Op) []Finding {
 		key   Key
 		value uint64
 	}
-	byTag, byValue := map[tagged]Op{}, map[valued]Op{}
+
+	byTag := map[tagged]Op{}
+	byValue := map[valued]Op{}
 	var out []Finding
 	reported := map[Key]bool{} // one finding for each register is enough
 	for _, o := range ops {
-		v := o.carried()
-		if o.Key.Space != Registers || o.Unknown || o.Code != message.Done || o.Torn != "" || o.Tag.IsZero() || reported[o.Key] {
+		succeeded := !o.Unknown && o.Code == message.Done && o.Torn == ""
+		hasTag := o.Key.Space == Registers && !o.Tag.IsZero()
+		if !succeeded || !hasTag || reported[o.Key] {
 			continue
 		}
-		find := func(other Op, format string, args ...any) {
+
+		report := func(other Op, format string, args ...any) {
 			reported[o.Key] = true
-			out = append(out, Finding{Check: Tagged, Key: o.Key.String(), Ops: []Op{other, o}, space: o.Key.Space, Text: fmt.Sprintf(format, args...)})
+			out = append(out, Finding{
+				Check: Tagged,
+				Key:   o.Key.String(),
+				Ops:   []Op{other, o},
+				space: o.Key.Space,
+				Text:  fmt.Sprintf(format, args...),
+			})
 		}
-		t, w := tagged{o.Key, o.Tag}, valued{o.Key, v}
-		first, had := byTag[t]
-		second, was := byValue[w]
+
+		tag := tagged{o.Key, o.Tag}
+		value := valued{o.Key, o.carried()}
+		sameTag, tagSeen := byTag[tag]
+		sameValue, valueSeen := byValue[value]
 		switch {
-		case had && first.carried() != v:
-			find(first, "%s and %s have the same tag, %s; a tag must identify exactly one value", first, o, o.Tag)
-		case was && second.Tag != o.Tag:
-			find(second, "%s has tag %s, but %s has tag %s; the same write was applied under two tags", second, second.Tag, o, o.Tag)
+		case tagSeen && sameTag.carried() != o.carried():
+			report(sameTag, "%s and %s have the same tag, %s; a tag must identify exactly one value", sameTag, o, o.Tag)
+		case valueSeen && sameValue.Tag != o.Tag:
+			report(sameValue, "%s has tag %s, but %s has tag %s; the same write was applied under two tags",
+				sameValue, sameValue.Tag, o, o.Tag)
 		}
-		byTag[t], byValue[w] = o, o
+		byTag[tag] = o
+		byValue[value] = o
 	}
 	return out
 }
 
+// carried returns the value that a call to a register wrote or read.
 func (o Op) carried() uint64 {
 	if o.Do == Write {
 		return o.Arg

@@ -18,8 +18,9 @@ type Grant struct {
 }
 
 func (g Grant) String() string {
+	lease := g.Lease
 	return fmt.Sprintf("client %d's lease (%s, %d bytes at %s on node %s, requested at %s, granted by %s) has token %d",
-		g.Client, g.Lease.Mode, g.Lease.Size, g.Lease.Address, g.Lease.Holder, seconds(g.Call), seconds(g.Return), g.Lease.Token)
+		g.Client, lease.Mode, lease.Size, lease.Address, lease.Holder, seconds(g.Call), seconds(g.Return), lease.Token)
 }
 
 // tokens checks HISTORY8: a lease that was requested after another was granted has the greater token. Otherwise a delayed write could
@@ -30,6 +31,7 @@ func tokens(grants []Grant) []Finding {
 	for _, g := range grants {
 		companies[g.Lease.Company] = append(companies[g.Lease.Company], g)
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(companies)) {
 		if text := wrongToken(companies[id]); text != "" { // one for each company is enough
 			out = append(out, Finding{Check: Leases, Key: "company " + id.String(), Text: text})
@@ -43,9 +45,10 @@ func wrongToken(all []Grant) string {
 	slices.SortFunc(all, func(a, b Grant) int { return cmp.Compare(a.Lease.Token, b.Lease.Token) })
 	latest := all[0] // the last to be requested, of those with a smaller token than g
 	for i, g := range all[1:] {
+		previous := all[i]
 		switch {
-		case g.Lease.Token == all[i].Lease.Token:
-			return fmt.Sprintf("duplicate fencing token: %s, and %s", all[i], g)
+		case g.Lease.Token == previous.Lease.Token:
+			return fmt.Sprintf("duplicate fencing token: %s, and %s", previous, g)
 		case g.Return < latest.Call:
 			return fmt.Sprintf("fencing tokens did not increase: %s, but earlier %s", latest, g)
 		case g.Call > latest.Call:

@@ -8,15 +8,22 @@ import (
 	"dmalloc/message"
 )
 
-// plainly finds, without a search, violations that have a simple description: values that nobody wrote, stale reads and impossible
-// sums. It never rejects a legal history, but misses some illegal ones.
-func plainly(k Key, ops []Op) *Finding {
+// findSimpleViolation finds, without a search, violations that have a simple description: values that nobody wrote, stale reads
+// and impossible sums. It never rejects a legal history, but misses some illegal ones.
+func findSimpleViolation(k Key, ops []Op) *Finding {
 	finding := func(check, format string, args ...any) *Finding {
-		return &Finding{Check: check, Key: k.String(), Text: fmt.Sprintf(format, args...), Ops: ops, space: k.Space}
+		return &Finding{
+			Check: check,
+			Key:   k.String(),
+			Text:  fmt.Sprintf(format, args...),
+			Ops:   ops,
+			space: k.Space,
+		}
 	}
 	if k.Space == Table {
-		return plainTable(ops, finding)
+		return checkLifetimes(ops, finding)
 	}
+
 	ops = slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Do == Sync || o.Do == Hold })
 	sortByCall(ops)
 	for _, o := range ops {
@@ -27,23 +34,25 @@ func plainly(k Key, ops []Op) *Finding {
 			return finding(Invented, "%s, which no client wrote", o)
 		}
 	}
+
 	if lossy(ops) {
 		return nil // only the model can decide what may be lost
 	}
 	if slices.ContainsFunc(ops, func(o Op) bool { return o.Do == Add }) {
-		return plainSum(ops, finding)
+		return checkSum(ops, finding)
 	}
-	return plainValues(ops, finding)
+	return checkValues(ops, finding)
 }
 
-type namer func(check, format string, args ...any) *Finding
+// findingFunc creates a finding about the key that is being checked.
+type findingFunc func(check, format string, args ...any) *Finding
 
-// plainValues checks a key that is changed only by writes and swaps, with unique values (HISTORY4).
-func plainValues(ops []Op, finding namer) *Finding {
+// checkValues checks a key that is changed only by writes and swaps, with unique values (HISTORY4).
+func checkValues(ops []Op, finding findingFunc) *Finding {
 	writes := map[uint64]Op{}
 	var acked []Op
 	for _, o := range ops {
-		if o.Do == Write || o.Do == Swap && (o.Swapped || o.Unknown) {
+		if o.mayStoreArg() {
 			writes[o.Arg] = o
 			if !o.Unknown {
 				acked = append(acked, o)
@@ -51,15 +60,19 @@ func plainValues(ops []Op, finding namer) *Finding {
 		}
 	}
 	acked = byReturn(acked)
+
 	var newest *Op // the last-called write that returned before o, which must not read a value that it replaced
 	for _, o := range ops {
 		if o.Do != Read {
 			continue
 		}
 		w, written := writes[o.Got]
-		if !written && o.Got != 0 || w.Call > o.Return {
+		neverWritten := !written && o.Got != 0
+		writtenLater := w.Call > o.Return
+		if neverWritten || writtenLater {
 			return finding(Invented, "%s returned a value that no client had written there", o)
 		}
+
 		for ; len(acked) > 0 && acked[0].Return < o.Call; acked = acked[1:] {
 			if newest == nil || acked[0].Call > newest.Call {
 				newest = &acked[0]
@@ -73,7 +86,7 @@ func plainValues(ops []Op, finding namer) *Finding {
 }
 
 // lostOrStale classifies a read that missed a write: it is Stale if a later read saw the write, and Lost otherwise.
-func lostOrStale(ops []Op, read, write Op, finding namer) *Finding {
+func lostOrStale(ops []Op, read, write Op, finding findingFunc) *Finding {
 	for _, o := range ops {
 		if o.Do == Read && o.Got == write.Arg && o.Call > read.Return {
 			return finding(Stale, "%s returned an older value than %s, which had completed earlier", read, write)
@@ -82,8 +95,8 @@ func lostOrStale(ops []Op, read, write Op, finding namer) *Finding {
 	return finding(Lost, "%s was acknowledged, but the later %s returned an older value", write, read)
 }
 
-// plainSum checks a counter. Its value is at least the sum of the earlier acknowledged additions, and at most the sum of all.
-func plainSum(ops []Op, finding namer) *Finding {
+// checkSum checks a counter. Its value is at least the sum of the earlier acknowledged additions, and at most the sum of all.
+func checkSum(ops []Op, finding findingFunc) *Finding {
 	var minSum, maxSum uint64
 	var adds []Op
 	for _, o := range ops {
@@ -95,14 +108,16 @@ func plainSum(ops []Op, finding namer) *Finding {
 			adds = append(adds, o)
 		}
 	}
+
 	adds = byReturn(adds)
 	for _, o := range ops {
 		if o.Unknown {
 			continue
 		}
-		if o.Got > maxSum || o.Do == Add && o.Got+o.Arg > maxSum {
+		if o.Got > maxSum || (o.Do == Add && o.Got+o.Arg > maxSum) {
 			return finding(Twice, "%s, but all %d operations together add only %d", o, len(ops), maxSum)
 		}
+
 		for ; len(adds) > 0 && adds[0].Return < o.Call; adds = adds[1:] {
 			minSum += adds[0].Arg
 		}
@@ -113,9 +128,10 @@ func plainSum(ops []Op, finding namer) *Finding {
 	return nil
 }
 
-// plainTable looks for allocations that shared bytes while both were certainly live: from the return of
+// checkLifetimes looks for allocations that shared bytes while both were certainly live: from the return of
 // malloc until the call of free.
-func plainTable(ops []Op, finding namer) *Finding {
+func checkLifetimes(ops []Op, finding findingFunc) *Finding {
+	// life is an allocation and the period in which it was certainly live.
 	type life struct {
 		Extent
 		from, to int64
@@ -123,27 +139,32 @@ func plainTable(ops []Op, finding namer) *Finding {
 	}
 	var lives []life
 	last := map[Extent]int{} // keyed by size too, because concurrent calls can appear in either order
-	for _, o := range ops {  // by call
+	for _, o := range ops {  // in call order
 		switch o.Do {
 		case Malloc:
 			if o.Torn != "" || o.Code != message.Done {
 				return finding(Invented, "%s: %s", o, o.Torn)
 			}
-			last[Extent{o.Addr, o.Size}] = len(lives)
-			lives = append(lives, life{Extent{o.Addr, o.Size}, o.Return, Forever, o})
+			extent := Extent{o.Addr, o.Size}
+			last[extent] = len(lives)
+			lives = append(lives, life{Extent: extent, from: o.Return, to: Forever, malloc: o})
 		case Free:
 			if i, ok := last[Extent{o.Addr, o.Size}]; ok {
 				lives[i].to = min(lives[i].to, o.Call)
 			}
 		}
 	}
+
+	// Compare each allocation with those that begin near enough before it to reach it.
 	slices.SortFunc(lives, func(a, b life) int { return cmp.Compare(a.Addr, b.Addr) })
 	var longest uint64
 	for i, b := range lives {
 		for j := i - 1; j >= 0 && lives[j].Addr+message.Addr(longest) > b.Addr; j-- {
 			a := lives[j]
-			if a.end() > b.Addr && a.from < b.to && b.from < a.to {
-				return finding(Overlap, "%s and %s overlap, and both are live at %s", a.malloc, b.malloc, seconds(max(a.from, b.from)))
+			liveTogether := a.from < b.to && b.from < a.to
+			if a.end() > b.Addr && liveTogether {
+				at := max(a.from, b.from)
+				return finding(Overlap, "%s and %s overlap, and both are live at %s", a.malloc, b.malloc, seconds(at))
 			}
 		}
 		longest = max(longest, b.Size)
@@ -151,18 +172,21 @@ func plainTable(ops []Op, finding namer) *Finding {
 	return nil
 }
 
-// whole runs the checks that do not belong to a single key.
-func whole(e *Evidence) []Finding {
+// checkWholeRun runs the checks that do not belong to a single key.
+func checkWholeRun(e *Evidence) []Finding {
+	const maxShownDefects = 3
 	var out []Finding
 	for i, d := range e.Defects {
-		if i == 3 {
+		if i == maxShownDefects {
 			out = append(out, Finding{Check: Defect, Text: fmt.Sprintf("and %d more invalid replies", len(e.Defects)-i)})
 			break
 		}
 		out = append(out, Finding{Check: Defect, Text: d})
 	}
+
 	if e.Full {
-		out = append(out, Finding{Check: Idle, Text: fmt.Sprintf("only %d calls could be recorded; use a shorter drill or fewer clients", len(e.Ops))})
+		text := fmt.Sprintf("only %d calls could be recorded; use a shorter drill or fewer clients", len(e.Ops))
+		out = append(out, Finding{Check: Idle, Text: text})
 	}
 	return slices.Concat(out, idle(e.Ops), reused(e.Ops))
 }
@@ -186,7 +210,10 @@ func idle(ops []Op) []Finding {
 	if reads > 0 && writes > 0 && mallocs > 0 && frees > 0 {
 		return nil
 	}
-	return []Finding{{Check: Idle, Text: fmt.Sprintf("too few calls succeeded for a meaningful check (%d reads, %d writes, %d mallocs and %d frees); run `nodes` and `companies` to check the cluster", reads, writes, mallocs, frees)}}
+
+	text := fmt.Sprintf("too few calls succeeded for a meaningful check (%d reads, %d writes, %d mallocs and %d frees); "+
+		"run `nodes` and `companies` to check the cluster", reads, writes, mallocs, frees)
+	return []Finding{{Check: Idle, Text: text}}
 }
 
 // reused finds reads after a free that still saw what the freed allocation held.
@@ -197,14 +224,20 @@ func reused(ops []Op) []Finding {
 			written[o.Arg] = o
 		}
 	}
+
 	var out []Finding
 	for _, o := range ops {
 		if o.Do != Peek || o.Code != message.Done || o.Got == 0 {
 			continue
 		}
 		if w, ok := written[o.Got]; ok && w.Key == o.Key {
-			out = append(out, Finding{Check: Reused, Key: o.Key.String(), Ops: []Op{w, o}, space: Cells,
-				Text: fmt.Sprintf("%s returned data that %s had stored before the block was freed", o, w)})
+			out = append(out, Finding{
+				Check: Reused,
+				Key:   o.Key.String(),
+				Ops:   []Op{w, o},
+				space: Cells,
+				Text:  fmt.Sprintf("%s returned data that %s had stored before the block was freed", o, w),
+			})
 		}
 	}
 	return out
