@@ -11,34 +11,46 @@ import (
 
 // adversary is the state that the Byzantine replicas and the Byzantine client share.
 type adversary struct {
-	w       *world
-	key     key   // of the client
-	lies    []lie // the replicas' strategies in this history
-	records [registers][]signed.Record
-	answers [registers][]signed.Reply // of honest replicas
-	reserve [registers][]signed.Record
-	last    [registers]*attempt
+	w    *world
+	key  key   // of the client
+	lies []lie // the replicas' strategies in this history
+
+	// These are by register.
+	records [registers][]signed.Record // that any client has tried to store
+	answers [registers][]signed.Reply  // of honest replicas
+	reserve [registers][]signed.Record // certified writes of the Byzantine client, for later use
+	last    [registers]*attempt        // the attempt that equivocate repeats
 }
 
 // lie is one Byzantine strategy for answering a REGSHOW request.
 type lie func(p *adversary, r *replica, q *signed.Request, say func(signed.Reply))
 
+// lies returns the strategies to draw from. One that is listed twice is drawn twice as often.
 func lies() []lie {
 	return []lie{
 		func(*adversary, *replica, *signed.Request, func(signed.Reply)) {}, // silence
 		func(_ *adversary, r *replica, q *signed.Request, say func(signed.Reply)) {
 			say(r.judge().Shown(q, signed.Record{}))
 		},
-		(*adversary).showAny, (*adversary).showAny, (*adversary).showOther, (*adversary).showElsewhere, (*adversary).impersonate, (*adversary).replay,
+		(*adversary).showAny,
+		(*adversary).showAny,
+		(*adversary).showOther,
+		(*adversary).showElsewhere,
+		(*adversary).impersonate,
+		(*adversary).replay,
 	}
 }
 
+// begin chooses the replicas' strategies, and schedules the client's attacks.
 func (p *adversary) begin(w *world) {
-	p.w, p.key = w, w.writer()
+	p.w = w
+	p.key = w.writer()
+
 	all := lies()
 	for range 1 + w.rng.IntN(2) {
 		p.lies = append(p.lies, all[w.rng.IntN(len(all))])
 	}
+
 	choices := attacks()
 	favourite := choices[w.rng.IntN(len(choices))]
 	for range w.rng.IntN(6) {
@@ -50,13 +62,18 @@ func (p *adversary) begin(w *world) {
 	}
 }
 
+// observe records a request, and the reply of an honest replica. The reply is zero while the request is being sent.
 func (p *adversary) observe(q *signed.Request, a signed.Reply) {
 	at := q.Register.Address
 	if a.Claim == signed.Shown || a.Claim == signed.Stored {
 		p.answers[at] = append(p.answers[at], a)
 	}
-	if a.Claim == 0 && q.Op == message.REGSTORE && !slices.ContainsFunc(p.records[at], func(r signed.Record) bool { return r.Digest == q.Record.Digest }) {
-		p.records[at] = append(p.records[at], q.Record)
+
+	if a.Claim == 0 && q.Op == message.REGSTORE {
+		sameValue := func(r signed.Record) bool { return r.Digest == q.Record.Digest }
+		if !slices.ContainsFunc(p.records[at], sameValue) {
+			p.records[at] = append(p.records[at], q.Record)
+		}
 	}
 }
 
@@ -64,11 +81,12 @@ func (p *adversary) observe(q *signed.Request, a signed.Reply) {
 func (p *adversary) answer(r *replica, q *signed.Request, say func(signed.Reply)) {
 	switch q.Op {
 	case message.REGSHOW:
-		p.lies[p.w.rng.IntN(len(p.lies))](p, r, q, say)
+		strategy := p.lies[p.w.rng.IntN(len(p.lies))]
+		strategy(p, r, q, say)
 	case message.REGSTORE:
 		a := r.judge().Stored(q)
 		say(a)
-		say(a)
+		say(a) // a duplicate must not count twice
 	default:
 		say(r.judge().Permitted(q))
 	}
@@ -80,24 +98,29 @@ func (p *adversary) anyRecord(number uint64) signed.Record {
 	if len(all) == 0 {
 		return signed.Record{}
 	}
-	return all[len(all)-1-p.w.rng.IntN(min(len(all), 3))]
+	age := p.w.rng.IntN(min(len(all), 3))
+	return all[len(all)-1-age]
 }
 
+// showAny replies twice with any recent record.
 func (p *adversary) showAny(r *replica, q *signed.Request, say func(signed.Reply)) {
 	a := r.judge().Shown(q, p.anyRecord(q.Register.Address))
 	say(a)
 	say(a)
 }
 
+// showOther replies with a value that nobody wrote, half of the time with a matching digest and a higher timestamp.
 func (p *adversary) showOther(r *replica, q *signed.Request, say func(signed.Reply)) {
 	x := p.anyRecord(q.Register.Address)
-	if x.Value = []byte("made up"); p.w.chance(50) {
+	x.Value = []byte("made up")
+	if p.w.chance(50) {
 		x.Tag.TS++
 		x.Digest = sha256.Sum256(x.Value)
 	}
 	say(r.judge().ShownAsItIs(q, x))
 }
 
+// showElsewhere replies with a record of the other register.
 func (p *adversary) showElsewhere(r *replica, q *signed.Request, say func(signed.Reply)) {
 	say(r.judge().Shown(q, p.anyRecord(1-q.Register.Address)))
 }
@@ -124,41 +147,51 @@ func (p *adversary) replay(r *replica, q *signed.Request, say func(signed.Reply)
 // one, and c reads the register after each.
 func (p *adversary) end(c *client) {
 	w := p.w
-	now := func() (r signed.Record) {
+	readRegister := func() (r signed.Record) {
 		c.read(0, func(x signed.Record) { r = x })
 		w.play()
 		return r
 	}
+
 	p.hoard(0)
 	if w.chance(50) {
 		c.write(0, func() {})
 		w.play()
 		p.hoard(0)
 	}
+
 	w.decide(message.REGKEY, message.KeyBan, message.Writer{Key: p.key.Public()})
 	w.play()
 	w.trace("the lying client's key is revoked")
-	seen := now()
+
+	seen := readRegister()
 	slices.SortFunc(p.reserve[0], func(a, b signed.Record) int { return a.Tag.Compare(b.Tag) })
-	for i, tries := 0, 2; w.Err == nil && (i < len(p.reserve[0]) || tries > 0); {
+	i := 0
+	tries := 2 // attempts to hoard more, with the revoked key, once the reserve is used up
+	for w.Err == nil && (i < len(p.reserve[0]) || tries > 0) {
 		if i == len(p.reserve[0]) {
 			tries--
 			p.hoard(0)
 			continue
 		}
+
 		x := p.reserve[0][i]
-		if i++; x.Tag.Compare(seen.Tag) < 0 {
+		i++
+		if x.Tag.Compare(seen.Tag) < 0 {
 			continue
 		}
+
 		p.store(0, x, 100)
-		next := now()
+		next := readRegister()
 		if next.Digest != seen.Digest && next.Writer.By == p.key.Public() {
 			w.Left++
 		}
 		seen = next
 	}
+
 	if w.Left > 1+w.moves {
-		w.fail("LIARS3: %d writes by the lying client took effect after its key was revoked; the membership changed %d times", w.Left, w.moves)
+		w.fail("LIARS3: %d writes by the lying client took effect after its key was revoked; the membership changed %d times",
+			w.Left, w.moves)
 	}
 }
 

@@ -9,9 +9,19 @@ import (
 	"dmalloc/message"
 )
 
-// attacks returns the Byzantine client's attacks on a register. Its messages reach the replicas without delay.
+// attacks returns the Byzantine client's attacks on a register. One that is listed twice is drawn twice as often. The client's
+// messages reach the replicas without delay.
 func attacks() []func(p *adversary, number int) {
-	return []func(*adversary, int){(*adversary).hoard, (*adversary).writeSome, (*adversary).equivocate, (*adversary).equivocate, (*adversary).exhaust, (*adversary).forge, (*adversary).storeUncertified, (*adversary).frame}
+	return []func(*adversary, int){
+		(*adversary).hoard,
+		(*adversary).writeSome,
+		(*adversary).equivocate,
+		(*adversary).equivocate,
+		(*adversary).exhaust,
+		(*adversary).forge,
+		(*adversary).storeUncertified,
+		(*adversary).frame,
+	}
 }
 
 // attempt is a tag for which the Byzantine client requests permits, and the record that it claims as its base.
@@ -22,24 +32,33 @@ type attempt struct {
 	bare bool              // only liars have signed the base
 }
 
-// ask sends a request to the register's replicas, the Byzantine ones first, until take returns true. Each honest replica receives it with a
-// probability of share percent.
+// ask sends a request to the register's replicas, the Byzantine ones first, until take returns true. Each honest replica receives it
+// with a probability of share percent.
 func (p *adversary) ask(number int, q signed.Request, share int, take func(signed.Reply) (enough bool)) {
 	w := p.w
-	q.Register, q.Epoch, q.Nonce, q.MaxSize = idOf(number), w.trust.Registers.Epoch, w.nonce(), message.MaxSigned
+	q.Register = idOf(number)
+	q.Epoch = w.trust.Registers.Epoch
+	q.Nonce = w.nonce()
+	q.MaxSize = message.MaxSigned
 	p.observe(&q, signed.Reply{})
+
 	groups := w.trust.Groups(q.Register)
 	if q.Op == message.REGPERMIT {
 		groups = groups[:1]
 	}
 	all := slices.Clone(groups.Members())
 	w.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+
 	for _, lying := range []bool{true, false} {
 		for _, m := range all {
 			r := w.replicas[m.Node]
-			if r.lies != lying || !lying && !w.chance(share) {
+			if r.lies != lying {
 				continue
 			}
+			if !lying && !w.chance(share) {
+				continue
+			}
+
 			var a signed.Reply
 			var err error
 			switch {
@@ -66,7 +85,7 @@ func (p *adversary) store(number int, r signed.Record, share int) (statements []
 	return statements
 }
 
-// next is the attempt that an honest writer would make.
+// next returns the attempt that an honest writer would make.
 func (p *adversary) next(number int) *attempt {
 	x := &attempt{name: p.key.Public()}
 	p.ask(number, signed.Request{Op: message.REGSHOW}, 100, func(a signed.Reply) bool {
@@ -81,19 +100,36 @@ func (p *adversary) next(number int) *attempt {
 
 // certify requests permits from as few honest replicas as possible. It keeps a certified write in reserve for later use.
 func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
-	w, t := p.w, p.w.trust
+	w := p.w
+	t := w.trust
 	r.Value = p.fresh(number)
-	r.Tag, r.Digest = message.Tag{TS: x.ts, Writer: x.name.Writer(), Op: t.Stamp()}, sha256.Sum256(r.Value)
+	r.Tag = message.Tag{TS: x.ts, Writer: x.name.Writer(), Op: t.Stamp()}
+	r.Digest = sha256.Sum256(r.Value)
+
 	q := signed.Request{Op: message.REGPERMIT}
-	q.Write = t.Sign(p.key, signed.Statement{Claim: signed.Written, Register: idOf(number), Epoch: r.Tag.Op, Tag: r.Tag, Seal: r.Digest})
+	q.Write = t.Sign(p.key, signed.Statement{
+		Claim:    signed.Written,
+		Register: idOf(number),
+		Epoch:    r.Tag.Op,
+		Tag:      r.Tag,
+		Seal:     r.Digest,
+	})
 	q.Write.By = x.name
 	r.Writer = signed.Mark{By: x.name, Sig: q.Write.Sig}
+
 	switch {
 	case x.bare:
-		q.Base = []signed.Statement{{Claim: signed.Stored, Register: idOf(number), Epoch: t.Registers.Epoch, Tag: x.base.Tag}}
+		base := signed.Statement{
+			Claim:    signed.Stored,
+			Register: idOf(number),
+			Epoch:    t.Registers.Epoch,
+			Tag:      x.base.Tag,
+		}
+		q.Base = []signed.Statement{base}
 	case !x.base.Tag.IsZero():
 		q.Base = p.store(number, x.base, 100)
 	}
+
 	p.ask(number, q, 100, func(a signed.Reply) bool {
 		r.Permits = append(r.Permits, signed.Mark{By: a.By, Sig: a.Sig})
 		ok = t.Check(idOf(number), &r) == nil
@@ -102,9 +138,11 @@ func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	if !ok {
 		return r, false
 	}
+
 	w.trace("the lying client obtains a certificate for %q with tag %s in register %d", r.Value, r.Tag, number)
 	outdated := func(x *replica) bool { return x.promises[number].Floor.Compare(r.Tag) > 0 }
-	if slices.ContainsFunc(p.reserve[number], func(o signed.Record) bool { return o.Tag == r.Tag }) && !slices.ContainsFunc(w.replicas, outdated) {
+	sameTag := func(o signed.Record) bool { return o.Tag == r.Tag }
+	if slices.ContainsFunc(p.reserve[number], sameTag) && !slices.ContainsFunc(w.replicas, outdated) {
 		w.fail("LIARS6: tag %s of register %d has two values", r.Tag, number)
 	}
 	p.reserve[number] = append(p.reserve[number], r)
@@ -124,7 +162,7 @@ func (p *adversary) hoard(number int) { p.certify(number, p.next(number)) }
 // writeSome writes to some of the replicas only.
 func (p *adversary) writeSome(number int) { p.try(number, p.next(number), 40) }
 
-// equivocate equivocates: it reuses the tag of an earlier attempt with different values.
+// equivocate reuses the tag of an earlier attempt with different values.
 func (p *adversary) equivocate(number int) {
 	if p.last[number] == nil {
 		p.last[number] = p.next(number)
@@ -137,7 +175,9 @@ func (p *adversary) equivocate(number int) {
 // exhaust tries to exhaust the timestamps by requesting the largest one.
 func (p *adversary) exhaust(number int) {
 	x := p.next(number)
-	if x.ts, x.bare = math.MaxUint64, p.w.chance(50); x.bare {
+	x.ts = math.MaxUint64
+	x.bare = p.w.chance(50)
+	if x.bare {
 		x.base.Tag.TS = math.MaxUint64 - 1
 	}
 	p.try(number, x, 100)
@@ -150,32 +190,43 @@ func (p *adversary) forge(number int) {
 	p.try(number, x, 100)
 }
 
-// storeUncertified stores a record with an invalid certificate: one Byzantine replica's permit repeated to the size of a quorum, or no permits.
+// storeUncertified stores a record with an invalid certificate: one Byzantine replica's permit repeated to the size of a quorum, or
+// no permits.
 func (p *adversary) storeUncertified(number int) {
 	x := p.next(number)
 	x.ts += 1000
 	r, _ := p.certify(number, x)
 	if len(r.Permits) > 0 {
-		r.Permits = slices.Repeat(r.Permits[:1], p.w.rng.IntN(2)*signed.Quorum(p.w.trust.Registers.Replicas))
+		copies := p.w.rng.IntN(2) * signed.Quorum(p.w.trust.Registers.Replicas)
+		r.Permits = slices.Repeat(r.Permits[:1], copies)
 	}
 	p.store(number, r, 100)
 }
 
 // frame tries to fabricate evidence from the replies of honest replicas (LIARS5).
 func (p *adversary) frame(number int) {
-	w, all := p.w, p.answers[number]
+	w := p.w
+	all := p.answers[number]
 	for i := 0; i < len(all) && i < 12; i++ {
 		shown := all[i]
 		if shown.Claim != signed.Shown {
 			continue
 		}
+
 		accused, _ := w.trust.Member(shown.By)
-		e := signed.Evidence{Cluster: w.trust.Cluster, Member: accused, Answer: shown.Statement, Certificate: shown.Record.Certificate}
+		e := signed.Evidence{
+			Cluster:     w.trust.Cluster,
+			Member:      accused,
+			Answer:      shown.Statement,
+			Certificate: shown.Record.Certificate,
+		}
 		w.checkEvidence(e)
 		e.Value = shown.Record.Digest
 		w.checkEvidence(e)
+
 		for _, stored := range all[i:] {
-			if e.Earlier = stored.Statement; stored.Claim == signed.Stored && stored.By == shown.By {
+			e.Earlier = stored.Statement
+			if stored.Claim == signed.Stored && stored.By == shown.By {
 				w.checkEvidence(e)
 			}
 		}

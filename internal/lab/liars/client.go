@@ -13,37 +13,43 @@ type client struct {
 	w      *world
 	name   string
 	key    key
-	writes bool
-	left   int // operations
+	writes bool // it writes as well as reads
+	left   int  // operations that it has yet to start
 
-	trust *signed.Trust // may be stale
-	op    *signed.Operation
-	began int
-	then  func(signed.Record)
-	dies  bool // in the last round of a write
+	trust *signed.Trust       // its view of the membership and the keys, which may be stale
+	op    *signed.Operation   // in flight, or nil
+	began int                 // when op began
+	then  func(signed.Record) // receives the result of op
+	dies  bool                // it crashes in the last round of its write
 }
 
 // next starts the next operation, if any remain.
 func (c *client) next() {
 	w := c.w
-	if c.left--; c.left < 0 {
+	c.left--
+	if c.left < 0 {
 		return
 	}
+
 	again := func() { w.after(w.rng.IntN(30), c.next) }
 	if c.writes && w.chance(60) {
 		c.dies = w.chance(15)
 		c.write(w.register(), again)
 		return
 	}
+
 	number := w.register()
 	c.read(number, func(r signed.Record) {
 		if r.Tag.IsZero() || !w.chance(15) {
 			again()
 			return
 		}
+
+		// Sometimes audit a random replica in the background, with the record that was read.
 		suspects := w.trust.Groups(idOf(number)).Members()
 		audit := signed.NewAudit(w.trust, idOf(number), w.nonce(), suspects[w.rng.IntN(len(suspects))], r)
-		(&client{w: w, name: c.name + "'s audit"}).run(audit, nil)
+		auditor := &client{w: w, name: c.name + "'s audit"}
+		auditor.run(audit, nil)
 		again()
 	})
 }
@@ -53,6 +59,7 @@ func (c *client) write(number int, then func()) {
 	value := fmt.Sprintf("%s, value %d", c.name, w.events)
 	written := w.history.write(number, value, c.key.Public().Writer())
 	w.trace("%s writes %q to register %d", c.name, value, number)
+
 	c.trust = cmp.Or(c.trust, w.trust)
 	c.run(signed.NewWrite(c.trust, idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
 		w.trace("%s completes the write with tag %s", c.name, r.Tag)
@@ -66,6 +73,7 @@ func (c *client) read(number int, then func(signed.Record)) {
 	w := c.w
 	seen := w.history.read(number)
 	w.trace("%s reads register %d", c.name, number)
+
 	c.trust = cmp.Or(c.trust, w.trust)
 	c.run(signed.NewRead(c.trust, idOf(number), w.nonce()), func(r signed.Record) {
 		w.trace("%s reads %q with tag %s", c.name, r.Value, r.Tag)
@@ -75,24 +83,29 @@ func (c *client) read(number int, then func(signed.Record)) {
 	})
 }
 
+// ended counts a completed operation, and checks LIARS2.
 func (c *client) ended(r signed.Record) {
 	w := c.w
-	if w.Operations++; r.Tag.TS > w.history.writes {
+	w.Operations++
+	if r.Tag.TS > w.history.writes {
 		w.fail("LIARS2: %s saw timestamp %d after only %d writes", c.name, r.Tag.TS, w.history.writes)
 	}
 }
 
 // run drives an operation. If then is nil, the operation is an audit, which a Byzantine replica may block forever.
 func (c *client) run(op *signed.Operation, then func(signed.Record)) {
-	c.op, c.began, c.then = op, c.w.now, then
+	c.op = op
+	c.began = c.w.now
+	c.then = then
 	c.send()
 	c.w.after(resendIn, func() { c.resend(op) })
 }
 
+// resend repeats the current round of an operation until it completes. It checks LIARS4.
 func (c *client) resend(op *signed.Operation) {
 	w := c.w
 	switch {
-	case c.op != op || c.then == nil:
+	case c.op != op || c.then == nil: // the operation is over, or is an audit
 	case w.now > c.began+operationTimeout:
 		w.fail("LIARS4: %s is stuck waiting for %s replies from replicas %v", c.name, op.Request().Op, op.Waiting())
 	default:
@@ -105,20 +118,28 @@ func (c *client) resend(op *signed.Operation) {
 	}
 }
 
+// send sends the current request to the replicas that have not answered it.
 func (c *client) send() {
-	w, op := c.w, c.op
+	w := c.w
+	op := c.op
 	q := *op.Request()
 	hear := func(a signed.Reply) { c.receive(op, a) }
 	to := op.Waiting()
 	if c.dies && q.Op == message.REGSTORE && q.Record.Writer.By == c.key.Public() {
 		w.trace("%s crashes while storing %s", c.name, q.Record.Tag)
-		to, c.op = to[w.rng.IntN(len(to)):][:1], nil
+		only := w.rng.IntN(len(to)) // the one replica that it still sends the write to
+		to = to[only : only+1]
+		c.op = nil
 	}
+
 	w.adversary.observe(&q, signed.Reply{})
 	for _, m := range to {
 		r := w.replicas[m.Node]
 		if r.lies {
-			w.adversary.answer(r, &q, func(a signed.Reply) { w.Lies++; w.after(1, func() { hear(a) }) })
+			w.adversary.answer(r, &q, func(a signed.Reply) {
+				w.Lies++
+				w.after(1, func() { hear(a) })
+			})
 			continue
 		}
 		w.deliver(func() {
@@ -129,25 +150,31 @@ func (c *client) send() {
 	}
 }
 
+// receive handles a reply. When a round has ended, it starts the next one or completes the operation.
 func (c *client) receive(op *signed.Operation, a signed.Reply) {
 	w := c.w
 	if c.op != op {
 		return
 	}
+
 	ended := op.Step(a)
 	for _, e := range op.Evidence() {
-		if w.Convicted++; !w.checkEvidence(e) {
+		w.Convicted++
+		if !w.checkEvidence(e) {
 			w.fail("LIARS5: %s has invalid evidence against replica %s", c.name, e.Member)
 		}
 	}
-	switch r, err := op.Result(); {
+
+	r, err := op.Result()
+	switch {
 	case !ended:
 	case !op.Done():
 		c.send()
 	case err != nil:
 		w.fail("LIARS2: %s: %v", c.name, err)
 	default:
-		if c.op = nil; c.then != nil {
+		c.op = nil
+		if c.then != nil {
 			c.then(r)
 		}
 	}

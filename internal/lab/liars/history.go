@@ -15,7 +15,7 @@ type recorder struct {
 	writes  uint64
 	numbers map[value]uint64
 	ops     []history.Op
-	wrong   error
+	wrong   error // the first read of a value that its writer never wrote
 }
 
 // value is what a register holds. An unwritten register has neither text nor writer.
@@ -38,10 +38,19 @@ func (h *recorder) begin(number int, do history.Action) history.Op {
 func (h *recorder) write(number int, text string, writer message.ClientID) (ended func()) {
 	h.writes++
 	h.numbers[value{number, text, writer}] = h.writes
-	o, i := h.begin(number, history.Write), len(h.ops)
-	o.Arg, o.Unknown, o.Return, o.Via = h.writes, true, history.Forever, text
+
+	o := h.begin(number, history.Write)
+	o.Arg = h.writes
+	o.Unknown = true
+	o.Return = history.Forever
+	o.Via = text
+
+	i := len(h.ops)
 	h.ops = append(h.ops, o)
-	return func() { h.ops[i].Unknown, h.ops[i].Return = false, h.tick() }
+	return func() {
+		h.ops[i].Unknown = false
+		h.ops[i].Return = h.tick()
+	}
 }
 
 // read does the same for a read, which joins the history only when it returns.
@@ -49,9 +58,13 @@ func (h *recorder) read(number int) (ended func(signed.Record)) {
 	o := h.begin(number, history.Read)
 	return func(r signed.Record) {
 		v := value{number, string(r.Value), r.Tag.Writer}
-		o.Got, o.Return = h.numbers[v], h.tick()
-		if o.Got == 0 && v != (value{register: number}) && h.wrong == nil {
-			h.wrong = fmt.Errorf("LIARS1: register %d returned %q with tag %s, but that writer never wrote this value to it", number, r.Value, r.Tag)
+		o.Got = h.numbers[v]
+		o.Return = h.tick()
+
+		unwritten := v == value{register: number}
+		if o.Got == 0 && !unwritten && h.wrong == nil {
+			h.wrong = fmt.Errorf("LIARS1: register %d returned %q with tag %s, but that writer never wrote this value to it",
+				number, r.Value, r.Tag)
 		}
 		h.ops = append(h.ops, o)
 	}

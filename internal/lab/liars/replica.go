@@ -17,18 +17,22 @@ type replica struct {
 	promises [registers]signed.Promises
 }
 
+// learn gives the replica the newest membership and keys.
 func (r *replica) learn() { r.trust = r.w.trust }
 
+// judge returns the protocol's rules for this replica, which validate requests and sign replies.
 func (r *replica) judge() signed.Replica {
 	return signed.Replica{Trust: r.trust, Self: r.self, Key: r.key}
 }
 
 // answer handles a request as an honest replica.
 func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
-	j, at := r.judge(), q.Register.Address
+	j := r.judge()
+	at := q.Register.Address
 	if err := j.Validate(q); err != nil {
 		return a, err
 	}
+
 	switch q.Op {
 	case message.REGSHOW:
 		a = j.Shown(q, r.records[at])
@@ -38,11 +42,13 @@ func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
 		}
 		a = j.Stored(q)
 	default:
-		if r.promises[at], err = j.Promise(q, r.promises[at]); err != nil {
+		r.promises[at], err = j.Promise(q, r.promises[at])
+		if err != nil {
 			return a, err
 		}
 		a = j.Permitted(q)
 	}
+
 	r.w.adversary.observe(q, a)
 	return a, nil
 }

@@ -31,10 +31,10 @@ type Result struct {
 }
 
 const (
-	spares           = 3   // nodes that keep no registers at first
-	registers        = 2   // that are used
-	busyTime         = 600 // ticks during which operations and faults start
-	resendIn         = 120
+	spares           = 3              // nodes that hold no registers at first
+	registers        = 2              // the number of registers in use
+	busyTime         = 600            // ticks during which operations and faults start
+	resendIn         = 120            // ticks after which a client repeats a request
 	operationTimeout = 100 * resendIn // time limit of an operation (LIARS4)
 )
 
@@ -44,7 +44,8 @@ type key message.PublicKey
 func (k key) Public() message.PublicKey { return message.PublicKey(k) }
 
 func (k key) Sign(d signed.Digest) (s signed.Signature) {
-	copy(s[copy(s[:], d[:]):], k[:])
+	n := copy(s[:], d[:])
+	copy(s[n:], k[:])
 	return s
 }
 
@@ -52,11 +53,12 @@ func verify(k message.PublicKey, d signed.Digest, s signed.Signature) bool {
 	return key(k).Sign(d) == s
 }
 
+// world is the state of one simulated history.
 type world struct {
 	Result
 	rng    *rand.Rand
-	now    int
-	events int
+	now    int // in ticks
+	events int // counts scheduled events and nonces, which makes values and nonces unique
 	queue  engine.Queue
 
 	directory *directory.State
@@ -71,12 +73,21 @@ type world struct {
 func Run(cfg Config) Result {
 	w := &world{Result: Result{Config: cfg}, rng: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
 	w.history.numbers = map[value]uint64{}
-	w.createCluster([]int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}[w.rng.IntN(3)])
+	sizes := []int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}
+	w.createCluster(sizes[w.rng.IntN(len(sizes))])
+
 	clients := make([]*client, 2+w.rng.IntN(3))
 	for i := range clients {
-		clients[i] = &client{w: w, name: fmt.Sprint("client ", i), key: w.writer(), writes: i == 0 || w.chance(40), left: 3 + w.rng.IntN(6)}
+		clients[i] = &client{
+			w:      w,
+			name:   fmt.Sprint("client ", i),
+			key:    w.writer(),
+			writes: i == 0 || w.chance(40),
+			left:   3 + w.rng.IntN(6),
+		}
 		w.after(w.rng.IntN(busyTime/4), clients[i].next)
 	}
+
 	w.adversary.begin(w)
 	for range w.rng.IntN(3) {
 		w.after(w.rng.IntN(busyTime), w.restart)
@@ -84,6 +95,7 @@ func Run(cfg Config) Result {
 	if w.chance(35) {
 		w.after(w.rng.IntN(busyTime), w.move)
 	}
+
 	w.play()
 	w.adversary.end(&client{w: w, name: "the last client", key: w.writer()})
 	if w.Err == nil {
@@ -94,14 +106,26 @@ func Run(cfg Config) Result {
 
 // createCluster creates a cluster with n register replicas, and chooses the Byzantine ones.
 func (w *world) createCluster(n int) {
-	d := ring.Plan(message.Settings{Cluster: "liars", Version: directory.Latest, Nodes: n, Replicas: 1, Companies: 1, RegisterReplicas: n, Signed: true}, nil)
+	settings := message.Settings{
+		Cluster:          "liars",
+		Version:          directory.Latest,
+		Nodes:            n,
+		Replicas:         1,
+		Companies:        1,
+		RegisterReplicas: n,
+		Signed:           true,
+	}
+	d := ring.Plan(settings, nil)
 	for id := range message.NodeID(n + spares) {
 		r := &replica{w: w, self: message.Member{Node: id}, key: key{0: 1, 1: byte(id)}}
-		if w.replicas = append(w.replicas, r); int(id) >= n {
-			d.Nodes, d.Signers = append(d.Nodes, message.Node{ID: id}), append(d.Signers, message.Signer{Member: r.self})
+		w.replicas = append(w.replicas, r)
+		if int(id) >= n { // a spare node, which the plan does not have
+			d.Nodes = append(d.Nodes, message.Node{ID: id})
+			d.Signers = append(d.Signers, message.Signer{Member: r.self})
 		}
 		d.Signers[id].Key = r.key.Public()
 	}
+
 	w.directory = directory.New(d)
 	for _, i := range w.rng.Perm(n)[:signed.MaxFaulty(n)] {
 		w.replicas[i].lies = true
@@ -112,8 +136,12 @@ func (w *world) createCluster(n int) {
 // decide applies a change to the directory. Replicas learn of a new key at once, and of other changes after individual delays.
 func (w *world) decide(op message.Op, value uint64, payload any) bool {
 	m := message.New(op)
-	m.Value, m.Data = value, message.JSON(payload)
-	done := w.directory.Apply(w.directory.Index()+1, &message.Batch{Messages: []*message.Message{m}}).Results[0].Code == message.Done
+	m.Value = value
+	m.Data = message.JSON(payload)
+	batch := &message.Batch{Messages: []*message.Message{m}}
+	applied := w.directory.Apply(w.directory.Index()+1, batch)
+	done := applied.Results[0].Code == message.Done
+
 	w.trust = signed.NewTrust(w.directory.Current(), verify)
 	w.trust.Without = w.Config.Without
 	for _, r := range w.replicas {
@@ -133,6 +161,7 @@ func (w *world) writer() key {
 	return k
 }
 
+// restart restarts some of the replicas. That changes nothing, unless the rule that they keep their promises is disabled.
 func (w *world) restart() {
 	for _, r := range w.replicas {
 		if w.chance(60) {
@@ -154,6 +183,7 @@ func (w *world) move() {
 	for i := range 1 + w.rng.IntN(spares) {
 		nodes[i] = message.NodeID(n + i)
 	}
+
 	slices.Sort(nodes)
 	w.moves++
 	w.decide(message.REGCHANGE, 0, nodes)
@@ -197,7 +227,8 @@ func (w *world) after(ticks int, do func()) {
 
 // deliver delivers a message promptly, late, twice or never.
 func (w *world) deliver(arrive func()) {
-	switch luck := w.rng.IntN(100); {
+	luck := w.rng.IntN(100)
+	switch {
 	case luck < 68:
 		w.after(1+w.rng.IntN(3), arrive)
 	case luck < 88:
