@@ -36,7 +36,8 @@ type Figures struct {
 }
 
 func (f *Figures) String() string {
-	return fmt.Sprintf("POSIX locks: %d mutex acquisitions (%d with EOWNERDEAD) and %d of flock; programs: %d killed holding, %d killed waiting, %d fenced, %d failed with a reason",
+	return fmt.Sprintf("POSIX locks: %d mutex acquisitions (%d with EOWNERDEAD) and %d of flock; "+
+		"programs: %d killed holding, %d killed waiting, %d fenced, %d failed with a reason",
 		f.Mutex, f.OwnerDead, f.Flock, f.KilledHolders, f.KilledWaiters, f.Fenced, f.Failed)
 }
 
@@ -47,13 +48,16 @@ type checker struct {
 	found   []history.Finding
 }
 
+// report adds a finding about a program, unless it is a duplicate or there are too many.
 func (c *checker) report(check string, p *program, format string, args ...any) {
 	f := history.Finding{Check: check, Key: p.lock, Text: p.String() + " " + fmt.Sprintf(format, args...)}
-	if len(c.found) < maxFindings && !slices.ContainsFunc(c.found, func(g history.Finding) bool { return g.Text == f.Text }) {
+	sameText := func(g history.Finding) bool { return g.Text == f.Text }
+	if len(c.found) < maxFindings && !slices.ContainsFunc(c.found, sameText) {
 		c.found = append(c.found, f)
 	}
 }
 
+// event checks one event of a program against LOCKDRILL1 and LOCKDRILL2.
 func (c *checker) event(p *program, event string) {
 	holder := c.holders[p.lock]
 	switch {
@@ -62,11 +66,14 @@ func (c *checker) event(p *program, event string) {
 		if holder != nil {
 			holder.successor = p
 		}
+
 		if p.lock == flock {
 			c.figures.Flock++
 			return
 		}
-		if c.figures.Mutex++; event == inherit {
+
+		c.figures.Mutex++
+		if event == inherit {
 			c.figures.OwnerDead++
 		} else if holder != nil {
 			c.report(exclusion, p, "did not get EOWNERDEAD, although %v had not unlocked", holder)
@@ -81,7 +88,8 @@ func (c *checker) event(p *program, event string) {
 // failed checks the standard error of a program that failed. A notice after which a program continues is not a reason.
 func (c *checker) failed(p *program, err error, stderr string) {
 	isReason := func(line string) bool {
-		return strings.HasPrefix(line, "dmalloc: ") && !strings.Contains(line, "EOWNERDEAD once") && !strings.Contains(line, "still waiting")
+		isNotice := strings.Contains(line, "EOWNERDEAD once") || strings.Contains(line, "still waiting")
+		return strings.HasPrefix(line, "dmalloc: ") && !isNotice
 	}
 	switch {
 	case !slices.ContainsFunc(strings.Split(stderr, "\n"), isReason):

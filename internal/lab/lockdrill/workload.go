@@ -57,7 +57,7 @@ type program struct {
 	id        int
 	lock      string
 	node      message.NodeID
-	in        io.WriteCloser
+	in        io.WriteCloser // its standard input; nil unless it started
 	kill      func()
 	killed    bool     // by the workload
 	successor *program // the last program that entered while this one had not left
@@ -68,23 +68,25 @@ func (p *program) String() string { return fmt.Sprintf("program %d on node %s", 
 // schedule says what happens to the next holders of a lock.
 type schedule struct {
 	nextKill  time.Time
-	previous  *program // the last holder, which is now waiting again
-	trap      []message.NodeID
+	previous  *program         // the last holder, which is now waiting again
+	trap      []message.NodeID // programs on these nodes keep the lock until trapUntil (see Trap)
 	trapUntil time.Time
 }
 
 // Workload is a running workload.
 type Workload struct {
-	heap                   Heap
-	cluster, library, name string
-	address                message.Addr
-	nodes                  []message.NodeID
-	command                func(args ...string) *exec.Cmd
-	events                 *os.File // the programs' standard output
-	cancel                 context.CancelFunc
-	runners, reader        sync.WaitGroup
+	heap            Heap
+	cluster         string
+	library         string // the path of the preloaded C library
+	name            string // of the shared memory object
+	address         message.Addr
+	nodes           []message.NodeID // those that run on this machine
+	command         func(args ...string) *exec.Cmd
+	events          *os.File // the programs' standard output
+	cancel          context.CancelFunc
+	runners, reader sync.WaitGroup
 
-	mu sync.Mutex
+	mu sync.Mutex // guards what follows
 	checker
 	rng       *rand.Rand
 	programs  []*program // by ID, including those that have ended
@@ -98,16 +100,25 @@ func Start(ctx context.Context, heap Heap, nodes []message.NodeID, n int, seed u
 	if err != nil {
 		return nil, err
 	}
-	w := &Workload{heap: heap, cluster: d.Settings.Cluster, name: fmt.Sprintf("drill-locks-%08x", rand.Uint32()), command: ctlsock.Self}
+
+	w := &Workload{
+		heap:    heap,
+		cluster: d.Settings.Cluster,
+		name:    fmt.Sprintf("drill-locks-%08x", rand.Uint32()),
+		command: ctlsock.Self,
+	}
 	for _, node := range nodes {
-		if _, err = ctlsock.Find(w.cluster, node); err == nil {
+		_, err = ctlsock.Find(w.cluster, node)
+		if err == nil {
 			w.nodes = append(w.nodes, node)
 		}
 	}
 	if w.nodes == nil {
 		return nil, err
 	}
-	if w.library, err = preload.Library(ctx); err != nil {
+
+	w.library, err = preload.Library(ctx)
+	if err != nil {
 		return nil, err
 	}
 	memory, err := heap.Map(ctx, w.name, message.PageSize)
@@ -121,8 +132,12 @@ func Start(ctx context.Context, heap Heap, nodes []message.NodeID, n int, seed u
 	return w, nil
 }
 
+// start initializes the mutex, and then starts the reader of the pipe and n programs for each lock.
 func (w *Workload) start(ctx context.Context, n int, seed uint64) error {
-	w.holders, w.schedules, w.rng = map[string]*program{}, map[string]*schedule{mutex: {}, flock: {}}, rand.New(rand.NewPCG(seed, 0))
+	w.holders = map[string]*program{}
+	w.schedules = map[string]*schedule{mutex: {}, flock: {}}
+	w.rng = rand.New(rand.NewPCG(seed, 0))
+
 	events, out, err := os.Pipe()
 	if err != nil {
 		return err
@@ -131,12 +146,14 @@ func (w *Workload) start(ctx context.Context, n int, seed uint64) error {
 	if stderr, err := w.run(ctx, &program{lock: setup, node: w.nodes[0]}); err != nil {
 		return errors.Join(fmt.Errorf("initialize the mutex: %w: %.500s", err, stderr), events.Close(), out.Close())
 	}
+
 	w.reader.Go(func() {
 		defer events.Close()
 		for lines := bufio.NewScanner(events); lines.Scan(); {
 			w.handle(lines.Text())
 		}
 	})
+
 	ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	for i := range n {
 		w.runners.Go(func() { w.keepRunning(ctx, mutex, i) })
@@ -153,15 +170,19 @@ func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 		if err == nil {
 			return
 		}
+
 		w.mu.Lock()
 		if p.in != nil && !p.killed && ctx.Err() == nil {
 			w.failed(p, err, stderr)
 		}
 		accept := w.finishing && strings.Contains(stderr, "map accept")
 		w.mu.Unlock()
-		if accept { // as the message advises; during the faults, this could discard a holder that is not yet fenced
+
+		// Accept the loss, as the message advises. During the faults, this could discard a holder that is not yet fenced.
+		if accept {
 			_ = w.heap.AcceptLoss(ctx, w.address) // otherwise the next program fails too
 		}
+
 		if !wait.Sleep(ctx, restartTime) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -175,17 +196,23 @@ func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 func (w *Workload) run(ctx context.Context, p *program) (string, error) {
 	var stderr strings.Builder
 	w.mu.Lock()
-	p.id, w.programs = len(w.programs), append(w.programs, p)
+	p.id = len(w.programs)
+	w.programs = append(w.programs, p)
 	cmd := w.command("lock-probe", w.name, p.lock, strconv.Itoa(p.id))
 	cmd.Env = append(os.Environ(), ctlsock.SocketEnv+"="+ctlsock.Path(w.cluster, p.node), "LD_PRELOAD="+w.library, "DMALLOC=shm")
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = w.events, &stderr, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Stdout = w.events
+	cmd.Stderr = &stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
 	if err == nil {
-		p.in, p.kill = in, func() { _ = cmd.Process.Kill() } // it may have exited
-		defer context.AfterFunc(ctx, p.kill)()
+		p.in = in
+		p.kill = func() { _ = cmd.Process.Kill() } // it may have exited
+		cancelKill := context.AfterFunc(ctx, p.kill)
+		defer cancelKill()
 		if w.finishing {
 			_ = in.Close()
 		}
@@ -206,34 +233,53 @@ func (w *Workload) handle(line string) {
 	if _, err := fmt.Sscan(line, &id, &event); err != nil {
 		return
 	}
+
 	p := w.programs[id]
-	if w.event(p, event); event != hold || w.finishing || p.killed {
+	w.event(p, event)
+	if event != hold || w.finishing || p.killed {
 		return
 	}
-	s, now, reply := w.schedules[p.lock], time.Now(), byte(release)
+
+	s := w.schedules[p.lock]
+	now := time.Now()
+	reply := byte(release)
 	switch {
 	case now.Before(s.trapUntil) && slices.Contains(s.trap, p.node):
 		reply = keep
 	case now.After(s.nextKill):
-		victim, count := p, &w.figures.KilledHolders
-		if s.previous != nil && s.previous != p && !s.previous.killed && w.rng.IntN(2) == 0 {
-			victim, count = s.previous, &w.figures.KilledWaiters
-		}
-		s.nextKill, victim.killed = now.Add(time.Duration(w.rng.Int64N(int64(2*killTime)))), true
-		*count++
-		victim.kill()
+		w.killOne(s, p, now)
 	}
-	if s.previous = p; !p.killed {
+
+	s.previous = p
+	if !p.killed {
 		_, _ = p.in.Write([]byte{reply}) // its mapd may have killed it
 	}
+}
+
+// killOne kills the holder of a lock or, half of the time, the previous holder, which is now waiting. It schedules the next kill.
+func (w *Workload) killOne(s *schedule, holder *program, now time.Time) {
+	victim := holder
+	count := &w.figures.KilledHolders
+	hasWaiter := s.previous != nil && s.previous != holder && !s.previous.killed
+	if hasWaiter && w.rng.IntN(2) == 0 {
+		victim = s.previous
+		count = &w.figures.KilledWaiters
+	}
+
+	s.nextKill = now.Add(time.Duration(w.rng.Int64N(int64(2 * killTime))))
+	victim.killed = true
+	*count++
+	victim.kill()
 }
 
 // Trap prepares for a long failure of some nodes. For that long, their programs do not release one of the locks, so a holder that is
 // not fenced is still running when another node takes the lock over.
 func (w *Workload) Trap(ctx context.Context, nodes []message.NodeID, length time.Duration) {
 	w.mu.Lock()
-	s := w.schedules[[]string{mutex, flock}[w.rng.IntN(2)]]
-	s.trap, s.trapUntil = nodes, time.Now().Add(trapTime+length)
+	locks := []string{mutex, flock}
+	s := w.schedules[locks[w.rng.IntN(2)]]
+	s.trap = nodes
+	s.trapUntil = time.Now().Add(trapTime + length)
 	w.mu.Unlock()
 	wait.Sleep(ctx, trapTime)
 }
@@ -248,8 +294,10 @@ func (w *Workload) Finish(ctx context.Context) (*Figures, []history.Finding) {
 		}
 	}
 	w.mu.Unlock()
+
 	defer w.cancel()
-	defer context.AfterFunc(ctx, w.cancel)()
+	stopWatching := context.AfterFunc(ctx, w.cancel)
+	defer stopWatching()
 	w.runners.Wait()
 	_ = w.events.Close()
 	w.reader.Wait()
@@ -259,10 +307,14 @@ func (w *Workload) Finish(ctx context.Context) (*Figures, []history.Finding) {
 // Unmap ends the mapping after Finish. It accepts any loss, because the memory has no data to check.
 func (w *Workload) Unmap(ctx context.Context) error {
 	err := w.heap.Unmap(ctx, w.address)
-	if message.CodeOf(err) == message.Lost && w.heap.AcceptLoss(ctx, w.address) == nil {
-		return w.heap.Unmap(ctx, w.address)
+	if message.CodeOf(err) != message.Lost {
+		return err
 	}
-	return err
+
+	if acceptErr := w.heap.AcceptLoss(ctx, w.address); acceptErr != nil {
+		return err
+	}
+	return w.heap.Unmap(ctx, w.address)
 }
 
 // Free frees the shared memory after Finish.

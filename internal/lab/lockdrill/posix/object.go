@@ -20,17 +20,26 @@ static pthread_mutex_t *mutex;
 
 static int attach(const char *name) {
 	object = shm_open(name, O_RDWR, 0);
-	return object < 0 || (mutex = mmap(NULL, sizeof *mutex, PROT_READ | PROT_WRITE, MAP_SHARED, object, 0)) == MAP_FAILED ? errno : 0;
+	if (object < 0)
+		return errno;
+
+	mutex = mmap(NULL, sizeof *mutex, PROT_READ | PROT_WRITE, MAP_SHARED, object, 0);
+	return mutex == MAP_FAILED ? errno : 0;
 }
 
 // The page is saved, because a mutex that reverted to zeros would not be robust.
 static int initialize(void) {
 	int (*save)(const void *, size_t) = (int (*)(const void *, size_t))dlsym(RTLD_DEFAULT, "dm_sync");
-	pthread_mutexattr_t a;
-	pthread_mutexattr_init(&a);
-	pthread_mutexattr_setpshared(&a, PTHREAD_PROCESS_SHARED);
-	pthread_mutexattr_setrobust(&a, PTHREAD_MUTEX_ROBUST);
-	return pthread_mutex_init(mutex, &a) ?: save(mutex, sizeof *mutex) ? errno : 0;
+
+	pthread_mutexattr_t attributes;
+	pthread_mutexattr_init(&attributes);
+	pthread_mutexattr_setpshared(&attributes, PTHREAD_PROCESS_SHARED);
+	pthread_mutexattr_setrobust(&attributes, PTHREAD_MUTEX_ROBUST);
+	int err = pthread_mutex_init(mutex, &attributes);
+	if (err != 0)
+		return err;
+
+	return save(mutex, sizeof *mutex) ? errno : 0;
 }
 
 static int lock_mutex(void) { return pthread_mutex_lock(mutex); }
