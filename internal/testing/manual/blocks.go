@@ -73,7 +73,7 @@ func Parse(page, text string) (all []Block) {
 			b = Block{}
 		case fence:
 			b.Page = page
-			b.Line = i + 2
+			b.Line = i + 2 // lines are numbered from 1, and the block begins after the fence
 			b.Kind = kind
 			if b.Up == nil {
 				b.Up = []string{"-n", "5"}
