@@ -10,14 +10,15 @@ import (
 	"dmalloc/internal/lab/bench"
 )
 
-// A backup tool has no server processes. There is one full repository per replica.
+// launchRepositories starts nothing, because a backup tool has no server processes. Renew creates one full repository per replica.
 func launchRepositories(*Server, Config) error { return nil }
 
 func readyRepositories(context.Context, *Server) error { return nil }
 
 // Renew replaces the repositories with empty ones.
 func (s *Server) Renew(ctx context.Context) error {
-	s.oldest, s.newest = 1, 0
+	s.oldest = 1
+	s.newest = 0
 	return s.forEachRepository(func(dir string) error {
 		if err := os.RemoveAll(dir); err != nil {
 			return err
@@ -25,6 +26,7 @@ func (s *Server) Renew(ctx context.Context) error {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			return err
 		}
+
 		if s.kind.name == Borg {
 			return s.tool(ctx, dir, "init", "--encryption", "none", "repository")
 		}
@@ -64,7 +66,9 @@ func (s *Server) RemoveOldest(ctx context.Context) error {
 // forEachRepository calls do for each repository's directory, in parallel.
 func (s *Server) forEachRepository(do func(dir string) error) error {
 	n := s.cfg.Replicas
-	return bench.ForEach(n, n, func(i int) error { return do(filepath.Join(s.dir, fmt.Sprint(i))) })
+	return bench.ForEach(n, n, func(i int) error {
+		return do(filepath.Join(s.dir, fmt.Sprint(i)))
+	})
 }
 
 // tool runs the backup tool once. Its caches, settings and passwords are in dir, isolated from the user's own.
@@ -73,7 +77,13 @@ func (s *Server) tool(ctx context.Context, dir string, args ...string) error {
 		args = append([]string{"--repo", "repository", "--password-file", "password", "--cache-dir", "cache", "--quiet"}, args...)
 	}
 	cmd := Command(ctx, append([]string{s.kind.program}, args...)...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "BORG_BASE_DIR=" + dir, "BORG_UNKNOWN_UNENCRYPTED_REPO_ACCESS_IS_OK=yes"}
+	cmd.Env = []string{
+		"PATH=" + os.Getenv("PATH"),
+		"HOME=" + dir,
+		"TMPDIR=" + dir,
+		"BORG_BASE_DIR=" + dir,
+		"BORG_UNKNOWN_UNENCRYPTED_REPO_ACCESS_IS_OK=yes",
+	}
 	if _, err := Output(ctx, cmd, dir); err != nil {
 		return fmt.Errorf("%s %s: %w", s.kind.name, strings.Join(args, " "), err)
 	}

@@ -35,18 +35,26 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	if o.Batch < 1 || o.Batch > BatchTargets {
 		return Result{}, message.Errorf(message.InvalidArgument, "invalid batch size %d: expected 1 to %d", o.Batch, BatchTargets)
 	}
+
 	send, targets, release, err := PrepareBatches(ctx, o, conns[0])
 	defer release()
 	if err != nil {
 		return Result{}, err
 	}
+
+	// Write to each target once, so that the measurement overwrites existing data.
 	parts := slices.Collect(slices.Chunk(targets, setupBatch))
-	fill := func(i int) error { return send(ctx, conns[i%len(conns)], parts[i], make([]byte, o.Size)) }
+	fill := func(i int) error {
+		return send(ctx, conns[i%len(conns)], parts[i], make([]byte, o.Size))
+	}
 	if err := bench.ForEach(len(parts), len(parts), fill); err != nil {
 		return Result{}, err
 	}
-	// Without this, a batch would have adjacent addresses in one company, which is the best case.
-	rand.New(rand.NewPCG(1, 2)).Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
+
+	// Without shuffling, a batch would have adjacent addresses in one company, which is the best case.
+	rng := rand.New(rand.NewPCG(1, 2))
+	rng.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
+
 	r, err := measure(ctx, o, "write", conns, func(c *adapter) {
 		c.useKeys(func(context.Context, []byte, message.Addr) error { return nil }) // the targets exist already
 		c.access = func(ctx context.Context, p []byte, _ message.Addr) error {
@@ -54,7 +62,8 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 			return send(ctx, c.Conn, targets[from:from+o.Batch], p)
 		}
 	})
-	r.PerSecond, r.Count = r.PerSecond*float64(o.Batch), r.Count*o.Batch
+	r.PerSecond *= float64(o.Batch)
+	r.Count *= o.Batch
 	return r, err
 }
 
@@ -70,6 +79,7 @@ func PrepareBatches(ctx context.Context, o *Order, c Conn) (send SendBatch, targ
 		}
 		return writeBatch, targets, func() { _ = h.FreeBatch(cleanup, targets) }, err
 	}
+
 	numbers := newKeys()
 	for range BatchTargets {
 		targets = append(targets, numbers.take(o.Size).Address)
@@ -79,12 +89,15 @@ func PrepareBatches(ctx context.Context, o *Order, c Conn) (send SendBatch, targ
 		return putBatch, targets, release, err
 	}
 	if e, ok := c.(*etcdConn); ok {
-		all := field(field(nil, 1, key(targets[0])), 2, key(targets[BatchTargets-1]+1))
-		return etcdBatch, targets, func() { _, _ = e.call(cleanup, etcdDelete, all) }, nil
+		// Delete the whole range of keys with one request.
+		deleteAll := appendBytes(nil, rangeKey, key(targets[0]))
+		deleteAll = appendBytes(deleteAll, rangeEnd, key(targets[BatchTargets-1]+1))
+		return etcdBatch, targets, func() { _, _ = e.call(cleanup, etcdDelete, deleteAll) }, nil
 	}
 	return nil, nil, func() {}, message.Errorf(message.Unsupported, "%s does not support batches", o.Peer)
 }
 
+// writeBatch is the SendBatch that writes to dmalloc allocations.
 func writeBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
 	writes := make([]client.Range, len(targets))
 	for i, a := range targets {
@@ -93,11 +106,14 @@ func writeBatch(ctx context.Context, c Conn, targets []message.Addr, value []byt
 	return c.(*client.Conn).WriteBatch(ctx, writes) // nil only if every element has succeeded
 }
 
+// putBatch is the SendBatch that puts keys into a dmalloc table.
 func putBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
-	puts, text := make([]tables.Put, len(targets)), letters(value)
+	puts := make([]tables.Put, len(targets))
+	text := letters(value)
 	for i, a := range targets {
-		puts[i] = tables.Put{Key: name(a), Value: text}
+		puts[i] = tables.Put{Key: hexName(a), Value: text}
 	}
+
 	rows, err := c.(*client.Conn).TablePutBatch(ctx, measured, puts)
 	if err != nil {
 		return err
@@ -110,27 +126,30 @@ func putBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte)
 	return nil
 }
 
+// etcdBatch is the SendBatch that sends etcd a Txn of puts.
 func etcdBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
-	// The fields of TxnRequest, TxnResponse, and both RequestOp and ResponseOp.
-	const success, succeeded, responses, putOp = 2, 2, 3, 2
 	request := make([]byte, 0, len(targets)*(len(value)+32))
 	var put, op []byte
 	for _, a := range targets {
-		put = field(field(put[:0], 1, key(a)), 2, value)
-		op = field(op[:0], putOp, put)
-		request = field(request, success, op)
+		put = appendBytes(put[:0], putKey, key(a))
+		put = appendBytes(put, putValue, value)
+		op = appendBytes(op[:0], opPut, put)
+		request = appendBytes(request, txnSuccess, op)
 	}
-	answer, err := c.(*etcdConn).call(ctx, etcdTxnCall, request)
+
+	answer, err := c.(*etcdConn).call(ctx, etcdTxn, request)
 	if err != nil {
 		return err
 	}
+
 	done := 0
-	for response := range fields(answer, responses) {
-		if _, ok := find(response.bytes, putOp); ok {
+	for response := range fields(answer, txnResponses) {
+		if _, ok := find(response.bytes, opPut); ok {
 			done++
 		}
 	}
-	if flag, _ := find(answer, succeeded); flag.number != 1 || done != len(targets) {
+	succeeded, _ := find(answer, txnSucceeded)
+	if succeeded.number != 1 || done != len(targets) {
 		return message.Errorf(message.Internal, "etcd confirmed %d of the %d puts of a Txn", done, len(targets))
 	}
 	return nil

@@ -11,8 +11,8 @@ import (
 
 // find locates fields, and finds nothing in a truncated message.
 func TestFind(t *testing.T) {
-	inner := field(nil, 5, []byte("value"))
-	whole := append(field(field(nil, 1, []byte("head")), 2, inner), 4<<3, 0x96, 0x01)
+	inner := appendBytes(nil, 5, []byte("value"))
+	whole := append(appendBytes(appendBytes(nil, 1, []byte("head")), 2, inner), 4<<3, 0x96, 0x01)
 	if p, ok := find(whole, 2); !ok || string(p.bytes) != string(inner) {
 		t.Errorf("%q", p.bytes)
 	}
@@ -43,7 +43,7 @@ func answering(t *testing.T, replicas int, answers string) *redisConn {
 }
 
 func TestRedisCommand(t *testing.T) {
-	if got := string(command(nil, "SET", "k", "a\r\nb")); got != "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\na\r\nb\r\n" {
+	if got := string(appendCommand(nil, "SET", "k", "a\r\nb")); got != "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4\r\na\r\nb\r\n" {
 		t.Errorf("%q", got)
 	}
 }

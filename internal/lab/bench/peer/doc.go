@@ -6,7 +6,7 @@
 //	        └─Order─▶ dmalloc bench client ──Conn──┘   one process per measurement: Do dials, bench.Run measures
 //	        ◀─Result─┘
 //
-//	one file per peer  etcd.go redis.go raw.go heap.go; package plain for the disk and the network alone;
+//	one file per peer  etcd.go (messages in etcd_proto.go) redis.go raw.go heap.go; package plain for the disk and the network alone;
 //	                   backup.go for restic and borg, which run once per operation
 //	slower networks    network.go runs dmalloc and etcd with TLS under package delay
 //	shared workloads   batch.go for batches, event.go for watches, lock.go for locks (with etcd's recipe in etcd_lock.go)

@@ -19,9 +19,10 @@ const (
 
 const measuredDocuments = "measured-documents" // name of the namespace
 
-// documents creates the namespace for a document workload, and returns a function that adapts connections to it.
+// documents creates the namespace for a document workload. adapt makes a connection edit documents, and release drops the namespace.
 func documents(ctx context.Context, conns []Conn, work string) (adapt func(*adapter), release func(), err error) {
-	entries, pager := 10, message.Pager{}
+	entries := 10
+	pager := message.Pager{}
 	switch work {
 	case DocumentEditLarge:
 		entries = 1000
@@ -30,27 +31,32 @@ func documents(ctx context.Context, conns []Conn, work string) (adapt func(*adap
 	case DocumentEditFar:
 		pager = message.Pager{Kind: "sim", Options: json.RawMessage(`{"delay":"0s","loss":"0%"}`)}
 	}
+
 	h := conns[0].(*client.Conn)
 	if _, err := h.MakeNamespace(ctx, measuredDocuments, pager); err != nil {
 		return nil, nil, err
 	}
-	return func(c *adapter) { editDocuments(c, entries) }, func() {
+
+	adapt = func(c *adapter) { editDocuments(c, entries) }
+	release = func() {
 		_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments)
 		if pager.Mirrors() {
 			_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments+"-far")
 		}
-	}, nil
+	}
+	return adapt, release, nil
 }
 
 // editDocuments maps each address to a document, and edits an entry as a client with a local copy of the document would.
 func editDocuments(c *adapter, entries int) {
 	c.useKeys(func(ctx context.Context, p []byte, a message.Addr) error {
-		_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+name(a), documentOf(entries, p), client.AnyVersion)
+		_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+hexName(a), documentOf(entries, p), client.AnyVersion)
 		return err
 	})
 	c.access = func(ctx context.Context, p []byte, a message.Addr) error {
-		e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entryOf(int(p[0])%entries, p)}}}
-		done, err := c.heap.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
+		entry := entryOf(int(p[0])%entries, p)
+		e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entry}}}
+		done, err := c.heap.EditDocument(ctx, measuredDocuments+"/"+hexName(a), e, client.AnyVersion)
 		if err == nil && len(done.Dropped) > 0 {
 			err = message.Errorf(message.Internal, "the edit dropped an entry of the document")
 		}

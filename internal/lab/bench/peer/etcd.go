@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"iter"
 	"path/filepath"
 	"strings"
 
@@ -13,33 +12,12 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"dmalloc/certs"
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
-
-// Methods from etcd's rpc.proto. Their messages have few fields, so this package encodes them by hand. The official client would add forty
-// modules for three calls, and do more work per call.
-const (
-	etcdPut    = "/etcdserverpb.KV/Put"
-	etcdRange  = "/etcdserverpb.KV/Range"
-	etcdDelete = "/etcdserverpb.KV/DeleteRange"
-	etcdStatus = "/etcdserverpb.Maintenance/Status"
-	etcdWatch  = "/etcdserverpb.Watch/Watch"
-)
-
-// asBytes is a gRPC codec that passes encoded messages through unchanged.
-type asBytes struct{}
-
-func (asBytes) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
-func (asBytes) Unmarshal(data []byte, v any) error {
-	*v.(*[]byte) = append([]byte(nil), data...)
-	return nil
-}
-func (asBytes) Name() string { return "proto" }
 
 // etcdConn is one HTTP/2 connection to one member. It multiplexes concurrent calls.
 type etcdConn struct {
@@ -51,6 +29,7 @@ func dialEtcd(ctx context.Context, o *Order, i int) (Conn, error) {
 	return dialMember(ctx, o.Addresses[i%len(o.Addresses)], o.Certs)
 }
 
+// dialMember connects to one member. It uses mutual TLS unless certsDir is empty.
 func dialMember(ctx context.Context, address, certsDir string) (*etcdConn, error) {
 	security := insecure.NewCredentials()
 	if certsDir != "" {
@@ -60,13 +39,19 @@ func dialMember(ctx context.Context, address, certsDir string) (*etcdConn, error
 		}
 		security = credentials.NewTLS(own.Client())
 	}
-	c, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(security), grpc.WithDefaultCallOptions(grpc.ForceCodec(asBytes{})))
+
+	c, err := grpc.NewClient("passthrough:///"+address,
+		grpc.WithTransportCredentials(security),
+		grpc.WithDefaultCallOptions(grpc.ForceCodec(asBytes{})))
 	if err != nil {
 		return nil, err
 	}
+
 	// Connect now, so that no measurement includes the handshake.
 	for state := c.GetState(); state != connectivity.Ready; state = c.GetState() {
-		if c.Connect(); !c.WaitForStateChange(ctx, state) {
+		c.Connect()
+		changed := c.WaitForStateChange(ctx, state)
+		if !changed {
 			return nil, errors.Join(fmt.Errorf("connect to etcd at %s: %w", address, ctx.Err()), c.Close())
 		}
 	}
@@ -78,18 +63,17 @@ func (c *etcdConn) Close() error { return c.conn.Close() }
 // key encodes an address as an 8-byte key.
 func key(a message.Addr) []byte { return binary.BigEndian.AppendUint64(nil, uint64(a)) }
 
-// field appends a bytes field to a protobuf message.
-func field(b []byte, number protowire.Number, value []byte) []byte {
-	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), value)
-}
-
+// call sends an encoded request, and returns the encoded response.
 func (c *etcdConn) call(ctx context.Context, method string, request []byte) (answer []byte, err error) {
 	err = c.conn.Invoke(ctx, method, &request, &answer)
 	return answer, err
 }
 
 func (c *etcdConn) put(ctx context.Context, a message.Addr, value []byte) error {
-	_, err := c.call(ctx, etcdPut, field(field(make([]byte, 0, 16+len(value)), 1, key(a)), 2, value))
+	request := make([]byte, 0, 16+len(value))
+	request = appendBytes(request, putKey, key(a))
+	request = appendBytes(request, putValue, value)
+	_, err := c.call(ctx, etcdPut, request)
 	return err
 }
 
@@ -99,7 +83,7 @@ func (c *etcdConn) Malloc(ctx context.Context, size uint64) (message.Allocation,
 }
 
 func (c *etcdConn) Free(ctx context.Context, a message.Addr) error {
-	_, err := c.call(ctx, etcdDelete, field(nil, 1, key(a)))
+	_, err := c.call(ctx, etcdDelete, appendBytes(nil, rangeKey, key(a)))
 	return err
 }
 
@@ -109,11 +93,11 @@ func (c *etcdConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint6
 
 // ReadAt reads linearizably, which is the default for a Range request.
 func (c *etcdConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
-	answer, err := c.call(ctx, etcdRange, field(nil, 1, key(a)))
+	answer, err := c.call(ctx, etcdRange, appendBytes(nil, rangeKey, key(a)))
 	if err != nil {
 		return err
 	}
-	value, found := find(answer, 2, 5)
+	value, found := find(answer, rangeKVs, kvValue)
 	if !found || len(value.bytes) != len(p) {
 		return message.Errorf(message.NotAllocated, "etcd returned %d bytes for %s; expected %d", len(value.bytes), a, len(p))
 	}
@@ -121,47 +105,7 @@ func (c *etcdConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	return nil
 }
 
-// part is the value of a protobuf field.
-type part struct {
-	bytes  []byte
-	number uint64
-}
-
-// fields returns the values of the fields with the given number in a protobuf message. It stops at a malformed field.
-func fields(b []byte, want protowire.Number) iter.Seq[part] {
-	return func(yield func(part) bool) {
-		for rest := b; len(rest) > 0; {
-			number, _, n := protowire.ConsumeField(rest)
-			if n < 0 || number == want && !yield(valueOf(rest[:n])) {
-				return
-			}
-			rest = rest[n:]
-		}
-	}
-}
-
-func valueOf(field []byte) (p part) {
-	switch _, kind, head := protowire.ConsumeTag(field); kind {
-	case protowire.BytesType:
-		p.bytes, _ = protowire.ConsumeBytes(field[head:])
-	case protowire.VarintType:
-		p.number, _ = protowire.ConsumeVarint(field[head:])
-	}
-	return p
-}
-
-// find returns the first field with the given number in a protobuf message. Further numbers select fields inside that one.
-func find(b []byte, path ...protowire.Number) (part, bool) {
-	for p := range fields(b, path[0]) {
-		if len(path) == 1 {
-			return p, true
-		}
-		return find(p.bytes, path[1:]...)
-	}
-	return part{}, false
-}
-
-// watch creates a watch, and passes each response to handle until that returns false.
+// watch sends the WatchCreateRequest create, and passes each response to handle until that returns false.
 func (c *etcdConn) watch(ctx context.Context, create []byte, handle func(answer []byte) bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -169,13 +113,18 @@ func (c *etcdConn) watch(ctx context.Context, create []byte, handle func(answer 
 	if err != nil {
 		return err
 	}
-	if err := stream.SendMsg(new(field(nil, 1, create))); err != nil {
+	request := appendBytes(nil, watchCreateRequest, create)
+	if err := stream.SendMsg(&request); err != nil {
 		return err
 	}
+
 	for {
 		var answer []byte
-		if err := stream.RecvMsg(&answer); err != nil || !handle(answer) {
+		if err := stream.RecvMsg(&answer); err != nil {
 			return err
+		}
+		if more := handle(answer); !more {
+			return nil
 		}
 	}
 }
@@ -191,6 +140,7 @@ func launchEtcd(s *Server, cfg Config) error {
 	if err != nil {
 		return err
 	}
+
 	scheme := "http://"
 	if s.certs != "" {
 		scheme = "https://"
@@ -199,16 +149,30 @@ func launchEtcd(s *Server, cfg Config) error {
 	for i, p := range advertised {
 		members = append(members, fmt.Sprintf("m%d=%s%s", i, scheme, p))
 	}
+
 	for i := range cfg.Replicas {
 		name := fmt.Sprintf("m%d", i)
-		args := []string{"--name", name, "--data-dir", filepath.Join(s.dir, name), "--logger", "zap", "--log-level", "error",
-			"--listen-client-urls", scheme + clients[i], "--advertise-client-urls", scheme + clients[i],
-			"--listen-peer-urls", scheme + peers[i], "--initial-advertise-peer-urls", scheme + advertised[i],
-			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new", "--initial-cluster-token", filepath.Base(s.dir)}
+		args := []string{
+			"--name", name,
+			"--data-dir", filepath.Join(s.dir, name),
+			"--logger", "zap",
+			"--log-level", "error",
+			"--listen-client-urls", scheme + clients[i],
+			"--advertise-client-urls", scheme + clients[i],
+			"--listen-peer-urls", scheme + peers[i],
+			"--initial-advertise-peer-urls", scheme + advertised[i],
+			"--initial-cluster", strings.Join(members, ","),
+			"--initial-cluster-state", "new",
+			"--initial-cluster-token", filepath.Base(s.dir),
+		}
 		if s.certs != "" {
 			own := fmt.Sprintf("%s/node-%d", s.certs, i)
-			for _, prefix := range []string{"--", "--peer-"} {
-				args = append(args, prefix+"cert-file", own+".crt", prefix+"key-file", own+".key", prefix+"trusted-ca-file", s.certs+"/ca.crt", prefix+"client-cert-auth")
+			for _, prefix := range []string{"--", "--peer-"} { // for clients, and for the other members
+				args = append(args,
+					prefix+"cert-file", own+".crt",
+					prefix+"key-file", own+".key",
+					prefix+"trusted-ca-file", s.certs+"/ca.crt",
+					prefix+"client-cert-auth")
 			}
 		}
 		if err := s.run("etcd "+name, s.kind.program, args...); err != nil {
@@ -222,7 +186,7 @@ func launchEtcd(s *Server, cfg Config) error {
 // readyEtcd requires a linearizable read from each member, which succeeds only if there is a leader.
 func readyEtcd(ctx context.Context, s *Server) error {
 	return bench.ForEach(1, len(s.Addresses), func(i int) error {
-		_, err := s.callMember(ctx, i, etcdRange, field(nil, 1, key(1)))
+		_, err := s.callMember(ctx, i, etcdRange, appendBytes(nil, rangeKey, key(1)))
 		return err
 	})
 }
@@ -237,14 +201,16 @@ func (s *Server) callMember(ctx context.Context, member int, method string, requ
 	return c.call(ctx, method, request)
 }
 
+// etcdLeader returns the index of the member that reports itself as the leader.
 func (s *Server) etcdLeader(ctx context.Context) (int, error) {
 	for i := range s.Addresses {
 		status, err := s.callMember(ctx, i, etcdStatus, nil)
 		if err != nil {
 			return 0, fmt.Errorf("find the etcd leader: %w", err)
 		}
-		self, _ := find(status, 1, 2)
-		if leader, _ := find(status, 4); leader.number == self.number {
+		self, _ := find(status, responseHeader, headerMemberID)
+		leader, _ := find(status, statusLeader)
+		if leader.number == self.number {
 			return i, nil
 		}
 	}

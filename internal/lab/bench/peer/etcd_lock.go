@@ -8,11 +8,6 @@ import (
 	"dmalloc/message"
 )
 
-const (
-	etcdGrant  = "/etcdserverpb.Lease/LeaseGrant"
-	etcdRevoke = "/etcdserverpb.Lease/LeaseRevoke"
-)
-
 // etcdLocker follows the recipe of etcd's concurrency.Mutex: each contender creates a key under the lock's prefix, and the oldest
 // key holds the lock. All locks of a connection share one lease, as they do in a concurrency.Session.
 //
@@ -25,57 +20,74 @@ type etcdLocker struct {
 }
 
 func newEtcdLocker(ctx context.Context, c *etcdConn) (*etcdLocker, error) {
-	answer, err := c.call(ctx, etcdGrant, number(nil, 1, uint64(lockTTL.Seconds())))
-	id, _ := find(answer, 2)
-	return &etcdLocker{c, id.number}, err
+	answer, err := c.call(ctx, etcdGrant, appendVarint(nil, grantTTL, uint64(lockTTL.Seconds())))
+	id, _ := find(answer, grantedID)
+	return &etcdLocker{conn: c, lease: id.number}, err
 }
 
 func (l *etcdLocker) close(ctx context.Context) {
-	_, _ = l.conn.call(ctx, etcdRevoke, number(nil, 1, l.lease)) // otherwise it expires
+	_, _ = l.conn.call(ctx, etcdRevoke, appendVarint(nil, revokeID, l.lease)) // if this fails, the lease expires
 }
 
-// Values of the enumerations in etcd's rpc.proto.
-const (
-	etcdAscending, etcdDescending = 1, 2
-	etcdSortByCreation            = 2
-	etcdCompareCreation           = 1
-	etcdDeleteEvent               = 1
-)
-
-// contender builds a request for the oldest or the newest key of a lock.
-func contender(name string, order uint64) []byte {
-	prefix := field(field(nil, 1, []byte(name+"/")), 2, []byte(name+"0")) // '0' follows '/'
-	return number(number(number(prefix, 3, 1), 5, order), 6, etcdSortByCreation)
+// contenderRequest builds a RangeRequest for the oldest key of a lock if order is etcdAscending, and otherwise for the newest.
+func contenderRequest(name string, order uint64) []byte {
+	request := appendBytes(nil, rangeKey, []byte(name+"/"))
+	request = appendBytes(request, rangeEnd, []byte(name+"0")) // '0' follows '/'
+	request = appendVarint(request, rangeLimit, 1)
+	request = appendVarint(request, rangeSortOrder, order)
+	return appendVarint(request, rangeSortTarget, etcdSortByCreation)
 }
 
+// lockRequest builds a Txn that creates the key own and then reads the oldest key of the lock. It does neither if own exists.
+func (l *etcdLocker) lockRequest(name string, own []byte) []byte {
+	absent := appendVarint(nil, compareTarget, etcdCompareCreation)
+	absent = appendBytes(absent, compareKey, own)
+	absent = appendVarint(absent, compareCreateRevision, 0)
+
+	put := appendBytes(nil, putKey, own)
+	put = appendVarint(put, putLease, l.lease)
+	create := appendBytes(nil, opPut, put)
+	getOldest := appendBytes(nil, opRange, contenderRequest(name, etcdAscending))
+
+	txn := appendBytes(nil, txnCompare, absent)
+	txn = appendBytes(txn, txnSuccess, create)
+	return appendBytes(txn, txnSuccess, getOldest)
+}
+
+// lock creates this connection's key under the lock's prefix, and waits until that key is the oldest.
 func (l *etcdLocker) lock(ctx context.Context, name string) (unlock func(context.Context) error, err error) {
 	own := fmt.Appendf(nil, "%s/%x", name, l.lease)
-	absent := number(field(number(nil, 2, etcdCompareCreation), 3, own), 5, 0)
-	put := field(nil, 2, number(field(nil, 1, own), 3, l.lease))
-	oldest := field(nil, 1, contender(name, etcdAscending))
-	answer, err := l.conn.call(ctx, etcdTxnCall, field(field(field(nil, 1, absent), 2, put), 2, oldest))
+	answer, err := l.conn.call(ctx, etcdTxn, l.lockRequest(name, own))
 	if err != nil {
 		return nil, err
 	}
-	responses := slices.Collect(fields(answer, 3))
+	responses := slices.Collect(fields(answer, txnResponses))
 	if len(responses) != 2 {
 		return nil, message.Errorf(message.Conflict, "this connection already holds or waits for the etcd lock %s", name)
 	}
-	holder, _ := find(responses[1].bytes, 1, 2)
-	if created, _ := find(holder.bytes, 2); created.number != revisionOf(answer) {
+
+	// The lock was free if this Txn created the oldest key.
+	holder, _ := find(responses[1].bytes, opRange, rangeKVs)
+	created, _ := find(holder.bytes, kvCreateRevision)
+	if created.number != revisionOf(answer) {
 		err = l.awaitOlder(ctx, name, revisionOf(answer))
 	}
-	return func(ctx context.Context) error {
-		_, err := l.conn.call(ctx, etcdDelete, field(nil, 1, own))
+
+	unlock = func(ctx context.Context) error {
+		_, err := l.conn.call(ctx, etcdDelete, appendBytes(nil, rangeKey, own))
 		return err
-	}, err
+	}
+	return unlock, err
 }
 
 // awaitOlder returns when the lock has no key that was created before a revision.
 func (l *etcdLocker) awaitOlder(ctx context.Context, name string, created uint64) error {
 	for {
-		answer, err := l.conn.call(ctx, etcdRange, number(contender(name, etcdDescending), 13, created-1))
-		older, found := find(answer, 2, 1)
+		// Wait for the contender just ahead of this one.
+		request := contenderRequest(name, etcdDescending)
+		request = appendVarint(request, rangeMaxCreateRevision, created-1)
+		answer, err := l.conn.call(ctx, etcdRange, request)
+		older, found := find(answer, rangeKVs, kvKey)
 		if err != nil || !found {
 			return err
 		}
@@ -85,10 +97,13 @@ func (l *etcdLocker) awaitOlder(ctx context.Context, name string, created uint64
 	}
 }
 
+// awaitDelete waits until a key is deleted, at revision from or later.
 func (l *etcdLocker) awaitDelete(ctx context.Context, key []byte, from uint64) error {
-	return l.conn.watch(ctx, number(field(nil, 1, key), 3, from), func(answer []byte) bool {
-		for e := range fields(answer, 11) {
-			if kind, _ := find(e.bytes, 1); kind.number == etcdDeleteEvent {
+	create := appendBytes(nil, watchKey, key)
+	create = appendVarint(create, watchStartRevision, from)
+	return l.conn.watch(ctx, create, func(answer []byte) bool {
+		for e := range fields(answer, watchEvents) {
+			if kind, _ := find(e.bytes, eventType); kind.number == etcdDeleteEvent {
 				return false
 			}
 		}

@@ -21,12 +21,13 @@ const (
 )
 
 const (
-	eventsEvery = time.Millisecond // interval between changes
-	eventsLast  = 10 * time.Second // for the last event, once the changes are over
+	changeInterval = time.Millisecond
+	eventTimeout   = 10 * time.Second // for a watch to start, and for the last event after the changes have ended
 )
 
 // watchTarget is an object that is changed through one member and watched through another. Each change increases its revision.
 type watchTarget interface {
+	// change makes the n-th change, counting from 0, and returns the new revision.
 	change(ctx context.Context, n int) (rev uint64, err error)
 	// watch reports the current revision and then later ones, until ctx ends. It may skip revisions.
 	watch(ctx context.Context, notify func(rev uint64)) error
@@ -38,18 +39,23 @@ func newWatchTarget(ctx context.Context, work string, conns []Conn) (s watchTarg
 		return nil, nil, message.Errorf(message.InvalidArgument, "measuring events requires two connections")
 	}
 	if e, ok := conns[0].(*etcdConn); ok {
-		return &etcdTarget{e, conns[1].(*etcdConn), e.take(16).Address}, func() {}, nil
+		return &etcdTarget{writer: e, watcher: conns[1].(*etcdConn), at: e.take(16).Address}, func() {}, nil
 	}
+
 	h, ok := conns[0].(*client.Conn)
 	if !ok {
 		return nil, nil, message.Errorf(message.Unsupported, "this peer does not support watches")
 	}
 	if work == KeyEvent {
 		release, err = measuredTable(ctx, h)
-		return &keyTarget{h, conns[1].(*client.Conn)}, release, err
+		return &keyTarget{writer: h, watcher: conns[1].(*client.Conn)}, release, err
 	}
 	_, release, err = documents(ctx, conns, DocumentEdit)
-	return &documentTarget{h, conns[1].(*client.Conn), measuredDocuments + "/" + client.NewDocumentID()}, release, err
+	return &documentTarget{
+		writer:  h,
+		watcher: conns[1].(*client.Conn),
+		name:    measuredDocuments + "/" + client.NewDocumentID(),
+	}, release, err
 }
 
 // documentTarget is a document with one entry.
@@ -59,10 +65,12 @@ type documentTarget struct {
 }
 
 func (s *documentTarget) change(ctx context.Context, n int) (uint64, error) {
-	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Entry: entryOf(0, make([]byte, 16))}}}
+	kind := client.DocumentInsert
 	if n > 0 {
-		e.Changes[0].Kind = client.DocumentModify
+		kind = client.DocumentModify
 	}
+	entry := entryOf(0, make([]byte, 16))
+	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: kind, Entry: entry}}}
 	done, err := s.writer.EditDocument(ctx, s.name, e, client.AnyVersion)
 	return done.Rev, err
 }
@@ -98,30 +106,26 @@ func (s *keyTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 	return nil
 }
 
-// etcdTarget is a key.
+// etcdTarget is a key in etcd.
 type etcdTarget struct {
 	writer, watcher *etcdConn
 	at              message.Addr
 }
 
 func (s *etcdTarget) change(ctx context.Context, _ int) (uint64, error) {
-	answer, err := s.writer.call(ctx, etcdPut, field(field(nil, 1, key(s.at)), 2, make([]byte, 16)))
+	request := appendBytes(nil, putKey, key(s.at))
+	request = appendBytes(request, putValue, make([]byte, 16))
+	answer, err := s.writer.call(ctx, etcdPut, request)
 	return revisionOf(answer), err
 }
 
-// revisionOf returns the revision in a response header.
-func revisionOf(answer []byte) uint64 {
-	revision, _ := find(answer, 1, 3)
-	return revision.number
-}
-
 func (s *etcdTarget) watch(ctx context.Context, notify func(rev uint64)) error {
-	return s.watcher.watch(ctx, field(nil, 1, key(s.at)), func(answer []byte) bool {
-		if created, _ := find(answer, 3); created.number == 1 {
+	return s.watcher.watch(ctx, appendBytes(nil, watchKey, key(s.at)), func(answer []byte) bool {
+		if created, _ := find(answer, watchCreated); created.number == 1 {
 			notify(revisionOf(answer))
 		}
-		for e := range fields(answer, 11) {
-			revision, _ := find(e.bytes, 2, 3)
+		for e := range fields(answer, watchEvents) {
+			revision, _ := find(e.bytes, eventKV, kvModRevision)
 			notify(revision.number)
 		}
 		return true
@@ -130,19 +134,21 @@ func (s *etcdTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 
 // notifications records when a watcher was notified of each revision.
 type notifications struct {
-	mu     sync.Mutex // guards what follows
-	revs   []uint64   // increasing
-	at     []time.Time
+	mu     sync.Mutex    // guards what follows
+	revs   []uint64      // increasing
+	at     []time.Time   // when each of revs arrived
 	signal chan struct{} // signalled after each revision
 }
 
+// record notes the arrival of a revision, unless that revision or a later one has already arrived.
 func (h *notifications) record(rev uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if n := len(h.revs); n > 0 && h.revs[n-1] >= rev {
 		return
 	}
-	h.revs, h.at = append(h.revs, rev), append(h.at, time.Now())
+	h.revs = append(h.revs, rev)
+	h.at = append(h.at, time.Now())
 	wait.Signal(h.signal)
 }
 
@@ -178,16 +184,18 @@ func listen(ctx context.Context, s watchTarget) (h *notifications, end func(), e
 		return nil, nil, err
 	}
 	end = bench.InBackground(ctx, func(ctx context.Context) { _ = s.watch(ctx, h.record) }) // await notices a failure
-	ready, stop := context.WithTimeout(ctx, eventsLast)
+
+	ready, stop := context.WithTimeout(ctx, eventTimeout)
 	defer stop()
-	if _, err = h.await(ready, 1); err != nil {
+	_, err = h.await(ready, 1)
+	if err != nil {
 		end()
 	}
 	return h, end, err
 }
 
-// changed is a change that was acknowledged.
-type changed struct {
+// ackedChange is a change that was acknowledged.
+type ackedChange struct {
 	begun time.Time
 	rev   uint64
 }
@@ -202,22 +210,25 @@ func events(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	return follow(ctx, o, s)
 }
 
+// follow is the measurement of events, on a given target.
 func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 	h, end, err := listen(ctx, s)
 	if err != nil {
 		return Result{}, err
 	}
 	defer end()
+
 	var (
-		r     Result
-		mu    sync.Mutex // guards r and done
-		done  []changed
-		wg    sync.WaitGroup
-		slots = make(chan struct{}, o.InFlight)
-		count = time.Now().Add(o.Warmup)
-		until = count.Add(o.Length)
+		r         Result
+		mu        sync.Mutex // guards r and done
+		done      []ackedChange
+		wg        sync.WaitGroup
+		slots     = make(chan struct{}, o.InFlight) // limits the changes in flight
+		warmupEnd = time.Now().Add(o.Warmup)
+		until     = warmupEnd.Add(o.Length)
 	)
-	tick := time.NewTicker(eventsEvery)
+
+	tick := time.NewTicker(changeInterval)
 	defer tick.Stop()
 	for n := 1; ctx.Err() == nil && time.Now().Before(until); n++ {
 		<-tick.C
@@ -226,22 +237,26 @@ func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 		wg.Go(func() {
 			defer func() { <-slots }()
 			rev, err := s.change(ctx, n)
+
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
 			case err != nil:
 				r.Errors++
 				r.Error = cmp.Or(r.Error, err.Error())
-			case begun.After(count):
-				done = append(done, changed{begun, rev})
+			case begun.After(warmupEnd):
+				done = append(done, ackedChange{begun: begun, rev: rev})
 			}
 		})
 	}
 	wg.Wait()
+
 	if len(done) == 0 {
 		return r, message.Errorf(message.Timeout, "no change completed within %v: %s", o.Length, r.Error)
 	}
-	last, cancel := context.WithTimeout(ctx, eventsLast)
+
+	// Match each change with its notification.
+	last, cancel := context.WithTimeout(ctx, eventTimeout)
 	defer cancel()
 	took := make([]time.Duration, len(done))
 	for i, c := range done {
@@ -267,6 +282,7 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 		return 0, err
 	}
 	defer end()
+
 	begin := time.Now()
 	if err := kill(); err != nil {
 		return 0, err

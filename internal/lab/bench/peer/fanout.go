@@ -25,18 +25,24 @@ const (
 
 // newFanOutTarget returns a watchTarget whose watchers all connect to one member.
 func newFanOutTarget(ctx context.Context, o *Order, conns []Conn) (s watchTarget, release func(), err error) {
-	if s, release, err = newWatchTarget(ctx, Event, []Conn{conns[0], conns[0]}); err != nil {
+	s, release, err = newWatchTarget(ctx, Event, []Conn{conns[0], conns[0]})
+	if err != nil {
 		return nil, nil, err
 	}
+
 	if t, ok := s.(*documentTarget); ok {
 		d, err := t.writer.Directory(ctx)
 		if err != nil {
 			release()
 			return nil, nil, err
 		}
-		return &httpFanOut{*t, d.Present()[0].HTTP}, release, nil
+		return &httpFanOut{documentTarget: *t, address: d.Present()[0].HTTP}, release, nil
 	}
-	shared, err := bench.Collect(1, o.InFlight/streamsEach+1, func(int) (*etcdConn, error) { return dialMember(ctx, o.Addresses[0], o.Certs) })
+
+	connections := o.InFlight/streamsEach + 1
+	shared, err := bench.Collect(1, connections, func(int) (*etcdConn, error) {
+		return dialMember(ctx, o.Addresses[0], o.Certs)
+	})
 	if err != nil {
 		closeAll(shared)
 		return nil, nil, err
@@ -52,8 +58,9 @@ type etcdFanOut struct {
 }
 
 func (s *etcdFanOut) watch(ctx context.Context, notify func(rev uint64)) error {
-	c := s.shared[int(s.next.Add(1))%len(s.shared)]
-	return (&etcdTarget{watcher: c, at: s.at}).watch(ctx, notify)
+	c := s.shared[int(s.next.Add(1))%len(s.shared)] // round robin
+	target := &etcdTarget{watcher: c, at: s.at}
+	return target.watch(ctx, notify)
 }
 
 // httpFanOut has watchers that read server-sent events, as browsers do.
@@ -63,20 +70,29 @@ type httpFanOut struct {
 }
 
 func (s *httpFanOut) watch(ctx context.Context, notify func(rev uint64)) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.address+"/v1/documents/"+s.name+"/watch", nil)
+	url := "http://" + s.address + "/v1/documents/" + s.name + "/watch"
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
-	t := &http.Transport{DialContext: (&net.Dialer{}).DialContext, DisableKeepAlives: true, DisableCompression: true, ReadBufferSize: 1 << 10, WriteBufferSize: 1 << 10}
-	a, err := t.RoundTrip(r)
+	t := &http.Transport{
+		DialContext:        (&net.Dialer{}).DialContext,
+		DisableKeepAlives:  true,
+		DisableCompression: true,
+		ReadBufferSize:     1 << 10,
+		WriteBufferSize:    1 << 10,
+	}
+	reply, err := t.RoundTrip(r)
 	if err != nil {
 		return err
 	}
-	defer a.Body.Close()
-	if a.StatusCode != http.StatusOK {
-		return message.Errorf(message.Unavailable, "the node returned %s", a.Status)
+	defer reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
+		return message.Errorf(message.Unavailable, "the node returned %s", reply.Status)
 	}
-	for lines := bufio.NewScanner(a.Body); lines.Scan(); {
+
+	lines := bufio.NewScanner(reply.Body)
+	for lines.Scan() {
 		if _, after, ok := bytes.Cut(lines.Bytes(), []byte(`"rev":"`)); ok {
 			digits, _, _ := bytes.Cut(after, []byte(`"`))
 			rev, err := strconv.ParseUint(string(digits), 10, 64)
@@ -96,9 +112,12 @@ func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 		return r, err
 	}
 	defer release()
+
 	if _, err := s.change(ctx, 0); err != nil {
 		return r, err
 	}
+
+	// Start the watchers, and wait until each has seen the first revision.
 	all := make([]*notifications, o.InFlight)
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -108,27 +127,30 @@ func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 		all[i] = &notifications{signal: make(chan struct{}, 1)}
 		watching.Go(func() {
 			if err := s.watch(ctx, all[i].record); err != nil {
-				cancel(err) // the first one counts
+				cancel(err) // the first error becomes the cause
 			}
 		})
 		_, err := all[i].await(ctx, 1)
 		return err
 	})
+
 	var took []time.Duration
-	for n, until := 1, time.Now().Add(o.Length); ctx.Err() == nil && time.Now().Before(until); n++ {
-		begun, last := time.Now(), time.Duration(0)
+	until := time.Now().Add(o.Length)
+	for n := 1; ctx.Err() == nil && time.Now().Before(until); n++ {
+		begun := time.Now()
 		rev, err := s.change(ctx, n)
 		if err != nil {
 			return r, err
 		}
+		var slowest time.Duration
 		for _, h := range all {
 			at, err := h.await(ctx, rev)
 			if err != nil {
 				return r, context.Cause(ctx)
 			}
-			last = max(last, at.Sub(begun))
+			slowest = max(slowest, at.Sub(begun))
 		}
-		took = append(took, last)
+		took = append(took, slowest)
 	}
 	if len(took) == 0 {
 		return r, context.Cause(ctx)

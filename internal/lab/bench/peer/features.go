@@ -26,11 +26,13 @@ const (
 // operation is what a workload does with a block.
 type operation func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error
 
+// features maps each workload that needs only written blocks to its operation.
 var features = map[string]operation{
 	WriteProvable: proving(false),
 	WriteProved:   proving(true),
 	HashThere: func(ctx context.Context, c *client.Conn, _ []byte, a message.Addr) error {
-		_, err := c.RunJob(ctx, message.JobRequest{Job: "sha256", Addresses: []message.JobAddress{{Heap: true, Number: uint64(a)}}})
+		addresses := []message.JobAddress{{Heap: true, Number: uint64(a)}}
+		_, err := c.RunJob(ctx, message.JobRequest{Job: "sha256", Addresses: addresses})
 		return err
 	},
 	HashHere: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
@@ -39,7 +41,9 @@ var features = map[string]operation{
 		copy(p, sum[:])
 		return err
 	},
-	ReadWritten: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error { return c.ReadAt(ctx, p, a) },
+	ReadWritten: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
+		return c.ReadAt(ctx, p, a)
+	},
 	Picture: func(ctx context.Context, c *client.Conn, _ []byte, _ message.Addr) error {
 		_, err := c.Picture(ctx)
 		return err
@@ -55,13 +59,18 @@ func write(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error 
 	return err
 }
 
+// proving returns a write that asks for a receipt. If fetch is set, it also fetches the signed receipt.
 func proving(fetch bool) operation {
 	return func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
-		asking, got := client.WithReceipts(ctx)
-		if _, err := c.WriteAt(asking, p, a); err != nil || !fetch {
+		withReceipts, receipts := client.WithReceipts(ctx)
+		if _, err := c.WriteAt(withReceipts, p, a); err != nil {
 			return err
 		}
-		leaves := got.Leaves()
+		if !fetch {
+			return nil
+		}
+
+		leaves := receipts.Leaves()
 		if len(leaves) != 1 {
 			return message.Errorf(message.Internal, "a write has %d receipts; expected 1", len(leaves))
 		}
@@ -73,18 +82,22 @@ func proving(fetch bool) operation {
 // onBlocks measures an operation on blocks that were written, because reading pages that were never written costs nothing.
 func onBlocks(options client.MallocOptions, do operation) func(*adapter) {
 	return func(c *adapter) {
-		c.access = func(ctx context.Context, p []byte, a message.Addr) error { return do(ctx, c.heap, p, a) }
+		c.access = func(ctx context.Context, p []byte, a message.Addr) error {
+			return do(ctx, c.heap, p, a)
+		}
 		c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
 			a, err := c.heap.MallocWith(ctx, size, options)
 			if err == nil {
-				err = write(ctx, c.heap, letters(make([]byte, size))[:size], a.Address)
+				data := letters(make([]byte, size))[:size]
+				err = write(ctx, c.heap, data, a.Address)
 			}
 			return a, err
 		}
 	}
 }
 
-func nameOf(a message.Addr) string { return measured + "-" + name(a) }
+// nameOf returns the name that lookups gives to an allocation.
+func nameOf(a message.Addr) string { return measured + "-" + hexName(a) }
 
 // lookups names each allocation, and looks that name up. Lookups therefore use as many names as etcd's gets use keys.
 func lookups(c *adapter) {
@@ -104,8 +117,8 @@ func lookups(c *adapter) {
 	}
 }
 
-// snapshotReads adapts connections to read from a snapshot. The first read takes the snapshot, when all blocks exist. Each read reopens it, so
-// that its chunks come from the nodes.
+// snapshotReads adapts connections to read from a snapshot. The first read takes the snapshot, when all blocks exist.
+// Each read reopens it, so that its chunks come from the nodes.
 func snapshotReads(ctx context.Context, h *client.Conn) (adapt func(*adapter), release func()) {
 	take := sync.OnceValues(func() (client.CreatedSnapshot, error) { return h.Snap(ctx, "") })
 	adapt = onBlocks(client.MallocOptions{}, func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
@@ -113,15 +126,16 @@ func snapshotReads(ctx context.Context, h *client.Conn) (adapt func(*adapter), r
 		if err != nil {
 			return err
 		}
-		past, err := c.Past(ctx, s.ID)
+		snapshot, err := c.Past(ctx, s.ID)
 		if err != nil {
 			return err
 		}
-		return past.ReadAt(p, a)
+		return snapshot.ReadAt(p, a)
 	})
-	return adapt, func() {
+	release = func() {
 		if s, err := take(); err == nil {
 			_ = h.DropSnapshot(context.WithoutCancel(ctx), s.ID)
 		}
 	}
+	return adapt, release
 }

@@ -15,9 +15,14 @@ const leasedBlock = 1 << 20 // bytes that leased reads are spread over
 
 // dialHeap connects to a dmalloc cluster. Each Conn is a separate client with its own TCP connections.
 func dialHeap(ctx context.Context, o *Order, i int) (_ Conn, err error) {
-	options := client.Options{Confirm: o.Work == ConfirmedRead, Spread: o.Work == ChangeTwo, Dial: o.Dial}
+	options := client.Options{
+		Confirm: o.Work == ConfirmedRead,
+		Spread:  o.Work == ChangeTwo,
+		Dial:    o.Dial,
+	}
 	if o.Certs != "" {
-		if options.Certs, err = certs.Load(o.Certs, certs.Client); err != nil {
+		options.Certs, err = certs.Load(o.Certs, certs.Client)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -45,21 +50,27 @@ func leasedReads(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	if !ok || o.Size > leasedBlock {
 		return Result{}, message.Errorf(message.Unsupported, "%s does not support leases of %d bytes", o.Peer, o.Size)
 	}
+
 	a, err := h.Malloc(ctx, leasedBlock)
 	if err != nil {
 		return Result{}, err
 	}
 	defer func() { _ = h.Free(context.WithoutCancel(ctx), a.Address) }()
+
 	all := &places{block: a.Address}
 	for _, c := range conns {
 		if _, err := c.(*client.Conn).Lease(ctx, a.Address, "r", message.MaxLease*time.Millisecond); err != nil {
 			return Result{}, err
 		}
 	}
-	return measure(ctx, o, "read", conns, func(c *adapter) { c.malloc, c.free = all.take, freeNothing })
+	return measure(ctx, o, "read", conns, func(c *adapter) {
+		c.malloc = all.take
+		c.free = freeNothing
+	})
 }
 
 func (p *places) take(_ context.Context, size uint64) (message.Allocation, error) {
 	n := p.next.Add(1)
-	return message.Allocation{Address: p.block + message.Addr(n*size%(leasedBlock-size+1)), Size: size}, nil
+	offset := n * size % (leasedBlock - size + 1)
+	return message.Allocation{Address: p.block + message.Addr(offset), Size: size}, nil
 }

@@ -47,21 +47,25 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 			return Result{}, message.Errorf(message.Unsupported, "this peer does not support locks")
 		}
 	}
+
 	names := newKeys()
 	if o.Work == LockHandoff {
-		return handoffs(ctx, o, lockers, name(names.take(0).Address))
+		return handoffs(ctx, o, lockers, hexName(names.take(0).Address))
 	}
-	free := make(chan message.Addr, o.InFlight) // the names of one lock for each operation in flight, as numbers
+
+	// Each operation in flight has a lock of its own. free holds the names of the unused locks, as numbers.
+	free := make(chan message.Addr, o.InFlight)
 	for range o.InFlight {
 		free <- names.take(0).Address
 	}
 	var unlocks sync.Map // message.Addr to the function that unlocks it
+
 	// A lock and its unlock are measured as a malloc and its free.
 	return measure(ctx, o, "pair", conns, func(c *adapter) {
 		lock := lockers[slices.Index(conns, c.Conn)]
 		c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
 			a := <-free
-			unlock, err := lock(ctx, name(a))
+			unlock, err := lock(ctx, hexName(a))
 			if err != nil {
 				free <- names.take(0).Address // the old lock may be held
 			}
@@ -69,10 +73,11 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 			return message.Allocation{Address: a, Size: size}, err
 		}
 		c.free = func(ctx context.Context, a message.Addr) error {
-			unlock, _ := unlocks.Load(a)
-			err := unlock.(func(context.Context) error)(ctx)
+			stored, _ := unlocks.Load(a)
+			unlock := stored.(func(context.Context) error)
+			err := unlock(ctx)
 			if err != nil {
-				a = names.take(0).Address
+				a = names.take(0).Address // the old lock may still be held
 			}
 			free <- a
 			return err
@@ -96,28 +101,33 @@ func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Res
 	if len(lockers) < 2 {
 		return Result{}, message.Errorf(message.InvalidArgument, "measuring lock handoffs requires two connections")
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.Warmup+o.Length+eventsLast)
+	ctx, cancel := context.WithTimeout(ctx, o.Warmup+o.Length+eventTimeout)
 	defer cancel()
 	unlock, err := lockers[0](ctx, name)
 	if err != nil {
 		return Result{}, err
 	}
+
 	var took []time.Duration
-	count := time.Now().Add(o.Warmup)
-	for turn := 1; len(took) == 0 || time.Since(count) < o.Length; turn++ {
+	warmupEnd := time.Now().Add(o.Warmup)
+	for turn := 1; len(took) == 0 || time.Since(warmupEnd) < o.Length; turn++ {
 		var d time.Duration
-		if unlock, d, err = handoff(ctx, unlock, lockers[turn%2], name); err != nil {
+		unlock, d, err = handoff(ctx, unlock, lockers[turn%2], name)
+		if err != nil {
 			return Result{}, err
 		}
-		if time.Now().After(count) {
+		if time.Now().After(warmupEnd) {
 			took = append(took, d)
 		}
 	}
-	return ResultOf(bench.Sum(o.Work, took, 0, 0, o.Length), ""), unlock(ctx)
+	result := ResultOf(bench.Sum(o.Work, took, 0, 0, o.Length), "")
+	return result, unlock(ctx)
 }
 
-// handoff makes a locker wait for a lock, unlocks it, and times how long the waiter takes to get it.
-func handoff(ctx context.Context, unlock func(context.Context) error, waiter locker, name string) (next func(context.Context) error, took time.Duration, err error) {
+// handoff makes a locker wait for a lock, unlocks it, and times how long the waiter takes to get it. next is the waiter's unlock.
+func handoff(
+	ctx context.Context, unlock func(context.Context) error, waiter locker, name string,
+) (next func(context.Context) error, took time.Duration, err error) {
 	var (
 		got     time.Time
 		waitErr error
@@ -127,10 +137,12 @@ func handoff(ctx context.Context, unlock func(context.Context) error, waiter loc
 		next, waitErr = waiter(ctx, name)
 		got = time.Now()
 	})
+
 	wait.Sleep(ctx, handoffPause)
 	begin := time.Now()
 	err = unlock(ctx)
 	wg.Wait() // if the unlock failed, ctx ends the wait
+
 	switch {
 	case err != nil || waitErr != nil:
 		return nil, 0, cmp.Or(err, waitErr)

@@ -34,20 +34,25 @@ func dialMemcached(ctx context.Context, o *Order, _ int) (Conn, error) {
 func (c *memcachedConn) do(into []byte, format string, args ...any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_ = c.SetDeadline(time.Now().Add(redisTimeout)) // the write meets the same error
+	_ = c.SetDeadline(time.Now().Add(redisTimeout)) // if this fails, so does the write
 	if _, err := fmt.Fprintf(c, format, args...); err != nil {
 		return err
 	}
+
 	line, err := c.in.ReadString('\n')
-	if err != nil || into == nil && line == "HD\r\n" {
+	if err != nil {
 		return err
+	}
+	if into == nil && line == "HD\r\n" { // success without a value
+		return nil
 	}
 	if line != fmt.Sprintf("VA %d\r\n", len(into)) {
 		return message.Errorf(message.NotAllocated, "unexpected reply from memcached: %q", line)
 	}
-	if _, err = io.ReadFull(c.in, into); err == nil {
-		_, err = c.in.Discard(2)
+	if _, err := io.ReadFull(c.in, into); err != nil {
+		return err
 	}
+	_, err = c.in.Discard(len("\r\n"))
 	return err
 }
 
@@ -74,7 +79,8 @@ func launchMemcached(s *Server, _ Config) error {
 	if err != nil {
 		return err
 	}
-	if s.Addresses, err = raw.FreeAddresses(1); err != nil {
+	s.Addresses, err = raw.FreeAddresses(1)
+	if err != nil {
 		return err
 	}
 	host, port, _ := net.SplitHostPort(s.Addresses[0])

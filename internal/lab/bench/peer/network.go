@@ -20,12 +20,15 @@ func (s *Server) applyConditions() (err error) {
 	if s.cfg.Conditions == (delay.Conditions{}) {
 		return nil
 	}
-	if s.Delays, err = delay.New(s.cfg.Conditions); err != nil {
+	s.Delays, err = delay.New(s.cfg.Conditions)
+	if err != nil {
 		return &Missing{Why: err.Error()}
 	}
-	if s.Measured, err = s.Delays.Measure(s.dir); err != nil {
+	s.Measured, err = s.Delays.Measure(s.dir)
+	if err != nil {
 		return fmt.Errorf("measure the delays: %w", err)
 	}
+
 	s.certs = filepath.Join(s.dir, "certs")
 	return certs.Make(s.certs, nil, s.cfg.Replicas)
 }
@@ -38,9 +41,11 @@ func (s *Server) advertise(listeners []string) ([]string, error) {
 	return bench.Collect(1, len(listeners), func(i int) (string, error) { return s.Delays.Proxy(listeners[i]) })
 }
 
-// Beside places an order's clients beside a member: they reach it without delay, and the others as that member does.
+// Beside changes an order so that its clients run next to a member: they reach that member without delay, and the others with
+// the same delay as the member does.
 func (s *Server) Beside(member int, o Order) Order {
-	o.Addresses, o.Certs = s.Addresses[member:member+1], s.certs
+	o.Addresses = s.Addresses[member : member+1]
+	o.Certs = s.certs
 	if s.listeners != nil {
 		o.Direct = s.listeners[member]
 	}
@@ -52,11 +57,13 @@ func (s *Server) Leader(ctx context.Context) (int, error) {
 	if s.kind.name == Etcd {
 		return s.etcdLeader(ctx)
 	}
-	c, err := dialHeap(ctx, new(s.Beside(0, Order{})), 0)
+	order := s.Beside(0, Order{})
+	c, err := dialHeap(ctx, &order, 0)
 	if err != nil {
 		return 0, err
 	}
 	defer c.Close()
+
 	heap := c.(*client.Conn).Heap
 	id, err := bench.Leader(ctx, heap, message.CompanyID(1).Base())
 	if err != nil {
@@ -76,13 +83,21 @@ func launchNodes(s *Server, cfg Config) error {
 		return err
 	}
 	s.listeners = ports[:cfg.Replicas]
-	if s.Addresses, err = s.advertise(s.listeners); err != nil {
+	s.Addresses, err = s.advertise(s.listeners)
+	if err != nil {
 		return err
 	}
+
 	for i, http := range ports[cfg.Replicas:] {
-		if err := s.run(fmt.Sprint("node ", i), cfg.Program, "node", "--peers", strings.Join(s.Addresses, ","),
-			"--listen", s.listeners[i], "--advertise", s.Addresses[i], "--http", http, "--certs", s.certs,
-			"--replicas", fmt.Sprint(cfg.Replicas), "--data", filepath.Join(s.dir, fmt.Sprint(i))); err != nil {
+		err := s.run(fmt.Sprint("node ", i), cfg.Program, "node",
+			"--peers", strings.Join(s.Addresses, ","),
+			"--listen", s.listeners[i],
+			"--advertise", s.Addresses[i],
+			"--http", http,
+			"--certs", s.certs,
+			"--replicas", fmt.Sprint(cfg.Replicas),
+			"--data", filepath.Join(s.dir, fmt.Sprint(i)))
+		if err != nil {
 			return err
 		}
 	}

@@ -95,14 +95,34 @@ type Result struct {
 
 // ResultOf returns the figures of a row.
 func ResultOf(row bench.Row, firstError string) Result {
-	return Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors, Error: firstError}
+	return Result{
+		PerSecond: row.PerSecond,
+		P50:       row.P50,
+		P99:       row.P99,
+		Count:     row.Count,
+		Errors:    row.Errors,
+		Error:     firstError,
+	}
 }
 
 // dialers maps each peer to a function that opens the i-th connection of an order.
 var dialers = map[string]func(context.Context, *Order, int) (Conn, error){
-	Heap: dialHeap, HeapOne: dialHeap, HeapSpread: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
-	HeapFiveNodes: dialHeap, HeapNodes: dialHeap,
-	Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRaw, RawInside: startRaw,
+	Heap:          dialHeap,
+	HeapOne:       dialHeap,
+	HeapSpread:    dialHeap,
+	HeapFive:      dialHeap,
+	HeapSigned:    dialHeap,
+	HeapRuns:      dialHeap,
+	HeapSpill:     dialHeap,
+	HeapFiveNodes: dialHeap,
+	HeapNodes:     dialHeap,
+	Etcd:          dialEtcd,
+	Redis:         dialRedis,
+	RedisVolatile: dialRedis,
+	Memcached:     dialMemcached,
+	Raw:           dialRaw,
+	RawGroups:     dialRaw,
+	RawInside:     startRaw,
 }
 
 // Do runs the measurement that an order describes.
@@ -113,10 +133,14 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	case TCP:
 		return Result{}, plain.Receive(ctx, o.Addresses[0], o.File, o.Size)
 	}
+
 	dial := dialers[o.Peer]
 	if dial == nil || o.Connections < 1 || o.InFlight < 1 {
-		return Result{}, message.Errorf(message.InvalidArgument, "a measurement requires a known peer, and at least one connection and one operation; got %d connections to %s and %d operations", o.Connections, message.Quote(o.Peer), o.InFlight)
+		return Result{}, message.Errorf(message.InvalidArgument,
+			"a measurement requires a known peer, and at least one connection and one operation; got %d connections to %s and %d operations",
+			o.Connections, message.Quote(o.Peer), o.InFlight)
 	}
+
 	conns, err := dialAll(ctx, &o, dial)
 	defer closeAll(conns)
 	if err != nil {
@@ -130,6 +154,7 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	var adapt func(*adapter)
 	release := func() {}
 	switch o.Work {
+	// These workloads have measurements of their own.
 	case Event, KeyEvent:
 		return events(ctx, o, conns)
 	case LockPair, LockHandoff:
@@ -144,6 +169,8 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 		return leasedReads(ctx, o, conns)
 	case ConfirmedRead:
 		return measure(ctx, o, "read", conns, nil)
+
+		// These replace the writes of package bench with another operation.
 	case Lookup:
 		adapt = lookups
 	case Change:
@@ -168,6 +195,7 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	defer release()
 	return measure(ctx, o, "write", conns, adapt)
 }
@@ -208,17 +236,29 @@ func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt fun
 	if !slices.Contains(bench.Kinds, work) {
 		return Result{}, message.Errorf(message.InvalidArgument, "unknown workload %s", message.Quote(work))
 	}
+
 	heaps := make([]bench.Heap, len(conns))
 	for i, c := range conns {
-		if heaps[i] = c; adapt != nil {
-			a := &adapter{Conn: c, malloc: c.Malloc, free: c.Free}
-			a.heap, _ = c.(*client.Conn)
-			adapt(a)
-			heaps[i] = a
+		if adapt == nil {
+			heaps[i] = c
+			continue
 		}
+		a := &adapter{Conn: c, malloc: c.Malloc, free: c.Free}
+		a.heap, _ = c.(*client.Conn)
+		adapt(a)
+		heaps[i] = a
 	}
-	r, err := bench.Run(ctx, bench.Config{Mix: bench.Mix{work: 1}, Size: o.Size, Clients: o.InFlight, Warmup: o.Warmup, Length: o.Length,
-		Pause: o.Pause, Blocks: min(4*o.InFlight, 1024), Heaps: heaps})
+
+	r, err := bench.Run(ctx, bench.Config{
+		Mix:     bench.Mix{work: 1},
+		Size:    o.Size,
+		Clients: o.InFlight,
+		Warmup:  o.Warmup,
+		Length:  o.Length,
+		Pause:   o.Pause,
+		Blocks:  min(4*o.InFlight, 1024),
+		Heaps:   heaps,
+	})
 	if err != nil {
 		return Result{}, err
 	}
@@ -247,6 +287,7 @@ func newKeys() *keys {
 	return k
 }
 
+// take returns an allocation at the next address. It stores nothing.
 func (k *keys) take(size uint64) message.Allocation {
 	return message.Allocation{Address: message.Addr(k.next.Add(1)), Size: size}
 }

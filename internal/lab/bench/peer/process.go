@@ -21,7 +21,7 @@ type process struct {
 
 	cmd    *exec.Cmd
 	exited chan struct{} // closed when it has ended
-	err    error         // the result of Wait; written before gone is closed
+	err    error         // the result of Wait; written before exited is closed
 }
 
 // errExited reports that a process exited unexpectedly.
@@ -33,16 +33,21 @@ func (p *process) start() error {
 		return err
 	}
 	defer log.Close()
+
 	cmd := Command(context.Background(), p.words...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", p.name, err)
 	}
-	gone := make(chan struct{})
-	p.cmd, p.exited, p.err = cmd, gone, nil
+
+	exited := make(chan struct{})
+	p.cmd = cmd
+	p.exited = exited
+	p.err = nil
 	go func() { // ends with the process, which kill waits for
 		p.err = cmd.Wait()
-		close(gone)
+		close(exited)
 	}()
 	return nil
 }
@@ -81,7 +86,9 @@ func Command(ctx context.Context, words ...string) *exec.Cmd {
 func Output(ctx context.Context, cmd *exec.Cmd, dir string) ([]byte, error) {
 	const grace = 2 * time.Second // for a canceled process to exit
 	var stderr bytes.Buffer
-	cmd.Dir, cmd.Stderr, cmd.WaitDelay = dir, &stderr, grace
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = grace
 	out, err := cmd.Output()
 	if err != nil { // the context's error is more informative than "signal: killed"
 		return nil, fmt.Errorf("%w: %s", cmp.Or(context.Cause(ctx), err), tail(stderr.Bytes()))

@@ -45,11 +45,21 @@ func startRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
 	if o.Connections != 1 {
 		return nil, message.Errorf(message.InvalidArgument, "in-process Dragonboat requires 1 connection, not %d", o.Connections)
 	}
-	g, err := raw.Start(ctx, raw.Config{Dir: o.Dir, Replicas: o.Replicas, Tick: o.Raft.Tick, Election: o.Raft.Election, Heartbeat: o.Raft.Heartbeat})
+	g, err := raw.Start(ctx, raw.Config{
+		Dir:       o.Dir,
+		Replicas:  o.Replicas,
+		Tick:      o.Raft.Tick,
+		Election:  o.Raft.Election,
+		Heartbeat: o.Raft.Heartbeat,
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &rawConn{group: g, keys: newKeys(), close: func() error { g.Close(); return nil }}, nil
+	closeGroup := func() error {
+		g.Close()
+		return nil
+	}
+	return &rawConn{group: g, keys: newKeys(), close: closeGroup}, nil
 }
 
 func (c *rawConn) Close() error { return c.close() }
@@ -76,10 +86,22 @@ func launchRaw(s *Server, cfg Config) error {
 		return err
 	}
 	raft, clients := addresses[:cfg.Replicas], addresses[cfg.Replicas:]
+
 	for i := range cfg.Replicas {
-		configJSON := message.JSON(raw.ServerConfig{Index: i, Raft: raft, Listen: clients[i], Config: raw.Config{
-			Dir: filepath.Join(s.dir, fmt.Sprint(i)), Groups: groups, Tick: cfg.Raft.Tick, Election: cfg.Raft.Election, Heartbeat: cfg.Raft.Heartbeat}})
-		if err := s.run(fmt.Sprintf("raw Dragonboat %d", i), cfg.Program, slices.Concat(cfg.RawArgs, []string{string(configJSON)})...); err != nil {
+		config := raw.ServerConfig{
+			Index:  i,
+			Raft:   raft,
+			Listen: clients[i],
+			Config: raw.Config{
+				Dir:       filepath.Join(s.dir, fmt.Sprint(i)),
+				Groups:    groups,
+				Tick:      cfg.Raft.Tick,
+				Election:  cfg.Raft.Election,
+				Heartbeat: cfg.Raft.Heartbeat,
+			},
+		}
+		args := slices.Concat(cfg.RawArgs, []string{string(message.JSON(config))})
+		if err := s.run(fmt.Sprintf("raw Dragonboat %d", i), cfg.Program, args...); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,7 @@ const (
 // redisConn has one operation in flight at a time, because Redis replies in order and WAIT blocks all later commands.
 type redisConn struct {
 	*keys
-	replicas int // that a write waits for
+	replicas int // number of replicas that a write waits for
 	net.Conn
 	mu  sync.Mutex // guards what follows
 	in  *bufio.Reader
@@ -46,12 +46,15 @@ func dialRedis(ctx context.Context, o *Order, _ int) (Conn, error) {
 	return &redisConn{keys: newKeys(), Conn: c, in: bufio.NewReader(c), replicas: replicas}, nil
 }
 
-// command appends a command in the Redis protocol (RESP).
-func command(b []byte, words ...string) []byte {
+// appendCommand appends a command in the Redis protocol (RESP).
+func appendCommand(b []byte, words ...string) []byte {
 	b = fmt.Appendf(b, "*%d\r\n", len(words))
 	for _, w := range words {
-		b = strconv.AppendInt(append(b, '$'), int64(len(w)), 10)
-		b = append(append(append(b, "\r\n"...), w...), "\r\n"...)
+		b = append(b, '$')
+		b = strconv.AppendInt(b, int64(len(w)), 10)
+		b = append(b, "\r\n"...)
+		b = append(b, w...)
+		b = append(b, "\r\n"...)
 	}
 	return b
 }
@@ -63,6 +66,7 @@ type answer struct {
 	absent bool
 }
 
+// answer reads one reply. It returns a *message.Error if Redis refused the command, or sent a reply that is not supported.
 func (c *redisConn) answer() (a answer, err error) {
 	line, err := c.in.ReadSlice('\n')
 	if err != nil {
@@ -71,23 +75,29 @@ func (c *redisConn) answer() (a answer, err error) {
 	if len(line) < 3 || line[len(line)-2] != '\r' {
 		return a, message.Errorf(message.Unsupported, "unexpected reply from Redis: %q", line)
 	}
+
 	kind, rest := line[0], string(line[1:len(line)-2])
 	switch kind {
-	case '+':
+	case '+': // simple string
 		return answer{text: []byte(rest)}, nil
-	case '-':
+	case '-': // error
 		return a, message.Errorf(message.Unavailable, "Redis: %s", rest)
 	}
+
+	// n is the value of an integer, or the length of a bulk string.
 	n, err := strconv.ParseInt(rest, 10, 64)
+	isInteger := kind == ':'
+	isBulkString := kind == '$' && n <= redisMaxReply
+	supported := isInteger || isBulkString
 	switch {
-	case err != nil, kind != ':' && kind != '$', kind == '$' && n > redisMaxReply:
+	case err != nil || !supported:
 		return a, message.Errorf(message.Unsupported, "unexpected reply from Redis: %q", line)
-	case kind == ':':
+	case isInteger:
 		return answer{number: n}, nil
 	case n < 0:
 		return answer{absent: true}, nil
 	}
-	a.text = make([]byte, n+2)
+	a.text = make([]byte, n+2) // including the final CRLF
 	_, err = io.ReadFull(c.in, a.text)
 	a.text = a.text[:n]
 	return a, err
@@ -97,6 +107,7 @@ func (c *redisConn) answer() (a answer, err error) {
 func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	until, ok := ctx.Deadline()
 	if !ok {
 		until = time.Now().Add(redisTimeout)
@@ -104,27 +115,30 @@ func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer
 	if err := c.SetDeadline(until); err != nil {
 		return answer{}, err
 	}
-	c.out = command(c.out[:0], words...)
+
+	c.out = appendCommand(c.out[:0], words...)
 	wait := write && c.replicas > 0
 	if wait {
-		c.out = command(c.out, "WAIT", strconv.Itoa(c.replicas), redisWait)
+		c.out = appendCommand(c.out, "WAIT", strconv.Itoa(c.replicas), redisWait)
 	}
 	if _, err := c.Write(c.out); err != nil {
 		return answer{}, err
 	}
+
 	a, err := c.answer()
 	if !wait {
 		return a, err
 	}
 	var refused *message.Error
 	if err != nil && !errors.As(err, &refused) {
-		return a, err // the connection is of no use any more
+		return a, err // the connection is broken
 	}
-	got, waited := c.answer()
-	if waited == nil && int(got.number) < c.replicas {
-		waited = message.Errorf(message.Timeout, "only %d of %d Redis replicas acknowledged a write", got.number, c.replicas)
+
+	acked, waitErr := c.answer()
+	if waitErr == nil && int(acked.number) < c.replicas {
+		waitErr = message.Errorf(message.Timeout, "only %d of %d Redis replicas acknowledged a write", acked.number, c.replicas)
 	}
-	return a, errors.Join(err, waited)
+	return a, errors.Join(err, waitErr)
 }
 
 func (c *redisConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
@@ -163,7 +177,8 @@ func launchRedis(s *Server, cfg Config) error {
 // launchVolatile starts one process without persistence.
 func launchVolatile(s *Server, _ Config) error { return launchRedisAs(s, 1, "--appendonly", "no") }
 
-func launchRedisAs(s *Server, count int, words ...string) error {
+// launchRedisAs starts count servers with the given options. The first is the master, and the others replicate it.
+func launchRedisAs(s *Server, count int, options ...string) error {
 	ports, err := raw.FreeAddresses(count)
 	if err != nil {
 		return err
@@ -174,7 +189,7 @@ func launchRedisAs(s *Server, count int, words ...string) error {
 			return err
 		}
 		host, port, _ := net.SplitHostPort(a)
-		args := append([]string{"--bind", host, "--port", port, "--dir", dir, "--save", "", "--daemonize", "no"}, words...)
+		args := append([]string{"--bind", host, "--port", port, "--dir", dir, "--save", "", "--daemonize", "no"}, options...)
 		if i > 0 {
 			_, master, _ := net.SplitHostPort(ports[0])
 			args = append(args, "--replicaof", host, master)
@@ -194,6 +209,7 @@ func readyRedis(ctx context.Context, s *Server) error {
 		return err
 	}
 	defer conn.Close()
+
 	c := conn.(*redisConn)
 	info, err := c.do(ctx, false, "INFO", "replication")
 	if err != nil {

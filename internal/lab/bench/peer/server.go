@@ -38,26 +38,99 @@ type Config struct {
 // kind describes how to start one type of peer.
 type kind struct {
 	name       string
-	program    string // that must be installed; "" where this program is enough
-	versionArg string // the argument that prints its version
-	install    string // the package that has it
-	version    func(output string) string
-	launch     func(*Server, Config) error
-	ready      func(context.Context, *Server) error
+	program    string                               // the program that must be installed; "" if the peer runs in dmalloc's own executable
+	versionArg string                               // the argument that prints its version
+	install    string                               // the Debian package that has it
+	version    func(output string) string           // extracts the version from what versionArg prints
+	launch     func(*Server, Config) error          // starts the processes
+	ready      func(context.Context, *Server) error // returns nil once the peer can be used
 }
 
+// kinds lists the peers that Start can start.
 func kinds() []kind {
+	rawVersion := func(string) string { return raw.Version() }
 	return []kind{
-		{Etcd, "etcd", "--version", "etcd-server", versionIn, launchEtcd, readyEtcd},
-		{HeapNodes, "", "", "", versionIn, launchNodes, readyNodes},
-		{Redis, "redis-server", "--version", "redis-server", versionIn, launchRedis, readyRedis},
-		{RedisVolatile, "redis-server", "--version", "redis-server", versionIn, launchVolatile, readyRedis},
-		{Memcached, "memcached", "--version", "memcached", versionIn, launchMemcached, readyToWrite},
-		{Raw, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyToWrite},
-		{RawGroups, "", "", "", func(string) string { return raw.Version() }, launchRaw, readyToWrite},
-		{Restic, "restic", "version", "restic", versionIn, launchRepositories, readyRepositories},
-		{Borg, "borg", "--version", "borgbackup", versionIn, launchRepositories, readyRepositories},
-		{PouchDB, "npm", "--version", "npm", pouchVersionOf, launchPouch, readyPouch},
+		{
+			name:       Etcd,
+			program:    "etcd",
+			versionArg: "--version",
+			install:    "etcd-server",
+			version:    versionIn,
+			launch:     launchEtcd,
+			ready:      readyEtcd,
+		},
+		{
+			name:    HeapNodes,
+			version: versionIn,
+			launch:  launchNodes,
+			ready:   readyNodes,
+		},
+		{
+			name:       Redis,
+			program:    "redis-server",
+			versionArg: "--version",
+			install:    "redis-server",
+			version:    versionIn,
+			launch:     launchRedis,
+			ready:      readyRedis,
+		},
+		{
+			name:       RedisVolatile,
+			program:    "redis-server",
+			versionArg: "--version",
+			install:    "redis-server",
+			version:    versionIn,
+			launch:     launchVolatile,
+			ready:      readyRedis,
+		},
+		{
+			name:       Memcached,
+			program:    "memcached",
+			versionArg: "--version",
+			install:    "memcached",
+			version:    versionIn,
+			launch:     launchMemcached,
+			ready:      readyToWrite,
+		},
+		{
+			name:    Raw,
+			version: rawVersion,
+			launch:  launchRaw,
+			ready:   readyToWrite,
+		},
+		{
+			name:    RawGroups,
+			version: rawVersion,
+			launch:  launchRaw,
+			ready:   readyToWrite,
+		},
+		{
+			name:       Restic,
+			program:    "restic",
+			versionArg: "version",
+			install:    "restic",
+			version:    versionIn,
+			launch:     launchRepositories,
+			ready:      readyRepositories,
+		},
+		{
+			name:       Borg,
+			program:    "borg",
+			versionArg: "--version",
+			install:    "borgbackup",
+			version:    versionIn,
+			launch:     launchRepositories,
+			ready:      readyRepositories,
+		},
+		{
+			name:       PouchDB,
+			program:    "npm",
+			versionArg: "--version",
+			install:    "npm",
+			version:    pouchVersionOf,
+			launch:     launchPouch,
+			ready:      readyPouch,
+		},
 	}
 }
 
@@ -118,11 +191,13 @@ func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for try := 1; ; try++ {
 		begin := time.Now()
 		s, err := k.startOnce(ctx, cfg)
 		if err == nil {
-			s.Version, s.Started = version, time.Since(begin)
+			s.Version = version
+			s.Started = time.Since(begin)
 			return s, nil
 		}
 		if try == startTries || ctx.Err() != nil || !errors.Is(err, errExited) {
@@ -149,7 +224,8 @@ func (k kind) installed(ctx context.Context) (string, error) {
 
 func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s := &Server{kind: k, cfg: cfg}
-	if s.dir, err = os.MkdirTemp(cfg.Dir, k.name+"-"); err != nil {
+	s.dir, err = os.MkdirTemp(cfg.Dir, k.name+"-")
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -157,6 +233,7 @@ func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) 
 			s.Close()
 		}
 	}()
+
 	if err := s.applyConditions(); err != nil {
 		return nil, err
 	}
@@ -168,9 +245,11 @@ func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) 
 
 // await polls ready until it succeeds, one of the peer's processes exits, or startLimit has passed.
 func (s *Server) await(ctx context.Context, ready func(context.Context) error) error {
+	// The time limits grow with the added delays.
 	commit := s.cfg.Conditions.RoundTrip + s.cfg.Conditions.Sync
 	ctx, cancel := context.WithTimeout(ctx, startLimit+300*commit)
 	defer cancel()
+
 	for {
 		try, stop := context.WithTimeout(ctx, 2*time.Second+10*commit)
 		err := ready(try)
@@ -178,9 +257,10 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 		if err == nil {
 			return nil
 		}
+
 		for _, p := range s.processes {
-			if e := p.ended(); e != nil {
-				return e
+			if exitErr := p.ended(); exitErr != nil {
+				return exitErr
 			}
 		}
 		if !wait.Sleep(ctx, readyEvery) {
@@ -192,7 +272,9 @@ func (s *Server) await(ctx context.Context, ready func(context.Context) error) e
 // run starts one process of the peer.
 func (s *Server) run(name, program string, args ...string) error {
 	words := slices.Concat(s.cfg.Before, []string{program}, args)
-	p := &process{name: name, words: words, log: s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"}
+	log := s.dir + "/" + strings.ReplaceAll(name, " ", "-") + ".log"
+	p := &process{name: name, words: words, log: log}
+
 	start := p.start
 	if s.Delays != nil {
 		start = func() error { return s.Delays.Do(p.start) }
@@ -220,7 +302,8 @@ func versionIn(out string) string { return regexp.MustCompile(`\d+\.\d\S*`).Find
 
 // readyToWrite succeeds once the peer accepts a write.
 func readyToWrite(ctx context.Context, s *Server) error {
-	c, err := dialers[s.kind.name](ctx, &Order{Peer: s.kind.name, Addresses: s.Addresses}, 0)
+	dial := dialers[s.kind.name]
+	c, err := dial(ctx, &Order{Peer: s.kind.name, Addresses: s.Addresses}, 0)
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ const (
 	pouchVersion = "9.0.0"
 	syncedSpace  = "synced-documents" // name of the namespace
 	syncedRows   = 10                 // entries of a document
-	fillAtOnce   = 64
+	fillAtOnce   = 64                 // concurrent puts of FillDocuments
 	installLimit = 5 * time.Minute
 )
 
@@ -50,9 +50,11 @@ func launchPouch(s *Server, _ Config) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), installLimit)
 	defer cancel()
-	if _, err := Output(ctx, Command(ctx, "npm", "ci", "--no-audit", "--no-fund", "--loglevel=error"), s.dir); err != nil {
+	install := Command(ctx, "npm", "ci", "--no-audit", "--no-fund", "--loglevel=error")
+	if _, err := Output(ctx, install, s.dir); err != nil {
 		return fmt.Errorf("npm ci: %w", err)
 	}
+
 	address, err := raw.FreeAddresses(1)
 	if err != nil {
 		return err
@@ -81,10 +83,13 @@ func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error
 		return 0, 0, err
 	}
 	defer os.RemoveAll(dir)
-	out, err := Output(ctx, Command(ctx, "node", filepath.Join(s.dir, "sync.js"), "copy", "http://"+s.Addresses[0], dir), s.dir)
+
+	cmd := Command(ctx, "node", filepath.Join(s.dir, "sync.js"), "copy", "http://"+s.Addresses[0], dir)
+	out, err := Output(ctx, cmd, s.dir)
 	if err != nil {
 		return 0, 0, fmt.Errorf("replicate PouchDB documents: %w", err)
 	}
+
 	var took struct{ First, Next float64 }
 	if err := json.Unmarshal(out, &took); err != nil {
 		return 0, 0, fmt.Errorf("unexpected output from PouchDB replication: %.200q: %w", out, err)
@@ -98,7 +103,8 @@ func FillDocuments(ctx context.Context, h *client.Heap) error {
 	if _, err := h.MakeNamespace(ctx, syncedSpace, message.Pager{}); err != nil {
 		return err
 	}
-	text := make([]byte, SyncedSize/syncedRows-40)
+	const entryOverhead = 40 // approximate bytes of an entry besides its text
+	text := make([]byte, SyncedSize/syncedRows-entryOverhead)
 	return bench.ForEach(fillAtOnce, SyncedDocuments, func(i int) error {
 		_, err := h.PutDocument(ctx, fmt.Sprintf("%s/d%d", syncedSpace, i+1), documentOf(syncedRows, text), client.AnyVersion)
 		return err
@@ -116,6 +122,7 @@ func syncCopy(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 		return Result{}, err
 	}
 	defer os.RemoveAll(dir)
+
 	took, err := syncOnce(ctx, h, dir)
 	if err == nil && o.Work == SyncNext {
 		took, err = syncOnce(ctx, h, dir)
@@ -123,6 +130,7 @@ func syncCopy(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	return Result{Count: 1, P50: float64(took.Microseconds())}, err
 }
 
+// syncOnce times opening the local copy in dir, which it creates if necessary, and synchronizing it.
 func syncOnce(ctx context.Context, h *client.Conn, dir string) (time.Duration, error) {
 	begin := time.Now()
 	c, err := copy.Open(ctx, filepath.Join(dir, "documents.copy"), h.Heap, copy.Options{})
@@ -137,6 +145,7 @@ func syncOnce(ctx context.Context, h *client.Conn, dir string) (time.Duration, e
 		return 0, err
 	}
 	took := time.Since(begin)
+
 	if n := len(c.Names()); n != SyncedDocuments {
 		return 0, message.Errorf(message.Internal, "the local copy has %d documents; expected %d", n, SyncedDocuments)
 	}

@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"sync"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"dmalloc/client"
 	"dmalloc/message"
 )
@@ -63,7 +61,9 @@ func twoCompanies() func(*adapter) {
 			id, _ := a.Company()
 			for company, other := range known {
 				if company != id {
-					return c.heap.Atomically(ctx, func(tx *client.Tx) error { return cmp.Or(tx.WriteAt(p, a), tx.WriteAt(p, other)) })
+					return c.heap.Atomically(ctx, func(tx *client.Tx) error {
+						return cmp.Or(tx.WriteAt(p, a), tx.WriteAt(p, other))
+					})
 				}
 			}
 			return message.Errorf(message.Unsupported, "all blocks are in company %s, but this benchmark requires several companies", id)
@@ -71,23 +71,27 @@ func twoCompanies() func(*adapter) {
 	}
 }
 
-func name(a message.Addr) string { return strconv.FormatUint(uint64(a), 16) }
+// hexName returns an address in hexadecimal, for use as the name of a key, a document or a lock.
+func hexName(a message.Addr) string { return strconv.FormatUint(uint64(a), 16) }
 
 // tableKeys maps each address to a table key, and measures puts or gets.
 func tableKeys(c *adapter, gets bool) {
 	put := func(ctx context.Context, p []byte, a message.Addr) error {
-		_, err := c.heap.TablePut(ctx, measured, name(a), letters(p), client.AnyVersion)
+		_, err := c.heap.TablePut(ctx, measured, hexName(a), letters(p), client.AnyVersion)
 		return err
 	}
 	c.useKeys(put)
-	if c.access = put; gets {
-		c.access = func(ctx context.Context, p []byte, a message.Addr) error {
-			row, err := c.heap.TableGet(ctx, measured, name(a))
-			if err == nil && len(row.Value) != len(p)+2 {
-				err = message.Errorf(message.Internal, "wrote %d bytes, but read back %d", len(p), len(row.Value)-2)
-			}
-			return err
+	if !gets {
+		c.access = put
+		return
+	}
+	c.access = func(ctx context.Context, p []byte, a message.Addr) error {
+		const quotes = 2 // the value is a JSON string
+		row, err := c.heap.TableGet(ctx, measured, hexName(a))
+		if err == nil && len(row.Value) != len(p)+quotes {
+			err = message.Errorf(message.Internal, "wrote %d bytes, but read back %d", len(p), len(row.Value)-quotes)
 		}
+		return err
 	}
 }
 
@@ -101,27 +105,30 @@ func letters(p []byte) []byte {
 	return append(text, '"')
 }
 
-const etcdTxnCall = "/etcdserverpb.KV/Txn"
-
-func number(b []byte, field protowire.Number, n uint64) []byte {
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), n)
-}
-
-// change reads a key, and writes it with a Txn that compares the revision that was read.
+// change reads a key, and writes it with a Txn that compares the revision that was read. It retries after a conflict.
 func (c *etcdConn) change(ctx context.Context, p []byte, a message.Addr) error {
 	for {
-		answer, err := c.call(ctx, etcdRange, field(nil, 1, key(a)))
+		answer, err := c.call(ctx, etcdRange, appendBytes(nil, rangeKey, key(a)))
 		if err != nil {
 			return err
 		}
-		revision, _ := find(answer, 2, 3)
-		const byRevision = 2
-		compare := number(field(number(nil, 2, byRevision), 3, key(a)), 6, revision.number)
-		put := field(nil, 2, field(field(nil, 1, key(a)), 2, p))
-		if answer, err = c.call(ctx, etcdTxnCall, field(field(nil, 1, compare), 2, put)); err != nil {
+		revision, _ := find(answer, rangeKVs, kvModRevision)
+
+		unchanged := appendVarint(nil, compareTarget, etcdCompareModification)
+		unchanged = appendBytes(unchanged, compareKey, key(a))
+		unchanged = appendVarint(unchanged, compareModRevision, revision.number)
+
+		put := appendBytes(nil, putKey, key(a))
+		put = appendBytes(put, putValue, p)
+		op := appendBytes(nil, opPut, put)
+
+		txn := appendBytes(nil, txnCompare, unchanged)
+		txn = appendBytes(txn, txnSuccess, op)
+		answer, err = c.call(ctx, etcdTxn, txn)
+		if err != nil {
 			return err
 		}
-		if done, _ := find(answer, 2); done.number == 1 {
+		if succeeded, _ := find(answer, txnSucceeded); succeeded.number == 1 {
 			return nil
 		}
 	}
