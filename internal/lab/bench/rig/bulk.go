@@ -31,29 +31,41 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	if err := readThrough(c.file); err != nil {
 		return 0, err
 	}
+
 	copies, err := os.MkdirTemp(c.dir, "copies-")
 	if err != nil {
 		return 0, err
 	}
 	defer os.RemoveAll(copies) // not timed
-	switch {
-	case t.Peer == peer.Heap && t.Work == compare.Upload:
-		return c.upload(ctx)
-	case t.Peer == peer.Heap:
+	if t.Peer == peer.Heap {
+		if t.Work == compare.Upload {
+			return c.upload(ctx)
+		}
 		return c.download(ctx, filepath.Join(copies, "read"))
 	}
-	o := peer.Order{Peer: t.Peer, Work: t.Work, Replicas: c.cfg.Replicas, Size: t.Size, Dir: copies, File: c.file}
+
+	// The baselines, which use only the disk or the network, run in a client process.
+	o := peer.Order{
+		Peer:     t.Peer,
+		Work:     t.Work,
+		Replicas: c.cfg.Replicas,
+		Size:     t.Size,
+		Dir:      copies,
+		File:     c.file,
+	}
 	if t.Peer == peer.TCP {
 		address, stop, err := plain.Send(c.file)
 		if err != nil {
 			return 0, err
 		}
 		defer stop()
-		o.Addresses, o.File = []string{address}, ""
+		o.Addresses = []string{address}
+		o.File = "" // discards the data
 		if t.Work == compare.Download {
 			o.File = filepath.Join(copies, "read")
 		}
 	}
+
 	begin := time.Now()
 	_, err = c.client(ctx, o)
 	took = time.Since(begin)
@@ -81,6 +93,7 @@ func (c *Comparison) unload(ctx context.Context) error {
 	return nil
 }
 
+// upload times writing the file to the heap, and keeps the allocation for download.
 func (c *Comparison) upload(ctx context.Context) (time.Duration, error) {
 	at, took, err := c.put(ctx, c.file, c.cfg.Size)
 	c.fileAt = at
@@ -93,6 +106,7 @@ func (c *Comparison) put(ctx context.Context, name string, size uint64) (message
 	if err != nil {
 		return 0, 0, err
 	}
+
 	var first struct {
 		Address message.Addr `json:"address"`
 	}
@@ -102,6 +116,7 @@ func (c *Comparison) put(ctx context.Context, name string, size uint64) (message
 	return first.Address, took, nil
 }
 
+// download times reading the file from the heap into the file to, and then verifies that copy.
 func (c *Comparison) download(ctx context.Context, to string) (time.Duration, error) {
 	if c.fileAt == 0 {
 		if _, err := c.upload(ctx); err != nil {
@@ -127,8 +142,10 @@ func compareFiles(name, other string) error {
 		return err
 	}
 	defer b.Close()
+
 	const step = 1 << 20
-	p, q := make([]byte, step), make([]byte, step)
+	p := make([]byte, step)
+	q := make([]byte, step)
 	for {
 		n, err := io.ReadFull(a, p)
 		m, _ := io.ReadFull(b, q)
@@ -162,27 +179,29 @@ func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Durati
 	if heap == nil {
 		return c.servers[t.Peer].NextEvent(ctx)
 	}
-	node, err := bench.Leader(ctx, heap.Heap(), message.CompanyID(1).Base()) // there is one company, which has all documents
+	leader, err := bench.Leader(ctx, heap.Heap(), message.CompanyID(1).Base()) // there is one company, which has all documents
 	if err != nil {
 		return 0, err
 	}
+
 	var others []peer.Conn
 	for _, n := range heap.Directory().Present() {
-		if n.ID == node || len(others) == 2 {
+		if n.ID == leader || len(others) == 2 { // one writes, and one watches
 			continue
 		}
-		o, err := client.Dial(ctx, n.Address)
+		conn, err := client.Dial(ctx, n.Address)
 		if err != nil {
 			return 0, err
 		}
-		defer o.Close()
-		others = append(others, o)
+		defer conn.Close()
+		others = append(others, conn)
 	}
-	took, err := peer.NextEvent(ctx, others, func() error { return heap.Kill(ctx, node) })
+
+	took, err := peer.NextEvent(ctx, others, func() error { return heap.Kill(ctx, leader) })
 	if err != nil {
 		return 0, err
 	}
-	return took, heap.Revive(ctx, node, false, func(string) {})
+	return took, heap.Revive(ctx, leader, false, func(string) {})
 }
 
 // fill creates a file of incompressible data.

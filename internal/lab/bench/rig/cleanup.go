@@ -15,9 +15,11 @@ const ComparePrefix = "dmalloc-compare-"
 
 // tempDir creates a directory, which remove deletes. If this process exits or is killed before that, a helper process deletes it.
 func (p Program) tempDir() (dir string, remove func(), err error) {
-	if dir, err = os.MkdirTemp("", ComparePrefix); err != nil {
+	dir, err = os.MkdirTemp("", ComparePrefix)
+	if err != nil {
 		return "", nil, err
 	}
+
 	cmd := exec.Command(string(p), "bench", "tidy", dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it must not receive the terminal's Ctrl-C, and must outlive this process
 	alive, err := cmd.StdinPipe()
@@ -27,17 +29,21 @@ func (p Program) tempDir() (dir string, remove func(), err error) {
 	if err != nil {
 		return "", nil, errors.Join(fmt.Errorf("start the cleanup process: %w", err), os.Remove(dir))
 	}
-	return dir, func() {
+
+	remove = func() {
 		_ = os.RemoveAll(dir) // the helper tries again
 		_ = alive.Close()
 		_ = cmd.Wait()
-	}, nil
+	}
+	return dir, remove, nil
 }
 
 // Tidy is the child side of tempDir. It waits for end-of-file on alive, and then deletes the directory.
 func Tidy(alive io.Reader, dir string) error {
 	_, _ = io.Copy(io.Discard, alive) // returns when the parent exits and the pipe closes
-	for range 100 {                   // the kernel may still be ending processes that write there
+
+	// Retry, because the kernel may still be killing processes that write to the directory.
+	for range 100 {
 		if err := os.RemoveAll(dir); err == nil {
 			return nil
 		}

@@ -17,7 +17,7 @@ type Cluster interface {
 	Directory() *message.Directory // with the current nodes and addresses
 	Settings() message.Settings
 	Processes() map[message.NodeID]int // the process of each node; 0 for a dead one
-	Dirs() []string                    // of the nodes
+	Dirs() []string                    // the nodes' data directories
 	AddNode(ctx context.Context) (message.NodeID, error)
 	RemoveNode(ctx context.Context, id message.NodeID) error
 	Close()
@@ -27,11 +27,11 @@ type Cluster interface {
 type Shape struct {
 	Nodes, Companies, Replicas int
 	RegisterReplicas           int
-	Signed                     bool // registers
-	Memory                     uint64
-	Runs                       int
-	Spill                      string
-	Data                       string // empty: a temporary cluster
+	Signed                     bool   // use signed registers
+	Memory                     uint64 // as --memory
+	Runs                       int    // as --runs
+	Spill                      string // as --spill
+	Data                       string // data directory; empty for a temporary cluster
 }
 
 // Start starts a cluster and returns when every company has a leader.

@@ -16,7 +16,7 @@ import (
 type ComparisonConfig struct {
 	Replicas int    // of each system
 	Size     uint64 // bytes of the file that is written and read
-	Held     uint64 // bytes of a heap of which snapshots are taken
+	Held     uint64 // bytes in the heap for the snapshot benchmarks
 	Warmup   time.Duration
 	Length   time.Duration
 	Version  string    // of this program
@@ -28,23 +28,30 @@ type ComparisonConfig struct {
 type Comparison struct {
 	Program
 	cfg          ComparisonConfig
-	dir          string // of peers and files
-	tidy         func() // deletes dir
-	heaps        map[string]Cluster
-	servers      map[string]*peer.Server
-	file         string                    // of the transfer benchmarks
+	dir          string                    // temporary directory for peers and files
+	tidy         func()                    // deletes dir
+	heaps        map[string]Cluster        // running dmalloc clusters, by peer name
+	servers      map[string]*peer.Server   // other running systems, by peer name
+	file         string                    // input of the transfer benchmarks; "" until it is created
 	fileAt       message.Addr              // its address on the heap, or 0
-	snapshotters map[string]*snapshotState // snapshots, by the program that keeps them
+	snapshotters map[string]*snapshotState // by peer name
 	filled       bool                      // the heap has the documents that are synced
 }
 
 // Compare prepares a comparison and creates its temporary directory. The caller must call End.
 func Compare(cfg ComparisonConfig) (_ *Comparison, err error) {
-	c := &Comparison{cfg: cfg, heaps: map[string]Cluster{}, servers: map[string]*peer.Server{}, snapshotters: map[string]*snapshotState{}}
-	if c.Program, err = This(); err != nil {
+	c := &Comparison{
+		cfg:          cfg,
+		heaps:        map[string]Cluster{},
+		servers:      map[string]*peer.Server{},
+		snapshotters: map[string]*snapshotState{},
+	}
+	c.Program, err = This()
+	if err != nil {
 		return nil, err
 	}
-	if c.dir, c.tidy, err = c.tempDir(); err != nil {
+	c.dir, c.tidy, err = c.tempDir()
+	if err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -79,14 +86,25 @@ func (c *Comparison) Open(ctx context.Context, server string, under delay.Condit
 }
 
 func (c *Comparison) startPeer(ctx context.Context, name string, under delay.Conditions) (*peer.Server, error) {
-	return peer.Start(ctx, name, peer.Config{Dir: c.dir, Replicas: c.cfg.Replicas, Program: string(c.Program), RawArgs: []string{"bench", "raw-node"},
-		Raft: c.cfg.Raft, Conditions: under})
+	return peer.Start(ctx, name, peer.Config{
+		Dir:        c.dir,
+		Replicas:   c.cfg.Replicas,
+		Program:    string(c.Program),
+		RawArgs:    []string{"bench", "raw-node"},
+		Raft:       c.cfg.Raft,
+		Conditions: under,
+	})
 }
 
 // shape returns the configuration of a dmalloc cluster by name. It returns false for any other peer.
 func (c *Comparison) shape(name string) (Shape, bool) {
 	// Leave space for the file in addition to other data. Heap memory that is never written uses no RAM.
-	s := Shape{Nodes: c.cfg.Replicas, Replicas: c.cfg.Replicas, RegisterReplicas: c.cfg.Replicas, Memory: 3 * max(c.cfg.Size, c.cfg.Held)}
+	s := Shape{
+		Nodes:            c.cfg.Replicas,
+		Replicas:         c.cfg.Replicas,
+		RegisterReplicas: c.cfg.Replicas,
+		Memory:           3 * max(c.cfg.Size, c.cfg.Held),
+	}
 	switch name {
 	case peer.Heap:
 	case peer.HeapOne:
@@ -98,7 +116,9 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 	case peer.HeapFiveNodes:
 		s.Nodes = max(s.Nodes, 5)
 	case peer.HeapSigned:
-		s.Nodes, s.RegisterReplicas, s.Signed = max(s.Nodes, signed.MinReplicas), signed.MinReplicas, true
+		s.Nodes = max(s.Nodes, signed.MinReplicas)
+		s.RegisterReplicas = signed.MinReplicas
+		s.Signed = true
 	case peer.HeapRuns:
 		s.Runs = 64
 	case peer.HeapSpill:
@@ -136,18 +156,22 @@ func (c *Comparison) addresses(system string) []string {
 	return nil
 }
 
-// measureLimit bounds one measurement with its preparation, so that a row that hangs does not hold up the run for good.
+// measureLimit bounds one measurement with its preparation, so that a row that hangs cannot block the run forever.
 const measureLimit = 10 * time.Minute
 
 // Measure runs one task in a separate process, after all servers have finished their background work.
 func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Length+measureLimit)
 	defer cancel()
-	if t.Work != compare.Download && t.Work != compare.Receive && t.Peer != peer.Disk { // later reads need the file
+
+	// The uploaded file stays on the heap during the transfer benchmarks, because later reads need it.
+	keepFile := t.Work == compare.Download || t.Work == compare.Receive || t.Peer == peer.Disk
+	if !keepFile {
 		if err := c.unload(ctx); err != nil {
 			return compare.Sample{}, err
 		}
 	}
+
 	settled := c.settle(ctx)
 	s, err := c.measure(ctx, t, u)
 	if !settled {
@@ -156,6 +180,7 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 	return s, err
 }
 
+// measure dispatches a task to its measurement. Those that need no special treatment run in a client process.
 func (c *Comparison) measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
 	if s := c.servers[t.Peer]; s != nil && s.Delays != nil {
 		return c.delayed(ctx, s, t, u)
@@ -164,6 +189,7 @@ func (c *Comparison) measure(ctx context.Context, t compare.Task, u compare.Unit
 		value, err := c.programs(ctx, t, u)
 		return compare.Sample{Value: value}, err
 	}
+
 	switch t.Work {
 	case compare.Upload, compare.Download, compare.Receive:
 		return inSeconds(c.bulk(ctx, t))
@@ -182,15 +208,16 @@ func (c *Comparison) measure(ctx context.Context, t compare.Task, u compare.Unit
 		return inSeconds(c.startTime(ctx, t.Peer))
 	case compare.Failover:
 		return inSeconds(c.failover(ctx, t))
-	}
-	if t.Work == httpload.Put || t.Work == httpload.Get {
+	case httpload.Put, httpload.Get:
 		rate, err := c.overHTTP(ctx, t)
 		return compare.Sample{Value: rate}, err
 	}
+
 	r, err := c.client(ctx, c.order(t, t.Work))
 	return sampleOf(r, u), err
 }
 
+// sampleOf converts a client's result. The value is the median latency if u is Microseconds, and the rate otherwise.
 func sampleOf(r peer.Result, u compare.Unit) compare.Sample {
 	s := compare.Sample{Value: r.PerSecond, P50: r.P50, Errors: r.Errors, Error: r.Error}
 	if u == compare.Microseconds {
@@ -203,17 +230,28 @@ func inSeconds(took time.Duration, err error) (compare.Sample, error) {
 	return compare.Sample{Value: took.Seconds()}, err
 }
 
-// overHTTP has wrk load all nodes of a heap, or all members of etcd.
+// overHTTP runs wrk against all nodes of a heap, or all members of etcd.
 func (c *Comparison) overHTTP(ctx context.Context, t compare.Task) (perSecond float64, err error) {
-	api, servers := httpload.Etcd, c.addresses(t.Peer)
+	api := httpload.Etcd
+	servers := c.addresses(t.Peer)
 	if h := c.heaps[t.Peer]; h != nil {
-		api, servers = httpload.Table, nil
+		api = httpload.Table
+		servers = nil
 		for _, n := range h.Directory().Present() {
 			servers = append(servers, n.HTTP)
 		}
 	}
-	return httpload.Measure(ctx, httpload.Config{API: api, Work: t.Work, Addresses: servers, Connections: t.Connections, Keys: httpload.Keys,
-		Size: int(t.Size), Dir: c.dir, Warmup: c.cfg.Warmup, Length: c.cfg.Length})
+	return httpload.Measure(ctx, httpload.Config{
+		API:         api,
+		Work:        t.Work,
+		Addresses:   servers,
+		Connections: t.Connections,
+		Keys:        httpload.Keys,
+		Size:        int(t.Size),
+		Dir:         c.dir,
+		Warmup:      c.cfg.Warmup,
+		Length:      c.cfg.Length,
+	})
 }
 
 // sync times the first synchronization of the documents to a local copy, or a second one with no changes.
@@ -225,6 +263,7 @@ func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, e
 		}
 		return first, err
 	}
+
 	if !c.filled {
 		if err := peer.FillDocuments(ctx, c.heaps[t.Peer].Heap()); err != nil {
 			return 0, err
@@ -237,6 +276,19 @@ func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, e
 
 // order builds the request for a client process to run a workload with a task's parameters.
 func (c *Comparison) order(t compare.Task, work string) peer.Order {
-	return peer.Order{Peer: t.Peer, Work: work, Addresses: c.addresses(t.Peer), Replicas: c.cfg.Replicas, Size: t.Size,
-		Connections: t.Connections, InFlight: t.InFlight, Batch: t.Batch, Pause: t.Pause, Warmup: c.cfg.Warmup, Length: c.cfg.Length, Dir: c.dir, Raft: c.cfg.Raft}
+	return peer.Order{
+		Peer:        t.Peer,
+		Work:        work,
+		Addresses:   c.addresses(t.Peer),
+		Replicas:    c.cfg.Replicas,
+		Size:        t.Size,
+		Connections: t.Connections,
+		InFlight:    t.InFlight,
+		Batch:       t.Batch,
+		Pause:       t.Pause,
+		Warmup:      c.cfg.Warmup,
+		Length:      c.cfg.Length,
+		Dir:         c.dir,
+		Raft:        c.cfg.Raft,
+	}
 }

@@ -44,10 +44,14 @@ func (c *Comparison) settle(ctx context.Context) bool {
 	for _, s := range c.servers {
 		pids = append(pids, s.Processes()...)
 	}
-	for begin := time.Now(); time.Since(begin) < settleLimit; {
-		syscall.Sync() // writeback does not count as the servers' CPU time
-		percent, err := cpuPercent(ctx, pids, min(c.cfg.Length/4, time.Second/2))
-		if err != nil || percent <= float64(settledPercent*len(pids)) { // the measurement reports a dead server
+
+	period := min(c.cfg.Length/4, time.Second/2)
+	idlePercent := float64(settledPercent * len(pids))
+	begin := time.Now()
+	for time.Since(begin) < settleLimit {
+		syscall.Sync() // the kernel's writeback would not show in the servers' CPU time
+		percent, err := cpuPercent(ctx, pids, period)
+		if err != nil || percent <= idlePercent { // an error means a dead server, which the measurement will report
 			return true
 		}
 	}
@@ -58,10 +62,10 @@ func (c *Comparison) settle(ctx context.Context) bool {
 func cpuPercent(ctx context.Context, pids []int, length time.Duration) (float64, error) {
 	begin := time.Now()
 	from, err := processorTime(pids)
-	if err == nil {
-		err = pause(ctx, length)
-	}
 	if err != nil {
+		return 0, err
+	}
+	if err := pause(ctx, length); err != nil {
 		return 0, err
 	}
 	to, err := processorTime(pids)
@@ -102,10 +106,12 @@ func processorTime(pids []int) (sum time.Duration, err error) {
 // diskUse returns the disk space used under some directories. It ignores files that are deleted during the walk.
 func diskUse(dirs []string) (sum uint64) {
 	count := func(_ string, e fs.DirEntry, err error) error {
-		if err == nil {
-			if info, err := e.Info(); err == nil {
-				sum += uint64(info.Sys().(*syscall.Stat_t).Blocks) * 512
-			}
+		if err != nil {
+			return nil
+		}
+		if info, err := e.Info(); err == nil {
+			const blockSize = 512 // see stat(2)
+			sum += uint64(info.Sys().(*syscall.Stat_t).Blocks) * blockSize
 		}
 		return nil
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	leasedBytes = 1 << 20 // that are read
+	leasedBytes = 1 << 20 // size of the allocation that is read
 	renewEvery  = message.MaxLease * time.Millisecond / 3
 	Readers     = 4 // the most nodes whose leases one write must revoke
 )
@@ -29,8 +29,13 @@ func (s *Session) leases(ctx context.Context) error {
 		return message.Errorf(message.InvalidArgument, "invalid --size %d: leased reads must be 1 to %d bytes", s.Size, leasedBytes)
 	}
 	s.head()
+
 	from := make([]byte, leasedBytes)
-	if err := s.spin(ctx, "memory", "copy", func(p []byte, at int) error { copy(p, from[at:]); return nil }); err != nil {
+	copyMemory := func(p []byte, at int) error {
+		copy(p, from[at:])
+		return nil
+	}
+	if err := s.spin(ctx, "memory", "copy", copyMemory); err != nil {
 		return err
 	}
 	if err := s.inProcess(ctx); err != nil {
@@ -43,7 +48,14 @@ func (s *Session) leases(ctx context.Context) error {
 }
 
 // spinReads measures reads at random offsets below leasedBytes, from n goroutines.
-func spinReads(ctx context.Context, name string, n int, size uint64, warmup, length time.Duration, read func(p []byte, at int) error) (bench.Row, error) {
+func spinReads(
+	ctx context.Context,
+	name string,
+	n int,
+	size uint64,
+	warmup, length time.Duration,
+	read func(p []byte, at int) error,
+) (bench.Row, error) {
 	type state struct {
 		rng *rand.Rand
 		p   []byte
@@ -51,8 +63,10 @@ func spinReads(ctx context.Context, name string, n int, size uint64, warmup, len
 	}
 	all := make([]state, n)
 	for i := range all {
-		all[i].rng, all[i].p = rand.New(rand.NewPCG(1, uint64(i))), make([]byte, size)
+		all[i].rng = rand.New(rand.NewPCG(1, uint64(i)))
+		all[i].p = make([]byte, size)
 	}
+
 	return bench.Spin(ctx, name, n, int(size), warmup, length, func(worker, _ int) error {
 		s := &all[worker]
 		return read(s.p, s.rng.IntN(leasedBytes-len(s.p)+1))
@@ -82,7 +96,9 @@ func (s *Session) inProcess(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer s.renew(ctx, heap, a.Address)()
+	stopRenewing := s.renew(ctx, heap, a.Address)
+	defer stopRenewing()
+
 	return s.spin(ctx, "in the node", "read, leased", func(p []byte, at int) error {
 		return heap.ReadAt(ctx, p, a.Address+message.Addr(at))
 	})
@@ -91,7 +107,8 @@ func (s *Session) inProcess(ctx context.Context) error {
 // renew takes a read lease and keeps renewing it until stop is called.
 func (s *Session) renew(ctx context.Context, h *client.Heap, a message.Addr) (stop func()) {
 	take := func(ctx context.Context) {
-		if _, err := h.Lease(ctx, a, "r", message.MaxLease*time.Millisecond); err != nil && ctx.Err() == nil {
+		_, err := h.Lease(ctx, a, "r", message.MaxLease*time.Millisecond)
+		if err != nil && ctx.Err() == nil {
 			fmt.Fprintf(s.Err, "dmalloc: cannot renew the lease: %v\n", err)
 		}
 	}
@@ -110,24 +127,29 @@ func (s *Session) overConnections(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = s.heap.Free(context.WithoutCancel(ctx), a.Address) }()
+
 	measure := func(name string) error {
 		for _, clients := range s.Clients {
-			took, err := bench.Spin(ctx, name, clients, int(s.Size), s.Warmup, s.Length, func(worker, turn int) error {
+			row, err := bench.Spin(ctx, name, clients, int(s.Size), s.Warmup, s.Length, func(worker, turn int) error {
 				p := make([]byte, s.Size)
-				return s.heaps[worker%len(s.heaps)].ReadAt(ctx, p, a.Address+message.Addr((turn*7919+worker*104729)%(leasedBytes-len(p)+1)))
+				offset := (turn*7919 + worker*104729) % (leasedBytes - len(p) + 1) // two primes scatter the reads
+				return s.heaps[worker%len(s.heaps)].ReadAt(ctx, p, a.Address+message.Addr(offset))
 			})
-			s.row("dmalloc", clients, took)
+			s.row("dmalloc", clients, row)
 			if err != nil {
 				fmt.Fprintf(s.Err, "dmalloc: first error: %v\n", err)
 			}
 		}
 		return ctx.Err()
 	}
+
 	if err := measure("read, linearizable by a quorum"); err != nil {
 		return err
 	}
+
 	for _, c := range s.conns {
-		defer s.renew(ctx, c.Heap, a.Address)()
+		stopRenewing := s.renew(ctx, c.Heap, a.Address)
+		defer stopRenewing()
 	}
 	if err := measure("read, leased, over a connection"); err != nil {
 		return err
@@ -135,6 +157,11 @@ func (s *Session) overConnections(ctx context.Context) error {
 	if s.Options.Certs != nil { // HTTP would need certificates too
 		return nil
 	}
+	return s.leasedOverHTTP(ctx, a.Address)
+}
+
+// leasedOverHTTP measures reads of an allocation through the HTTP server of the clients' node, which must hold a lease on it.
+func (s *Session) leasedOverHTTP(ctx context.Context, a message.Addr) error {
 	nodes, err := s.heap.Nodes(ctx)
 	if err != nil {
 		return err
@@ -143,7 +170,8 @@ func (s *Session) overConnections(ctx context.Context) error {
 	if at < 0 {
 		return nil
 	}
-	url := fmt.Sprintf("http://%s/v1/memory/%s?size=%d", nodes[at].HTTP, a.Address, s.Size)
+
+	url := fmt.Sprintf("http://%s/v1/memory/%s?size=%d", nodes[at].HTTP, a, s.Size)
 	web := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256}}
 	defer web.CloseIdleConnections()
 	clients := min(64, s.Clients[len(s.Clients)-1])
@@ -153,7 +181,8 @@ func (s *Session) overConnections(ctx context.Context) error {
 			return err
 		}
 		defer got.Body.Close()
-		if n, err := io.Copy(io.Discard, got.Body); err != nil || got.StatusCode != http.StatusOK || n != int64(s.Size) {
+		n, err := io.Copy(io.Discard, got.Body)
+		if err != nil || got.StatusCode != http.StatusOK || n != int64(s.Size) {
 			return fmt.Errorf("%s, %d bytes: %w", got.Status, n, err)
 		}
 		return nil
@@ -180,13 +209,17 @@ func (s *Session) revoking(ctx context.Context) error {
 		defer c.Close()
 		others = append(others, c.Heap)
 	}
+
 	a, err := s.heap.Malloc(ctx, message.PageSize)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = s.heap.Free(context.WithoutCancel(ctx), a.Address) }()
+
+	// Measure with no lease holder, with one, and with all of them.
 	p := make([]byte, min(s.Size, message.PageSize))
-	for _, holders := range [][]*client.Heap{nil, others[:min(1, len(others))], others} {
+	justOne := others[:min(1, len(others))]
+	for _, holders := range [][]*client.Heap{nil, justOne, others} {
 		var took []time.Duration
 		var sum time.Duration // of the writes alone
 		for range 10 * s.Rounds {
@@ -205,7 +238,8 @@ func (s *Session) revoking(ctx context.Context) error {
 			took = append(took, time.Since(start))
 			sum += took[len(took)-1]
 		}
-		s.row("dmalloc", 1, bench.Sum(fmt.Sprintf("write that revokes %d readers' leases", len(holders)), took, 0, len(took)*len(p), sum))
+		name := fmt.Sprintf("write that revokes %d readers' leases", len(holders))
+		s.row("dmalloc", 1, bench.Sum(name, took, 0, len(took)*len(p), sum))
 	}
 	return nil
 }

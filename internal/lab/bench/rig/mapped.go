@@ -16,12 +16,13 @@ import (
 	"dmalloc/message"
 )
 
-// programs measures a task of the group mapped.
+// programs measures a task of the group "mapped": a program on cluster memory, or its baseline. It returns the result in the unit u.
 func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Unit) (value float64, err error) {
 	h := c.heaps[peer.HeapOne]
 	if t.Work == compare.Second {
 		return 1, nil
 	}
+
 	var under program.Launcher
 	if t.Peer == compare.Mapped {
 		under = program.Launcher{string(c.Program), "run", "--connect", addresses(h)[0]}
@@ -29,12 +30,14 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 	if slices.Contains(program.Workloads, t.Work) {
 		return program.Run(ctx, t.Work, peer.Config{Dir: c.dir, Before: under.With()}, t.Size, c.cfg.Length)
 	}
+
 	if err := c.canMap(); err != nil {
 		return 0, err
 	}
 	if slices.Contains(keep.Workloads, t.Work) {
 		if under != nil { // the first `dmalloc run` may have to compile the library and start mapd, which must not be timed
-			if _, err := peer.Output(ctx, peer.Command(ctx, append(under.With(), "true")...), c.dir); err != nil {
+			noop := peer.Command(ctx, append(under.With(), "true")...)
+			if _, err := peer.Output(ctx, noop, c.dir); err != nil {
 				return 0, err
 			}
 		}
@@ -43,18 +46,26 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 	if slices.Contains(program.ParallelWorkloads, t.Work) {
 		return program.RunParallel(ctx, t.Work, under, c.dir, t.Size)
 	}
+	return c.measureSharing(ctx, h, t, u)
+}
+
+// measureSharing runs a task with probes that share a new allocation.
+func (c *Comparison) measureSharing(ctx context.Context, h Cluster, t compare.Task, u compare.Unit) (value float64, err error) {
 	s := &sharing{Comparison: c, cluster: h}
 	a, err := h.Heap().Malloc(ctx, max(t.Size, message.PageSize))
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, h.Heap().Free(ctx, a.Address)) }()
-	for i := range s.on {
-		if s.on[i], err = probe.Start(ctx, h.Settings().Cluster, message.NodeID(i), a.Address); err != nil {
+
+	for i := range s.probes {
+		s.probes[i], err = probe.Start(ctx, h.Settings().Cluster, message.NodeID(i), a.Address)
+		if err != nil {
 			return 0, err
 		}
-		defer s.on[i].Close()
+		defer s.probes[i].Close()
 	}
+
 	r, err := s.do(ctx, t)
 	switch u {
 	case compare.Microseconds:
@@ -71,12 +82,12 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 type sharing struct {
 	*Comparison
 	cluster Cluster
-	on      [3]*probe.Probe
+	probes  [3]*probe.Probe // by node
 }
 
 // canMap returns a *peer.Missing if the cluster is too small for shared memory and paging, or userfaultfd is unavailable.
 func (c *Comparison) canMap() error {
-	if c.cfg.Replicas < len(sharing{}.on) {
+	if c.cfg.Replicas < len(sharing{}.probes) {
 		return &peer.Missing{Why: "the shared-memory and paging benchmarks require three nodes; use --replicas 3"}
 	}
 	u, err := uffd.New(uffd.OpenDevice)
@@ -87,27 +98,43 @@ func (c *Comparison) canMap() error {
 	return nil
 }
 
+// readVerbs maps each workload in which a probe reads the region to the verb that it reads with.
+var readVerbs = map[string]probe.Verb{
+	compare.Held:     probe.Spin,
+	compare.HeldShm:  probe.SpinLocal,
+	compare.Fault:    probe.Skip,
+	compare.Handover: probe.Skip,
+	compare.Scan:     probe.Scan,
+	compare.Takeover: probe.Scan,
+	compare.Acquire:  probe.Acquire,
+	compare.Touch:    probe.Touch,
+}
+
+// do runs a task. In most tasks, one probe writes a mark to every page, and then the probe on node 1 reads the pages.
 func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err error) {
 	const mark = 7
-	writer, reader := s.on[0], s.on[1]
+	writer, reader := s.probes[0], s.probes[1]
 	switch t.Work {
 	case compare.Count:
 		return s.count(ctx)
 	case compare.Trip:
-		if r, err = writer.Do(ctx, probe.Command{Verb: probe.Listen}); err != nil {
+		r, err = writer.Do(ctx, probe.Command{Verb: probe.Listen})
+		if err != nil {
 			return r, err
 		}
-		return reader.Do(ctx, probe.Command{Verb: probe.Trips, Arg: r.Value})
+		port := r.Value
+		return reader.Do(ctx, probe.Command{Verb: probe.Trips, Arg: port})
 	case compare.Handover:
-		writer = s.on[2]
+		writer = s.probes[2]
 	case compare.Held:
 		writer = reader
 	}
 	if _, err := writer.Do(ctx, probe.Command{Verb: probe.Fill, Arg: mark}); err != nil {
 		return r, err
 	}
-	o := probe.Command{Arg: mark, Length: s.cfg.Length, Verb: map[string]probe.Verb{compare.Held: probe.Spin, compare.HeldShm: probe.SpinLocal, compare.Fault: probe.Skip,
-		compare.Handover: probe.Skip, compare.Scan: probe.Scan, compare.Takeover: probe.Scan, compare.Acquire: probe.Acquire, compare.Touch: probe.Touch}[t.Work]}
+	read := probe.Command{Verb: readVerbs[t.Work], Arg: mark, Length: s.cfg.Length}
+
+	// Some tasks read under an injected fault.
 	switch t.Work {
 	case compare.Takeover:
 		home, err := s.cluster.Heap().Mapd(ctx, 0, true, 0)
@@ -121,22 +148,28 @@ func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err e
 		if err := s.command(ctx, "slow 0 1 500us"); err != nil {
 			return r, err
 		}
-		defer func() { r.Value, err = t.Size/message.PageSize, errors.Join(err, s.command(ctx, "heal")) }()
+		defer func() {
+			r.Value = t.Size / message.PageSize // the number of pages read, for the rate
+			err = errors.Join(err, s.command(ctx, "heal"))
+		}()
 	}
-	return reader.Do(ctx, o)
+	return reader.Do(ctx, read)
 }
 
+// command runs a shell command on the cluster.
 func (s *sharing) command(ctx context.Context, line string) error {
 	_, err := s.process(ctx, s.dir, nil, "shell", "--connect", addresses(s.cluster)[0], "-c", line)
 	return err
 }
 
+// count makes all probes do atomic adds at the same time. It returns the total number, and the longest time.
 func (s *sharing) count(ctx context.Context) (sum probe.Result, err error) {
-	all, err := bench.Collect(len(s.on), len(s.on), func(i int) (probe.Result, error) {
-		return s.on[i].Do(ctx, probe.Command{Verb: probe.Count, Length: s.cfg.Length})
+	all, err := bench.Collect(len(s.probes), len(s.probes), func(i int) (probe.Result, error) {
+		return s.probes[i].Do(ctx, probe.Command{Verb: probe.Count, Length: s.cfg.Length})
 	})
 	for _, r := range all {
-		sum.Value, sum.Took = sum.Value+r.Value, max(sum.Took, r.Took)
+		sum.Value += r.Value
+		sum.Took = max(sum.Took, r.Took)
 	}
 	return sum, err
 }

@@ -36,6 +36,7 @@ func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err e
 		ctx, cancel = context.WithTimeout(ctx, 2*(o.Warmup+o.Length)+endLimit)
 		defer cancel()
 	}
+
 	out, err := p.process(ctx, "", bytes.NewReader(message.JSON(o)), "bench", "client")
 	if err != nil {
 		return r, err
@@ -62,6 +63,7 @@ func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error
 	} else if o.Peer != peer.RawInside {
 		runtime.GOMAXPROCS(1) // keep the client from competing with the servers for every CPU
 	}
+
 	r, err := do(ctx, o)
 	if err != nil {
 		return err
@@ -83,6 +85,7 @@ func (start Inside) readLeased(ctx context.Context, o peer.Order) (peer.Result, 
 		return peer.Result{}, err
 	}
 	defer end()
+
 	a, err := heap.Malloc(ctx, leasedBytes)
 	if err != nil {
 		return peer.Result{}, err
@@ -90,6 +93,7 @@ func (start Inside) readLeased(ctx context.Context, o peer.Order) (peer.Result, 
 	if _, err := heap.Lease(ctx, a.Address, "r", message.MaxLease*time.Millisecond); err != nil {
 		return peer.Result{}, err
 	}
+
 	row, err := spinReads(ctx, o.Work, runtime.NumCPU(), o.Size, o.Warmup, o.Length, func(p []byte, at int) error {
 		return heap.ReadAt(ctx, p, a.Address+message.Addr(at))
 	})

@@ -11,19 +11,24 @@ import (
 
 // registers compares registers with heap memory. It measures both at each client count before moving to the next count.
 func (s *Session) registers(ctx context.Context) error {
+	variants := []struct{ system, kind string }{
+		{"quorum", "regwrite"},
+		{"raft", "write"},
+		{"quorum", "regread"},
+		{"raft", "read"},
+	}
 	for _, size := range s.Sizes {
 		s.Size = size
 		s.head()
 		for _, clients := range s.Clients {
-			for _, variant := range []struct{ system, kind string }{
-				{"quorum", "regwrite"}, {"raft", "write"}, {"quorum", "regread"}, {"raft", "read"},
-			} {
+			for _, variant := range variants {
 				if err := s.runMix(ctx, variant.system, bench.Mix{variant.kind: 1}, clients); err != nil {
 					return err
 				}
 			}
 		}
 	}
+
 	if err := s.printOneRoundShare(ctx); err != nil {
 		return err
 	}
@@ -38,9 +43,10 @@ func (s *Session) printOneRoundShare(ctx context.Context) error {
 		}
 	}
 	sum, err := s.counters(ctx)
-	one, two := sum["register_reads_one_round"], sum["register_reads_two_rounds"]
-	if one+two > 0 {
-		fmt.Fprintf(s.Err, "%.2f%% of %.0f register reads completed in one round trip\n", 100*one/(one+two), one+two)
+	oneRound := sum["register_reads_one_round"]
+	total := oneRound + sum["register_reads_two_rounds"]
+	if total > 0 {
+		fmt.Fprintf(s.Err, "%.2f%% of %.0f register reads completed in one round trip\n", 100*oneRound/total, total)
 	}
 	return err
 }
@@ -54,12 +60,15 @@ func (s *Session) replicaLoss(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, b := range []bench.Breaker{
-		{Name: "killed", Break: s.control.Kill, Repair: func(ctx context.Context, id message.NodeID) error {
-			return s.control.Revive(ctx, id, false, func(string) {})
-		}},
+
+	revive := func(ctx context.Context, id message.NodeID) error {
+		return s.control.Revive(ctx, id, false, func(string) {})
+	}
+	breakers := []bench.Breaker{
+		{Name: "killed", Break: s.control.Kill, Repair: revive},
 		{Name: "paused", Break: s.control.Pause, Repair: s.control.Resume},
-	} {
+	}
+	for _, b := range breakers {
 		row, err := bench.Lost(ctx, s.heap, bench.FirstRegister, place.Nodes, b, s.Rounds, 2*time.Second)
 		if err != nil {
 			return err

@@ -25,16 +25,18 @@ type Scaling struct {
 
 	cluster Cluster
 	empty   usage // when nothing was allocated
-	live    int
+	live    int   // allocations that Fill has made
 }
 
 // Open starts a cluster.
 func (s *Scaling) Open(ctx context.Context, shape scale.Shape) (err error) {
 	s.live = 0
-	if s.cluster, err = s.Start(ctx, Shape{Nodes: shape.Nodes, Companies: shape.Companies, Replicas: shape.Replicas}); err != nil {
+	s.cluster, err = s.Start(ctx, Shape{Nodes: shape.Nodes, Companies: shape.Companies, Replicas: shape.Replicas})
+	if err != nil {
 		return err
 	}
-	if s.empty, err = s.readUsage(ctx); err != nil {
+	s.empty, err = s.readUsage(ctx)
+	if err != nil {
 		s.Close()
 	}
 	return err
@@ -53,6 +55,7 @@ func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
 	if err := pause(ctx, idleAfter); err != nil {
 		return scale.Rest{}, err
 	}
+
 	from, err := s.readUsage(ctx)
 	if err != nil {
 		return scale.Rest{}, err
@@ -65,9 +68,15 @@ func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
 	if err != nil {
 		return scale.Rest{}, err
 	}
+
 	seconds := to.at.Sub(from.at).Seconds()
-	return scale.Rest{CPU: cpu, Disk: float64(diskUse(s.cluster.Dirs())), Frames: float64(to.frames-from.frames) / seconds,
-		Bytes: float64(to.bytes-from.bytes) / seconds, Resident: float64(to.resident) / float64(to.nodes)}, nil
+	return scale.Rest{
+		CPU:      cpu,
+		Disk:     float64(diskUse(s.cluster.Dirs())),
+		Frames:   float64(to.frames-from.frames) / seconds,
+		Bytes:    float64(to.bytes-from.bytes) / seconds,
+		Resident: float64(to.resident) / float64(to.nodes),
+	}, nil
 }
 
 // Fill allocates until live allocations exist, and returns the memory per allocation and replica.
@@ -81,16 +90,21 @@ func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 		defer c.Close()
 		heaps = append(heaps, c)
 	}
+
 	if _, err := bench.Fill(ctx, heaps, fillers, live-s.live, 16); err != nil {
 		return scale.Memory{}, err
 	}
 	s.live = live
+
 	now, err := s.readUsage(ctx)
 	if err != nil {
 		return scale.Memory{}, err
 	}
-	each := float64(live) * float64(s.cluster.Settings().Replicas)
-	return scale.Memory{Counted: grown(s.empty.counted, now.counted) / each, Resident: grown(s.empty.resident, now.resident) / each}, nil
+	copies := float64(live) * float64(s.cluster.Settings().Replicas)
+	return scale.Memory{
+		Counted:  grown(s.empty.counted, now.counted) / copies,
+		Resident: grown(s.empty.resident, now.resident) / copies,
+	}, nil
 }
 
 // grown returns the increase of a value, or 0 if it decreased.
@@ -102,11 +116,20 @@ func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, erro
 	if err != nil {
 		return scale.Sample{}, err
 	}
-	r, err := s.client(ctx, peer.Order{Peer: peer.Heap, Work: t.Work, Addresses: addresses(s.cluster), Size: t.Size, Connections: min(scaleConns, t.InFlight), InFlight: t.InFlight,
-		Warmup: s.Warmup, Length: s.Length})
+	r, err := s.client(ctx, peer.Order{
+		Peer:        peer.Heap,
+		Work:        t.Work,
+		Addresses:   addresses(s.cluster),
+		Size:        t.Size,
+		Connections: min(scaleConns, t.InFlight),
+		InFlight:    t.InFlight,
+		Warmup:      s.Warmup,
+		Length:      s.Length,
+	})
 	if err != nil {
 		return scale.Sample{}, err
 	}
+
 	used, err := processorTime(processes(s.cluster)) // before querying the nodes, which uses CPU time
 	if err != nil {
 		return scale.Sample{}, err
@@ -115,16 +138,25 @@ func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, erro
 	if err != nil {
 		return scale.Sample{}, err
 	}
-	x := scale.Sample{PerSecond: r.PerSecond, P50: r.P50, P99: r.P99, Errors: r.Errors, Error: r.Error}
-	n := float64(to.done - from.done)
+
+	sample := scale.Sample{
+		PerSecond: r.PerSecond,
+		P50:       r.P50,
+		P99:       r.P99,
+		Errors:    r.Errors,
+		Error:     r.Error,
+	}
+	operations := float64(to.done - from.done)
 	if t.Work == scale.Pair {
-		n /= 2
+		operations /= 2 // the nodes count the malloc and the free separately
 	}
-	if n > 0 {
-		x.CPU, x.Frames = float64((used-from.cpu).Microseconds())/n, float64(to.frames-from.frames)/n
+	if operations > 0 {
+		sample.CPU = float64((used - from.cpu).Microseconds()) / operations
+		sample.Frames = float64(to.frames-from.frames) / operations
 	}
-	if n := float64(to.entries - from.entries); n > 0 && t.Work != "read" {
-		x.PerEntry = float64(to.changes-from.changes) / n
+	entries := float64(to.entries - from.entries)
+	if entries > 0 && t.Work != "read" {
+		sample.PerEntry = float64(to.changes-from.changes) / entries
 	}
-	return x, nil
+	return sample, nil
 }

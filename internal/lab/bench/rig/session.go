@@ -24,19 +24,19 @@ import (
 type Config struct {
 	Mix      bench.Mix
 	Size     uint64   // bytes of each allocation, write and read
-	Sizes    []uint64 // of registers, where both small and large ones are measured
+	Sizes    []uint64 // value sizes of the registers benchmark
 	Clients  []int    // operations in flight; each value is one measurement
-	Conns    int      // client instances that these share
+	Conns    int      // client instances that those operations share
 	Warmup   time.Duration
 	Length   time.Duration
-	NoRaw    bool   // leave raw Dragonboat out
-	Rounds   int    // how often something is killed
-	Total    int    // allocations that live at the end
-	Transfer uint64 // bytes of a file, or that are moved
+	NoRaw    bool   // omit the raw Dragonboat baseline
+	Rounds   int    // repetitions of each injected fault
+	Total    int    // live allocations at the end of the allocations benchmark
+	Transfer uint64 // bytes that the file and growth benchmarks write
 
 	Address string         // of the node that clients connect to
-	Options client.Options // they connect with these
-	Inside  Inside
+	Options client.Options // of those clients
+	Inside  Inside         // starts the embedded node of the leases benchmark
 
 	JSON     bool // one JSON line per row, instead of a table
 	Out, Err io.Writer
@@ -45,9 +45,9 @@ type Config struct {
 // Session is a cluster under test and the clients that measure it.
 type Session struct {
 	Config
-	cluster Cluster // nil if another process started it
-	heap    *client.Heap
-	heaps   []bench.Heap
+	cluster Cluster      // nil if another process started it
+	heap    *client.Heap // the first client
+	heaps   []bench.Heap // all clients
 	conns   []*client.Conn
 	control bench.Killer // nil if nodes cannot be killed
 }
@@ -74,6 +74,7 @@ func Open(ctx context.Context, cfg Config, c Cluster) (*Session, error) {
 		s.control = c
 		s.Address = cmp.Or(s.Address, c.Directory().Nodes[0].Address)
 	}
+
 	for range max(1, s.Conns) {
 		conn, err := client.DialWith(ctx, s.Address, s.Options)
 		if err != nil {
@@ -83,6 +84,7 @@ func Open(ctx context.Context, cfg Config, c Cluster) (*Session, error) {
 		s.conns = append(s.conns, conn)
 		s.heaps = append(s.heaps, conn.Heap)
 	}
+
 	s.heap = s.conns[0].Heap
 	if s.control == nil && s.conns[0].Control != nil {
 		s.control = s.conns[0].Control
@@ -116,6 +118,7 @@ func (s *Session) mix(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if s.NoRaw {
 		return nil
 	}
@@ -125,13 +128,16 @@ func (s *Session) mix(ctx context.Context) error {
 		return err
 	}
 	defer g.Close()
+
+	changes := s.Mix["write"] + s.Mix["malloc"] + s.Mix["free"] + s.Mix["pair"]
 	for _, clients := range s.Clients {
-		if s.Mix["write"]+s.Mix["malloc"]+s.Mix["free"]+s.Mix["pair"] > 0 {
+		if changes > 0 {
 			took := g.Propose(ctx, clients, int(s.Size), s.Warmup, s.Length)
 			s.row("raw Dragonboat", clients, bench.Sum("propose", took, 0, len(took)*int(s.Size), s.Length))
 		}
 		if s.Mix["read"] > 0 {
-			s.row("raw Dragonboat", clients, bench.Sum("read", g.Read(ctx, clients, s.Warmup, s.Length), 0, 0, s.Length))
+			took := g.Read(ctx, clients, s.Warmup, s.Length)
+			s.row("raw Dragonboat", clients, bench.Sum("read", took, 0, 0, s.Length))
 		}
 	}
 	return nil
@@ -143,7 +149,14 @@ func (s *Session) runMix(ctx context.Context, system string, mix bench.Mix, clie
 	if clients == 1 {
 		heaps = heaps[:1]
 	}
-	r, err := bench.Run(ctx, bench.Config{Mix: mix, Size: s.Size, Clients: clients, Warmup: s.Warmup, Length: s.Length, Heaps: heaps})
+	r, err := bench.Run(ctx, bench.Config{
+		Mix:     mix,
+		Size:    s.Size,
+		Clients: clients,
+		Warmup:  s.Warmup,
+		Length:  s.Length,
+		Heaps:   heaps,
+	})
 	if err != nil {
 		return err
 	}
@@ -159,7 +172,8 @@ func (s *Session) runMix(ctx context.Context, system string, mix bench.Mix, clie
 // failover measures the time from killing a leader to the next successful write.
 func (s *Session) failover(ctx context.Context) error {
 	if s.control == nil {
-		return message.Errorf(message.Unsupported, "the failover benchmark kills nodes, but this cluster's launcher is unreachable; omit --connect to start a new cluster")
+		return message.Errorf(message.Unsupported,
+			"the failover benchmark kills nodes, but this cluster's launcher is unreachable; omit --connect to start a new cluster")
 	}
 	s.head()
 	row, err := bench.Failover(ctx, s.heap, s.control, s.Rounds)
@@ -175,9 +189,13 @@ func (s *Session) allocations(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.head()
-	const few = 1000
-	early, late, err := bench.Allocations(ctx, s.heap, s.Total, few, 256, s.Size, func(done int) {
+	const (
+		few     = 1000
+		clients = 256
+	)
+	early, late, err := bench.Allocations(ctx, s.heap, s.Total, few, clients, s.Size, func(done int) {
 		if done%100_000 == 0 {
 			fmt.Fprintf(s.Err, "%d allocations\n", done)
 		}
@@ -187,6 +205,7 @@ func (s *Session) allocations(ctx context.Context) error {
 	}
 	s.row("dmalloc", 1, early)
 	s.row("dmalloc", 1, late)
+
 	after, err := resident(ctx, s.heap)
 	if err != nil {
 		return err
@@ -196,8 +215,12 @@ func (s *Session) allocations(ctx context.Context) error {
 		return err
 	}
 	replicas := len(d.Companies[1].Owners)
-	fmt.Fprintf(s.Err, "resident memory of all nodes grew from %s to %s: %.0f bytes per allocation per replica, including %d bytes of data and garbage collector overhead; malloc took %.2f times as long\n",
-		message.RoughSize(before), message.RoughSize(after), grown(before, after)/float64(s.Total)/float64(replicas), s.Size, late.P50/early.P50)
+	perReplica := grown(before, after) / float64(s.Total) / float64(replicas)
+	slowdown := late.P50 / early.P50
+	fmt.Fprintf(s.Err,
+		"resident memory of all nodes grew from %s to %s: %.0f bytes per allocation per replica, "+
+			"including %d bytes of data and garbage collector overhead; malloc took %.2f times as long\n",
+		message.RoughSize(before), message.RoughSize(after), perReplica, s.Size, slowdown)
 	return nil
 }
 
@@ -228,19 +251,24 @@ func (s *Session) head() {
 	if s.JSON {
 		return
 	}
-	fmt.Fprintf(s.Out, "# %s/%s, %d cores, %s; %s per operation\n", runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), message.SizeText(s.Size))
-	fmt.Fprintf(s.Out, "%-16s %-34s %8s %10s %8s %10s %10s %10s %10s %7s\n", "system", "operation", "clients", "per second", "MB/s", "p50 us", "p90 us", "p99 us", "max us", "errors")
+	fmt.Fprintf(s.Out, "# %s/%s, %d cores, %s; %s per operation\n",
+		runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), message.SizeText(s.Size))
+	fmt.Fprintf(s.Out, "%-16s %-34s %8s %10s %8s %10s %10s %10s %10s %7s\n",
+		"system", "operation", "clients", "per second", "MB/s", "p50 us", "p90 us", "p99 us", "max us", "errors")
 }
 
+// row prints one result, as a line of the table or of JSON.
 func (s *Session) row(system string, clients int, r bench.Row) {
 	if s.JSON {
 		line := map[string]any{"system": system, "clients": clients, "size": s.Size}
+		// Merge the fields of r into line.
 		b, _ := json.Marshal(r)
 		_ = json.Unmarshal(b, &line)
 		_ = json.NewEncoder(s.Out).Encode(line)
 		return
 	}
-	fmt.Fprintf(s.Out, "%-16s %-34s %8d %10.0f %8.1f %10s %10s %10s %10.0f %7d\n", system, r.Operation, clients, r.PerSecond, r.MBs, micros(r.P50), micros(r.P90), micros(r.P99), r.Max, r.Errors)
+	fmt.Fprintf(s.Out, "%-16s %-34s %8d %10.0f %8.1f %10s %10s %10s %10.0f %7d\n",
+		system, r.Operation, clients, r.PerSecond, r.MBs, micros(r.P50), micros(r.P90), micros(r.P99), r.Max, r.Errors)
 }
 
 // micros formats microseconds, with decimals for values below 10.

@@ -22,7 +22,7 @@ import (
 const (
 	quietCPU       = 30               // percent of a core, below which the nodes do little but serve the steady writer
 	minQuietLimit  = 10 * time.Second // see settle
-	snapshotDelay  = 21               // times Quiet; nodes take a Raft snapshot within 20 s of a bulk load
+	snapshotDelay  = 21               // a multiple of Sizing.Quiet; nodes take a Raft snapshot within 20 s of a bulk load
 	settleInterval = 200 * time.Millisecond
 )
 
@@ -37,7 +37,8 @@ type Sizing struct {
 // Measure runs the steps on a tenth of a data set and on all of it, each in a new cluster with the same settings.
 func (s *Sizing) Measure(ctx context.Context, d scale.Dataset) (r scale.SizeResult, err error) {
 	r.Dataset = d
-	if r.Tenth, err = s.run(ctx, d.Tenth(), d.Memory()); err == nil {
+	r.Tenth, err = s.run(ctx, d.Tenth(), d.Memory())
+	if err == nil {
 		r.Full, err = s.run(ctx, d, d.Memory())
 	}
 	return r, err
@@ -59,39 +60,49 @@ func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs
 		return nil, err
 	}
 	defer remove()
+
 	r := sizeRun{Sizing: s, dir: dir}
 	if err := writeDataset(filepath.Join(r.dir, scale.InputFile), d); err != nil {
 		return nil, err
 	}
-	if r.cluster, err = s.Start(ctx, Shape{Nodes: 3, Memory: memory, Data: filepath.Join(r.dir, "data")}); err != nil {
+	r.cluster, err = s.Start(ctx, Shape{Nodes: 3, Memory: memory, Data: filepath.Join(r.dir, "data")})
+	if err != nil {
 		return nil, err
 	}
 	defer r.cluster.Close()
+
+	// The steps kill the leader of the first company, so the clients connect to the next node.
 	victim, err := bench.Leader(ctx, r.cluster.Heap(), message.CompanyID(1).Base())
 	if err != nil {
 		return nil, err
 	}
 	r.entry = addresses(r.cluster)[(victim+1)%3]
-	if r.writer, err = newSteadyWriter(ctx, r.entry); err != nil {
+	r.writer, err = newSteadyWriter(ctx, r.entry)
+	if err != nil {
 		return nil, err
 	}
 	defer r.writer.conn.Close()
+
 	for _, step := range d.Steps(victim) {
 		c := r.measure(ctx, step)
 		if err := context.Cause(ctx); err != nil {
 			return costs, err
 		}
 		costs = append(costs, c)
-		if s.Progress(d, c); c.Failed != "" {
+		s.Progress(d, c)
+		if c.Failed != "" {
 			break
 		}
 	}
 	return costs, nil
 }
 
+// measure runs one step while the steady writer writes, and returns its cost, including the background work that follows it.
 func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 	c := scale.Cost{Step: step.Name}
-	stopMeter, stopWriter := meter(ctx, r.pids, &c), bench.InBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
+	stopMeter := meter(ctx, r.pids, &c)
+	stopWriter := bench.InBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
+
 	begin := time.Now()
 	_, err := r.process(ctx, r.dir, nil, "shell", "--connect", r.entry, "--stop-on-error", "-c", step.Commands)
 	end := time.Now()
@@ -100,19 +111,24 @@ func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 		end, err = r.settle(ctx, limit)
 	}
 	stopWriter()
-	if err == nil && step.Lingers { // otherwise that work would count toward different steps at different sizes
-		if err = pause(ctx, snapshotDelay*r.Quiet); err == nil {
+
+	// Wait for work that starts with a delay. Otherwise it would count toward different steps at different sizes.
+	if err == nil && step.Lingers {
+		err = pause(ctx, snapshotDelay*r.Quiet)
+		if err == nil {
 			_, err = r.settle(ctx, limit)
 		}
 	}
 	stopMeter()
+
 	if err == nil && step.Exports {
 		err = compareFiles(filepath.Join(r.dir, scale.InputFile), filepath.Join(r.dir, scale.ExportFile))
 	}
 	if err != nil {
 		c.Failed = strings.Join(strings.Fields(err.Error()), " ")
 	}
-	c.Seconds, c.Writer.Excused = end.Sub(begin).Seconds(), step.Blocks
+	c.Seconds = end.Sub(begin).Seconds()
+	c.Writer.Excused = step.Blocks
 	return c
 }
 
@@ -122,11 +138,18 @@ func (r *sizeRun) pids() []int {
 }
 
 // settle waits until the nodes have finished their background work, so that it counts toward the step that caused it. It returns
-// when a replica was last missing or moving. On a slow machine the writer alone may keep the nodes busy, so it waits at most for
-// limit after that, and after the last move of a table's slots.
+// the last time at which a replica was missing or moving. On a slow machine the writer alone may keep the nodes busy, so settle
+// gives up when neither a replica nor a table's slots have moved for limit.
 func (r *sizeRun) settle(ctx context.Context, limit time.Duration) (replicated time.Time, err error) {
 	replicated = time.Now()
-	for quiet, moved := replicated, replicated; time.Since(quiet) < r.Quiet && min(time.Since(replicated), time.Since(moved)) < limit; {
+	quietSince := replicated
+	lastSlotMove := replicated
+	for time.Since(quietSince) < r.Quiet {
+		sinceLastMove := min(time.Since(replicated), time.Since(lastSlotMove))
+		if sinceLastMove >= limit {
+			break
+		}
+
 		pids := r.pids()
 		if len(pids) < len(r.cluster.Processes()) {
 			return replicated, errors.New("a node has exited")
@@ -135,19 +158,28 @@ func (r *sizeRun) settle(ctx context.Context, limit time.Duration) (replicated t
 		if err != nil {
 			return replicated, err
 		}
-		all, err := r.cluster.Heap().Companies(ctx)
-		d, stale := r.cluster.Heap().Decided(ctx)
-		if err == nil && stale == nil && slices.ContainsFunc(d.Tables, func(t message.Table) bool { return t.Move != nil }) {
-			moved, quiet = time.Now(), time.Now()
+
+		companies, err := r.cluster.Heap().Companies(ctx)
+		d, directoryErr := r.cluster.Heap().Decided(ctx)
+		if err == nil && directoryErr == nil && slices.ContainsFunc(d.Tables, movesSlots) {
+			lastSlotMove = time.Now()
+			quietSince = time.Now()
 		}
-		if err != nil || slices.ContainsFunc(all, func(c client.Company) bool { return len(c.Moves) > 0 || c.Missing > 0 }) {
-			replicated, quiet = time.Now(), time.Now()
+		if err != nil || slices.ContainsFunc(companies, isReplicating) {
+			replicated = time.Now()
+			quietSince = time.Now()
 		} else if busy >= quietCPU {
-			quiet = time.Now()
+			quietSince = time.Now()
 		}
 	}
 	return replicated, nil
 }
+
+// movesSlots reports whether some of a table's slots are moving to another company.
+func movesSlots(t message.Table) bool { return t.Move != nil }
+
+// isReplicating reports whether a company has a replica that is moving or missing.
+func isReplicating(c client.Company) bool { return len(c.Moves) > 0 || c.Missing > 0 }
 
 // writeDataset creates a file of random data. For keys, it has the form that an export has.
 func writeDataset(name string, d scale.Dataset) error {
@@ -159,7 +191,9 @@ func writeDataset(name string, d scale.Dataset) error {
 		return err
 	}
 	defer f.Close()
-	w, rng := bufio.NewWriter(f), rand.NewChaCha8([32]byte{1})
+
+	w := bufio.NewWriter(f)
+	rng := rand.NewChaCha8([32]byte{1})
 	value := make([]byte, base64.RawURLEncoding.DecodedLen(scale.ValueSize))
 	fmt.Fprintln(w, "key,value")
 	for i := range d.Keys {

@@ -40,28 +40,35 @@ func newSteadyWriter(ctx context.Context, address string) (*steadyWriter, error)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("prepare the writer: %w", err), conn.Close())
 	}
-	return &steadyWriter{conn, a.Address}, nil
+	return &steadyWriter{conn: conn, at: a.Address}, nil
 }
 
 // run writes until ctx ends. It lets the last request finish, because that may be the one that is stuck.
 func (w *steadyWriter) run(ctx context.Context) (seen scale.Writer) {
-	for ; seen.Requests == 0 || wait.Sleep(ctx, writeInterval); seen.Requests++ {
+	for {
 		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
-		begin, value := time.Now(), fmt.Append(nil, seen.Requests)
+		begin := time.Now()
+		value := fmt.Append(nil, seen.Requests)
 		var err error
 		if seen.Requests%2 == 0 {
 			_, err = w.conn.WriteAt(request, value, w.at)
 		} else {
-			_, err = w.conn.TablePut(request, "writer", fmt.Sprint("k", seen.Requests/2%64), value, client.AnyVersion)
+			key := fmt.Sprint("k", seen.Requests/2%64)
+			_, err = w.conn.TablePut(request, "writer", key, value, client.AnyVersion)
 		}
 		cancel()
+
 		seen.Longest = max(seen.Longest, time.Since(begin).Seconds())
 		if err != nil {
 			seen.Errors++
 			seen.Error = cmp.Or(seen.Error, err.Error())
 		}
+		seen.Requests++
+
+		if !wait.Sleep(ctx, writeInterval) {
+			return seen
+		}
 	}
-	return seen
 }
 
 // meter adds to c the resource use of processes, which may start and exit, until stop is called.
@@ -80,10 +87,12 @@ func meter(ctx context.Context, pids func() []int, c *scale.Cost) (stop func()) 
 			last[pid] = now
 		}
 	}
+
 	read(&scale.Cost{}) // earlier use does not count
 	return bench.InBackground(ctx, func(ctx context.Context) {
-		for more := true; more; read(c) {
-			more = wait.Sleep(ctx, meterInterval)
+		for running := true; running; {
+			running = wait.Sleep(ctx, meterInterval)
+			read(c) // also once after stop is called
 		}
 	})
 }

@@ -25,7 +25,9 @@ const (
 type snapshotter interface {
 	// renew resets the data to the output of fill, and discards all snapshots.
 	renew(ctx context.Context) error
+	// change overwrites the data at an offset.
 	change(ctx context.Context, p []byte, at uint64) error
+	// snap takes a snapshot.
 	snap(ctx context.Context) (took time.Duration, err error)
 	// remove removes the oldest snapshot.
 	remove(ctx context.Context) (took time.Duration, err error)
@@ -34,28 +36,34 @@ type snapshotter interface {
 // snapshotState tracks the changes and snapshots of a snapshotter.
 type snapshotState struct {
 	snapshotter
-	size      uint64
-	changes   uint64
-	snapshots int
+	size      uint64 // bytes of data
+	changes   uint64 // changes since the last renew
+	snapshots int    // snapshots that exist
 }
 
 // do runs one task, after any setup that it needs. The setup is not timed.
 func (k *snapshotState) do(ctx context.Context, work string) (took time.Duration, err error) {
 	if work == compare.SnapFirst || k.snapshots == 0 {
-		k.snapshots, k.changes = 0, 0
+		k.snapshots = 0
+		k.changes = 0
 		if err := k.renew(ctx); err != nil {
 			return 0, fmt.Errorf("reset the benchmark data: %w", err)
 		}
-		if took, err = k.snap(ctx); err != nil {
+		took, err = k.snap(ctx)
+		if err != nil {
 			return 0, err
 		}
-		if k.snapshots = 1; work == compare.SnapFirst {
+		k.snapshots = 1
+		if work == compare.SnapFirst {
 			return took, nil
 		}
 	}
+
 	if work == compare.SnapNext {
 		return k.next(ctx)
 	}
+
+	// SnapRemove needs SnapsKept snapshots first.
 	for k.snapshots < compare.SnapsKept {
 		if _, err := k.next(ctx); err != nil {
 			return 0, err
@@ -65,11 +73,14 @@ func (k *snapshotState) do(ctx context.Context, work string) (took time.Duration
 	return k.remove(ctx)
 }
 
+// next changes a part of the data, and times another snapshot.
 func (k *snapshotState) next(ctx context.Context) (time.Duration, error) {
 	k.changes++
 	p := make([]byte, max(1, k.size/snapChange))
-	_, _ = rand.NewChaCha8([32]byte{2, byte(k.changes), byte(k.changes >> 8)}).Read(p)
-	at := k.changes * uint64(len(p)) * 7 % (k.size - uint64(len(p)) + 1) // far from the last one
+	seed := [32]byte{2, byte(k.changes), byte(k.changes >> 8)}
+	_, _ = rand.NewChaCha8(seed).Read(p)
+	length := uint64(len(p))
+	at := k.changes * length * 7 % (k.size - length + 1) // far from the previous change
 	if err := k.change(ctx, p, at); err != nil {
 		return 0, fmt.Errorf("modify the benchmark data: %w", err)
 	}
@@ -101,13 +112,15 @@ type heapSnapshotter struct {
 
 func (k *heapSnapshotter) renew(ctx context.Context) error {
 	if k.at != 0 { // restart, because earlier snapshots would affect the time of the first one
-		self := k.c.snapshotters[peer.Heap]
+		state := k.c.snapshotters[peer.Heap] // Close forgets it
 		k.c.Close(peer.Heap)
 		if _, err := k.c.Open(ctx, peer.Heap, delay.Conditions{}); err != nil {
 			return err
 		}
-		k.c.snapshotters[peer.Heap], k.at = self, 0
+		k.c.snapshotters[peer.Heap] = state
+		k.at = 0
 	}
+
 	name := filepath.Join(k.c.dir, "held")
 	if err := fill(name, k.size); err != nil {
 		return err
@@ -137,6 +150,7 @@ func (k *heapSnapshotter) remove(ctx context.Context) (time.Duration, error) {
 	if len(all) == 0 {
 		return 0, message.Errorf(message.Missing, "no snapshot found to remove")
 	}
+
 	begin := time.Now()
 	if _, _, err := k.c.shell(ctx, "snap rm "+all[0].ID); err != nil {
 		return 0, err
@@ -199,16 +213,26 @@ func (c *Comparison) snapWait(ctx context.Context, t compare.Task) (s compare.Sa
 		s.Errors, s.Error = r.Errors, r.Error
 		wrote <- err
 	}()
+
+	// Take snapshots in the middle 80% of the client's measurement, and at least one.
 	var waits []float64
 	var taken []string
-	err = pause(ctx, c.cfg.Warmup+c.cfg.Length/10) // the client has begun
-	for end := time.Now().Add(c.cfg.Length * 8 / 10); err == nil && len(taken) < maxSnapshots && (len(taken) == 0 || time.Now().Before(end)); {
-		snap, failed := h.Snap(ctx, "")
-		if err = failed; err == nil {
-			waits, taken = append(waits, float64(snap.WaitedUS)), append(taken, snap.ID)
-			err = pause(ctx, snapPause)
+	err = pause(ctx, c.cfg.Warmup+c.cfg.Length/10)
+	end := time.Now().Add(c.cfg.Length * 8 / 10)
+	for err == nil && len(taken) < maxSnapshots {
+		if len(taken) > 0 && !time.Now().Before(end) {
+			break
 		}
+		snap, snapErr := h.Snap(ctx, "")
+		if snapErr != nil {
+			err = snapErr
+			break
+		}
+		waits = append(waits, float64(snap.WaitedUS))
+		taken = append(taken, snap.ID)
+		err = pause(ctx, snapPause)
 	}
+
 	err = cmp.Or(err, <-wrote)
 	for _, id := range taken {
 		err = cmp.Or(err, h.DropSnapshot(ctx, id))

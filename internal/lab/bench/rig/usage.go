@@ -15,13 +15,13 @@ import (
 type usage struct {
 	at       time.Time
 	cpu      time.Duration
-	frames   uint64
-	bytes    uint64
-	done     uint64 // operations, of all kinds that change or read the heap
-	changes  uint64 // operations that need a log entry
-	entries  uint64 // of companies' logs
-	resident uint64
-	counted  uint64 // tables and pages
+	frames   uint64 // network frames sent
+	bytes    uint64 // network bytes sent
+	done     uint64 // operations that changed or read the heap
+	changes  uint64 // operations that needed a log entry
+	entries  uint64 // applied entries of the companies' logs
+	resident uint64 // resident memory
+	counted  uint64 // memory for tables and pages, as the nodes count it
 	nodes    int
 }
 
@@ -29,42 +29,51 @@ type usage struct {
 func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 	h := s.cluster.Heap()
 	for _, c := range s.cluster.Directory().Companies[1:] {
-		if err := retryQuery(ctx, fmt.Sprintf("the log length of company %s", c.ID), func() bool {
-			applied := h.Applied(ctx, c.Owners[0].Node, c.ID, c.Owners[0].Replica)
+		owner := c.Owners[0]
+		err := retryQuery(ctx, fmt.Sprintf("the log length of company %s", c.ID), func() bool {
+			applied := h.Applied(ctx, owner.Node, c.ID, owner.Replica)
 			x.entries += applied
 			return applied > 0
-		}); err != nil {
+		})
+		if err != nil {
 			return x, err
 		}
 	}
+
 	x.nodes = len(s.cluster.Processes())
 	var nodes []client.Node
 	var stats []message.NodeStats
-	if err := retryQuery(ctx, "the nodes' statistics", func() bool {
+	lacksMemoryUse := func(n client.Node) bool { return n.MemoryUse == nil }
+	err = retryQuery(ctx, "the nodes' statistics", func() bool {
 		nodes, _ = h.Nodes(ctx)
 		stats, _ = h.Stats(ctx)
-		return len(stats) == x.nodes && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.MemoryUse == nil })
-	}); err != nil {
+		return len(stats) == x.nodes && !slices.ContainsFunc(nodes, lacksMemoryUse)
+	})
+	if err != nil {
 		return x, err
 	}
+
 	for _, n := range nodes {
 		x.resident += n.Memory
 		x.counted += n.MemoryUse.Tables + n.MemoryUse.Pages
 	}
 	sum := sumCounters(stats)
-	x.frames, x.bytes = uint64(sum["transport_frames_out"]), uint64(sum["transport_bytes_out"])
+	x.frames = uint64(sum["transport_frames_out"])
+	x.bytes = uint64(sum["transport_bytes_out"])
 	for _, n := range stats {
 		x.changes += n.Operations["WRITE"].Count + n.Operations["MALLOC"].Count + n.Operations["FREE"].Count
 		x.done += n.Operations["READ"].Count
 	}
 	x.done += x.changes
+
 	x.at = time.Now()
 	x.cpu, err = processorTime(processes(s.cluster))
 	return x, err
 }
 
-// retryQuery retries a query, because nodes may respond slowly just after heavy load.
-func retryQuery(ctx context.Context, action string, ask func() bool) error {
+// retryQuery calls ask until it succeeds, at most ten times, because nodes may respond slowly just after heavy load. subject
+// describes the query for the error.
+func retryQuery(ctx context.Context, subject string, ask func() bool) error {
 	for range 10 {
 		if ask() {
 			return nil
@@ -73,9 +82,10 @@ func retryQuery(ctx context.Context, action string, ask func() bool) error {
 			return err
 		}
 	}
-	return message.Errorf(message.Unavailable, "cannot read %s", action)
+	return message.Errorf(message.Unavailable, "cannot read %s", subject)
 }
 
+// processes returns the process ids of a cluster's nodes, with 0 for each dead node.
 func processes(c Cluster) []int { return slices.Collect(maps.Values(c.Processes())) }
 
 // sumCounters returns each counter summed over all nodes.
