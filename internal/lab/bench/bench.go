@@ -44,12 +44,15 @@ func ParseMix(s string) (Mix, error) {
 		n := 1
 		if found {
 			var err error
-			if n, err = strconv.Atoi(count); err != nil || n < 0 || n > 1_000_000 {
-				return nil, message.Errorf(message.InvalidArgument, "invalid weight %s in the mix: expected a number from 0 to 1000000", message.Quote(count))
+			n, err = strconv.Atoi(count)
+			if err != nil || n < 0 || n > 1_000_000 {
+				return nil, message.Errorf(message.InvalidArgument,
+					"invalid weight %s in the mix: expected a number from 0 to 1000000", message.Quote(count))
 			}
 		}
 		if !slices.Contains(Kinds, name) {
-			return nil, message.Errorf(message.InvalidArgument, "unknown operation %s in the mix; choose from %s", message.Quote(name), strings.Join(Kinds, ", "))
+			return nil, message.Errorf(message.InvalidArgument,
+				"unknown operation %s in the mix; choose from %s", message.Quote(name), strings.Join(Kinds, ", "))
 		}
 		m[name] += n
 	}
@@ -84,20 +87,20 @@ type Row struct {
 // Report is the result of a measurement.
 type Report struct {
 	Rows  []Row
-	Error string // the first
+	Error string // the first error of an operation, or ""
 }
 
 // worker is one client of a measurement.
 type worker struct {
-	heap   Heap
-	rng    *rand.Rand
-	cfg    *Config
-	shared []message.Addr // to write and read
-	own    []message.Addr // malloced here, for free
-	buf    []byte
-	took   map[string][]time.Duration
-	errors map[string]int
-	first  error
+	heap     Heap
+	rng      *rand.Rand
+	cfg      *Config
+	shared   []message.Addr // blocks that all workers write and read
+	own      []message.Addr // blocks that this worker allocated and has not freed
+	buf      []byte
+	took     map[string][]time.Duration // latencies of successful operations, by kind
+	errors   map[string]int             // failed operations, by kind
+	firstErr error
 }
 
 // Run runs one measurement. It frees what it allocated, unless a free fails.
@@ -106,11 +109,13 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 		return Report{}, message.Errorf(message.InvalidArgument, "a measurement requires a mix and at least one client")
 	}
 	cfg.Blocks = cmp.Or(cfg.Blocks, 4*cfg.Clients)
+
 	var shared []message.Addr
 	defer func() { freeAll(ctx, cfg, shared) }()
 	if cfg.Mix["write"]+cfg.Mix["read"] > 0 {
 		var err error
-		if shared, err = Fill(ctx, cfg.Heaps, cfg.Clients, cfg.Blocks, cfg.Size); err != nil {
+		shared, err = Fill(ctx, cfg.Heaps, cfg.Clients, cfg.Blocks, cfg.Size)
+		if err != nil {
 			return Report{}, fmt.Errorf("allocate the benchmark's blocks: %w", err)
 		}
 	}
@@ -119,22 +124,38 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 			return Report{}, fmt.Errorf("initialize the registers: %w", err)
 		}
 	}
+
 	workers := make([]*worker, cfg.Clients)
 	for i := range workers {
-		workers[i] = &worker{heap: cfg.Heaps[i%len(cfg.Heaps)], rng: rand.New(rand.NewPCG(1, uint64(i))), cfg: &cfg, shared: shared,
-			buf: make([]byte, cfg.Size), took: map[string][]time.Duration{}, errors: map[string]int{}}
-		for j := range workers[i].buf {
-			workers[i].buf[j] = byte(i + j)
-		}
+		workers[i] = newWorker(&cfg, i, shared)
 	}
+
 	run(ctx, workers, cfg.Warmup, false)
 	begin := time.Now()
 	run(ctx, workers, cfg.Length, true)
 	length := time.Since(begin)
+
 	for _, w := range workers {
 		shared = append(shared, w.own...) // to be freed
 	}
 	return report(cfg, workers, length), ctx.Err()
+}
+
+// newWorker returns the i-th client of a measurement. Its random choices are the same in every run.
+func newWorker(cfg *Config, i int, shared []message.Addr) *worker {
+	w := &worker{
+		heap:   cfg.Heaps[i%len(cfg.Heaps)],
+		rng:    rand.New(rand.NewPCG(1, uint64(i))),
+		cfg:    cfg,
+		shared: shared,
+		buf:    make([]byte, cfg.Size),
+		took:   map[string][]time.Duration{},
+		errors: map[string]int{},
+	}
+	for j := range w.buf {
+		w.buf[j] = byte(i + j)
+	}
+	return w
 }
 
 // Fill allocates count blocks, clients at a time. On error it still returns the blocks that it allocated.
@@ -145,6 +166,7 @@ func Fill(ctx context.Context, heaps []Heap, clients, count int, size uint64) ([
 	})
 }
 
+// freeAll frees the blocks even if ctx has ended, and ignores failures.
 func freeAll(ctx context.Context, cfg Config, all []message.Addr) {
 	ctx = context.WithoutCancel(ctx)
 	_ = ForEach(cfg.Clients, len(all), func(i int) error {
@@ -160,9 +182,16 @@ func ForEach(goroutines, n int, f func(i int) error) (first error) {
 	var failed atomic.Bool
 	for range min(goroutines, n) {
 		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n && !failed.Load(); i = int(next.Add(1)) - 1 {
-				if err := f(i); err != nil && !failed.Swap(true) {
-					first = err
+			for {
+				i := int(next.Add(1)) - 1
+				if i >= n || failed.Load() {
+					return
+				}
+				if err := f(i); err != nil {
+					alreadyFailed := failed.Swap(true)
+					if !alreadyFailed {
+						first = err
+					}
 				}
 			}
 		})
@@ -186,14 +215,14 @@ func Collect[T any](goroutines, n int, f func(i int) (T, error)) (all []T, err e
 	return all, err
 }
 
-// run runs all workers for a period. They record results only if count is set.
-func run(ctx context.Context, workers []*worker, length time.Duration, count bool) {
+// run runs all workers for a period. They record results only if record is set.
+func run(ctx context.Context, workers []*worker, length time.Duration, record bool) {
 	end := time.Now().Add(length)
 	var wg sync.WaitGroup
 	for _, w := range workers {
 		wg.Go(func() {
 			for ctx.Err() == nil && w.awaitTurn(ctx, end) {
-				w.step(ctx, count)
+				w.step(ctx, record)
 			}
 		})
 	}
@@ -203,45 +232,53 @@ func run(ctx context.Context, workers []*worker, length time.Duration, count boo
 // awaitTurn waits until the next operation is due. It returns false if that is after end.
 func (w *worker) awaitTurn(ctx context.Context, end time.Time) bool {
 	if w.cfg.Pause > 0 {
-		wait.Sleep(ctx, min(time.Duration(w.rng.ExpFloat64()*float64(w.cfg.Pause)), time.Until(end)))
+		// Exponential pauses make the operations arrive at random times.
+		pause := time.Duration(w.rng.ExpFloat64() * float64(w.cfg.Pause))
+		wait.Sleep(ctx, min(pause, time.Until(end)))
 	}
 	return time.Now().Before(end)
 }
 
 // step does one operation drawn from the mix.
-func (w *worker) step(ctx context.Context, count bool) {
+func (w *worker) step(ctx context.Context, record bool) {
 	kind := w.draw()
 	if kind == "free" && len(w.own) == 0 {
 		kind = "malloc"
 	}
+
 	begin := time.Now()
 	err := w.do(ctx, kind)
 	took := time.Since(begin)
-	if !count || ctx.Err() != nil {
+
+	if !record || ctx.Err() != nil {
 		return
 	}
 	if err != nil {
 		w.errors[kind]++
-		w.first = cmp.Or(w.first, err)
+		w.firstErr = cmp.Or(w.firstErr, err)
 		return
 	}
 	w.took[kind] = append(w.took[kind], took)
 }
 
+// draw picks a kind of operation at random, according to the weights of the mix.
 func (w *worker) draw() string {
 	total := 0
 	for _, k := range Kinds {
 		total += w.cfg.Mix[k]
 	}
+
 	at := w.rng.IntN(max(total, 1))
 	for _, k := range Kinds {
-		if at -= w.cfg.Mix[k]; at < 0 {
+		at -= w.cfg.Mix[k]
+		if at < 0 {
 			return k
 		}
 	}
 	return Kinds[0]
 }
 
+// do performs one operation of the given kind.
 func (w *worker) do(ctx context.Context, kind string) error {
 	switch kind {
 	case "write":
@@ -261,6 +298,7 @@ func (w *worker) do(ctx context.Context, kind string) error {
 		w.own = w.own[:last]
 		return w.heap.Free(ctx, a)
 	}
+
 	a, err := w.heap.Malloc(ctx, w.cfg.Size)
 	if err != nil {
 		return err
@@ -272,6 +310,7 @@ func (w *worker) do(ctx context.Context, kind string) error {
 	return nil
 }
 
+// report merges the workers' results into one row per kind of operation. If there are several kinds, it adds their total.
 func report(cfg Config, workers []*worker, length time.Duration) Report {
 	var r Report
 	var all []time.Duration
@@ -279,26 +318,29 @@ func report(cfg Config, workers []*worker, length time.Duration) Report {
 	bytes := 0
 	for _, kind := range Kinds {
 		var took []time.Duration
-		bad := 0
+		failed := 0
 		for _, w := range workers {
 			took = append(took, w.took[kind]...)
-			bad += w.errors[kind]
-			if w.first != nil && r.Error == "" {
-				r.Error = w.first.Error()
+			failed += w.errors[kind]
+			if w.firstErr != nil && r.Error == "" {
+				r.Error = w.firstErr.Error()
 			}
 		}
-		if len(took)+bad == 0 {
+		if len(took)+failed == 0 {
 			continue
 		}
+
 		moved := 0
-		if kind != "malloc" && kind != "free" && kind != "pair" {
+		transfersData := kind != "malloc" && kind != "free" && kind != "pair"
+		if transfersData {
 			moved = len(took) * int(cfg.Size)
 		}
-		r.Rows = append(r.Rows, Sum(kind, took, bad, moved, length))
+		r.Rows = append(r.Rows, Sum(kind, took, failed, moved, length))
 		all = append(all, took...)
-		errors += bad
+		errors += failed
 		bytes += moved
 	}
+
 	if len(r.Rows) > 1 {
 		r.Rows = append(r.Rows, Sum("total", all, errors, bytes, length))
 	}
@@ -308,14 +350,24 @@ func report(cfg Config, workers []*worker, length time.Duration) Report {
 // Sum summarizes latencies as a Row. It sorts took in place.
 func Sum(name string, took []time.Duration, errors, bytes int, length time.Duration) Row {
 	slices.Sort(took)
-	at := func(q float64) float64 {
+	quantile := func(q float64) (microseconds float64) {
 		if len(took) == 0 {
 			return 0
 		}
-		return float64(took[min(len(took)-1, int(q*float64(len(took))))].Nanoseconds()) / 1e3
+		i := min(len(took)-1, int(q*float64(len(took))))
+		return float64(took[i].Nanoseconds()) / 1e3
 	}
-	return Row{Operation: name, Count: len(took), Errors: errors, PerSecond: float64(len(took)) / length.Seconds(),
-		MBs: float64(bytes) / 1e6 / length.Seconds(), P50: at(0.5), P90: at(0.9), P99: at(0.99), Max: at(1)}
+	return Row{
+		Operation: name,
+		Count:     len(took),
+		Errors:    errors,
+		PerSecond: float64(len(took)) / length.Seconds(),
+		MBs:       float64(bytes) / 1e6 / length.Seconds(),
+		P50:       quantile(0.5),
+		P90:       quantile(0.9),
+		P99:       quantile(0.99),
+		Max:       quantile(1),
+	}
 }
 
 // InBackground runs f in a goroutine. stop cancels its context and waits for it.
@@ -323,5 +375,8 @@ func InBackground(ctx context.Context, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() { f(ctx) })
-	return func() { cancel(); done.Wait() }
+	return func() {
+		cancel()
+		done.Wait()
+	}
 }

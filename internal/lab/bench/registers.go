@@ -27,9 +27,17 @@ type Breaker struct {
 	Repair func(ctx context.Context, id message.NodeID) error
 }
 
-// Lost measures how long a client stalls when a register replica fails. In each round, it takes one replica down, writes and reads the
-// register continuously for the time away, and restores the replica. Each round contributes its slowest operation.
-func Lost(ctx context.Context, h Heap, address uint64, replicas []message.NodeID, b Breaker, rounds int, away time.Duration) (Row, error) {
+// Lost measures how long a client stalls when a register replica fails. In each round, it takes one replica down for the duration
+// away, writes and reads the register continuously, and restores the replica. Each round contributes its slowest operation.
+func Lost(
+	ctx context.Context,
+	h Heap,
+	address uint64,
+	replicas []message.NodeID,
+	b Breaker,
+	rounds int,
+	away time.Duration,
+) (Row, error) {
 	var worst []time.Duration
 	begin := time.Now()
 	for i := range rounds {
@@ -37,8 +45,10 @@ func Lost(ctx context.Context, h Heap, address uint64, replicas []message.NodeID
 		if err := b.Break(ctx, node); err != nil {
 			return Row{}, fmt.Errorf("%s node %s: %w", b.Name, node, err)
 		}
+
 		longest := time.Duration(0)
-		for end, n := time.Now().Add(away), 0; time.Now().Before(end); n++ {
+		end := time.Now().Add(away)
+		for n := 0; time.Now().Before(end); n++ {
 			want := fmt.Sprintf("round %d write %d", i, n)
 			start := time.Now()
 			if _, err := h.WriteRegister(ctx, address, []byte(want)); err != nil {
@@ -52,6 +62,7 @@ func Lost(ctx context.Context, h Heap, address uint64, replicas []message.NodeID
 			longest = max(longest, wrote.Sub(start), time.Since(wrote))
 		}
 		worst = append(worst, longest)
+
 		if err := b.Repair(ctx, node); err != nil {
 			return Row{}, fmt.Errorf("bring node %s back: %w", node, err)
 		}

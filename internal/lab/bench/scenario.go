@@ -42,6 +42,7 @@ func Failover(ctx context.Context, h *client.Heap, k Killer, rounds int) (Row, e
 		return Row{}, err
 	}
 	defer func() { _ = h.Free(context.WithoutCancel(ctx), a.Address) }()
+
 	var took []time.Duration
 	begin := time.Now()
 	for i := range rounds {
@@ -52,6 +53,7 @@ func Failover(ctx context.Context, h *client.Heap, k Killer, rounds int) (Row, e
 		if err != nil {
 			return Row{}, err
 		}
+
 		start := time.Now()
 		if err := k.Kill(ctx, node); err != nil {
 			return Row{}, fmt.Errorf("kill node %s: %w", node, err)
@@ -61,10 +63,13 @@ func Failover(ctx context.Context, h *client.Heap, k Killer, rounds int) (Row, e
 			return Row{}, err
 		}
 		took = append(took, time.Since(start))
+
 		got := make([]byte, len(want))
-		if err := h.ReadAt(ctx, got, a.Address); err != nil || !bytes.Equal(got, want) {
+		err = h.ReadAt(ctx, got, a.Address)
+		if err != nil || !bytes.Equal(got, want) {
 			return Row{}, fmt.Errorf("read %q (%v) after %q was written", got, err, want)
 		}
+
 		if err := k.Revive(ctx, node, false, func(string) {}); err != nil {
 			return Row{}, fmt.Errorf("revive node %s: %w", node, err)
 		}
@@ -74,24 +79,35 @@ func Failover(ctx context.Context, h *client.Heap, k Killer, rounds int) (Row, e
 
 // Allocations makes total allocations of size bytes, clients at a time, and measures malloc latency with few and with all of them live. It
 // leaves them allocated, so that the caller can measure memory use.
-func Allocations(ctx context.Context, h Heap, total, few, clients int, size uint64, progress func(done int)) (early, late Row, err error) {
+func Allocations(
+	ctx context.Context,
+	h Heap,
+	total, few, clients int,
+	size uint64,
+	progress func(done int),
+) (early, late Row, err error) {
 	if total < few {
 		return early, late, message.Errorf(message.InvalidArgument, "invalid --total %d: expected at least %d", total, few)
 	}
+
 	var done atomic.Int64
+	allocate := func(int) error {
+		_, err := h.Malloc(ctx, size)
+		if err == nil {
+			progress(int(done.Add(1)))
+		}
+		return err
+	}
 	sampleWith := func(live int) (Row, error) {
-		if err := ForEach(clients, live-int(done.Load()), func(int) error {
-			_, err := h.Malloc(ctx, size)
-			if err == nil {
-				progress(int(done.Add(1)))
-			}
-			return err
-		}); err != nil {
+		missing := live - int(done.Load())
+		if err := ForEach(clients, missing, allocate); err != nil {
 			return Row{}, err
 		}
 		return sample(ctx, h, fmt.Sprintf("malloc with %d live", live), size)
 	}
-	if early, err = sampleWith(few); err == nil {
+
+	early, err = sampleWith(few)
+	if err == nil {
 		late, err = sampleWith(total)
 	}
 	return early, late, err
@@ -123,11 +139,14 @@ func Stream(ctx context.Context, h Heap, total uint64) (write, read Row, err err
 		return write, read, err
 	}
 	defer func() { _ = h.Free(context.WithoutCancel(ctx), a.Address) }()
+
 	const step = 16 << 20
-	buf, got := make([]byte, step), make([]byte, step)
+	buf := make([]byte, step)
+	got := make([]byte, step)
 	for i := range buf {
 		buf[i] = byte(i * 7)
 	}
+
 	pass := func(name string, f func(p []byte, a message.Addr) error) (Row, error) {
 		var took []time.Duration
 		begin := time.Now()
@@ -141,10 +160,12 @@ func Stream(ctx context.Context, h Heap, total uint64) (write, read Row, err err
 		}
 		return Sum(name, took, 0, int(total), time.Since(begin)), nil
 	}
-	if write, err = pass("file write", func(p []byte, a message.Addr) error {
+
+	write, err = pass("file write", func(p []byte, a message.Addr) error {
 		_, err := h.WriteAt(ctx, p, a)
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return write, read, err
 	}
 	read, err = pass("file read", func(p []byte, a message.Addr) error {

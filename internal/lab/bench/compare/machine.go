@@ -22,9 +22,9 @@ type Machine struct {
 }
 
 const (
-	syncs = 200 // fsyncs to sample
-	watch = time.Second
-	quiet = 0.15 // the highest CPU utilization that counts as idle
+	syncs = 200         // fsyncs to sample
+	watch = time.Second // how long the CPU utilization is sampled
+	quiet = 0.15        // the highest CPU utilization that counts as idle
 )
 
 // Busy returns a warning if other programs were loading the machine, which distorts the results. Otherwise it returns "".
@@ -36,7 +36,8 @@ func (m *Machine) Busy() string {
 }
 
 func (m *Machine) String() string {
-	return fmt.Sprintf("%s, %d cores, %.0f GiB of memory, %s, %s, fsync p50 %.0f µs", m.CPU, m.Cores, float64(m.Memory)/(1<<30), m.Kernel, m.Files, m.Sync)
+	return fmt.Sprintf("%s, %d cores, %.0f GiB of memory, %s, %s, fsync p50 %.0f µs",
+		m.CPU, m.Cores, float64(m.Memory)/(1<<30), m.Kernel, m.Files, m.Sync)
 }
 
 // Head returns the lines that precede the tables of a run in a terminal.
@@ -51,7 +52,8 @@ func (m *Machine) Head(version string, date time.Time, note string) string {
 // Environment writes the start of a page's section on the test environment. The caller may add rows to its table.
 func (m *Machine) Environment(w io.Writer, version string) {
 	fmt.Fprint(w, "\n## Test environment\n\n")
-	fmt.Fprintf(w, "| item | value |\n| --- | --- |\n| machine | %s, %d cores, %.0f GiB of memory |\n", m.CPU, m.Cores, float64(m.Memory)/(1<<30))
+	fmt.Fprintf(w, "| item | value |\n| --- | --- |\n| machine | %s, %d cores, %.0f GiB of memory |\n",
+		m.CPU, m.Cores, float64(m.Memory)/(1<<30))
 	fmt.Fprintf(w, "| system | %s, %s file system |\n| disk | median fsync latency of %.0f µs for 4 KiB |\n", m.Kernel, m.Files, m.Sync)
 	fmt.Fprintf(w, "| version | dmalloc %s, %s |\n", version, m.Go)
 }
@@ -73,22 +75,23 @@ func Look(dir string) (Machine, error) {
 	if b, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		m.Kernel = "Linux " + strings.TrimSpace(string(b))
 	}
-	m.Others = inUse(watch)
+
+	m.Others = cpuUtilization(watch)
 	m.Files = fileSystem(dir)
 	var err error
 	m.Sync, err = syncTime(dir)
 	return m, err
 }
 
-// inUse returns the CPU utilization over a period, as a fraction of all CPUs, or 0 if the system does not report it.
-func inUse(during time.Duration) float64 {
-	idle, all := processorTime()
+// cpuUtilization returns the CPU utilization over a period, as a fraction of all CPUs, or 0 if the system does not report it.
+func cpuUtilization(during time.Duration) float64 {
+	idleBefore, allBefore := processorTime()
 	time.Sleep(during)
-	idleThen, allThen := processorTime()
-	if allThen <= all || idleThen < idle {
+	idleAfter, allAfter := processorTime()
+	if allAfter <= allBefore || idleAfter < idleBefore {
 		return 0
 	}
-	return 1 - float64(idleThen-idle)/float64(allThen-all)
+	return 1 - float64(idleAfter-idleBefore)/float64(allAfter-allBefore)
 }
 
 // processorTime returns the current idle and total CPU ticks, or zeros if the system does not report them.
@@ -108,6 +111,7 @@ func ticks(stat string) (idle, all uint64) {
 	return t[3] + t[4], all
 }
 
+// syncTime returns the median time of an fsync after appending 4 KiB to a file in dir, in microseconds.
 func syncTime(dir string) (float64, error) {
 	f, err := os.CreateTemp(dir, "dmalloc-sync-")
 	if err != nil {
@@ -115,6 +119,7 @@ func syncTime(dir string) (float64, error) {
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
+
 	var took []float64
 	p := make([]byte, 4096)
 	for range syncs {

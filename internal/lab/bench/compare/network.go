@@ -14,25 +14,38 @@ const Network = "network"
 
 // NetworkRows returns the table puts and gets for each round-trip time.
 func NetworkRows(roundTrips []time.Duration, sync time.Duration) (rows []Row) {
-	for _, trip := range slices.Compact(slices.Sorted(slices.Values(roundTrips))) {
-		row := func(verb, ours, theirs string, clients int) Row {
+	distinct := slices.Compact(slices.Sorted(slices.Values(roundTrips)))
+	for _, trip := range distinct {
+		row := func(verb, ourWork, theirWork string, clients int) Row {
+			name := fmt.Sprintf("%s-%v-%d", verb, trip, clients)
+			text := fmt.Sprintf("table %ss with TLS, %v round trip, %s", verb, trip, Plural(clients, "client"))
 			connections := min(clients, 8)
-			r := newRow(fmt.Sprintf("%s-%v-%d", verb, trip, clients), fmt.Sprintf("table %ss with TLS, %v round trip, %s", verb, trip, Plural(clients, "client")),
-				"etcd "+verb, PerSecond, 1, newTask(peer.HeapNodes, ours, word, connections, clients), newTask(peer.Etcd, theirs, word, connections, clients))
-			r.Group, r.Conditions = Network, delay.Conditions{RoundTrip: trip, Sync: sync}
+			ours := newTask(peer.HeapNodes, ourWork, word, connections, clients)
+			theirs := newTask(peer.Etcd, theirWork, word, connections, clients)
+
+			r := newRow(name, text, "etcd "+verb, PerSecond, 1, ours, theirs)
+			r.Group = Network
+			r.Conditions = delay.Conditions{RoundTrip: trip, Sync: sync}
 			return r
 		}
+
 		var gets []Row
 		for _, clients := range []int{1, 16, 256} {
 			rows = append(rows, row("put", peer.TablePut, "write", clients))
 			gets = append(gets, row("get", peer.TableGet, "read", clients))
 		}
+
 		// Clients that never pause can fall into step, which hides how long a write waits for the entry in flight.
 		random := row("put", peer.TablePut, "write", 150)
-		random.Name, random.Work = fmt.Sprintf("put-%v-random", trip), random.Work+" at random times"
-		random.Unit, random.UpperBound = Microseconds, true
-		random.Ours.Pause, random.Theirs.Pause = time.Second, time.Second
-		rows = append(append(rows, random), gets...)
+		random.Name = fmt.Sprintf("put-%v-random", trip)
+		random.Work += " at random times"
+		random.Unit = Microseconds
+		random.UpperBound = true
+		random.Ours.Pause = time.Second
+		random.Theirs.Pause = time.Second
+
+		rows = append(rows, random)
+		rows = append(rows, gets...)
 	}
 	return rows
 }
@@ -44,7 +57,11 @@ func (t Task) Writes() bool { return t.Work == peer.TablePut || t.Work == "write
 func (r *Report) networkTable() (rows [][]string) {
 	for _, o := range r.Outcomes {
 		if o.Group == Network {
-			rows = append(rows, slices.Concat([]string{"`" + o.Name + "`"}, o.networkCells(o.Us), o.networkCells(o.Them), []string{o.ratioText(), o.measuredText()}))
+			row := []string{"`" + o.Name + "`"}
+			row = append(row, o.networkCells(o.Us)...)
+			row = append(row, o.networkCells(o.Them)...)
+			row = append(row, o.ratioText(), o.measuredText())
+			rows = append(rows, row)
 		}
 	}
 	if rows == nil {
@@ -59,15 +76,20 @@ func (o *Outcome) networkCells(samples []Sample) []string {
 	if len(samples) == 0 {
 		return []string{"-", "-"}
 	}
-	rate := "-" // the clients set it
+
+	rate := "-" // in the latency rows, the clients' pauses determine the rate
 	if o.Unit == PerSecond {
-		if rate = grouped(medianOf(samples)); o.Ours.Writes() {
+		rate = grouped(medianOf(samples))
+		if o.Ours.Writes() {
+			// Ideally, each put takes one round trip and one sync.
 			ideal := float64(o.Ours.InFlight) / (o.Conditions.RoundTrip + o.Conditions.Sync).Seconds()
 			rate += fmt.Sprintf(" (%.0f%%)", 100*medianOf(samples)/ideal)
 		}
 	}
+
 	latency := medianBy(samples, func(s Sample) float64 { return s.P50 / 1e3 })
-	return []string{rate, fmt.Sprintf("%s (%.2f)", Number(latency), latency/milliseconds(o.Conditions.RoundTrip))}
+	roundTrips := latency / milliseconds(o.Conditions.RoundTrip)
+	return []string{rate, fmt.Sprintf("%s (%.2f)", Number(latency), roundTrips)}
 }
 
 // measuredText formats the conditions that the probes measured.
@@ -76,8 +98,9 @@ func (o *Outcome) measuredText() string {
 	if len(both) == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%.1f/%.1f", medianBy(both, func(s Sample) float64 { return milliseconds(s.Measured.RoundTrip) }),
-		medianBy(both, func(s Sample) float64 { return milliseconds(s.Measured.Sync) }))
+	roundTrip := medianBy(both, func(s Sample) float64 { return milliseconds(s.Measured.RoundTrip) })
+	sync := medianBy(both, func(s Sample) float64 { return milliseconds(s.Measured.Sync) })
+	return fmt.Sprintf("%.1f/%.1f", roundTrip, sync)
 }
 
 func milliseconds(d time.Duration) float64 { return 1e3 * d.Seconds() }

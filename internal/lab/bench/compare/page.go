@@ -29,15 +29,18 @@ func (r *Report) Page(w io.Writer, chart string) error {
 	if r.hasOldEtcd() {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", oldEtcd)
 	}
+
 	if chart != "" {
 		fmt.Fprintf(b, "\n![A bar chart of the ratios in the following table](%s)\n", url.PathEscape(chart))
 	}
 	results(b, r.outcomes(headlineRows()))
 	b.WriteString(legend)
+
 	if rows := r.networkTable(); rows != nil {
 		b.WriteString(networkIntro)
 		Markdown(b, rows)
 	}
+
 	r.sections(b, userSections)
 	r.environment(b)
 	fmt.Fprintf(b, method, r.Rounds, strings.Join(Groups, ","))
@@ -61,6 +64,7 @@ func (r *Report) parameters(b *bufio.Writer) {
 		if o.Group == Network { // networkIntro describes them
 			continue
 		}
+
 		ours, theirs := o.Ours.shape(), "-"
 		if o.hasBaseline() {
 			theirs = o.Theirs.shape()
@@ -68,7 +72,9 @@ func (r *Report) parameters(b *bufio.Writer) {
 		if theirs == ours {
 			theirs = "the same"
 		}
-		if i := slices.IndexFunc(rows, func(row []string) bool { return row[1] == ours && row[2] == theirs }); i >= 0 {
+
+		sameLoads := func(row []string) bool { return row[1] == ours && row[2] == theirs }
+		if i := slices.IndexFunc(rows, sameLoads); i >= 0 {
 			rows[i][0] += ", `" + o.Name + "`"
 		} else {
 			rows = append(rows, []string{"`" + o.Name + "`", ours, theirs})
@@ -81,7 +87,7 @@ func (r *Report) parameters(b *bufio.Writer) {
 // hasBaseline is false for a row that is compared with a constant, which is a target and so has no place on a page.
 func (r *Row) hasBaseline() bool { return r.Theirs.Work != Second }
 
-// outcomes returns those of the named rows that are in the report, in the order of the names.
+// outcomes returns the outcomes of the rows in a space-separated list, in that order. It skips rows that the report lacks.
 func (r *Report) outcomes(names string) (some []*Outcome) {
 	for _, name := range strings.Fields(names) {
 		if i := slices.IndexFunc(r.Outcomes, func(o Outcome) bool { return o.Name == name }); i >= 0 {
@@ -101,15 +107,18 @@ func (r *Report) sections(b *bufio.Writer, all []section) {
 	}
 }
 
+// results writes a Markdown table of outcomes, or nothing if there are none.
 func results(b *bufio.Writer, some []*Outcome) {
 	if len(some) == 0 {
 		return
 	}
 	rows := [][]string{{"benchmark", "workload", "compared with", "dmalloc", "baseline", "ratio (range)"}}
 	for _, o := range some {
-		against, ours, theirs := o.Against, "-", "-"
+		against := o.Against
+		ours, theirs := "-", "-"
 		if len(o.Us) > 0 {
-			ours, theirs = grouped(medianOf(o.Us))+" "+string(o.Unit), grouped(medianOf(o.Them))+" "+string(o.Unit)
+			ours = grouped(medianOf(o.Us)) + " " + string(o.Unit)
+			theirs = grouped(medianOf(o.Them)) + " " + string(o.Unit)
 		}
 		if !o.hasBaseline() {
 			against, theirs = "-", "-"
@@ -153,28 +162,42 @@ func Markdown(b *bufio.Writer, rows [][]string) {
 
 func tableRow(b *bufio.Writer, cells ...string) {
 	for _, c := range cells {
-		fmt.Fprintf(b, "| %s ", strings.ReplaceAll(strings.ReplaceAll(c, "|", "\\|"), "\n", " "))
+		c = strings.ReplaceAll(c, "|", "\\|")
+		c = strings.ReplaceAll(c, "\n", " ")
+		fmt.Fprintf(b, "| %s ", c)
 	}
 	b.WriteString("|\n")
 }
 
+// environment writes the section on the machine, the versions of the other systems, and the schedule of the run.
 func (r *Report) environment(b *bufio.Writer) {
 	r.Machine.Environment(b, r.Version)
 	var peers []string
 	for _, o := range r.Outcomes {
-		if p := cmp.Or(productOf[o.Server], o.Server) + " " + o.Version; o.Version != "" && o.Group != "dmalloc" && !slices.Contains(peers, p) {
-			peers = append(peers, p)
+		if o.Version == "" || o.Group == "dmalloc" {
+			continue
+		}
+		product := cmp.Or(productOf[o.Server], o.Server) + " " + o.Version
+		if !slices.Contains(peers, product) {
+			peers = append(peers, product)
 		}
 	}
 	if len(peers) > 0 {
 		tableRow(b, "other systems", strings.Join(peers, ", "))
 	}
+
 	tableRow(b, "date", r.Date.UTC().Format(time.DateOnly))
 	tableRow(b, "measurements", Schedule(r.Rounds, r.Length, r.Warmup))
 }
 
-// productOf has the products that servers of package peer run, where the names differ.
-var productOf = map[string]string{peer.Raw: "Dragonboat", peer.RawGroups: "Dragonboat", peer.Redis: "Redis", peer.RedisVolatile: "Redis", peer.PouchDB: "PouchDB"}
+// productOf maps the name of a server in package peer to its product name, where the two differ.
+var productOf = map[string]string{
+	peer.Raw:           "Dragonboat",
+	peer.RawGroups:     "Dragonboat",
+	peer.Redis:         "Redis",
+	peer.RedisVolatile: "Redis",
+	peer.PouchDB:       "PouchDB",
+}
 
 // Schedule describes how often and how long each measurement runs.
 func Schedule(rounds int, length, warmup time.Duration) string {
@@ -186,6 +209,7 @@ func (t Task) shape() string {
 	if t.Peer == Mapped || t.Peer == Plain {
 		return t.Work
 	}
+
 	switch t.Work {
 	case Upload, Download, Receive:
 		return fmt.Sprintf("%s, one process", message.SizeText(t.Size))
@@ -210,7 +234,8 @@ func (t Task) shape() string {
 	case SnapFirst, SnapNext, SnapRemove:
 		return message.SizeText(t.Size)
 	case SnapWait:
-		return fmt.Sprintf("back-to-back snapshots during writes, %s × %d in flight", Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+		return fmt.Sprintf("back-to-back snapshots during writes, %s × %d in flight",
+			Plural(t.Connections, "connection"), t.InFlight/t.Connections)
 	case httpload.Put, httpload.Get:
 		return fmt.Sprintf("%s, %s keys, one wrk process per server, %s in total", message.SizeText(t.Size),
 			grouped(httpload.Keys), Plural(t.Connections, "connection"))
@@ -220,8 +245,9 @@ func (t Task) shape() string {
 	case Inside:
 		return "one process with an embedded node, one goroutine per core"
 	}
-	return fmt.Sprintf("%s, %s × %d in flight", message.SizeText(t.Size),
-		Plural(t.Connections, "connection"), (t.InFlight+t.Connections-1)/t.Connections)
+
+	perConnection := (t.InFlight + t.Connections - 1) / t.Connections // rounded up
+	return fmt.Sprintf("%s, %s × %d in flight", message.SizeText(t.Size), Plural(t.Connections, "connection"), perConnection)
 }
 
 // Plural formats a count with a noun, adding "s" unless the count is 1.

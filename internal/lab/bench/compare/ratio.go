@@ -9,7 +9,7 @@ import (
 // Ratio summarizes the per-round ratios of dmalloc's result to the baseline's.
 type Ratio struct{ Median, Min, Max float64 }
 
-// Ratio returns the zero Ratio if no round was measured.
+// Ratio summarizes the rounds (COMPARE2). It returns the zero Ratio if no round was measured.
 func (o *Outcome) Ratio() Ratio {
 	var all []float64
 	for i := range o.Us {
@@ -18,7 +18,7 @@ func (o *Outcome) Ratio() Ratio {
 	if len(all) == 0 {
 		return Ratio{}
 	}
-	return Ratio{Median(all), slices.Min(all), slices.Max(all)}
+	return Ratio{Median: Median(all), Min: slices.Min(all), Max: slices.Max(all)}
 }
 
 // Median returns the median of some values, or 0 if there are none.
@@ -53,9 +53,11 @@ func (o *Outcome) result() string {
 	return o.verdict("no target", "met (missed in some rounds)", "missed (met in some rounds)", "missed")
 }
 
+// verdict picks the wording that describes how the rounds compare with the target, and appends the row's failures.
 func (o *Outcome) verdict(noAim, mostlyMet, mostlyMissed, missed string) string {
 	text := missed
-	switch r := o.Ratio(); {
+	r := o.Ratio()
+	switch {
 	case r == (Ratio{}):
 		return "not measured: " + o.Skipped
 	case o.Aim == 0:
@@ -75,7 +77,7 @@ func (o *Outcome) failureNotes() (text string) {
 	failed := 0
 	for _, s := range slices.Concat(o.Us, o.Them) {
 		failed += s.Errors
-		if !strings.Contains(text, s.Warning) {
+		if !strings.Contains(text, s.Warning) { // skips repeated and empty warnings
 			text += "; " + s.Warning
 		}
 	}
@@ -88,6 +90,7 @@ func (o *Outcome) failureNotes() (text string) {
 	return text
 }
 
+// meets reports whether a ratio meets the row's target.
 func (o *Outcome) meets(ratio float64) bool {
 	if o.UpperBound {
 		return ratio <= o.Aim

@@ -28,7 +28,9 @@ type Report struct {
 const oldEtcd = "etcd 3.4 can be much slower than 3.7 at reads, transactions and locks, so those ratios overstate dmalloc's lead"
 
 func (r *Report) hasOldEtcd() bool {
-	return slices.ContainsFunc(r.Outcomes, func(o Outcome) bool { return o.Server == peer.Etcd && strings.HasPrefix(o.Version, "3.4.") })
+	return slices.ContainsFunc(r.Outcomes, func(o Outcome) bool {
+		return o.Server == peer.Etcd && strings.HasPrefix(o.Version, "3.4.")
+	})
 }
 
 // line is the machine-readable form of a row.
@@ -52,36 +54,78 @@ type line struct {
 func (r *Report) lines() []line {
 	var all []line
 	for _, o := range r.Outcomes {
-		x := o.Ratio()
-		all = append(all, line{o.Name, o.Work, o.Against, o.Version, o.Unit, o.Aim, o.UpperBound, x.Median, x.Min, x.Max, len(o.Us), o.Us, o.Them, o.Verdict()})
+		ratio := o.Ratio()
+		all = append(all, line{
+			Row:         o.Name,
+			Work:        o.Work,
+			Against:     o.Against,
+			PeerVersion: o.Version,
+			Unit:        o.Unit,
+			Aim:         o.Aim,
+			AtMost:      o.UpperBound,
+			Ratio:       ratio.Median,
+			Min:         ratio.Min,
+			Max:         ratio.Max,
+			Rounds:      len(o.Us),
+			Ours:        o.Us,
+			Theirs:      o.Them,
+			Verdict:     o.Verdict(),
+		})
 	}
 	return all
 }
 
 // JSON writes one line that describes the run and the machine, and then one line per row.
 func (r *Report) JSON(w io.Writer) error {
-	return WriteJSON(w, map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine, "replicas": r.Replicas,
-		"rounds": r.Rounds, "seconds": r.Length.Seconds()}, r.lines())
+	run := map[string]any{
+		"date":     r.Date.UTC().Format(time.RFC3339),
+		"dmalloc":  r.Version,
+		"machine":  r.Machine,
+		"replicas": r.Replicas,
+		"rounds":   r.Rounds,
+		"seconds":  r.Length.Seconds(),
+	}
+	return WriteJSON(w, run, r.lines())
 }
 
 // WriteJSON writes the description of a run and then its results, each on one line.
 func WriteJSON[T any](w io.Writer, run map[string]any, lines []T) error {
 	e := json.NewEncoder(w)
-	err := e.Encode(run)
-	for i := 0; i < len(lines) && err == nil; i++ {
-		err = e.Encode(lines[i])
+	if err := e.Encode(run); err != nil {
+		return err
 	}
-	return err
+	for _, line := range lines {
+		if err := e.Encode(line); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // CSV writes a header and one line per row, with medians.
 func (r *Report) CSV(w io.Writer) error {
 	c := csv.NewWriter(w)
-	_ = c.Write([]string{"row", "work", "against", "peer_version", "unit", "aim", "ratio", "ratio_min", "ratio_max", "rounds", "ours", "theirs", "verdict"})
+	_ = c.Write([]string{
+		"row", "work", "against", "peer_version", "unit", "aim",
+		"ratio", "ratio_min", "ratio_max", "rounds", "ours", "theirs", "verdict",
+	})
 	for i, l := range r.lines() {
 		o := &r.Outcomes[i]
-		_ = c.Write([]string{l.Row, l.Work, l.Against, l.PeerVersion, string(l.Unit), o.aim(), fmt.Sprintf("%.4g", l.Ratio), fmt.Sprintf("%.4g", l.Min),
-			fmt.Sprintf("%.4g", l.Max), fmt.Sprint(l.Rounds), fmt.Sprintf("%.6g", medianOf(l.Ours)), fmt.Sprintf("%.6g", medianOf(l.Theirs)), l.Verdict})
+		_ = c.Write([]string{
+			l.Row,
+			l.Work,
+			l.Against,
+			l.PeerVersion,
+			string(l.Unit),
+			o.aim(),
+			fmt.Sprintf("%.4g", l.Ratio),
+			fmt.Sprintf("%.4g", l.Min),
+			fmt.Sprintf("%.4g", l.Max),
+			fmt.Sprint(l.Rounds),
+			fmt.Sprintf("%.6g", medianOf(l.Ours)),
+			fmt.Sprintf("%.6g", medianOf(l.Theirs)),
+			l.Verdict,
+		})
 	}
 	c.Flush()
 	return c.Error()
@@ -98,8 +142,11 @@ func (o *Outcome) cells() []string {
 	if len(o.Us) == 0 {
 		return []string{o.Work, against, o.aim(), "-", "-", "-", "-", o.result()}
 	}
-	x := o.Ratio()
-	return []string{o.Work, against, o.aim(), Number(x.Median), x.spread(), value(medianOf(o.Us), o.Unit), value(medianOf(o.Them), o.Unit), o.result()}
+
+	ratio := o.Ratio()
+	ours := value(medianOf(o.Us), o.Unit)
+	theirs := value(medianOf(o.Them), o.Unit)
+	return []string{o.Work, against, o.aim(), Number(ratio.Median), ratio.spread(), ours, theirs, o.result()}
 }
 
 // Table writes a table for a terminal.
@@ -108,19 +155,24 @@ func (r *Report) Table(w io.Writer) error {
 	for i := range r.Outcomes {
 		rows = append(rows, r.Outcomes[i].cells())
 	}
-	head := r.Machine.Head(r.Version, r.Date, Plural(r.Replicas, "replica")+" per system, "+Schedule(r.Rounds, r.Length, r.Warmup))
+
+	note := Plural(r.Replicas, "replica") + " per system, " + Schedule(r.Rounds, r.Length, r.Warmup)
+	head := r.Machine.Head(r.Version, r.Date, note)
 	if r.hasOldEtcd() {
 		head += "# " + oldEtcd + "\n"
 	}
 	text := head + Align(rows)
+
 	if network := r.networkTable(); network != nil {
+		stripMarkdown := strings.NewReplacer("`", "", "**", "")
 		for _, row := range network {
 			for i := range row {
-				row[i] = strings.NewReplacer("`", "", "**", "").Replace(row[i])
+				row[i] = stripMarkdown.Replace(row[i])
 			}
 		}
 		text += "\n" + Align(network)
 	}
+
 	_, err := io.WriteString(w, text)
 	return err
 }
@@ -133,6 +185,7 @@ func Align(rows [][]string) (text string) {
 			width[i] = max(width[i], utf8.RuneCountInString(c))
 		}
 	}
+
 	for _, row := range rows {
 		for i, c := range row {
 			text += fmt.Sprintf("%-*s", width[i]+2, c)

@@ -27,19 +27,21 @@ const (
 // Workloads in addition to those of package peer.
 const (
 	Inside   = "leased read in a node" // by a process with an embedded node
-	Upload   = "write a file"          // through the shell; the peer copies and syncs it
-	Download = "read into a file"      // through the shell; the peer gets it through a connection
+	Upload   = "write a file"          // with the shell; the baseline copies and syncs the file
+	Download = "read into a file"      // with the shell; the baseline receives the file over a connection
 	Receive  = "receive"               // over a connection, discarding the data
 	Failover = "failover"
 	Idle     = "idle"
-	Start    = "start" // of a second instance of the system
+	Start    = "start" // starts a second instance of the system
 
 	EventFailover = "failover to the next event"
 
-	SnapWait   = "writers' wait for a snapshot" // the baseline is the same load without snapshots
-	SnapFirst  = "first snapshot"               // through the shell; the peer makes as many backups of a file with the same bytes
-	SnapNext   = "next snapshot"                // likewise, with 1 % changed
-	SnapRemove = "remove a snapshot"            // likewise: the oldest of SnapsKept
+	SnapWait = "writers' wait for a snapshot" // the baseline is the same load without snapshots
+
+	// These run in the shell. The baseline makes the same number of backups of a file with the same bytes.
+	SnapFirst  = "first snapshot"
+	SnapNext   = "next snapshot"     // after 1% of the data has changed
+	SnapRemove = "remove a snapshot" // the oldest of SnapsKept
 )
 
 // SnapsKept is how many snapshots there are when the oldest is removed.
@@ -60,15 +62,15 @@ type Task struct {
 type Row struct {
 	Name       string
 	Work       string // description for the table
-	Against    string
-	Group      string // of --peers
+	Against    string // description of the baseline
+	Group      string // the value of --peers that selects the row
 	Server     string // the server of package peer that must be running; "" for none
 	Heap       string // the dmalloc cluster that must be running
 	Unit       Unit
-	Aim        float64 // 0: none
-	UpperBound bool    // Aim is an upper bound instead of a lower bound
-	Ours       Task
-	Theirs     Task
+	Aim        float64          // target for the ratio of our result to theirs; 0 means none
+	UpperBound bool             // Aim is an upper bound instead of a lower bound
+	Ours       Task             // on dmalloc
+	Theirs     Task             // on the baseline
 	Rounds     int              // limit on rounds; 0: no limit
 	Asked      bool             // measured only if the row or its group is requested
 	Conditions delay.Conditions // of both servers
@@ -102,38 +104,68 @@ func batched(system, work string, batch, inFlight int) Task {
 	return Task{Peer: system, Work: work, Size: 16, Connections: 8, InFlight: inFlight, Batch: batch}
 }
 
-// groupOf has the group of each baseline other than dmalloc itself.
+// groupOf maps each baseline other than dmalloc itself to its group.
 var groupOf = map[string]string{
-	peer.Etcd: "etcd", peer.Raw: "raw", peer.RawGroups: "raw", peer.RawInside: "raw", peer.Redis: "redis", peer.RedisVolatile: "redis",
-	peer.Disk: "machine", peer.TCP: "machine", peer.Restic: "restic", peer.Borg: "borg", peer.PouchDB: "pouchdb",
+	peer.Etcd:          "etcd",
+	peer.Raw:           "raw",
+	peer.RawGroups:     "raw",
+	peer.RawInside:     "raw",
+	peer.Redis:         "redis",
+	peer.RedisVolatile: "redis",
+	peer.Disk:          "machine",
+	peer.TCP:           "machine",
+	peer.Restic:        "restic",
+	peer.Borg:          "borg",
+	peer.PouchDB:       "pouchdb",
 }
 
 // newRow derives a row's group, servers and rounds from its tasks.
 func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Task) Row {
-	r := Row{Name: name, Work: work, Against: against, Unit: unit, Aim: aim, UpperBound: unit != PerSecond, Ours: ours, Theirs: theirs,
-		Group: cmp.Or(groupOf[theirs.Peer], "dmalloc"), Heap: ours.Peer, Asked: theirs.Peer == peer.PouchDB}
-	if !slices.Contains([]string{ours.Peer, peer.RawInside, peer.Disk, peer.TCP, Plain}, theirs.Peer) {
+	r := Row{
+		Name:       name,
+		Work:       work,
+		Against:    against,
+		Group:      cmp.Or(groupOf[theirs.Peer], "dmalloc"),
+		Heap:       ours.Peer,
+		Unit:       unit,
+		Aim:        aim,
+		UpperBound: unit != PerSecond,
+		Ours:       ours,
+		Theirs:     theirs,
+		Asked:      theirs.Peer == peer.PouchDB,
+	}
+
+	needNoServer := []string{ours.Peer, peer.RawInside, peer.Disk, peer.TCP, Plain}
+	if !slices.Contains(needNoServer, theirs.Peer) {
 		r.Server = theirs.Peer
 	}
+
 	switch ours.Work {
 	case Inside:
 		r.Heap = "" // it has a cluster of its own
-	case Upload, Download, SnapFirst, SnapNext, SnapRemove, EventFailover, peer.Event, peer.Crowd, peer.SyncFirst, peer.SyncNext:
+	case Upload, Download, SnapFirst, SnapNext, SnapRemove, EventFailover,
+		peer.Event, peer.Crowd, peer.SyncFirst, peer.SyncNext:
 		r.Rounds = fewRounds
 	}
 	return r
 }
 
-// Rows returns all comparisons but NetworkRows. bulk is the size of the transferred file, and held is the size of the heap in the snapshot rows.
+// Rows returns all comparisons but NetworkRows. bulk is the size of the transferred file, and held is the size of the heap in the
+// snapshot rows.
 func Rows(bulk, held uint64) []Row {
 	size := message.SizeText(bulk)
 	rows := []Row{
-		newRow("writes-etcd", "durable 16 B writes, 256 in flight", "etcd put", PerSecond, 10, many(heap, "write"), many(peer.Etcd, "write")),
-		newRow("pairs-etcd", "malloc+free pairs, 256 in flight", "etcd put+delete", PerSecond, 9, many(heap, "pair"), many(peer.Etcd, "pair")),
-		newRow("reads-etcd", "linearizable 16 B reads, 256 in flight", "etcd get, linearizable", PerSecond, 12, many(heap, "read"), many(peer.Etcd, "read")),
+		// etcd.
+		newRow("writes-etcd", "durable 16 B writes, 256 in flight", "etcd put", PerSecond, 10,
+			many(heap, "write"), many(peer.Etcd, "write")),
+		newRow("pairs-etcd", "malloc+free pairs, 256 in flight", "etcd put+delete", PerSecond, 9,
+			many(heap, "pair"), many(peer.Etcd, "pair")),
+		newRow("reads-etcd", "linearizable 16 B reads, 256 in flight", "etcd get, linearizable", PerSecond, 12,
+			many(heap, "read"), many(peer.Etcd, "read")),
 		newRow("pages-etcd", "durable 4 KiB writes, 64 in flight", "etcd put", PerSecond, 4,
 			newTask(heap, "write", 4096, 8, 64), newTask(peer.Etcd, "write", 4096, 8, 64)),
-		newRow("writes-etcd-one", "durable 16 B writes, 256 in flight, one company", "etcd put", PerSecond, 8, many(peer.HeapOne, "write"), many(peer.Etcd, "write")),
+		newRow("writes-etcd-one", "durable 16 B writes, 256 in flight, one company", "etcd put", PerSecond, 8,
+			many(peer.HeapOne, "write"), many(peer.Etcd, "write")),
 		newRow("pairs-etcd-one", "malloc+free pairs, 256 in flight, one company", "etcd put+delete", PerSecond, 8,
 			many(peer.HeapOne, "pair"), many(peer.Etcd, "pair")),
 		newRow("reads-etcd-one", "linearizable 16 B reads, 256 in flight, one company", "etcd get, linearizable", PerSecond, 12,
@@ -143,49 +175,69 @@ func Rows(bulk, held uint64) []Row {
 		newRow("writes-etcd-five", "durable 16 B writes, 256 in flight, five nodes", "etcd put, one member per replica", PerSecond, 0,
 			many(peer.HeapFiveNodes, "write"), many(peer.Etcd, "write")),
 
+		// The Raft library alone.
 		newRow("writes-raw", "durable 16 B writes, 256 in flight", "raw Dragonboat, one proposal per write", PerSecond, 1.3,
 			many(heap, "write"), many(peer.Raw, "write")),
-		newRow("latency-raw", "durable 16 B write, 1 in flight", "raw Dragonboat", Microseconds, 1.25, one(heap, "write"), one(peer.Raw, "write")),
-		newRow("writes-raw-groups", "durable 16 B writes, 256 in flight, one company per node", "raw Dragonboat, one group per company", PerSecond, 1.3,
+		newRow("latency-raw", "durable 16 B write, 1 in flight", "raw Dragonboat", Microseconds, 1.25,
+			one(heap, "write"), one(peer.Raw, "write")),
+		newRow("writes-raw-groups", "durable 16 B writes, 256 in flight, one company per node",
+			"raw Dragonboat, one group per company", PerSecond, 1.3,
 			many(peer.HeapSpread, "write"), many(peer.RawGroups, "write")),
-		newRow("writes-raw-one", "durable 16 B writes, 256 in flight, one company", "raw Dragonboat, one proposal per write", PerSecond, 1.3,
+		newRow("writes-raw-one", "durable 16 B writes, 256 in flight, one company",
+			"raw Dragonboat, one proposal per write", PerSecond, 1.3,
 			many(peer.HeapOne, "write"), many(peer.Raw, "write")),
-		newRow("writes-raw-in-process", "durable 16 B writes, 256 in flight", "raw Dragonboat, clients and replicas in one process", PerSecond, 0,
+		newRow("writes-raw-in-process", "durable 16 B writes, 256 in flight",
+			"raw Dragonboat, clients and replicas in one process", PerSecond, 0,
 			many(heap, "write"), newTask(peer.RawInside, "write", word, 1, 256)),
-		newRow("latency-raw-in-process", "durable 16 B write, 1 in flight", "raw Dragonboat, client and replicas in one process", Microseconds, 0,
+		newRow("latency-raw-in-process", "durable 16 B write, 1 in flight",
+			"raw Dragonboat, client and replicas in one process", Microseconds, 0,
 			one(heap, "write"), one(peer.RawInside, "write")),
 
+		// Redis.
 		newRow("writes-redis", "durable 16 B writes, 256 in flight", "Redis SET+WAIT, appendfsync always", PerSecond, 0,
 			many(heap, "write"), newTask(peer.Redis, "write", word, 256, 256)),
 		newRow("reads-redis", "linearizable 16 B reads, 64 connections, 1 in flight each", "Redis GET, volatile", PerSecond, 0,
 			newTask(heap, "read", word, 64, 64), newTask(peer.RedisVolatile, "read", word, 64, 64)),
-		newRow("leased-remote-redis", "16 B reads from a node that holds a read lease, 64 connections, 1 in flight each", "Redis GET, volatile", PerSecond, 0,
+		newRow("leased-remote-redis", "16 B reads from a node that holds a read lease, 64 connections, 1 in flight each",
+			"Redis GET, volatile", PerSecond, 0,
 			newTask(heap, peer.LeasedRead, word, 64, 64), newTask(peer.RedisVolatile, "read", word, 64, 64)),
-		newRow("reads-redis-one", "linearizable 16 B reads, 64 connections, 1 in flight each, one company", "Redis GET, volatile", PerSecond, 0,
+		newRow("reads-redis-one", "linearizable 16 B reads, 64 connections, 1 in flight each, one company",
+			"Redis GET, volatile", PerSecond, 0,
 			newTask(peer.HeapOne, "read", word, 64, 64), newTask(peer.RedisVolatile, "read", word, 64, 64)),
-		newRow("leased-redis", "16 B reads under a read lease, from an embedded node", "Redis GET, volatile, 64 connections", PerSecond, 20,
+		newRow("leased-redis", "16 B reads under a read lease, from an embedded node",
+			"Redis GET, volatile, 64 connections", PerSecond, 20,
 			newTask(heap, Inside, word, 1, 0), newTask(peer.RedisVolatile, "read", word, 64, 64)),
 
-		newRow("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", PerSecond, 0, many(heap, "regread"), many(heap, "read")),
+		// Registers.
+		newRow("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", PerSecond, 0,
+			many(heap, "regread"), many(heap, "read")),
 		newRow("register-reads-quorum", "register reads, 16 B, 256 in flight", "heap reads confirmed by a majority", PerSecond, 0,
 			many(heap, "regread"), many(heap, peer.ConfirmedRead)),
-		newRow("register-writes", "register writes, 16 B, 256 in flight", "heap writes (Raft)", PerSecond, 0, many(heap, "regwrite"), many(heap, "write")),
+		newRow("register-writes", "register writes, 16 B, 256 in flight", "heap writes (Raft)", PerSecond, 0,
+			many(heap, "regwrite"), many(heap, "write")),
 		signedRow("signed-reads", "signed register reads, 16 B, 4 replicas, 64 in flight", "regread", PerSecond, 64),
 		signedRow("signed-writes", "signed register writes, 16 B, 4 replicas, 64 in flight", "regwrite", PerSecond, 64),
 		signedRow("signed-read-latency", "signed register read, 16 B, 4 replicas, 1 in flight", "regread", Microseconds, 1),
 		signedRow("signed-write-latency", "signed register write, 16 B, 4 replicas, 1 in flight", "regwrite", Microseconds, 1),
 
+		// Transactions and batches.
 		newRow("change-etcd", "optimistic 16 B read-modify-write, 256 in flight", "etcd get, then Txn on the revision", PerSecond, 3,
 			many(heap, peer.Change), many(peer.Etcd, peer.Change)),
-		newRow("batch-writes", "durable 16 B writes in batches of 1024, 16 batches in flight", "single writes, 256 in flight", PerSecond, 10,
+		newRow("batch-writes", "durable 16 B writes in batches of 1024, 16 batches in flight",
+			"single writes, 256 in flight", PerSecond, 10,
 			batched(heap, peer.BatchWrite, 1024, 16), many(heap, "write")),
-		newRow("batch-put-etcd", "table puts of 16 B values in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", PerSecond, 6,
+		newRow("batch-put-etcd", "table puts of 16 B values in batches of 128, 64 batches in flight",
+			"etcd Txn of 128 puts", PerSecond, 6,
 			batched(heap, peer.BatchPut, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
-		newRow("batch-writes-etcd", "durable 16 B writes in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", PerSecond, 8,
+		newRow("batch-writes-etcd", "durable 16 B writes in batches of 128, 64 batches in flight",
+			"etcd Txn of 128 puts", PerSecond, 8,
 			batched(heap, peer.BatchWrite, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
 		newRow("change-two", "atomic 16 B write across two companies, 1 in flight", "a single write", Microseconds, 2.5,
 			one(heap, peer.ChangeTwo), one(heap, "write")),
-		newRow("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", PerSecond, 8, many(heap, peer.TablePut), many(peer.Etcd, "write")),
+
+		// Tables and locks.
+		newRow("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", PerSecond, 8,
+			many(heap, peer.TablePut), many(peer.Etcd, "write")),
 		newRow("table-get-etcd", "table gets of 16 B values, 256 in flight", "etcd get, linearizable", PerSecond, 10,
 			many(heap, peer.TableGet), many(peer.Etcd, "read")),
 		newRow("http-put-etcd", "table puts over HTTP, 64 connections", "etcd put, JSON gateway", PerSecond, 3.5,
@@ -198,6 +250,8 @@ func Rows(bulk, held uint64) []Row {
 			newTask(heap, peer.LockHandoff, word, 2, 1), newTask(peer.Etcd, peer.LockHandoff, word, 2, 1)),
 		newRow("table-event-etcd", "time from a put to its notification, 1000 puts/s", "etcd put and watch", Microseconds, 1,
 			newTask(heap, peer.KeyEvent, word, 2, 256), newTask(peer.Etcd, peer.KeyEvent, word, 2, 256)),
+
+		// Documents.
 		newRow("document-edit", "single-entry edits of 10-entry documents, 256 in flight", "durable 16 B writes", PerSecond, 0.6,
 			many(heap, peer.DocumentEdit), many(heap, "write")),
 		newRow("document-edit-etcd", "single-entry edits of 10-entry documents, 256 in flight", "etcd put", PerSecond, 2.5,
@@ -205,18 +259,22 @@ func Rows(bulk, held uint64) []Row {
 		newRow("document-event-etcd", "time from an edit to its notification, 1000 edits/s", "etcd put and watch", Microseconds, 1,
 			newTask(heap, peer.Event, word, 2, 256), newTask(peer.Etcd, peer.Event, word, 2, 256)),
 		newRow("document-crowd-etcd", "time to notify 4000 watchers on one node of an edit", "etcd put and watch", Microseconds, 1,
-			newTask(heap, peer.Crowd, word, 1, fanOutWatchers), newTask(peer.Etcd, peer.Crowd, word, 1, fanOutWatchers)),
+			newTask(heap, peer.Crowd, word, 1, fanOutWatchers),
+			newTask(peer.Etcd, peer.Crowd, word, 1, fanOutWatchers)),
 		newRow("document-edit-large", "single-entry edits of 1000-entry documents, 64 in flight", "durable 16 B writes", PerSecond, 0,
 			newTask(heap, peer.DocumentEditLarge, word, 8, 64), newTask(heap, "write", word, 8, 64)),
 
+		// Files.
 		newRow("file-write", "writing a "+size+" file with the shell", "dd conv=fsync, one copy per replica", Seconds, 0,
 			newTask(heap, Upload, bulk, 1, 1), newTask(peer.Disk, Upload, bulk, 1, 1)),
 		newRow("file-read", "reading "+size+" into a file with the shell", "one loopback TCP connection, into a file", Seconds, 2,
 			newTask(heap, Download, bulk, 1, 1), newTask(peer.TCP, Download, bulk, 1, 1)),
-		newRow("file-read-discard", "reading "+size+" into a file with the shell", "one loopback TCP connection, data discarded", Seconds, 0,
+		newRow("file-read-discard", "reading "+size+" into a file with the shell",
+			"one loopback TCP connection, data discarded", Seconds, 0,
 			newTask(heap, Download, bulk, 1, 1), newTask(peer.TCP, Receive, bulk, 1, 1)),
 
-		newRow("snap-wait", "write stall during a snapshot, five companies, 64 writes in flight", "write latency at the same load, without snapshots", Microseconds, 2.5,
+		newRow("snap-wait", "write stall during a snapshot, five companies, 64 writes in flight",
+			"write latency at the same load, without snapshots", Microseconds, 2.5,
 			newTask(peer.HeapFive, SnapWait, word, 8, 64), newTask(peer.HeapFive, "write", word, 8, 64)),
 	}
 	rows = append(rows, featureRows()...)
@@ -243,13 +301,15 @@ func signedRow(name, text, work string, unit Unit, inFlight int) Row {
 // syncRow compares the synchronization of documents to a local copy.
 func syncRow(name, text, work string, aim float64) Row {
 	const size = peer.SyncedSize
-	return newRow(name+"-pouchdb", text, "PouchDB with its own server", Seconds, aim, newTask(heap, work, size, 1, 1), newTask(peer.PouchDB, work, size, 1, 1))
+	return newRow(name+"-pouchdb", text, "PouchDB with its own server", Seconds, aim,
+		newTask(heap, work, size, 1, 1), newTask(peer.PouchDB, work, size, 1, 1))
 }
 
 // snapRows compare snapshots with the backups of another program.
 func snapRows(held uint64, program, backup, remove string) []Row {
 	row := func(name, work, text, against string, aim float64) Row {
-		return newRow(name+"-"+program, text, against, Seconds, aim, newTask(heap, work, held, 1, 1), newTask(program, work, held, 1, 1))
+		return newRow(name+"-"+program, text, against, Seconds, aim,
+			newTask(heap, work, held, 1, 1), newTask(program, work, held, 1, 1))
 	}
 	size := message.SizeText(held)
 	return []Row{
@@ -265,23 +325,37 @@ func Select(all []Row, names, groups []string) ([]Row, error) {
 	for _, r := range all {
 		known = append(known, r.Name)
 	}
-	for _, c := range []struct {
-		label       string
-		asked, have []string
-	}{{"row", names, known}, {"peer", groups, Groups}} {
-		for _, a := range c.asked {
-			if !slices.Contains(c.have, a) {
-				return nil, message.Errorf(message.InvalidArgument, "unknown %s %s; choose from %s", c.label, message.Quote(a), strings.Join(c.have, ", "))
-			}
-		}
+	if err := checkChoices("row", names, known); err != nil {
+		return nil, err
 	}
+	if err := checkChoices("peer", groups, Groups); err != nil {
+		return nil, err
+	}
+
 	kept := slices.DeleteFunc(slices.Clone(all), func(r Row) bool {
-		return r.Asked && len(names)+len(groups) == 0 || len(names) > 0 && !slices.Contains(names, r.Name) || len(groups) > 0 && !slices.Contains(groups, r.Group)
+		if len(names) == 0 && len(groups) == 0 {
+			return r.Asked
+		}
+		otherName := len(names) > 0 && !slices.Contains(names, r.Name)
+		otherGroup := len(groups) > 0 && !slices.Contains(groups, r.Group)
+		return otherName || otherGroup
 	})
 	if len(kept) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "none of the rows %s uses the peers %s", strings.Join(names, ", "), strings.Join(groups, ", "))
+		return nil, message.Errorf(message.InvalidArgument, "none of the rows %s uses the peers %s",
+			strings.Join(names, ", "), strings.Join(groups, ", "))
 	}
 	return kept, nil
+}
+
+// checkChoices returns an error for the first choice that is not known. label says what was chosen.
+func checkChoices(label string, choices, known []string) error {
+	for _, choice := range choices {
+		if !slices.Contains(known, choice) {
+			return message.Errorf(message.InvalidArgument, "unknown %s %s; choose from %s",
+				label, message.Quote(choice), strings.Join(known, ", "))
+		}
+	}
+	return nil
 }
 
 // aim formats the row's target ratio.

@@ -39,23 +39,27 @@ type Outcome struct {
 	Us      []Sample // results of Ours
 	Them    []Sample // results of Theirs, from the same rounds
 	Skipped string   // why the measurement was skipped or ended early
-	Missing bool     // because the peer is not installed
+	Missing bool     // it was skipped because the peer is not installed
 }
 
 // Run measures all rows. Adjacent rows that need the same servers share them, and run round by round. Failures are recorded in the
 // outcomes. Run returns an error only if ctx ends, along with the outcomes so far. It calls progress after each round of each row.
-func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *Outcome, round int)) ([]Outcome, error) {
+func Run(
+	ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *Outcome, round int),
+) ([]Outcome, error) {
 	all := make([]Outcome, len(rows))
 	for i := range rows {
 		all[i].Row = rows[i]
 	}
+
 	for i := 0; i < len(all); {
-		var of []*Outcome
+		var group []*Outcome
 		first := &all[i].Row
 		for ; i < len(all) && all[i].sharesServers(first); i++ {
-			of = append(of, &all[i])
+			group = append(group, &all[i])
 		}
-		if err := runServers(ctx, b, first.Heap, first.Server, of, rounds, progress); err != nil {
+
+		if err := runServers(ctx, b, first.Heap, first.Server, group, rounds, progress); err != nil {
 			for j := range all {
 				if len(all[j].Us) == 0 && all[j].Skipped == "" {
 					all[j].Skipped = "the run ended before this row"
@@ -70,7 +74,8 @@ func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *
 // sharesServers reports whether two rows may run on the same servers. Batches get their own, because they leave millions of
 // revisions in etcd. They also enlarge its read buffer, which etcd 3.4.16 copies for every read, even when it is empty.
 func (r *Row) sharesServers(other *Row) bool {
-	return r.Heap == other.Heap && r.Server == other.Server && r.Conditions == other.Conditions && r.Theirs.Batch == other.Theirs.Batch
+	sameServers := r.Heap == other.Heap && r.Server == other.Server
+	return sameServers && r.Conditions == other.Conditions && r.Theirs.Batch == other.Theirs.Batch
 }
 
 // Plan returns outcomes for the rows without measuring them.
@@ -83,48 +88,50 @@ func Plan(rows []Row) []Outcome {
 }
 
 // runServers measures rows that need the same servers.
-func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome, rounds int, progress func(*Outcome, int)) error {
-	var up []string
+func runServers(
+	ctx context.Context, b Bench, heap, server string, group []*Outcome, rounds int, progress func(*Outcome, int),
+) error {
+	var running []string
 	closeAll := func() {
-		for _, s := range slices.Backward(up) {
+		for _, s := range slices.Backward(running) {
 			b.Close(s)
 		}
-		up = nil
+		running = nil
 	}
 	defer closeAll()
-	open := func() error {
+
+	// openAll starts the servers that are not running, at first and after a failure.
+	openAll := func() error {
 		for _, s := range []string{heap, server} {
-			if s == "" || slices.Contains(up, s) {
+			if s == "" || slices.Contains(running, s) {
 				continue
 			}
-			version, err := b.Open(ctx, s, of[0].Conditions)
+			version, err := b.Open(ctx, s, group[0].Conditions)
 			if err != nil {
 				return err
 			}
-			up = append(up, s)
-			for _, o := range of {
-				if s == server {
+			running = append(running, s)
+			if s == server {
+				for _, o := range group {
 					o.Version = version
 				}
 			}
 		}
 		return nil
 	}
+
 	for round := range rounds {
-		for _, o := range of {
+		for _, o := range group {
 			if !o.due(round) {
 				continue
 			}
-			if err := open(); err != nil {
-				for _, o := range of {
-					if o.due(len(o.Us)) && len(o.Us) < rounds {
-						o.stop(err)
-					}
-				}
+			if err := openAll(); err != nil {
+				stopUnfinished(group, rounds, err)
 				return context.Cause(ctx)
 			}
 			if err := o.measure(ctx, b, round); err != nil {
-				if o.stop(err); o.Failed() {
+				o.stop(err)
+				if o.Failed() {
 					closeAll() // the failure may have left a server dead or its data incomplete, which would fail the other rows
 				}
 			}
@@ -137,12 +144,26 @@ func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome
 	return nil
 }
 
+// stopUnfinished stops the rows that still have rounds to run.
+func stopUnfinished(group []*Outcome, rounds int, err error) {
+	for _, o := range group {
+		nextRound := len(o.Us)
+		if o.due(nextRound) && nextRound < rounds {
+			o.stop(err)
+		}
+	}
+}
+
 // due reports whether the row takes part in a round.
-func (o *Outcome) due(round int) bool { return o.Skipped == "" && (o.Rounds == 0 || round < o.Rounds) }
+func (o *Outcome) due(round int) bool {
+	withinLimit := o.Rounds == 0 || round < o.Rounds
+	return o.Skipped == "" && withinLimit
+}
 
 // stop excludes the row from further rounds, and records why.
 func (o *Outcome) stop(err error) {
-	o.Skipped, o.Missing = err.Error(), errors.As(err, new(*peer.Missing))
+	o.Skipped = err.Error()
+	o.Missing = errors.As(err, new(*peer.Missing))
 }
 
 // measure runs both sides once. Their order alternates between rounds.
@@ -160,7 +181,8 @@ func (o *Outcome) measure(ctx context.Context, b Bench, round int) error {
 		}
 		got[side] = s
 	}
-	o.Us, o.Them = append(o.Us, got[0]), append(o.Them, got[1])
+	o.Us = append(o.Us, got[0])
+	o.Them = append(o.Them, got[1])
 	return nil
 }
 

@@ -7,67 +7,97 @@ type section struct {
 	intro string // Markdown
 }
 
+// userSections are the sections of the main page, after the headline rows.
 var userSections = []section{
-	{"More comparisons with etcd",
-		"pages-etcd writes-etcd-one reads-etcd-one pairs-etcd-one pages-etcd-one writes-etcd-five name-etcd idle-etcd start-etcd",
-		`By default, three nodes have three companies (Raft groups), and fill one before they use the next. The benchmarks
+	{
+		title: "More comparisons with etcd",
+		rows:  "pages-etcd writes-etcd-one reads-etcd-one pairs-etcd-one pages-etcd-one writes-etcd-five name-etcd idle-etcd start-etcd",
+		intro: `By default, three nodes have three companies (Raft groups), and fill one before they use the next. The benchmarks
 whose names end in ` + "`-one`" + ` use a cluster with a single company. The ` + "`companies`" + ` benchmark under
-[optional features](#optional-features) shows the cost of spreading writes over all three.`},
-	{"More comparisons with Redis",
-		"reads-redis-one leased-remote-redis leased-redis",
-		`A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client process embeds the node that holds
-the lease, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`},
-	{"Batches",
-		"batch-writes batch-writes-etcd",
-		`Rates count the elements of the [batches](../batches.md). An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
-batch is not atomic: each element succeeds or fails by itself.`},
-	{"Tables and transactions",
-		"table-get-etcd http-get-etcd change-etcd change-two",
-		`These benchmarks measure [key-value tables](../tables.md), from Go and over [HTTP](../http.md), and [transactions](../transactions.md).`},
-	{"Locks and watches",
-		"lock-etcd lock-handoff-etcd table-event-etcd",
-		`These benchmarks measure [locks](../locks.md) and watches on the keys of [tables](../tables.md).`},
-	{"Documents",
-		"document-edit-etcd document-edit document-edit-large pager-live pager-mirror document-event-etcd document-crowd-etcd event-failover-etcd documents-first-pouchdb documents-next-pouchdb",
-		`These benchmarks measure edits of [documents](../documents.md), their change feeds, and synchronization to a local copy.`},
-	{"Registers",
-		"register-reads register-reads-quorum register-writes signed-reads signed-writes signed-read-latency signed-write-latency",
-		`Registers use quorum reads and writes instead of Raft, and do not depend on clocks. Heap reads rely on the leader's
+[optional features](#optional-features) shows the cost of spreading writes over all three.`,
+	},
+	{
+		title: "More comparisons with Redis",
+		rows:  "reads-redis-one leased-remote-redis leased-redis",
+		intro: `A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client process embeds the node that holds
+the lease, so its reads do not use the network. Redis has no equivalent, so the baseline is GET over the network.`,
+	},
+	{
+		title: "Batches",
+		rows:  "batch-writes batch-writes-etcd",
+		intro: `Rates count the elements of the [batches](../batches.md). An etcd Txn is atomic, and holds at most 128 operations by default. A dmalloc
+batch is not atomic: each element succeeds or fails by itself.`,
+	},
+	{
+		title: "Tables and transactions",
+		rows:  "table-get-etcd http-get-etcd change-etcd change-two",
+		intro: `These benchmarks measure [key-value tables](../tables.md), from Go and over [HTTP](../http.md), and [transactions](../transactions.md).`,
+	},
+	{
+		title: "Locks and watches",
+		rows:  "lock-etcd lock-handoff-etcd table-event-etcd",
+		intro: `These benchmarks measure [locks](../locks.md) and watches on the keys of [tables](../tables.md).`,
+	},
+	{
+		title: "Documents",
+		rows: "document-edit-etcd document-edit document-edit-large pager-live pager-mirror " +
+			"document-event-etcd document-crowd-etcd event-failover-etcd documents-first-pouchdb documents-next-pouchdb",
+		intro: `These benchmarks measure edits of [documents](../documents.md), their change feeds, and synchronization to a local copy.`,
+	},
+	{
+		title: "Registers",
+		rows:  "register-reads register-reads-quorum register-writes signed-reads signed-writes signed-read-latency signed-write-latency",
+		intro: `Registers use quorum reads and writes instead of Raft, and do not depend on clocks. Heap reads rely on the leader's
 lease, which assumes that clocks run at nearly the same rate. ` + "`register-reads-quorum`" + ` removes that difference: the
-leader confirms reads with a majority, in batches. [Signed registers](../signed.md) also tolerate Byzantine replicas.`},
-	{"Files",
-		"file-write file-read",
-		`These benchmarks copy a file into the heap with ` + "`dmalloc shell -c 'm SIZE; w _ FILE'`" + `, and back with ` + "`r ADDRESS FILE`" + `.`},
-	{"Snapshots",
-		"snap-first-restic snap-first-borg snap-next-restic snap-next-borg snap-rm-restic snap-rm-borg snap-wait snap-read",
-		`[Heap snapshots](../snapshots.md) are compared with restic and borg, which back up the same data to one repository per
-replica.`},
-	{"Programs and shared memory",
-		"malloc-redis malloc-python fork-redis keep-numpy shm-postgres malloc-shared stencil count-redis scan takeover",
-		`These benchmarks measure [programs](../programs.md) that use cluster memory. The cost of individual loads and page faults
-is in the [micro-benchmarks](micro-benchmarks.md#shared-memory).`},
-	{"Optional features",
-		"companies acks-all receipt-writes receipt job runs spill",
-		`Each benchmark compares dmalloc with a feature enabled to dmalloc without it.`},
+leader confirms reads with a majority, in batches. [Signed registers](../signed.md) also tolerate Byzantine replicas.`,
+	},
+	{
+		title: "Files",
+		rows:  "file-write file-read",
+		intro: `These benchmarks copy a file into the heap with ` + "`dmalloc shell -c 'm SIZE; w _ FILE'`" + `, and back with ` + "`r ADDRESS FILE`" + `.`,
+	},
+	{
+		title: "Snapshots",
+		rows:  "snap-first-restic snap-first-borg snap-next-restic snap-next-borg snap-rm-restic snap-rm-borg snap-wait snap-read",
+		intro: `[Heap snapshots](../snapshots.md) are compared with restic and borg, which back up the same data to one repository per
+replica.`,
+	},
+	{
+		title: "Programs and shared memory",
+		rows:  "malloc-redis malloc-python fork-redis keep-numpy shm-postgres malloc-shared stencil count-redis scan takeover",
+		intro: `These benchmarks measure [programs](../programs.md) that use cluster memory. The cost of individual loads and page faults
+is in the [micro-benchmarks](micro-benchmarks.md#shared-memory).`,
+	},
+	{
+		title: "Optional features",
+		rows:  "companies acks-all receipt-writes receipt job runs spill",
+		intro: `Each benchmark compares dmalloc with a feature enabled to dmalloc without it.`,
+	},
 }
 
+// microSections are the sections of DetailsFile.
 var microSections = []section{
-	{"Raft overhead",
-		"writes-raw writes-raw-groups writes-raw-one writes-raw-in-process latency-raw latency-raw-in-process",
-		`Dragonboat is the Raft library that dmalloc uses. The "raw Dragonboat" baseline runs it with dmalloc's log, engine and
+	{
+		title: "Raft overhead",
+		rows:  "writes-raw writes-raw-groups writes-raw-one writes-raw-in-process latency-raw latency-raw-in-process",
+		intro: `Dragonboat is the Raft library that dmalloc uses. The "raw Dragonboat" baseline runs it with dmalloc's log, engine and
 election settings, and with the same framing and connections as a node. Each operation is a separate proposal, which the
 state machine only counts. The in-process variants have no client connections or framing.
 
 Raw Dragonboat writes its log through the page cache, which a node bypasses (see [group commit](../design/group-commit.md)). It
 has a single Raft group, and dmalloc fills one company at a time. In ` + "`writes-raw-groups`" + `, both spread their writes over
-one group per node.`},
-	{"Shared memory",
-		"held-shm held-redis held-memcached fault fault-p99 handover go-acquire mutex-private mutex-handoff",
-		`These benchmarks measure loads from resident pages, and page faults that fetch a page from another node. The home node
-of each shared memory region is node 0. See [mapped memory](../design/mapped-memory.md) for the protocol.`},
-	{"Paging",
-		"keep-miss keep-scan",
-		`These benchmarks read a buffer of incompressible data under ` + "`dmalloc run --keep`" + `, and verify what they read. Timing
+one group per node.`,
+	},
+	{
+		title: "Shared memory",
+		rows:  "held-shm held-redis held-memcached fault fault-p99 handover go-acquire mutex-private mutex-handoff",
+		intro: `These benchmarks measure loads from resident pages, and page faults that fetch a page from another node. The home node
+of each shared memory region is node 0. See [mapped memory](../design/mapped-memory.md) for the protocol.`,
+	},
+	{
+		title: "Paging",
+		rows:  "keep-miss keep-scan",
+		intro: `These benchmarks read a buffer of incompressible data under ` + "`dmalloc run --keep`" + `, and verify what they read. Timing
 starts when the excess has been paged out. ` + "`keep-miss`" + ` uses a 128 MiB buffer, and times only reads of pages that are
 not resident. ` + "`keep-scan`" + ` starts with half of the buffer paged out, and its baseline transfers the size of the whole buffer.
 
@@ -76,12 +106,17 @@ dmalloc, to get its expected output and its peak heap, half of which becomes the
 For Python, the peak heap is the peak resident size without
 mapped files. For sort, it is the input plus 48 bytes per line, or 34 MiB. sort is timed as a whole process, including
 the startup of ` + "`dmalloc run`" + `; the Python programs time themselves, after their imports. A ` + "`--size`" + ` below 1 GiB shrinks all
-five workloads.`},
-	{"Other operations",
-		"file-read-discard picture",
-		"`file-read-discard`" + ` repeats ` + "`file-read`" + ` with a baseline that does not write a file. ` + "`picture`" + ` measures the query behind
-the web page and ` + "`dmalloc top`" + `.`},
+five workloads.`,
+	},
+	{
+		title: "Other operations",
+		rows:  "file-read-discard picture",
+		intro: "`file-read-discard`" + ` repeats ` + "`file-read`" + ` with a baseline that does not write a file. ` + "`picture`" + ` measures the query behind
+the web page and ` + "`dmalloc top`" + `.`,
+	},
 }
+
+// The fixed text of the two pages, in Markdown. Page and Details fill in the formatting verbs.
 
 const pageIntro = `# Performance
 

@@ -35,18 +35,26 @@ func (r *Report) Chart() []byte {
 	for _, h := range headline {
 		for _, o := range r.outcomes(h.row) {
 			if len(o.Us) > 0 {
-				x := o.advantage()
+				ratio := o.advantage()
 				factor, word := o.inWords()
-				bars = append(bars, plot.Bar{Name: h.label, Detail: "compared with " + h.baseline, Median: x.Median, Min: x.Min, Max: x.Max,
-					Text: grouped(factor.Median) + "× " + word})
+				bars = append(bars, plot.Bar{
+					Name:   h.label,
+					Detail: "compared with " + h.baseline,
+					Median: ratio.Median,
+					Min:    ratio.Min,
+					Max:    ratio.Max,
+					Text:   grouped(factor.Median) + "× " + word,
+				})
 			}
 		}
 	}
 	if len(bars) == 0 {
 		return nil
 	}
-	return plot.Ratios(fmt.Sprintf("dmalloc with %s, on one machine with %s", Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core")),
-		"dmalloc is slower", "dmalloc is faster", "Logarithmic scale. Bars show the median of the rounds, and lines show their range.", bars...)
+
+	title := fmt.Sprintf("dmalloc with %s, on one machine with %s", Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"))
+	const caption = "Logarithmic scale. Bars show the median of the rounds, and lines show their range."
+	return plot.Ratios(title, "dmalloc is slower", "dmalloc is faster", caption, bars...)
 }
 
 // advantage returns the ratio of a measured row, oriented so that dmalloc is better above 1.
@@ -63,10 +71,11 @@ func (o *Outcome) inWords() (factor Ratio, word string) {
 	if o.Unit == Percent {
 		better, worse = "less", "more"
 	}
-	if factor = o.advantage(); factor.Median < 1 {
+	factor = o.advantage()
+	if factor.Median < 1 {
 		return factor.inverse(), worse
 	}
 	return factor, better
 }
 
-func (r Ratio) inverse() Ratio { return Ratio{1 / r.Median, 1 / r.Max, 1 / r.Min} }
+func (r Ratio) inverse() Ratio { return Ratio{Median: 1 / r.Median, Min: 1 / r.Max, Max: 1 / r.Min} }

@@ -20,11 +20,11 @@ type Conditions struct {
 // Injector applies conditions to one cluster.
 type Injector struct {
 	Conditions
-	Syncs atomic.Int64 // how many it has delayed
+	Syncs atomic.Int64 // number of syncs that have been delayed
 
 	ctx   context.Context
 	stop  context.CancelFunc
-	calls chan func()
+	calls chan func() // functions that Do sends to the thread with the seccomp filter
 	tasks sync.WaitGroup
 }
 
@@ -43,6 +43,7 @@ func New(c Conditions) (_ *Injector, err error) {
 			}
 		}
 	})
+
 	if err := in.Do(in.interceptSyncs); err != nil {
 		in.Close()
 		return nil, err
@@ -67,10 +68,11 @@ func (in *Injector) Do(f func() error) error {
 func (in *Injector) Proxy(target string) (string, error) {
 	return in.listen(func(near net.Conn) {
 		far, err := new(net.Dialer).DialContext(in.ctx, "tcp", target)
-		if err == nil {
-			in.tasks.Go(func() { in.forward(near, far) })
-			in.forward(far, near)
+		if err != nil {
+			return
 		}
+		in.tasks.Go(func() { in.forward(near, far) })
+		in.forward(far, near)
 	})
 }
 
@@ -81,6 +83,7 @@ func (in *Injector) listen(serve func(net.Conn)) (string, error) {
 		return "", err
 	}
 	context.AfterFunc(in.ctx, func() { _ = l.Close() })
+
 	in.tasks.Go(func() {
 		for {
 			c, err := l.Accept()
@@ -102,7 +105,8 @@ func (in *Injector) forward(to, from net.Conn) {
 	in.postpone(in.RoundTrip/2, to, func() (func(), error) {
 		n, err := from.Read(buf)
 		data := bytes.Clone(buf[:n])
-		return func() { _, _ = to.Write(data) }, err // the other direction notices a broken connection
+		write := func() { _, _ = to.Write(data) } // the other direction notices a broken connection
+		return write, err
 	})
 }
 
@@ -113,7 +117,9 @@ const maxPending = 4096
 // or when the Injector is closed.
 func (in *Injector) postpone(delay time.Duration, out io.Closer, next func() (func(), error)) {
 	defer out.Close()
-	defer context.AfterFunc(in.ctx, func() { _ = out.Close() })()
+	cancelClose := context.AfterFunc(in.ctx, func() { _ = out.Close() })
+	defer cancelClose()
+
 	type action struct {
 		run func()
 		due time.Time
@@ -121,10 +127,15 @@ func (in *Injector) postpone(delay time.Duration, out io.Closer, next func() (fu
 	pending := make(chan action, maxPending)
 	in.tasks.Go(func() {
 		defer close(pending)
-		for run, err := next(); err == nil; run, err = next() {
-			pending <- action{run, time.Now().Add(delay)}
+		for {
+			run, err := next()
+			if err != nil {
+				return
+			}
+			pending <- action{run: run, due: time.Now().Add(delay)}
 		}
 	})
+
 	sleep, release := preciseSleep()
 	defer release()
 	for a := range pending {

@@ -29,10 +29,13 @@ func installFilter() (int, error) {
 		ifEqual  = unix.BPF_JMP | unix.BPF_JEQ
 		ifAnyBit = unix.BPF_JMP | unix.BPF_JSET
 
-		callNumber, sixthArgument = 0, 56 // offsets in a little-endian struct seccomp_data
+		// Offsets in a little-endian struct seccomp_data.
+		callNumber    = 0
+		sixthArgument = 56 // the flags of pwritev2
 
-		// Without WAIT_KILLABLE_RECV, a signal would restart the delay. Without SPEC_ALLOW, some kernels would slow the CPU down.
-		flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV | unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW
+		flags = unix.SECCOMP_FILTER_FLAG_NEW_LISTENER |
+			unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV | // otherwise a signal would restart the delay
+			unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW // otherwise some kernels would slow the CPU down
 	)
 	filter := []unix.SockFilter{ // Jt and Jf count the instructions to skip
 		{Code: load, K: callNumber},
@@ -44,11 +47,17 @@ func installFilter() (int, error) {
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF},
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
 	}
+
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, err
 	}
 	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program)))
+	fd, _, errno := unix.Syscall(
+		unix.SYS_SECCOMP,
+		unix.SECCOMP_SET_MODE_FILTER,
+		flags,
+		uintptr(unsafe.Pointer(&program)),
+	)
 	if errno != 0 {
 		return 0, errno
 	}
@@ -61,16 +70,18 @@ func (in *Injector) interceptSyncs() error {
 	if err != nil {
 		return fmt.Errorf("delaying syncs requires the seccomp notifications of Linux 5.19 or later: %w", err)
 	}
+
 	listener := os.NewFile(uintptr(fd), "seccomp")
 	conn, _ := listener.SyscallConn() // fails only for a nil file
 	in.tasks.Go(func() {
 		in.postpone(in.Sync, listener, func() (func(), error) {
 			var n notification
 			err := n.await(conn)
-			return func() {
+			resume := func() {
 				in.Syncs.Add(1)
 				_ = conn.Control(n.resume)
-			}, err
+			}
+			return resume, err
 		})
 	})
 	return nil
@@ -79,27 +90,34 @@ func (in *Injector) interceptSyncs() error {
 // await waits for a notification. It fails only if the listener is closed. Read also fails, until the next notification, after a
 // signal has made the kernel report POLLERR to Go's poller.
 func (n *notification) await(listener syscall.RawConn) error {
-	for listener.Read(n.receive) != nil {
+	for {
+		if err := listener.Read(n.receive); err == nil {
+			return nil
+		}
+
+		// Bypass the poller.
 		var received bool
-		if err := listener.Control(func(fd uintptr) { received = n.receive(fd) }); err != nil || received {
+		err := listener.Control(func(fd uintptr) { received = n.receive(fd) })
+		if err != nil || received {
 			return err
 		}
 		time.Sleep(time.Millisecond)
 	}
-	return nil
 }
 
 // receive reads a notification, if there is one. It polls first, because the ioctl ignores O_NONBLOCK.
 func (n *notification) receive(fd uintptr) bool {
 	for {
 		ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-		if _, err := unix.Poll(ready, 0); err != nil || ready[0].Revents&unix.POLLERR != 0 {
+		_, err := unix.Poll(ready, 0)
+		if err != nil || ready[0].Revents&unix.POLLERR != 0 {
 			continue // interrupted by a signal
 		}
 		if ready[0].Revents&unix.POLLIN == 0 {
 			return false
 		}
-		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, fd, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(n))); errno == 0 {
+		_, _, errno := unix.Syscall(unix.SYS_IOCTL, fd, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(n)))
+		if errno == 0 {
 			return true
 		}
 	}
@@ -120,9 +138,14 @@ func preciseSleep() (sleep func(time.Duration), release func()) {
 		return time.Sleep, func() {}
 	}
 	timer := os.NewFile(uintptr(fd), "timer")
-	return func(d time.Duration) {
-		if d > 0 && unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil) == nil {
-			_, _ = timer.Read(make([]byte, 8))
+	sleep = func(d time.Duration) {
+		if d <= 0 {
+			return
 		}
-	}, func() { _ = timer.Close() }
+		expiry := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}
+		if err := unix.TimerfdSettime(fd, 0, &expiry, nil); err == nil {
+			_, _ = timer.Read(make([]byte, 8)) // blocks until the timer expires
+		}
+	}
+	return sleep, func() { _ = timer.Close() }
 }

@@ -11,9 +11,11 @@ import (
 
 // Measure returns the median times of an echo through a proxy, and of a synced append to a file in dir.
 func (in *Injector) Measure(dir string) (got Conditions, err error) {
-	if got.RoundTrip, err = in.echoTime(); err != nil {
+	got.RoundTrip, err = in.echoTime()
+	if err != nil {
 		return got, err
 	}
+
 	f, err := os.CreateTemp(dir, "sync-")
 	if err != nil {
 		return got, err
@@ -27,6 +29,7 @@ func (in *Injector) Measure(dir string) (got Conditions, err error) {
 	return got, err
 }
 
+// echoTime returns the median time for one byte to reach an echo server through a proxy, and to return.
 func (in *Injector) echoTime() (time.Duration, error) {
 	address, err := in.listen(func(c net.Conn) { _, _ = io.Copy(c, c) })
 	if err == nil {
@@ -35,6 +38,7 @@ func (in *Injector) echoTime() (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
+
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		return 0, err
@@ -49,6 +53,7 @@ func (in *Injector) echoTime() (time.Duration, error) {
 	})
 }
 
+// medianTime calls f nine times, and returns the median of its durations.
 func medianTime(f func() error) (time.Duration, error) {
 	took := make([]time.Duration, 9)
 	for i := range took {

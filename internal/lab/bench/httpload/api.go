@@ -11,11 +11,11 @@ type request struct{ method, path, body string }
 
 // API describes how a system stores keys over HTTP.
 type API struct {
-	create []request // before the first put
-	remove request   // all keys
+	create []request // sent before the first put
+	remove request   // removes all keys
 	put    func(key, value string) request
-	get    func(key string) request // linearizable
-	encode func(value string) string
+	get    func(key string) request  // linearizable
+	encode func(value string) string // how a value appears in the reply to a get
 }
 
 const (
@@ -35,7 +35,11 @@ var Table = API{
 
 // Etcd is the API of etcd's JSON gateway.
 var Etcd = API{
-	remove: request{http.MethodPost, "/v3/kv/deleterange", fmt.Sprintf(`{"key":%s,"range_end":%s}`, encoded(keyPrefix), encoded(keysEnd))},
+	remove: request{
+		method: http.MethodPost,
+		path:   "/v3/kv/deleterange",
+		body:   fmt.Sprintf(`{"key":%s,"range_end":%s}`, encoded(keyPrefix), encoded(keysEnd)),
+	},
 	put: func(key, value string) request {
 		return request{http.MethodPost, "/v3/kv/put", fmt.Sprintf(`{"key":%s,"value":%s}`, encoded(key), encoded(value))}
 	},

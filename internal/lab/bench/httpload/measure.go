@@ -36,8 +36,8 @@ type Config struct {
 	Work        string   // Put or Get
 	Addresses   []string // of the HTTP servers, which share the connections evenly
 	Connections int      // each with one request in flight
-	Keys        int      // that exist at the start; each request picks one at random
-	Size        int      // of a value
+	Keys        int      // number of keys that exist at the start; each request picks one at random
+	Size        int      // bytes of each value
 	Dir         string   // for temporary files
 
 	Warmup, Length time.Duration // rounded up to whole seconds
@@ -48,16 +48,19 @@ func Measure(ctx context.Context, cfg Config) (perSecond float64, err error) {
 	if _, err := exec.LookPath(program); err != nil {
 		return 0, &peer.Missing{Peer: program, Program: program, Package: program}
 	}
+
 	value := strings.Repeat("v", cfg.Size)
 	var puts, gets []request
 	for i := range cfg.Keys {
 		key := fmt.Sprintf("%s%06d", keyPrefix, i)
-		puts, gets = append(puts, cfg.API.put(key, value)), append(gets, cfg.API.get(key))
+		puts = append(puts, cfg.API.put(key, value))
+		gets = append(gets, cfg.API.get(key))
 	}
 	measured, expected := puts, ""
 	if cfg.Work == Get {
 		measured, expected = gets, cfg.API.encode(value)
 	}
+
 	dir, err := os.MkdirTemp(cfg.Dir, "wrk-")
 	if err != nil {
 		return 0, err
@@ -67,6 +70,7 @@ func Measure(ctx context.Context, cfg Config) (perSecond float64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	if err := cfg.sendAll(ctx, cfg.API.create); err != nil {
 		return 0, err
 	}
@@ -74,6 +78,7 @@ func Measure(ctx context.Context, cfg Config) (perSecond float64, err error) {
 	if err := cfg.sendAll(ctx, puts); err != nil {
 		return 0, err
 	}
+
 	if cfg.Warmup > 0 {
 		if _, err := g.run(ctx, cfg.Addresses, cfg.Connections, cfg.Warmup); err != nil {
 			return 0, err
@@ -101,6 +106,7 @@ func send(ctx context.Context, c *http.Client, address string, r request) error 
 	if err != nil {
 		return err
 	}
+
 	body, err := io.ReadAll(reply.Body)
 	if reply.StatusCode/100 != 2 {
 		err = fmt.Errorf("%s %s returned %s: %.200s", r.method, req.URL, reply.Status, strings.TrimSpace(string(body)))

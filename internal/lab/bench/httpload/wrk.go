@@ -22,8 +22,9 @@ var script []byte
 
 // generator runs wrk with one set of requests.
 type generator struct {
-	script, requests string // files
-	expected         string // in the body of each reply
+	script   string // path of load.lua
+	requests string // path of the file that lists the requests
+	expected string // text that the body of each reply must contain
 }
 
 // newGenerator writes the files that wrk reads into dir.
@@ -32,21 +33,31 @@ func newGenerator(dir string, requests []request, expected string) (*generator, 
 	for _, r := range requests {
 		fmt.Fprintf(&lines, "%s\t%s\t%s\n", r.method, r.path, r.body)
 	}
-	g := &generator{filepath.Join(dir, "load.lua"), filepath.Join(dir, "requests"), expected}
-	return g, errors.Join(os.WriteFile(g.script, script, 0o600), os.WriteFile(g.requests, []byte(lines.String()), 0o600))
+	g := &generator{
+		script:   filepath.Join(dir, "load.lua"),
+		requests: filepath.Join(dir, "requests"),
+		expected: expected,
+	}
+	scriptErr := os.WriteFile(g.script, script, 0o600)
+	requestsErr := os.WriteFile(g.requests, []byte(lines.String()), 0o600)
+	return g, errors.Join(scriptErr, requestsErr)
 }
 
 // run loads all servers at once, and returns their total replies per second. Each server has a process of its own, because
 // wrk gives all of its threads the same number of connections, and 64 do not divide by 3.
-func (g *generator) run(ctx context.Context, addresses []string, connections int, length time.Duration) (total float64, err error) {
+func (g *generator) run(
+	ctx context.Context, addresses []string, connections int, length time.Duration,
+) (total float64, err error) {
 	addresses = addresses[:min(len(addresses), connections)]
-	rates, failures := make([]float64, len(addresses)), make([]error, len(addresses))
+	rates := make([]float64, len(addresses))
+	failures := make([]error, len(addresses))
 	var all sync.WaitGroup
 	for i, address := range addresses {
-		share := (connections + len(addresses) - 1 - i) / len(addresses)
+		share := (connections + len(addresses) - 1 - i) / len(addresses) // the first servers get the remainder
 		all.Go(func() { rates[i], failures[i] = g.runOne(ctx, address, share, i, length) })
 	}
 	all.Wait()
+
 	for i, rate := range rates {
 		if failures[i] != nil {
 			return 0, fmt.Errorf("run wrk against %s: %w", addresses[i], failures[i])
@@ -56,18 +67,26 @@ func (g *generator) run(ctx context.Context, addresses []string, connections int
 	return total, nil
 }
 
-// resultLine matches what done in load.lua prints.
+// resultLine matches the output of the function done in load.lua: seven counters, and a description of the first bad reply.
 var resultLine = regexp.MustCompile(`(?m)^result ((?:\d+ ){7})(.*)$`)
 
+// runOne runs one wrk process against one server, and returns its replies per second.
 func (g *generator) runOne(ctx context.Context, address string, connections, seed int, length time.Duration) (float64, error) {
 	seconds := int(math.Ceil(length.Seconds())) // wrk accepts no fractions
-	cmd := peer.Command(ctx, program, "--threads", "1", "--connections", strconv.Itoa(connections), "--duration", strconv.Itoa(seconds),
-		"--timeout", strconv.Itoa(int(replyLimit.Seconds())), "--script", g.script, "http://"+address, "--", g.requests, strconv.Itoa(seed), g.expected)
+	cmd := peer.Command(ctx, program,
+		"--threads", "1",
+		"--connections", strconv.Itoa(connections),
+		"--duration", strconv.Itoa(seconds),
+		"--timeout", strconv.Itoa(int(replyLimit.Seconds())),
+		"--script", g.script,
+		"http://"+address,
+		"--", g.requests, strconv.Itoa(seed), g.expected)
 	out, err := cmd.CombinedOutput()
 	found := resultLine.FindStringSubmatch(string(out))
 	if err != nil || found == nil {
 		return 0, fmt.Errorf("no result (%v): %.500s", errors.Join(context.Cause(ctx), err), strings.TrimSpace(string(out)))
 	}
+
 	var replies, microseconds, connect, read, write, timeout, bad int
 	if _, err := fmt.Sscan(found[1], &replies, &microseconds, &connect, &read, &write, &timeout, &bad); err != nil {
 		return 0, err

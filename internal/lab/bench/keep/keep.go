@@ -44,8 +44,11 @@ status = dict(line.split(":", 1) for line in open("/proc/self/status"))
 print("result", took, checksum, (int(status["VmHWM"].split()[0]) - int(status["RssFile"].split()[0])) << 10)
 `
 
-// keepOption returns the option for a limit in bytes, or for the smallest that it accepts.
-func keepOption(limit uint64) string { return fmt.Sprintf("--keep=%dKiB", max(limit, 1<<20)>>10) }
+// keepOption returns the --keep option for a limit in bytes. It raises the limit to 1 MiB, the smallest that --keep accepts.
+func keepOption(limit uint64) string {
+	kib := max(limit, 1<<20) >> 10
+	return fmt.Sprintf("--keep=%dKiB", kib)
+}
 
 // result describes one run of a workload.
 type result struct {
@@ -59,45 +62,60 @@ type result struct {
 // size counts the bytes of the buffer or of sort's input, the rows for Numpy, or the entries for Dict. Miss
 // measures for the given length of time. If launch is nil, the workload runs without dmalloc, which Miss and Scan
 // do not support. Temporary files go into dir.
-func Run(ctx context.Context, work string, launch program.Launcher, dir string, size uint64, length time.Duration) (float64, error) {
-	var run func(prefix []string) (result, error)
+func Run(
+	ctx context.Context, work string, launch program.Launcher, dir string, size uint64, length time.Duration,
+) (float64, error) {
 	if work == Sort {
-		if _, err := exec.LookPath("sort"); err != nil {
-			return 0, &peer.Missing{Peer: "GNU sort", Program: "sort", Package: "coreutils"}
-		}
-		dir, err := os.MkdirTemp(dir, "sort-")
-		if err != nil {
-			return 0, err
-		}
-		defer os.RemoveAll(dir)
-		input := filepath.Join(dir, "lines")
-		if err := writeLines(input, size); err != nil {
-			return 0, err
-		}
-		run = func(prefix []string) (result, error) { return runSort(ctx, prefix, input, size) }
-	} else {
-		python, err := findPython(ctx, work == Numpy)
-		if err != nil {
-			return 0, err
-		}
-		switch work {
-		case Miss:
-			return readBuffer(ctx, launch, python, "miss", size, size/8, length)
-		case Scan:
-			return readBuffer(ctx, launch, python, "scan", size, size/2, length)
-		}
-		script := entriesScript
-		if work == Numpy {
-			script = arraysScript
-		}
-		run = func(prefix []string) (result, error) { return runScript(ctx, prefix, python, script, size) }
+		return timeSort(ctx, launch, dir, size)
 	}
 
+	python, err := findPython(ctx, work == Numpy)
+	if err != nil {
+		return 0, err
+	}
+	script := entriesScript
+	switch work {
+	case Miss:
+		return readBuffer(ctx, launch, python, "miss", size, size/8, length)
+	case Scan:
+		return readBuffer(ctx, launch, python, "scan", size, size/2, length)
+	case Numpy:
+		script = arraysScript
+	}
+	return timePaged(launch, func(prefix []string) (result, error) {
+		return runScript(ctx, prefix, python, script, size)
+	})
+}
+
+// timeSort runs the workload Sort on a new input file.
+func timeSort(ctx context.Context, launch program.Launcher, dir string, size uint64) (float64, error) {
+	if _, err := exec.LookPath("sort"); err != nil {
+		return 0, &peer.Missing{Peer: "GNU sort", Program: "sort", Package: "coreutils"}
+	}
+	dir, err := os.MkdirTemp(dir, "sort-")
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(dir)
+
+	input := filepath.Join(dir, "lines")
+	if err := writeLines(input, size); err != nil {
+		return 0, err
+	}
+	return timePaged(launch, func(prefix []string) (result, error) {
+		return runSort(ctx, prefix, input, size)
+	})
+}
+
+// timePaged returns the seconds that a workload takes with half of its peak heap paged out, or without dmalloc if launch is nil.
+// run runs the workload once, with a prefix for its command line.
+func timePaged(launch program.Launcher, run func(prefix []string) (result, error)) (float64, error) {
 	// The run without dmalloc also provides the peak heap and the expected output for the run with it.
 	alone, err := run(nil)
 	if err != nil || launch == nil {
 		return alone.seconds, err
 	}
+
 	paged, err := run(launch.With(keepOption(alone.peak / 2)))
 	if err == nil && paged.checksum != alone.checksum {
 		err = fmt.Errorf("the output differs under `dmalloc run`: its checksum is %s instead of %s", paged.checksum, alone.checksum)
@@ -114,7 +132,10 @@ func findPython(ctx context.Context, numpy bool) (string, error) {
 		if err != nil {
 			continue
 		}
-		if !numpy || exec.CommandContext(ctx, path, "-c", "import numpy").Run() == nil {
+		if !numpy {
+			return path, nil
+		}
+		if err := exec.CommandContext(ctx, path, "-c", "import numpy").Run(); err == nil {
 			return path, nil
 		}
 		missing.Why = "numpy is not installed: python3 cannot import it; on Debian, run apt-get install python3-numpy"
@@ -125,16 +146,22 @@ func findPython(ctx context.Context, numpy bool) (string, error) {
 	return "", missing
 }
 
-func readBuffer(ctx context.Context, launch program.Launcher, python, mode string, size, limit uint64, length time.Duration) (value float64, err error) {
+// readBuffer runs buffer.py on a buffer of size bytes, with at most limit bytes of heap kept in local memory.
+func readBuffer(
+	ctx context.Context, launch program.Launcher, python, mode string, size, limit uint64, length time.Duration,
+) (value float64, err error) {
+	args := []string{mode, fmt.Sprint(size), fmt.Sprint(limit), fmt.Sprint(length.Seconds())}
+	command := slices.Concat(launch.With(keepOption(limit)), []string{python, "-c", bufferScript}, args)
 	// Python's own allocator keeps the interpreter's small objects out of the paged heap.
-	command := append(launch.With(keepOption(limit)), python, "-c", bufferScript, mode, fmt.Sprint(size), fmt.Sprint(limit), fmt.Sprint(length.Seconds()))
 	err = runWorkload(ctx, []string{"PYTHONMALLOC=pymalloc"}, command, &value)
 	return value, err
 }
 
+// runScript runs a Python script that times itself.
 func runScript(ctx context.Context, prefix []string, python, script string, size uint64) (r result, err error) {
 	env := []string{"PYTHONMALLOC=malloc", "PYTHONHASHSEED=1", "OPENBLAS_NUM_THREADS=1"}
-	err = runWorkload(ctx, env, slices.Concat(prefix, []string{python, "-c", script + reportScript, fmt.Sprint(size)}), &r.seconds, &r.checksum, &r.peak)
+	command := slices.Concat(prefix, []string{python, "-c", script + reportScript, fmt.Sprint(size)})
+	err = runWorkload(ctx, env, command, &r.seconds, &r.checksum, &r.peak)
 	return r, err
 }
 
@@ -146,7 +173,8 @@ const (
 // writeLines writes random lines, the same on every call, up to a total of size bytes.
 func writeLines(name string, size uint64) error {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
-	lines, random := make([]byte, 0, size), rand.NewPCG(1, 1)
+	lines := make([]byte, 0, size)
+	random := rand.NewPCG(1, 1)
 	for range size / lineLength {
 		for range lineLength - 1 {
 			lines = append(lines, alphabet[random.Uint64()%64])
@@ -161,12 +189,18 @@ func runSort(ctx context.Context, prefix []string, input string, size uint64) (r
 	output := input + ".sorted"
 	defer os.Remove(output)
 	began := time.Now()
-	if err := runWorkload(ctx, []string{"LC_ALL=C"}, slices.Concat(prefix, []string{"sort", "--parallel=1", "-S", "200M", "-o", output, input})); err != nil {
+	command := slices.Concat(prefix, []string{"sort", "--parallel=1", "-S", "200M", "-o", output, input})
+	if err := runWorkload(ctx, []string{"LC_ALL=C"}, command); err != nil {
 		return result{}, err
 	}
+
 	took := time.Since(began)
 	sorted, err := os.ReadFile(output)
-	return result{took.Seconds(), fmt.Sprintf("%x", sha256.Sum256(sorted)), size / lineLength * (lineLength + lineOverhead)}, err
+	return result{
+		seconds:  took.Seconds(),
+		checksum: fmt.Sprintf("%x", sha256.Sum256(sorted)),
+		peak:     size / lineLength * (lineLength + lineOverhead),
+	}, err
 }
 
 // runWorkload runs a command that prints only the word "result" and the given values, or nothing if there are none. Any
@@ -178,6 +212,7 @@ func runWorkload(ctx context.Context, env, command []string, values ...any) erro
 	if err != nil {
 		return fmt.Errorf("%s failed: %w: %.500s", command[0], err, out)
 	}
+
 	text := strings.TrimSpace(string(out))
 	if text == "" && len(values) == 0 {
 		return nil

@@ -13,14 +13,16 @@ import (
 	"dmalloc/internal/lab/bench"
 )
 
-const step = 1 << 20 // bytes at a time
+const step = 1 << 20 // size of the copy buffer
 
 // stream hides all methods but Read and Write, so that io.Copy goes through user space instead of using sendfile or splice.
 type stream struct{ io.ReadWriter }
 
 // Copy makes several copies of a file in parallel, each as dd conv=fsync would. It leaves them in dir, so that deletion is not timed.
 func Copy(ctx context.Context, file, dir string, copies int) error {
-	return bench.ForEach(copies, copies, func(i int) error { return copyOnce(ctx, file, filepath.Join(dir, fmt.Sprint(i))) })
+	return bench.ForEach(copies, copies, func(i int) error {
+		return copyOnce(ctx, file, filepath.Join(dir, fmt.Sprint(i)))
+	})
 }
 
 func copyOnce(ctx context.Context, from, to string) error {
@@ -43,7 +45,9 @@ func Receive(ctx context.Context, address, file string, size uint64) error {
 		return err
 	}
 	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	cancelClose := context.AfterFunc(ctx, func() { _ = c.Close() })
+	defer cancelClose()
+
 	to := io.Writer(io.Discard)
 	if file != "" {
 		f, err := os.Create(file)
@@ -53,6 +57,8 @@ func Receive(ctx context.Context, address, file string, size uint64) error {
 		defer f.Close()
 		to = f
 	}
+
+	// The wrapper hides ReadFrom, which would bypass the buffer.
 	n, err := io.CopyBuffer(struct{ io.Writer }{to}, stream{c}, make([]byte, step))
 	if err == nil && uint64(n) != size {
 		err = fmt.Errorf("received %d of %d bytes", n, size)
@@ -66,19 +72,26 @@ func Send(file string) (address string, stop func(), err error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for c, err := l.Accept(); err == nil; c, err = l.Accept() { // sequentially, since only one transfer is measured at a time
+		for { // sequentially, since only one transfer is measured at a time
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
 			_ = writeFile(c, file) // the receiver reports missing data
 			_ = c.Close()
 		}
 	})
-	return l.Addr().String(), func() {
+	stop = func() {
 		_ = l.Close()
 		wg.Wait()
-	}, nil
+	}
+	return l.Addr().String(), stop, nil
 }
 
+// writeFile copies the contents of a file to a writer.
 func writeFile(to io.ReadWriter, file string) error {
 	f, err := os.Open(file)
 	if err != nil {

@@ -25,6 +25,7 @@ type Panel struct {
 	Series []Series
 }
 
+// Dimensions in pixels. left, right, top and bottom are the margins around a panel's axes.
 const (
 	panelWidth = 420
 	height     = 340
@@ -65,11 +66,13 @@ const colours = 3
 func SVG(title string, panels ...Panel) []byte {
 	var b bytes.Buffer
 	width := panelWidth * max(1, len(panels))
-	tall := height
+	fullHeight := height
 	for i := range panels {
-		tall = max(tall, height+legendStep*((len(panels[i].Series)+1)/2-1))
+		legendLines := (len(panels[i].Series) + 1) / 2 // two series on each line; height allows for one line
+		fullHeight = max(fullHeight, height+legendStep*(legendLines-1))
 	}
-	begin(&b, title, "", width, tall, left)
+
+	begin(&b, title, "", width, fullHeight, left)
 	for i := range panels {
 		panels[i].draw(&b, float64(i*panelWidth))
 	}
@@ -79,7 +82,8 @@ func SVG(title string, panels ...Panel) []byte {
 
 // begin writes the start of a picture: its styles, its background, and its title at x.
 func begin(b *bytes.Buffer, title, moreStyle string, width, height, x int) {
-	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`, width, height, width, height, html.EscapeString(title))
+	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" role="img" aria-label="%s">`,
+		width, height, width, height, html.EscapeString(title))
 	fmt.Fprintf(b, "\n<style>%s%s</style>\n", style, moreStyle)
 	fmt.Fprintf(b, `<rect class="back" width="%d" height="%d"/>`+"\n", width, height)
 	fmt.Fprintf(b, `<text class="title" x="%d" y="24">%s</text>`+"\n", x, html.EscapeString(title))
@@ -87,12 +91,14 @@ func begin(b *bytes.Buffer, title, moreStyle string, width, height, x int) {
 
 // axis maps values to coordinates on a logarithmic scale.
 type axis struct {
-	from, to float64 // decimal logarithms
-	at, end  float64 // where these are in the picture
+	from, to float64 // decimal logarithms of the first and the last value
+	at, end  float64 // coordinates of those values in the picture
 }
 
+// place returns the coordinate of a value.
 func (a axis) place(v float64) float64 {
-	return a.at + (math.Log10(v)-a.from)/(a.to-a.from)*(a.end-a.at)
+	fraction := (math.Log10(v) - a.from) / (a.to - a.from)
+	return a.at + fraction*(a.end-a.at)
 }
 
 // drawn reports whether a point can be drawn on logarithmic axes.
@@ -106,58 +112,83 @@ func (p *Panel) draw(b *bytes.Buffer, x float64) {
 	for _, s := range p.Series {
 		for i := range s.X {
 			if drawn(s.X[i], s.Y[i]) {
-				xs, ys = append(xs, s.X[i]), append(ys, s.Y[i])
+				xs = append(xs, s.X[i])
+				ys = append(ys, s.Y[i])
 			}
 		}
 	}
-	l, r, t, d := x+left, x+panelWidth-right, float64(top), float64(height-bottom)
-	fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", l, t-14, html.EscapeString(p.Title))
-	fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`+"\n", (l+r)/2, d+36, html.EscapeString(p.X))
-	fmt.Fprintf(b, `<text transform="translate(%.1f %.1f) rotate(-90)" text-anchor="middle">%s</text>`+"\n", x+16, (t+d)/2, html.EscapeString(p.Y))
+
+	// The edges and the center of the area inside the axes.
+	xLeft, xRight := x+left, x+panelWidth-right
+	yTop, yBottom := float64(top), float64(height-bottom)
+	xCenter, yCenter := (xLeft+xRight)/2, (yTop+yBottom)/2
+
+	fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", xLeft, yTop-14, html.EscapeString(p.Title))
+	fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`+"\n", xCenter, yBottom+36, html.EscapeString(p.X))
+	fmt.Fprintf(b, `<text transform="translate(%.1f %.1f) rotate(-90)" text-anchor="middle">%s</text>`+"\n",
+		x+16, yCenter, html.EscapeString(p.Y))
 	if len(xs) == 0 {
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">nothing was measured</text>`+"\n", (l+r)/2, (t+d)/2)
-		fmt.Fprintf(b, `<path class="axis" d="M%.1f %.1fV%.1fH%.1f"/>`+"\n", l, t, d, r)
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">nothing was measured</text>`+"\n", xCenter, yCenter)
+		fmt.Fprintf(b, `<path class="axis" d="M%.1f %.1fV%.1fH%.1f"/>`+"\n", xLeft, yTop, yBottom, xRight)
 		return
 	}
+
+	// The x axis spans the values, and the y axis spans whole decades. Neither may have a length of zero.
 	slices.Sort(xs)
 	xs = slices.Compact(xs)
-	across := axis{math.Log10(xs[0]), math.Log10(xs[len(xs)-1]), l + 12, r - 12}
+	across := axis{from: math.Log10(xs[0]), to: math.Log10(xs[len(xs)-1]), at: xLeft + 12, end: xRight - 12}
 	if len(xs) == 1 {
-		across.from, across.to = across.from-1, across.to+1
+		across.from--
+		across.to++
 	}
-	up := axis{math.Floor(math.Log10(slices.Min(ys))), math.Ceil(math.Log10(slices.Max(ys))), d, t}
+	up := axis{
+		from: math.Floor(math.Log10(slices.Min(ys))),
+		to:   math.Ceil(math.Log10(slices.Max(ys))),
+		at:   yBottom,
+		end:  yTop,
+	}
 	if up.from == up.to {
 		up.to++
 	}
-	p.grid(b, xs, across, up, l, r)
+
+	p.grid(b, xs, across, up, xLeft, xRight)
 	for i := range p.Series {
 		p.Series[i].draw(b, across, up)
 	}
+	p.legend(b, xLeft, yBottom+56)
+}
+
+// legend draws a sample and the name of each series, in two columns that start at xLeft and yTop.
+func (p *Panel) legend(b *bytes.Buffer, xLeft, yTop float64) {
+	const columnWidth = 170
 	for i, s := range p.Series {
-		lx, ly := l+float64(i%2)*170, d+56+float64(i/2*legendStep)
-		fmt.Fprintf(b, `<path class="%s" d="M%.1f %.1fH%.1f"/>`, s.class(), lx, ly-4, lx+26)
-		s.mark(b, lx+13, ly-4)
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", lx+32, ly, html.EscapeString(s.Name))
+		x := xLeft + float64(i%2)*columnWidth
+		y := yTop + float64(i/2*legendStep)
+		fmt.Fprintf(b, `<path class="%s" d="M%.1f %.1fH%.1f"/>`, s.class(), x, y-4, x+26)
+		s.mark(b, x+13, y-4)
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f">%s</text>`+"\n", x+32, y, html.EscapeString(s.Name))
 	}
 }
 
 // grid draws the axes, with grid lines at 1, 2 and 5 times each power of ten on y, and a tick at each value of x.
-func (p *Panel) grid(b *bytes.Buffer, xs []float64, across, up axis, l, r float64) {
-	for e := up.from; e <= up.to; e++ {
-		for _, m := range []float64{1, 2, 5} {
-			if e == up.to && m > 1 {
+func (p *Panel) grid(b *bytes.Buffer, xs []float64, across, up axis, xLeft, xRight float64) {
+	labelAll := up.to-up.from <= 2 // with more decades, only the powers of ten get labels
+	for exponent := up.from; exponent <= up.to; exponent++ {
+		for _, multiple := range []float64{1, 2, 5} {
+			if exponent == up.to && multiple > 1 {
 				break
 			}
-			v := m * math.Pow(10, e)
+			v := multiple * math.Pow(10, exponent)
 			y := up.place(v)
-			fmt.Fprintf(b, `<path class="grid" d="M%.1f %.1fH%.1f"/>`, l, y, r)
-			if m == 1 || up.to-up.from <= 2 {
-				fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="end">%s</text>`, l-6, y+4, Short(v))
+			fmt.Fprintf(b, `<path class="grid" d="M%.1f %.1fH%.1f"/>`, xLeft, y, xRight)
+			if multiple == 1 || labelAll {
+				fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="end">%s</text>`, xLeft-6, y+4, Short(v))
 			}
 			b.WriteByte('\n')
 		}
 	}
-	fmt.Fprintf(b, `<path class="axis" d="M%.1f %.1fV%.1fH%.1f"/>`+"\n", l, up.end, up.at, r)
+
+	fmt.Fprintf(b, `<path class="axis" d="M%.1f %.1fV%.1fH%.1f"/>`+"\n", xLeft, up.end, up.at, xRight)
 	last := math.Inf(-1)
 	for _, v := range xs {
 		at := across.place(v)
@@ -170,6 +201,7 @@ func (p *Panel) grid(b *bytes.Buffer, xs []float64, across, up axis, l, r float6
 	}
 }
 
+// class returns the CSS classes of the series' line.
 func (s *Series) class() string {
 	c := fmt.Sprintf("line c%d", s.Colour%colours)
 	if s.Dashed {
@@ -185,16 +217,18 @@ func (s *Series) draw(b *bytes.Buffer, across, up axis) {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(s.X[i], s.X[j]) })
+
 	var path, points bytes.Buffer
-	pen := "M"
+	pen := "M" // the next command of the SVG path: M moves to a point, and L draws a line to it
 	for _, i := range order {
 		if !drawn(s.X[i], s.Y[i]) {
 			pen = "M"
 			continue
 		}
-		fmt.Fprintf(&path, "%s%.1f %.1f", pen, across.place(s.X[i]), up.place(s.Y[i]))
+		x, y := across.place(s.X[i]), up.place(s.Y[i])
+		fmt.Fprintf(&path, "%s%.1f %.1f", pen, x, y)
 		pen = "L"
-		s.mark(&points, across.place(s.X[i]), up.place(s.Y[i]))
+		s.mark(&points, x, y)
 		points.WriteByte('\n')
 	}
 	if path.Len() > 0 {

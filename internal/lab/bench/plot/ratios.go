@@ -37,19 +37,24 @@ const barStyle = `.name { font-size: 13px; }
 func Ratios(title, below, above, caption string, bars ...Bar) []byte {
 	minRatio, maxRatio := 1/3.0, 3.0 // keeps both sides in the picture
 	for _, bar := range bars {
-		minRatio, maxRatio = min(minRatio, bar.Min), max(maxRatio, bar.Max)
+		minRatio = min(minRatio, bar.Min)
+		maxRatio = max(maxRatio, bar.Max)
 	}
 	const margin = 0.1 // of a decade
-	across := axis{math.Log10(minRatio) - margin, math.Log10(maxRatio) + margin, barsLeft, barsRight}
-	one, floor := across.place(1), barsTop+barStep*len(bars)
+	across := axis{from: math.Log10(minRatio) - margin, to: math.Log10(maxRatio) + margin, at: barsLeft, end: barsRight}
+	one := across.place(1)               // x of the ratio 1, where the bars start
+	floor := barsTop + barStep*len(bars) // y of the axis
 
 	var b bytes.Buffer
 	begin(&b, title, barStyle, barsWidth, floor+barsBottom, 16)
 	fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="end">← %s</text>`, one-8, barsTop-10, html.EscapeString(below))
 	fmt.Fprintf(&b, `<text x="%.1f" y="%d">%s →</text>`+"\n", one+8, barsTop-10, html.EscapeString(above))
+
+	// Draw a grid line at 1, and at 3, 10, 30 and so on to each side of it.
 	tick := func(factor, v float64) {
 		if x := across.place(v); x >= barsLeft && x <= barsRight {
-			fmt.Fprintf(&b, `<path class="grid" d="M%.1f %dV%d"/><text x="%.1f" y="%d" text-anchor="middle">%s×</text>`+"\n", x, barsTop, floor, x, floor+16, Short(factor))
+			fmt.Fprintf(&b, `<path class="grid" d="M%.1f %dV%d"/><text x="%.1f" y="%d" text-anchor="middle">%s×</text>`+"\n",
+				x, barsTop, floor, x, floor+16, Short(factor))
 		}
 	}
 	tick(1, 1)
@@ -59,11 +64,13 @@ func Ratios(title, below, above, caption string, bars ...Bar) []byte {
 			tick(factor, 1/factor)
 		}
 	}
+
 	for i, bar := range bars {
 		bar.draw(&b, across, barsTop+barStep*i+barStep/2)
 	}
 	fmt.Fprintf(&b, `<path class="axis" d="M%.1f %dV%dM%d %dH%d"/>`+"\n", one, barsTop-22, floor, barsLeft, floor, barsRight)
-	fmt.Fprintf(&b, `<text class="detail" x="%d" y="%d" text-anchor="middle">%s</text>`+"\n", (barsLeft+barsRight)/2, floor+38, html.EscapeString(caption))
+	fmt.Fprintf(&b, `<text class="detail" x="%d" y="%d" text-anchor="middle">%s</text>`+"\n",
+		(barsLeft+barsRight)/2, floor+38, html.EscapeString(caption))
 	b.WriteString("</svg>\n")
 	return b.Bytes()
 }
@@ -75,8 +82,11 @@ func (bar Bar) draw(b *bytes.Buffer, across axis, y int) {
 		colour = 1
 	}
 	one, end := across.place(1), across.place(bar.Median)
-	fmt.Fprintf(b, `<text class="name" x="16" y="%d">%s</text><text class="detail" x="16" y="%d">%s</text>`+"\n", y-2, html.EscapeString(bar.Name), y+12, html.EscapeString(bar.Detail))
-	fmt.Fprintf(b, `<rect class="bar p%d" x="%.1f" y="%d" width="%.1f" height="%d"/>`, colour, min(one, end), y-barHeight/2, math.Abs(end-one), barHeight)
+
+	fmt.Fprintf(b, `<text class="name" x="16" y="%d">%s</text><text class="detail" x="16" y="%d">%s</text>`+"\n",
+		y-2, html.EscapeString(bar.Name), y+12, html.EscapeString(bar.Detail))
+	fmt.Fprintf(b, `<rect class="bar p%d" x="%.1f" y="%d" width="%.1f" height="%d"/>`,
+		colour, min(one, end), y-barHeight/2, math.Abs(end-one), barHeight)
 	fmt.Fprintf(b, `<path class="range" d="M%.1f %dv8m0 -4H%.1fm0 -4v8"/>`, across.place(bar.Min), y-4, across.place(bar.Max))
 	fmt.Fprintf(b, `<text class="name" x="%d" y="%d" text-anchor="end">%s</text>`+"\n", barsWidth-16, y+4, html.EscapeString(bar.Text))
 }

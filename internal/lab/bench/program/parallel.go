@@ -29,8 +29,8 @@ var ParallelWorkloads = []string{Mutex, Handoff, Malloc, Stencil, Join}
 //go:embed source
 var source embed.FS
 
-// result matches only if the output is a single number, so that a run with a warning from dmalloc does not count.
-const result = `^([0-9.e-]+)\n$`
+// resultPattern matches only if the output is a single number, so that a run with a warning from dmalloc does not count.
+const resultPattern = `^([0-9.e-]+)\n$`
 
 // RunParallel runs one of ParallelWorkloads, and returns microseconds for Handoff and seconds for the others. size counts
 // operations, or rows for Stencil and Join. Files remain in dir for later calls.
@@ -45,17 +45,24 @@ func RunParallel(ctx context.Context, work string, run Launcher, dir string, siz
 			return 0, &peer.Missing{Why: "PostgreSQL is not installed in /usr/lib/postgresql; on Debian, run apt-get install postgresql"}
 		}
 		script, _ := source.ReadFile("source/join.sh")
-		return figure(ctx, result, append([]string{"bash", "-c", string(script), "join.sh", filepath.Dir(servers[len(servers)-1]), dir, count}, run.With("--shm")...)...)
+		binDir := filepath.Dir(servers[len(servers)-1])
+		command := []string{"bash", "-c", string(script), "join.sh", binDir, dir, count}
+		command = append(command, run.With("--shm")...)
+		return runForNumber(ctx, resultPattern, command...)
 	}
+
 	name := map[string]string{Mutex: "mutex", Handoff: "handoff", Malloc: "malloc"}[work]
 	program, err := compile(ctx, dir, run != nil, "source/"+name+".c")
-	switch {
-	case err != nil:
+	if err != nil {
 		return 0, err
-	case work == Handoff:
-		return handoff(ctx, append(run.With("--node", "0"), program, count, "0"), append(run.With("--node", "1"), program, count, "1"))
 	}
-	return figure(ctx, result, append(run.With("--shm"), program, count)...)
+	if work == Handoff {
+		first := append(run.With("--node", "0"), program, count, "0")
+		second := append(run.With("--node", "1"), program, count, "1")
+		return handoff(ctx, first, second)
+	}
+	command := append(run.With("--shm"), program, count)
+	return runForNumber(ctx, resultPattern, command...)
 }
 
 // compile builds a program from embedded files in a new directory. For a cluster, it defines CLUSTER and links the library.
@@ -63,15 +70,24 @@ func compile(ctx context.Context, dir string, cluster bool, files ...string) (pr
 	if _, err := exec.LookPath("cc"); err != nil {
 		return "", &peer.Missing{Peer: "a C compiler", Program: "cc", Package: "gcc"}
 	}
-	if dir, err = os.MkdirTemp(dir, "c-"); err != nil {
+
+	dir, err = os.MkdirTemp(dir, "c-")
+	if err != nil {
 		return "", err
 	}
-	if err := errors.Join(os.CopyFS(dir, source), os.CopyFS(dir, preload.Examples),
-		os.WriteFile(filepath.Join(dir, "dmalloc.h"), []byte(preload.Header), 0o644)); err != nil {
+	err = errors.Join(
+		os.CopyFS(dir, source),
+		os.CopyFS(dir, preload.Examples),
+		os.WriteFile(filepath.Join(dir, "dmalloc.h"), []byte(preload.Header), 0o644),
+	)
+	if err != nil {
 		return "", err
 	}
-	cc := peer.Command(ctx, append([]string{"cc", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", "-I.", "-o", "program"}, files...)...)
-	if cc.Dir = dir; cluster {
+
+	command := []string{"cc", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", "-I.", "-o", "program"}
+	cc := peer.Command(ctx, append(command, files...)...)
+	cc.Dir = dir
+	if cluster {
 		library, err := preload.Library(ctx)
 		if err != nil {
 			return "", err
@@ -91,21 +107,25 @@ func stencil(ctx context.Context, prefix []string, dir, size string) (float64, e
 		if err != nil {
 			return 0, nil, err
 		}
-		var said bytes.Buffer
+
+		var stderr bytes.Buffer
 		cmd := peer.Command(ctx, append(prefix, program, size, "50")...)
-		cmd.Stderr = &said
-		if checksum, err = cmd.Output(); err == nil {
-			_, err = fmt.Sscanf(said.String(), "50 steps took %g s", &seconds)
+		cmd.Stderr = &stderr
+		checksum, err = cmd.Output()
+		if err == nil {
+			_, err = fmt.Sscanf(stderr.String(), "50 steps took %g s", &seconds)
 		}
 		if err != nil {
-			return 0, nil, fmt.Errorf("run the stencil: %w: %.500s", err, &said)
+			return 0, nil, fmt.Errorf("run the stencil: %w: %.500s", err, &stderr)
 		}
 		return seconds, checksum, nil
 	}
+
 	seconds, want, err := run([]string{"env", "DMALLOC_RANKS=2"}, false, "examples/stencil.c", "examples/threads.c")
 	if err != nil || prefix == nil {
 		return seconds, err
 	}
+
 	seconds, got, err := run(prefix, true, "examples/stencil.c")
 	if err == nil && !bytes.Equal(got, want) {
 		err = fmt.Errorf("the stencil printed %q on two nodes, but %q with threads", got, want)
@@ -117,26 +137,34 @@ func stencil(ctx context.Context, prefix []string, dir, size string) (float64, e
 func handoff(ctx context.Context, first, second []string) (value float64, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var saidA, saidB bytes.Buffer
-	a, b := peer.Command(ctx, first...), peer.Command(ctx, second...)
-	a.Stderr, b.Stderr = &saidA, &saidB
-	if a.Stdin, err = b.StdoutPipe(); err != nil {
+
+	var stderrA, stderrB bytes.Buffer
+	a := peer.Command(ctx, first...)
+	b := peer.Command(ctx, second...)
+	a.Stderr = &stderrA
+	b.Stderr = &stderrB
+	a.Stdin, err = b.StdoutPipe()
+	if err != nil {
 		return 0, err
 	}
-	if a.Stdout, err = b.StdinPipe(); err != nil {
+	a.Stdout, err = b.StdinPipe()
+	if err != nil {
 		return 0, err
 	}
+
 	if err := b.Start(); err != nil {
 		return 0, err
 	}
-	if err = a.Run(); err != nil {
+	err = a.Run()
+	if err != nil {
 		cancel()
 	}
-	if err = errors.Join(err, b.Wait()); err == nil {
-		_, err = fmt.Sscan(saidA.String(), &value)
+	err = errors.Join(err, b.Wait())
+	if err == nil {
+		_, err = fmt.Sscan(stderrA.String(), &value)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("hand over the mutex: %w: %.500s%.500s", err, &saidA, &saidB)
+		return 0, fmt.Errorf("hand over the mutex: %w: %.500s%.500s", err, &stderrA, &stderrB)
 	}
 	return value, nil
 }

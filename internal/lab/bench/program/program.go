@@ -52,16 +52,22 @@ func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length 
 		if _, err := exec.LookPath("python3"); err != nil {
 			return 0, &peer.Missing{Peer: "Python", Program: "python3", Package: "python3"}
 		}
-		return figure(ctx, `(.+)`, slices.Concat(cfg.Before, []string{"env", "PYTHONMALLOC=malloc", "python3", "-c", pythonJSON})...)
+		command := slices.Concat(cfg.Before, []string{"env", "PYTHONMALLOC=malloc", "python3", "-c", pythonJSON})
+		return runForNumber(ctx, `(.+)`, command...)
 	}
+
 	s, err := peer.Start(ctx, peer.RedisVolatile, cfg)
 	if err != nil {
 		return 0, err
 	}
 	defer s.Close()
 	host, port, _ := net.SplitHostPort(s.Addresses[0])
-	rate := func(requests float64, words ...string) (float64, error) {
-		return figure(ctx, `"[A-Z]+","([0-9.]+)"`, append([]string{"redis-benchmark", "-h", host, "-p", port, "--csv", "-n", fmt.Sprint(int(max(requests, 5000)))}, words...)...)
+
+	// rate runs redis-benchmark, and returns its requests per second.
+	rate := func(requests float64, options ...string) (float64, error) {
+		count := fmt.Sprint(int(max(requests, 5000)))
+		command := []string{"redis-benchmark", "-h", host, "-p", port, "--csv", "-n", count}
+		return runForNumber(ctx, `"[A-Z]+","([0-9.]+)"`, append(command, options...)...)
 	}
 	switch work {
 	case RedisSets:
@@ -69,20 +75,23 @@ func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length 
 	case RedisCounts:
 		return rate(50_000*length.Seconds(), "-t", "incr", "-r", "16", "-c", "3")
 	}
+
+	// RedisForks: fill Redis, make it fork for a background save, and ask how long the fork took.
 	if _, err := rate(float64(size>>10), "-t", "set", "-r", "1000000000", "-d", "1000", "-P", "16"); err != nil {
 		return 0, err
 	}
 	cli := []string{"redis-cli", "-h", host, "-p", port}
-	if out, err := peer.Command(ctx, append(cli, "bgsave")...).CombinedOutput(); err != nil || !bytes.Contains(out, []byte("started")) {
+	out, err := peer.Command(ctx, append(cli, "bgsave")...).CombinedOutput()
+	if err != nil || !bytes.Contains(out, []byte("started")) {
 		return 0, fmt.Errorf("redis-cli could not start a background save: %.500s", out)
 	}
-	us, err := figure(ctx, `latest_fork_usec:(\d+)`, append(cli, "info", "stats")...)
+	us, err := runForNumber(ctx, `latest_fork_usec:(\d+)`, append(cli, "info", "stats")...)
 	_ = peer.Command(ctx, append(cli, "shutdown", "nosave")...).Run() // ends the child, too
 	return us / 1e6, err
 }
 
-// figure runs a command and extracts a number from its output.
-func figure(ctx context.Context, pattern string, words ...string) (float64, error) {
+// runForNumber runs a command, and returns the number that the first group of pattern matches in its output.
+func runForNumber(ctx context.Context, pattern string, words ...string) (float64, error) {
 	cmd := peer.Command(ctx, words...)
 	out, err := cmd.CombinedOutput()
 	found := regexp.MustCompile(pattern).FindSubmatch(out)

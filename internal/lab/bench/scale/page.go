@@ -56,16 +56,21 @@ func (r *Report) Page(w io.Writer) error {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
 	fmt.Fprintf(b, legend, many)
+
 	r.sweeps(func(s *Sweep, results []Result) {
-		fmt.Fprintf(b, "\n## %s\n\n![%s](%s)\n", strings.ToUpper(s.Title[:1])+s.Title[1:], s.Title, s.Picture())
+		heading := strings.ToUpper(s.Title[:1]) + s.Title[1:]
+		fmt.Fprintf(b, "\n## %s\n\n![%s](%s)\n", heading, s.Title, s.Picture())
 		compare.Markdown(b, r.trimmed(table(s, results)))
 		if title, rows := resourceTable(s, results); rows != nil {
 			fmt.Fprintf(b, "\n%s:\n", title)
 			compare.Markdown(b, rows)
 		}
 	})
+
 	r.Machine.Environment(b, r.Version)
-	fmt.Fprintf(b, "| date | %s |\n| measurements | %s |\n| total time | %v |\n", r.Date.UTC().Format(time.DateOnly), compare.Schedule(r.Rounds, r.Length, r.Warmup), r.Took.Round(time.Second))
+	fmt.Fprintf(b, "| date | %s |\n", r.Date.UTC().Format(time.DateOnly))
+	fmt.Fprintf(b, "| measurements | %s |\n", compare.Schedule(r.Rounds, r.Length, r.Warmup))
+	fmt.Fprintf(b, "| total time | %v |\n", r.Took.Round(time.Second))
 	return b.Flush()
 }
 
@@ -76,7 +81,10 @@ func (r *Report) trimmed(rows [][]string) [][]string {
 			rows[i] = slices.Delete(rows[i], column, column+1)
 		}
 	}
-	if notes := slices.Index(rows[0], "notes"); !slices.ContainsFunc(rows[1:], func(row []string) bool { return row[notes] != "" }) {
+
+	notes := slices.Index(rows[0], "notes")
+	hasNote := func(row []string) bool { return row[notes] != "" }
+	if !slices.ContainsFunc(rows[1:], hasNote) {
 		drop(notes)
 	}
 	if r.Rounds == 1 {
@@ -85,7 +93,7 @@ func (r *Report) trimmed(rows [][]string) [][]string {
 	return rows
 }
 
-// Pictures draws each sweep.
+// Pictures draws each sweep, and passes its file name and contents to f. It stops at the first error.
 func (r *Report) Pictures(f func(name string, svg []byte) error) (err error) {
 	r.sweeps(func(s *Sweep, results []Result) {
 		if err == nil {
@@ -97,30 +105,44 @@ func (r *Report) Pictures(f func(name string, svg []byte) error) (err error) {
 
 // panels returns a sweep's plots: throughput, latency and, if they were measured, idle CPU use and memory.
 func panels(s *Sweep, results []Result) []plot.Panel {
-	busy, lone := fmt.Sprintf(", %d in flight", many), ", 1 in flight"
-	if s.Points[0].Loads[0].Lone == (Task{}) {
-		busy, lone = "", ""
+	return append(loadPanels(s, results), resourcePanels(s, results)...)
+}
+
+// loadPanels returns the plots of throughput and latency.
+func loadPanels(s *Sweep, results []Result) []plot.Panel {
+	throughput := plot.Panel{Title: "throughput", X: s.Axis, Y: "operations per second"}
+	latency := plot.Panel{Title: "latency", X: s.Axis, Y: "µs"}
+	measuredSeparately := s.Points[0].Loads[0].Lone != Task{}
+	if measuredSeparately {
+		throughput.Title += fmt.Sprintf(", %d in flight", many)
+		latency.Title += ", 1 in flight"
 	}
-	through := plot.Panel{Title: "throughput" + busy, X: s.Axis, Y: "operations per second"}
-	late := plot.Panel{Title: "latency" + lone, X: s.Axis, Y: "µs"}
+
 	for i, l := range s.Points[0].Loads {
 		rates := plot.Series{Name: l.Name, Colour: i}
-		half := plot.Series{Name: l.Name + ", p50", Colour: i}
+		p50Series := plot.Series{Name: l.Name + ", p50", Colour: i}
 		p99Series := plot.Series{Name: l.Name + ", p99", Colour: i, Dashed: true}
 		for j := range results {
 			if i >= len(results[j].Rows) {
-				continue
+				continue // the point failed
 			}
-			row, x := &results[j].Rows[i], float64(results[j].Point.Value)
+			row := &results[j].Rows[i]
+			x := float64(results[j].Point.Value)
 			add(&rates, x, medianOf(row.Many, rate))
-			add(&half, x, medianOf(row.latencySamples(), p50))
+			add(&p50Series, x, medianOf(row.latencySamples(), p50))
 			add(&p99Series, x, medianOf(row.latencySamples(), p99))
 		}
-		through.Series = append(through.Series, rates)
-		late.Series = append(late.Series, half, p99Series)
+		throughput.Series = append(throughput.Series, rates)
+		latency.Series = append(latency.Series, p50Series, p99Series)
 	}
-	all := []plot.Panel{through, late}
-	cpu, counted, resident := plot.Series{Name: "all nodes", Colour: 2}, plot.Series{Name: "tables and pages", Colour: 2}, plot.Series{Name: "resident", Colour: 2, Dashed: true}
+	return []plot.Panel{throughput, latency}
+}
+
+// resourcePanels returns the plots of idle CPU use and of memory, each only if it was measured.
+func resourcePanels(s *Sweep, results []Result) (all []plot.Panel) {
+	cpu := plot.Series{Name: "all nodes", Colour: 2}
+	counted := plot.Series{Name: "tables and pages", Colour: 2}
+	resident := plot.Series{Name: "resident", Colour: 2, Dashed: true}
 	for i := range results {
 		x := float64(results[i].Point.Value)
 		if rest := results[i].Rest; rest != nil {
@@ -131,13 +153,28 @@ func panels(s *Sweep, results []Result) []plot.Panel {
 			add(&resident, x, m.Resident)
 		}
 	}
+
 	if len(cpu.X) > 0 {
-		all = append(all, plot.Panel{Title: "idle cluster", X: s.Axis, Y: "CPU, % of a core", Series: []plot.Series{cpu}})
+		all = append(all, plot.Panel{
+			Title:  "idle cluster",
+			X:      s.Axis,
+			Y:      "CPU, % of a core",
+			Series: []plot.Series{cpu},
+		})
 	}
 	if len(counted.X) > 0 {
-		all = append(all, plot.Panel{Title: "memory per allocation per replica", X: s.Axis, Y: "bytes", Series: []plot.Series{counted, resident}})
+		all = append(all, plot.Panel{
+			Title:  "memory per allocation per replica",
+			X:      s.Axis,
+			Y:      "bytes",
+			Series: []plot.Series{counted, resident},
+		})
 	}
 	return all
 }
 
-func add(s *plot.Series, x, y float64) { s.X, s.Y = append(s.X, x), append(s.Y, y) }
+// add appends a point to a series.
+func add(s *plot.Series, x, y float64) {
+	s.X = append(s.X, x)
+	s.Y = append(s.Y, y)
+}

@@ -33,6 +33,8 @@ func medianOf(samples []Sample, number func(*Sample) float64) float64 {
 	return compare.Median(all)
 }
 
+// Field selectors for medianOf.
+
 func rate(s *Sample) float64     { return s.PerSecond }
 func p50(s *Sample) float64      { return s.P50 }
 func p99(s *Sample) float64      { return s.P99 }
@@ -55,6 +57,7 @@ func (row *Row) notes() string {
 		errors += s.Errors
 		first = cmp.Or(first, s.Error)
 	}
+
 	var words []string
 	if errors > 0 {
 		words = append(words, compare.Plural(errors, "operation")+" failed: "+first)
@@ -68,20 +71,36 @@ func (row *Row) notes() string {
 // columns are the columns of a sweep's table that follow the swept value.
 var columns = []string{"workload", "ops/s", "range", "p50 µs", "p99 µs", "CPU µs/op", "frames/op", "ops/entry", "notes"}
 
+// cells formats a row, with one cell for each of columns.
 func (row *Row) cells() []string {
 	if len(row.Many) == 0 {
 		return []string{row.Name, "-", "-", "-", "-", "-", "-", "-", row.notes()}
 	}
+
 	minRate, maxRate := row.Many[0].PerSecond, row.Many[0].PerSecond
 	for _, s := range row.Many {
-		minRate, maxRate = min(minRate, s.PerSecond), max(maxRate, s.PerSecond)
+		minRate = min(minRate, s.PerSecond)
+		maxRate = max(maxRate, s.PerSecond)
 	}
 	entry := "-"
 	if n := medianOf(row.Many, perEntry); n > 0 {
 		entry = compare.Number(n)
 	}
-	return []string{row.Name, compare.Number(medianOf(row.Many, rate)), compare.Number(minRate) + " … " + compare.Number(maxRate),
-		compare.Number(medianOf(row.latencySamples(), p50)), compare.Number(medianOf(row.latencySamples(), p99)), compare.Number(medianOf(row.Many, cpu)), compare.Number(medianOf(row.Many, frames)), entry, row.notes()}
+
+	median := func(samples []Sample, field func(*Sample) float64) string {
+		return compare.Number(medianOf(samples, field))
+	}
+	return []string{
+		row.Name,
+		median(row.Many, rate),
+		compare.Number(minRate) + " … " + compare.Number(maxRate),
+		median(row.latencySamples(), p50),
+		median(row.latencySamples(), p99),
+		median(row.Many, cpu),
+		median(row.Many, frames),
+		entry,
+		row.notes(),
+	}
 }
 
 // table returns a sweep's table, including its header.
@@ -107,10 +126,25 @@ func resourceTable(s *Sweep, results []Result) (title string, rows [][]string) {
 		case r.Rest != nil:
 			if rows == nil {
 				title = "Cost of the idle cluster (totals for all nodes, except memory)"
-				rows = [][]string{{s.Axis, "startup (s)", "CPU (% of a core)", "frames/s", "network (KiB/s)", "memory per node (MiB)", "disk (MiB)"}}
+				rows = [][]string{{
+					s.Axis,
+					"startup (s)",
+					"CPU (% of a core)",
+					"frames/s",
+					"network (KiB/s)",
+					"memory per node (MiB)",
+					"disk (MiB)",
+				}}
 			}
-			rows = append(rows, []string{value, compare.Number(r.Start.Seconds()), compare.Number(r.Rest.CPU), compare.Number(r.Rest.Frames),
-				compare.Number(r.Rest.Bytes / (1 << 10)), compare.Number(r.Rest.Resident / (1 << 20)), compare.Number(r.Rest.Disk / (1 << 20))})
+			rows = append(rows, []string{
+				value,
+				compare.Number(r.Start.Seconds()),
+				compare.Number(r.Rest.CPU),
+				compare.Number(r.Rest.Frames),
+				compare.Number(r.Rest.Bytes / (1 << 10)),
+				compare.Number(r.Rest.Resident / (1 << 20)),
+				compare.Number(r.Rest.Disk / (1 << 20)),
+			})
 		case r.Memory != nil:
 			if rows == nil {
 				title = "Memory per allocation on each replica"
@@ -126,7 +160,8 @@ func resourceTable(s *Sweep, results []Result) (title string, rows [][]string) {
 func (r *Report) sweeps(f func(s *Sweep, results []Result)) {
 	for i := 0; i < len(r.Results); {
 		from := i
-		for ; i < len(r.Results) && r.Results[i].Sweep == r.Results[from].Sweep; i++ {
+		for i < len(r.Results) && r.Results[i].Sweep == r.Results[from].Sweep {
+			i++
 		}
 		f(r.Results[from].Sweep, r.Results[from:i])
 	}
@@ -178,12 +213,40 @@ type pointLine struct {
 func (r *Report) JSON(w io.Writer) error {
 	var lines []any
 	for _, x := range r.Results {
-		lines = append(lines, pointLine{x.Sweep.Name, x.Point.Value, x.Point.Shape, x.Start.Seconds(), x.Rest, x.Memory, x.Failed})
+		lines = append(lines, pointLine{
+			Row:    x.Sweep.Name,
+			Value:  x.Point.Value,
+			Shape:  x.Point.Shape,
+			Start:  x.Start.Seconds(),
+			Rest:   x.Rest,
+			Memory: x.Memory,
+			Failed: x.Failed,
+		})
 		for _, row := range x.Rows {
-			lines = append(lines, line{x.Sweep.Name, x.Point.Value, x.Point.Shape, row.Name, medianOf(row.Many, rate), medianOf(row.latencySamples(), p50), medianOf(row.latencySamples(), p99),
-				medianOf(row.Many, cpu), medianOf(row.Many, frames), medianOf(row.Many, perEntry), row.Many, row.Few, row.Failed})
+			lines = append(lines, line{
+				Row:       x.Sweep.Name,
+				Value:     x.Point.Value,
+				Shape:     x.Point.Shape,
+				Work:      row.Name,
+				PerSecond: medianOf(row.Many, rate),
+				P50:       medianOf(row.latencySamples(), p50),
+				P99:       medianOf(row.latencySamples(), p99),
+				CPU:       medianOf(row.Many, cpu),
+				Frames:    medianOf(row.Many, frames),
+				PerEntry:  medianOf(row.Many, perEntry),
+				Many:      row.Many,
+				Few:       row.Few,
+				Failed:    row.Failed,
+			})
 		}
 	}
-	return compare.WriteJSON(w, map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine,
-		"rounds": r.Rounds, "seconds": r.Length.Seconds()}, lines)
+
+	run := map[string]any{
+		"date":    r.Date.UTC().Format(time.RFC3339),
+		"dmalloc": r.Version,
+		"machine": r.Machine,
+		"rounds":  r.Rounds,
+		"seconds": r.Length.Seconds(),
+	}
+	return compare.WriteJSON(w, run, lines)
 }

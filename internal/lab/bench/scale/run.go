@@ -51,8 +51,8 @@ type Sample struct {
 // Row holds the results of a load.
 type Row struct {
 	Load
-	Many   []Sample // of Busy
-	Few    []Sample // of Lone
+	Many   []Sample // results of Load.Busy, one per round
+	Few    []Sample // results of Load.Lone, if there is such a task
 	Failed string   // why the measurement was skipped or ended early
 }
 
@@ -82,14 +82,16 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 			all = append(all, Result{Sweep: &sweeps[i], Point: p, Failed: "not reached before the run ended"})
 		}
 	}
+
 	open := false
-	shut := func() {
+	closeCluster := func() {
 		if open {
 			b.Close()
 			open = false
 		}
 	}
-	defer shut()
+	defer closeCluster()
+
 	for i := range all {
 		r := &all[i]
 		r.Failed = ""
@@ -98,15 +100,19 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 			plan.Progress(r)
 			continue
 		}
-		if i == 0 || !open || all[i-1].Sweep != r.Sweep || all[i-1].Point.Shape != r.Point.Shape || len(all[i-1].Failures()) > 0 {
-			shut() // SCALE1; also, a failure at one point must not affect the next
+
+		reuse := i > 0 && open && r.canReuseCluster(&all[i-1])
+		if !reuse {
+			closeCluster()
 			begin := time.Now()
 			if err := b.Open(ctx, r.Point.Shape); err != nil {
 				r.Failed = oneLine(err)
 			} else {
-				open, r.Start = true, time.Since(begin)
+				open = true
+				r.Start = time.Since(begin)
 			}
 		}
+
 		if r.Failed == "" {
 			r.measure(ctx, b, plan.Rounds)
 		}
@@ -116,6 +122,13 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 		plan.Progress(r)
 	}
 	return all, nil
+}
+
+// canReuseCluster reports whether a point may run on the cluster of the previous point (SCALE1). A failure at one point must not
+// affect the next.
+func (r *Result) canReuseCluster(previous *Result) bool {
+	sameShape := previous.Sweep == r.Sweep && previous.Point.Shape == r.Point.Shape
+	return sameShape && len(previous.Failures()) == 0
 }
 
 // measure takes all measurements of a point on a running cluster.
@@ -136,6 +149,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 		}
 		r.Memory = &m
 	}
+
 	r.Rows = make([]Row, len(r.Point.Loads))
 	for i, l := range r.Point.Loads {
 		r.Rows[i].Load = l
@@ -154,6 +168,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 	}
 }
 
+// measure runs one round of the row's tasks. It records their samples only if all of them succeed.
 func (row *Row) measure(ctx context.Context, b Bench) error {
 	var got []Sample
 	for _, t := range []Task{row.Busy, row.Lone} {
@@ -169,7 +184,8 @@ func (row *Row) measure(ctx context.Context, b Bench) error {
 		}
 		got = append(got, s)
 	}
-	row.Many, row.Few = append(row.Many, got[0]), append(row.Few, got[1:]...)
+	row.Many = append(row.Many, got[0])
+	row.Few = append(row.Few, got[1:]...)
 	return nil
 }
 

@@ -28,9 +28,9 @@ type Dataset struct {
 }
 
 // Tenth returns the data set against which the growth of costs is measured.
-func (d Dataset) Tenth() Dataset { return Dataset{d.Keys / 10, d.Heap / 10} }
+func (d Dataset) Tenth() Dataset { return Dataset{Keys: d.Keys / 10, Heap: d.Heap / 10} }
 
-// Memory returns the --memory that leaves a node room for the data set.
+// Memory returns a --memory that is large enough for the data set: three times the size of the values, or 4/3 of the heap.
 func (d Dataset) Memory() uint64 { return d.Keys*3*ValueSize + d.Heap/3*4 }
 
 func (d Dataset) String() string {
@@ -54,12 +54,19 @@ type Step struct {
 
 // Steps returns the operations on a data set, in order. victim is the node to restart.
 func (d Dataset) Steps(victim message.NodeID) []Step {
-	load, change, export, drop := fmt.Sprintf("m %d as big; w big ./%s", d.Heap, InputFile), "w big 7 changed", "r big ./"+ExportFile, "f big"
+	load := fmt.Sprintf("m %d as big; w big ./%s", d.Heap, InputFile)
+	change := "w big 7 changed"
+	export := "r big ./" + ExportFile
+	drop := "f big"
 	var count []Step
 	if d.Keys > 0 {
-		load, change, export, drop = "kv table big text text; kv import big "+InputFile, `kv put big extra "changed"`, "kv export big "+ExportFile, "kv drop big --yes"
+		load = "kv table big text text; kv import big " + InputFile
+		change = `kv put big extra "changed"`
+		export = "kv export big " + ExportFile
+		drop = "kv drop big --yes"
 		count = []Step{{Name: "count", Commands: "kv count big"}}
 	}
+
 	all := append([]Step{{Name: "load", Commands: load, Lingers: true}}, count...)
 	return append(all, []Step{
 		{Name: "restart", Commands: fmt.Sprintf("kill %[1]s --yes; revive %[1]s", victim)},
@@ -111,7 +118,8 @@ func (r *SizeResult) Failures() (all []string) {
 				all = append(all, fmt.Sprintf("%s, %s: %s", d, c.Step, c.Failed))
 			}
 			if w := c.Writer; w.Errors > 0 && !w.Excused {
-				all = append(all, fmt.Sprintf("%s, %s: %d of the writer's %d requests failed: %s", d, c.Step, w.Errors, w.Requests, w.Error))
+				all = append(all, fmt.Sprintf("%s, %s: %d of the writer's %d requests failed: %s",
+					d, c.Step, w.Errors, w.Requests, w.Error))
 			}
 		}
 	}

@@ -32,17 +32,26 @@ func (r *SizeResult) table() [][]string {
 		if c.Failed != "" {
 			return append(rows, []string{c.Step, "failed", "-", "-", "-", "-", "-", "-"})
 		}
-		var t Cost
+
+		var tenth Cost
 		if i < len(r.Tenth) && r.Tenth[i].Failed == "" {
-			t = r.Tenth[i]
+			tenth = r.Tenth[i]
 		}
-		rows = append(rows, []string{c.Step, withGrowth(c.Seconds, t.Seconds), withGrowth(c.CPU, t.CPU),
-			withGrowth(float64(c.Read)/mib, float64(t.Read)/mib), withGrowth(float64(c.Written)/mib, float64(t.Written)/mib),
-			withGrowth(float64(c.Memory)/mib, float64(t.Memory)/mib), compare.Number(c.Writer.Longest), fmt.Sprintf("%d of %d", c.Writer.Errors, c.Writer.Requests)})
+		rows = append(rows, []string{
+			c.Step,
+			withGrowth(c.Seconds, tenth.Seconds),
+			withGrowth(c.CPU, tenth.CPU),
+			withGrowth(float64(c.Read)/mib, float64(tenth.Read)/mib),
+			withGrowth(float64(c.Written)/mib, float64(tenth.Written)/mib),
+			withGrowth(float64(c.Memory)/mib, float64(tenth.Memory)/mib),
+			compare.Number(c.Writer.Longest),
+			fmt.Sprintf("%d of %d", c.Writer.Errors, c.Writer.Requests),
+		})
 	}
 	return rows
 }
 
+// withGrowth formats a cost, with its ratio to the cost for a tenth of the data if that is known.
 func withGrowth(full, tenth float64) string {
 	if tenth <= 0 {
 		return compare.Number(full)
@@ -76,7 +85,13 @@ func (r *SizeReport) JSON(w io.Writer) error {
 			lines = append(lines, line{x.Dataset, c})
 		}
 	}
-	return compare.WriteJSON(w, map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine}, lines)
+
+	run := map[string]any{
+		"date":    r.Date.UTC().Format(time.RFC3339),
+		"dmalloc": r.Version,
+		"machine": r.Machine,
+	}
+	return compare.WriteJSON(w, run, lines)
 }
 
 const sizeIntro = `# Large data sets
@@ -103,13 +118,17 @@ func (r *SizeReport) Page(w io.Writer) error {
 	if busy := r.Machine.Busy(); busy != "" {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
+
 	for i := range r.Results {
-		fmt.Fprintf(b, "\n## With %s\n\nEach node has %s of `--memory`.\n", r.Results[i].Dataset, message.RoughSize(r.Results[i].Dataset.Memory()))
-		compare.Markdown(b, r.Results[i].table())
-		for _, text := range r.Results[i].Failures() {
+		result := &r.Results[i]
+		memory := message.RoughSize(result.Dataset.Memory())
+		fmt.Fprintf(b, "\n## With %s\n\nEach node has %s of `--memory`.\n", result.Dataset, memory)
+		compare.Markdown(b, result.table())
+		for _, text := range result.Failures() {
 			fmt.Fprintf(b, "\n**Failed:** %s\n", text)
 		}
 	}
+
 	r.Machine.Environment(b, r.Version)
 	fmt.Fprintf(b, "| date | %s |\n| total time | %v |\n", r.Date.UTC().Format(time.DateOnly), r.Took.Round(time.Second))
 	return b.Flush()
