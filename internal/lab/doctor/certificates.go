@@ -13,7 +13,7 @@ type Certificates struct {
 	Dir      string
 	Err      string // why they cannot be read
 	Now      time.Time
-	Expiries []certs.Expiry // the authority's first
+	Expiries []certs.Expiry // the first is that of the certificate authority
 }
 
 // MeasureCertificates reads the certificates in a directory.
@@ -35,9 +35,12 @@ func certificates(f Facts) (out []Finding) {
 	if c.Err != "" {
 		return []Finding{finding("certs", Fail, "point --certs to a directory created by `dmalloc certs`", "%s", c.Err)}
 	}
+
 	authority := c.Expiries[0]
 	out = append(out, c.finding(authority, 0, health.ReplaceAdvice))
-	first, due := authority, 0
+
+	first := authority // expires first
+	due := 0           // certificates that are due for renewal
 	for _, e := range c.Expiries[1:] {
 		if e.At.Before(first.At) {
 			first = e
@@ -46,19 +49,22 @@ func certificates(f Facts) (out []Finding) {
 			due++
 		}
 	}
-	if !first.Authority { // otherwise renewing would not help
+	if !first.Authority { // if the authority expires first, renewing the others would not help
 		out = append(out, c.finding(first, due-1, health.RenewAdvice))
 	}
 	return out
 }
 
-// finding describes one certificate. others counts the further ones that are due for renewal.
+// finding describes one certificate. others is the number of other certificates that are due for renewal.
 func (c *Certificates) finding(e certs.Expiry, others int, advice string) Finding {
-	date, also := e.At.UTC().Format(time.DateOnly), ""
+	date := e.At.UTC().Format(time.DateOnly)
+	also := ""
 	if others > 0 {
 		also = fmt.Sprintf(" (%d more are due for renewal)", others)
 	}
-	switch left := e.At.Sub(c.Now); {
+
+	left := e.At.Sub(c.Now)
+	switch {
 	case left < 0:
 		return finding("certs", Fail, advice, "%s in %s expired on %s%s", e.File, c.Dir, date, also)
 	case left < health.RenewalTime:

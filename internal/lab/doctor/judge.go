@@ -25,14 +25,14 @@ const (
 type Finding struct {
 	Check string `json:"check"`
 	Level Level  `json:"level"`
-	Says  string `json:"says"`
-	Do    string `json:"do,omitempty"`
+	Says  string `json:"says"`         // what was found
+	Do    string `json:"do,omitempty"` // advice; empty for Pass
 }
 
 // Facts are the measurements. A nil pointer or an empty list means that the measurement was not requested (DOCTOR3).
 type Facts struct {
-	Nodes          int // that will run on this machine
-	Memory         uint64
+	Nodes          int    // number of nodes that will run on this machine
+	Memory         uint64 // the --memory of each node
 	Ports          []Port
 	Disk           *Disk
 	SnapshotStores []SnapshotStore
@@ -69,10 +69,10 @@ type SnapshotStore struct {
 	Bytes     uint64
 	Snapshots int
 	Read      int    // snapshots checked before the time limit
-	Damaged   int    // pieces
+	Damaged   int    // number of damaged chunks
 	Err       string // why nothing could be read
 	Broken    bool   // Err is due to a damaged chunk index
-	Busy      bool   // the node runs
+	Busy      bool   // the node is running, so the store was not checked
 }
 
 // Clock describes the behaviour of this machine's clock.
@@ -90,9 +90,10 @@ type Limits struct {
 
 // Tool is an optional external program.
 type Tool struct {
-	Name, For string
-	Found     bool
-	Problem   *graphviz.Problem // why it does not work, although it was found
+	Name    string
+	For     string // what the user needs it for
+	Found   bool
+	Problem *graphviz.Problem // why it does not work, although it was found
 }
 
 // Paging is the outcome of an attempt to make a userfaultfd.
@@ -115,11 +116,11 @@ type Cluster struct {
 	Clocks   map[message.NodeID]Offset
 	Warnings []string
 
-	NodesHere    int // that run on this machine
+	NodesHere    int // number of nodes that run on this machine
 	Certificates []health.Expiry
 }
 
-// Offset is how far a node's clock is ahead of this machine's.
+// Offset is how far a node's clock is ahead of this machine's. Within is the uncertainty of that measurement.
 type Offset struct{ Ahead, Within time.Duration }
 
 // LittleDisk is the number of free bytes below which disk space counts as low.
@@ -127,13 +128,13 @@ const LittleDisk = 1 << 30
 
 const (
 	slowSync        = 20 * time.Millisecond
-	noDisk          = 64 << 20  // bytes
+	noDisk          = 64 << 20  // with fewer free bytes, the check fails
 	nodeMemory      = 128 << 20 // bytes of memory that a nearly empty node uses
 	nodeDisk        = 512 << 10 // the most disk space that such a node uses
 	diskTimes       = 4         // disk use relative to the data: a log of twice its size, and two snapshots
 	logsDisk        = 512 << 20 // bytes: four uncompacted logs of two files each
-	filesBase       = 256
-	filesPerNode    = 8 // connections, logs and pipes that grow with the number of nodes
+	filesBase       = 256       // open files needed regardless of the number of nodes
+	filesPerNode    = 8         // connections, logs and pipes that grow with the number of nodes
 	maxClockOffset  = 500 * time.Millisecond
 	maxNodesPerCore = 8 // nodes per core
 	maxClockStep    = 100 * time.Millisecond
@@ -141,34 +142,54 @@ const (
 
 // Judge evaluates the facts and returns the findings.
 func Judge(f Facts) []Finding {
+	checks := []func(Facts) []Finding{
+		ports,
+		disk,
+		snapshotStores,
+		clock,
+		limits,
+		paging,
+		tools,
+		hosts,
+		certificates,
+		cluster,
+	}
 	var out []Finding
-	for _, part := range []func(Facts) []Finding{ports, disk, snapshotStores, clock, limits, paging, tools, hosts, certificates, cluster} {
-		out = append(out, part(f)...)
+	for _, check := range checks {
+		out = append(out, check(f)...)
 	}
 	return out
 }
 
-// Worst is the worst level of findings.
+// Worst returns the most severe level of the findings, or Pass if there are none.
 func Worst(all []Finding) Level {
 	worst := Pass
 	for _, x := range all {
-		if x.Level == Fail || x.Level == Warn && worst == Pass {
-			worst = x.Level
+		switch x.Level {
+		case Fail:
+			return Fail
+		case Warn:
+			worst = Warn
 		}
 	}
 	return worst
 }
 
-func finding(check string, level Level, do, format string, args ...any) Finding {
-	return Finding{Check: check, Level: level, Says: fmt.Sprintf(format, args...), Do: do}
+// finding builds a Finding. advice tells the user what to do, and format and args describe what was found.
+func finding(check string, level Level, advice, format string, args ...any) Finding {
+	return Finding{Check: check, Level: level, Says: fmt.Sprintf(format, args...), Do: advice}
 }
 
+// ports reports each port that is in use, or else that all are free.
 func ports(f Facts) (out []Finding) {
 	for _, p := range f.Ports {
 		if p.Err != "" {
-			out = append(out, finding("ports", Fail, "stop the process that uses the port, or choose other ports with --port and --http; this is expected if your cluster is already running", "cannot listen on %s: %s", p.Address, p.Err))
+			const advice = "stop the process that uses the port, or choose other ports with --port and --http; " +
+				"this is expected if your cluster is already running"
+			out = append(out, finding("ports", Fail, advice, "cannot listen on %s: %s", p.Address, p.Err))
 		}
 	}
+
 	if free := len(f.Ports); len(out) == 0 && free > 0 {
 		which := f.Ports[0].Address
 		if free > 1 {
@@ -179,6 +200,7 @@ func ports(f Facts) (out []Finding) {
 	return out
 }
 
+// disk checks that the data directory is writable and persistent, has enough free space, and syncs quickly.
 func disk(f Facts) (out []Finding) {
 	d := f.Disk
 	if d == nil {
@@ -187,37 +209,51 @@ func disk(f Facts) (out []Finding) {
 	if d.Err != "" {
 		return []Finding{finding("data", Fail, "choose a writable directory with --data", "cannot use %s: %s", d.Dir, d.Err)}
 	}
+
 	where := d.Dir
 	if d.Temporary {
 		where += " (temporary; use --data DIR to check another directory)"
 	}
 	out = append(out, finding("data", Pass, "", "%s is writable", where))
 	if d.InMemory && !d.Temporary {
-		out = append(out, finding("data", Warn, "point --data to a directory on a disk", "%s is stored in memory (tmpfs or ramfs), so its data will be lost when the machine restarts", d.Dir))
+		out = append(out, finding("data", Warn, "point --data to a directory on a disk",
+			"%s is stored in memory (tmpfs or ramfs), so its data will be lost when the machine restarts", d.Dir))
 	}
-	empty := uint64(max(f.Nodes, 1)) * nodeDisk
-	space := fmt.Sprintf("%s free; an empty cluster of %s needs %s, and each node can grow to %d times its data plus %s",
-		message.RoughSize(d.Free), plural(max(f.Nodes, 1)), message.RoughSize(empty), diskTimes, message.RoughSize(logsDisk))
-	switch {
-	case d.Total == 0:
-	case d.Free < max(noDisk, empty):
-		out = append(out, finding("space", Fail, "free some disk space, or choose another file system", "%s", space))
-	case d.Free < LittleDisk || d.Free < f.Memory:
-		out = append(out, finding("space", Warn, "free some disk space: the write-ahead logs alone can grow to several times the data written", "%s", space))
-	default:
-		out = append(out, finding("space", Pass, "", "%s", space))
+
+	if d.Total != 0 { // otherwise the file system did not report its size
+		out = append(out, diskSpace(d.Free, max(f.Nodes, 1), f.Memory))
 	}
-	if len(d.Syncs) == 0 {
-		return out
-	}
-	p50, p99 := Quantile(d.Syncs, 0.50), Quantile(d.Syncs, 0.99)
-	says := fmt.Sprintf("%d fsyncs of 4 KiB: p50 %s, p99 %s", len(d.Syncs), round(p50), round(p99))
-	if p99 > slowSync {
-		out = append(out, finding("fsync", Warn, "every change waits for an fsync: use a faster disk, or stop other programs that write to this one", "%s; expected at most %v", says, slowSync))
-	} else {
-		out = append(out, finding("fsync", Pass, "", "%s", says))
+	if len(d.Syncs) > 0 {
+		out = append(out, syncLatency(d.Syncs))
 	}
 	return out
+}
+
+// diskSpace compares the free bytes with what an empty cluster needs, and with the --memory of a node.
+func diskSpace(free uint64, nodes int, memory uint64) Finding {
+	empty := uint64(nodes) * nodeDisk
+	says := fmt.Sprintf("%s free; an empty cluster of %s needs %s, and each node can grow to %d times its data plus %s",
+		message.RoughSize(free), nodesText(nodes), message.RoughSize(empty), diskTimes, message.RoughSize(logsDisk))
+
+	switch {
+	case free < max(noDisk, empty):
+		return finding("space", Fail, "free some disk space, or choose another file system", "%s", says)
+	case free < LittleDisk || free < memory:
+		const advice = "free some disk space: the write-ahead logs alone can grow to several times the data written"
+		return finding("space", Warn, advice, "%s", says)
+	}
+	return finding("space", Pass, "", "%s", says)
+}
+
+// syncLatency warns if the 99th percentile of the fsync times is too high.
+func syncLatency(syncs []time.Duration) Finding {
+	p50, p99 := Quantile(syncs, 0.50), Quantile(syncs, 0.99)
+	says := fmt.Sprintf("%d fsyncs of 4 KiB: p50 %s, p99 %s", len(syncs), round(p50), round(p99))
+	if p99 > slowSync {
+		const advice = "every change waits for an fsync: use a faster disk, or stop other programs that write to this one"
+		return finding("fsync", Warn, advice, "%s; expected at most %v", says, slowSync)
+	}
+	return finding("fsync", Pass, "", "%s", says)
 }
 
 // Quantile returns the q-quantile of the durations, without interpolation.
@@ -231,57 +267,78 @@ func Quantile(all []time.Duration, q float64) time.Duration {
 
 func round(d time.Duration) time.Duration { return d.Round(10 * time.Microsecond) }
 
+// clock checks that the monotonic clock does not go backwards, and that the wall clock does not jump.
 func clock(f Facts) []Finding {
 	c := f.Clock
 	switch {
 	case c == nil:
 		return nil
 	case c.Backwards > 0:
-		return []Finding{finding("clock", Fail, "the system's monotonic clock is broken; timeouts and elections rely on it", "the monotonic clock went backwards %d times", c.Backwards)}
+		const advice = "the system's monotonic clock is broken; timeouts and elections rely on it"
+		return []Finding{finding("clock", Fail, advice, "the monotonic clock went backwards %d times", c.Backwards)}
 	case max(c.Drift, -c.Drift) > maxClockStep:
-		return []Finding{finding("clock", Warn, "the clock is being stepped; configure time synchronization to slew it instead", "the wall clock moved by %v relative to the monotonic clock", c.Drift.Round(time.Millisecond))}
+		const advice = "the clock is being stepped; configure time synchronization to slew it instead"
+		drift := c.Drift.Round(time.Millisecond)
+		return []Finding{finding("clock", Warn, advice, "the wall clock moved by %v relative to the monotonic clock", drift)}
 	}
 	return []Finding{finding("clock", Pass, "", "the monotonic clock and the wall clock agree")}
 }
 
+// limits checks that the machine has enough file descriptors, memory and cores for its nodes.
 func limits(f Facts) (out []Finding) {
 	l := f.Limits
 	if l == nil {
 		return nil
 	}
-	nodes := uint64(max(f.Nodes, 1))
-	want := filesBase + filesPerNode*nodes
-	switch {
-	case l.Files < want/2:
-		out = append(out, finding("files", Fail, fmt.Sprintf("raise the limit: ulimit -n %d", want), "the open file limit is %d; required for %s: %d", l.Files, plural(f.Nodes), want))
-	case l.Files < want:
-		out = append(out, finding("files", Warn, fmt.Sprintf("raise the limit: ulimit -n %d", want), "the open file limit is %d; required for %s: up to %d", l.Files, plural(f.Nodes), want))
-	default:
-		out = append(out, finding("files", Pass, "", "the open file limit is %d; required for %s: up to %d", l.Files, plural(f.Nodes), want))
-	}
+	out = append(out, fileLimit(l.Files, f.Nodes))
 	if l.Memory > 0 {
-		level, do := Pass, ""
-		if l.Memory < nodes*nodeMemory {
-			level, do = Warn, "start fewer nodes on this machine with -n, or spread them over hosts with --hostfile"
-		}
-		out = append(out, finding("memory", level, do, "%s available; required for %s with an empty heap: about %s",
-			message.RoughSize(l.Memory), plural(f.Nodes), message.RoughSize(nodes*nodeMemory)))
+		out = append(out, memoryLimit(l.Memory, f.Nodes))
 	}
-	level, do := Pass, ""
-	if f.Nodes > maxNodesPerCore*l.Cores {
-		level, do = Warn, "an overloaded machine can cause spurious elections; start fewer nodes on it, or spread them over hosts with --hostfile"
-	}
-	return append(out, finding("cores", level, do, "%d for %s", l.Cores, plural(f.Nodes)))
+	return append(out, coreCount(l.Cores, f.Nodes))
 }
 
-func plural(nodes int) string { return counted(nodes, "node", "nodes") }
+func fileLimit(limit uint64, nodes int) Finding {
+	want := filesBase + filesPerNode*uint64(max(nodes, 1))
+	advice := fmt.Sprintf("raise the limit: ulimit -n %d", want)
+	switch {
+	case limit < want/2:
+		return finding("files", Fail, advice, "the open file limit is %d; required for %s: %d", limit, nodesText(nodes), want)
+	case limit < want:
+		return finding("files", Warn, advice, "the open file limit is %d; required for %s: up to %d", limit, nodesText(nodes), want)
+	}
+	return finding("files", Pass, "", "the open file limit is %d; required for %s: up to %d", limit, nodesText(nodes), want)
+}
+
+func memoryLimit(available uint64, nodes int) Finding {
+	want := uint64(max(nodes, 1)) * nodeMemory
+	level, advice := Pass, ""
+	if available < want {
+		level = Warn
+		advice = "start fewer nodes on this machine with -n, or spread them over hosts with --hostfile"
+	}
+	return finding("memory", level, advice, "%s available; required for %s with an empty heap: about %s",
+		message.RoughSize(available), nodesText(nodes), message.RoughSize(want))
+}
+
+func coreCount(cores, nodes int) Finding {
+	level, advice := Pass, ""
+	if nodes > maxNodesPerCore*cores {
+		level = Warn
+		advice = "an overloaded machine can cause spurious elections; start fewer nodes on it, or spread them over hosts with --hostfile"
+	}
+	return finding("cores", level, advice, "%d for %s", cores, nodesText(nodes))
+}
+
+// nodesText formats a number of nodes, such as "1 node" or "3 nodes".
+func nodesText(nodes int) string { return counted(nodes, "node", "nodes") }
 
 func paging(f Facts) []Finding {
 	switch {
 	case f.Paging == nil:
 		return nil
 	case f.Paging.Err != "":
-		return []Finding{finding("programs", Warn, "userfaultfd is needed only for `run --shm`, `run --keep`, `run --threads` and demand-paged shared memory", "%s", f.Paging.Err)}
+		const advice = "userfaultfd is needed only for `run --shm`, `run --keep`, `run --threads` and demand-paged shared memory"
+		return []Finding{finding("programs", Warn, advice, "%s", f.Paging.Err)}
 	}
 	return []Finding{finding("programs", Pass, "", "userfaultfd works, so programs can map shared memory")}
 }
@@ -309,22 +366,27 @@ func hosts(f Facts) (out []Finding) {
 			out = append(out, finding("host "+h.Name, Pass, "", "reachable"))
 			continue
 		}
-		out = append(out, finding("host "+h.Name, Fail, "the remote shell must connect without prompting, for a password or anything else; test it manually, or choose another with --agent", "unreachable: %s", h.Err))
+		const advice = "the remote shell must connect without prompting, for a password or anything else; " +
+			"test it manually, or choose another with --agent"
+		out = append(out, finding("host "+h.Name, Fail, advice, "unreachable: %s", h.Err))
 	}
 	return out
 }
 
+// cluster reports the health, versions, clocks, certificates and warnings of a running cluster.
 func cluster(f Facts) (out []Finding) {
 	c := f.Cluster
 	if c == nil {
 		return nil
 	}
 	if c.Denied {
-		return []Finding{finding("cluster", Fail, "check --certs or DMALLOC_TOKEN, and whether the nodes' certificates have expired", "%s", c.Err)}
+		const advice = "check --certs or DMALLOC_TOKEN, and whether the nodes' certificates have expired"
+		return []Finding{finding("cluster", Fail, advice, "%s", c.Err)}
 	}
 	if c.Err != "" {
 		return []Finding{finding("cluster", Fail, "use the address of a running node; `nodes` lists the addresses", "%s", c.Err)}
 	}
+
 	switch c.State {
 	case "healthy":
 		out = append(out, finding("cluster", Pass, "", "%s", c.Verdict))
@@ -333,6 +395,7 @@ func cluster(f Facts) (out []Finding) {
 	default:
 		out = append(out, finding("cluster", Fail, "run `status` for details", "%s", c.Verdict))
 	}
+
 	out = append(out, versions(c), clocks(c))
 	out = append(out, nodeCertificates(c)...)
 	for _, w := range c.Warnings {
@@ -343,23 +406,28 @@ func cluster(f Facts) (out []Finding) {
 
 // versions compares the nodes' versions with each other and with this binary's.
 func versions(c *Cluster) Finding {
-	by := map[string][]string{}
+	nodesByVersion := map[string][]string{}
 	for _, n := range slices.Sorted(maps.Keys(c.Versions)) {
-		by[c.Versions[n]] = append(by[c.Versions[n]], n.String())
+		version := c.Versions[n]
+		nodesByVersion[version] = append(nodesByVersion[version], n.String())
 	}
-	var words []string
-	for v := range by {
-		words = append(words, fmt.Sprintf("%s on %s", v, strings.Join(by[v], ",")))
+
+	var groups []string
+	for version, nodes := range nodesByVersion {
+		groups = append(groups, fmt.Sprintf("%s on %s", version, strings.Join(nodes, ",")))
 	}
-	slices.Sort(words)
-	says := strings.Join(words, "; ")
+	slices.Sort(groups)
+	says := strings.Join(groups, "; ")
+
 	switch {
-	case len(by) == 0:
+	case len(nodesByVersion) == 0:
 		return finding("versions", Warn, "revive a node and try again", "no node reported its version")
-	case len(by) > 1:
-		return finding("versions", Warn, "restart the outdated nodes with the newer version", "the nodes run different versions: %s", says)
-	case by[c.Own] == nil:
-		return finding("versions", Warn, "use the same version of dmalloc as the nodes", "this binary is version %s, but the nodes run %s", c.Own, says)
+	case len(nodesByVersion) > 1:
+		return finding("versions", Warn, "restart the outdated nodes with the newer version",
+			"the nodes run different versions: %s", says)
+	case nodesByVersion[c.Own] == nil:
+		return finding("versions", Warn, "use the same version of dmalloc as the nodes",
+			"this binary is version %s, but the nodes run %s", c.Own, says)
 	}
 	return finding("versions", Pass, "", "%s, the same as this binary", says)
 }
@@ -372,7 +440,7 @@ func clocks(c *Cluster) Finding {
 		o := c.Clocks[n]
 		apart := max(o.Ahead, -o.Ahead)
 		maxSkew = max(maxSkew, apart)
-		if apart-o.Within > maxClockOffset {
+		if apart-o.Within > maxClockOffset { // too far apart, even allowing for the uncertainty
 			direction := "ahead"
 			if o.Ahead < 0 {
 				direction = "behind"
@@ -380,8 +448,10 @@ func clocks(c *Cluster) Finding {
 			off = append(off, fmt.Sprintf("node %s is %v %s", n, o.Ahead.Abs(), direction))
 		}
 	}
+
 	if len(off) > 0 {
-		return finding("clocks", Warn, "synchronize the clocks with NTP; log timestamps and certificate validity depend on them", "%s", strings.Join(off, ", "))
+		const advice = "synchronize the clocks with NTP; log timestamps and certificate validity depend on them"
+		return finding("clocks", Warn, advice, "%s", strings.Join(off, ", "))
 	}
-	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", plural(len(c.Clocks)), maxSkew)
+	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", nodesText(len(c.Clocks)), maxSkew)
 }

@@ -33,17 +33,22 @@ const (
 func MeasureDisk(dir string) *Disk {
 	d := &Disk{Dir: dir}
 	if dir == "" {
-		d.Dir, d.Temporary = os.TempDir(), true
+		d.Dir = os.TempDir()
+		d.Temporary = true
 	}
+
 	at, err := existing(d.Dir)
-	if err == nil {
-		var s unix.Statfs_t
-		if unix.Statfs(at, &s) == nil {
-			d.Free, d.Total = platform.DiskSpace(&s)
-		}
-		d.InMemory = spill.InMemory(at)
-		d.Syncs, err = measureSyncs(at)
+	if err != nil {
+		d.Err = short(err)
+		return d
 	}
+
+	var s unix.Statfs_t
+	if err := unix.Statfs(at, &s); err == nil {
+		d.Free, d.Total = platform.DiskSpace(&s)
+	}
+	d.InMemory = spill.InMemory(at)
+	d.Syncs, err = measureSyncs(at)
 	if err != nil {
 		d.Err = short(err)
 	}
@@ -65,12 +70,14 @@ func existing(dir string) (string, error) {
 	}
 }
 
+// measureSyncs times a series of synced appends to a temporary file in dir.
 func measureSyncs(dir string) (took []time.Duration, err error) {
 	f, err := os.CreateTemp(dir, ".dmalloc-doctor-*")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
+
 	page := make([]byte, syncBytes)
 	for range syncs {
 		begin := time.Now()
@@ -90,6 +97,7 @@ func MeasureClock(f func()) *Clock {
 	c := &Clock{}
 	begin := time.Now()
 	f()
+
 	last := time.Now()
 	for range 10_000 {
 		now := time.Now()
@@ -98,7 +106,10 @@ func MeasureClock(f func()) *Clock {
 		}
 		last = now
 	}
-	c.Drift = last.Round(0).Sub(begin.Round(0)) - last.Sub(begin) // Round strips the monotonic reading
+
+	wall := last.Round(0).Sub(begin.Round(0)) // Round strips the monotonic reading
+	monotonic := last.Sub(begin)
+	c.Drift = wall - monotonic
 	return c
 }
 
@@ -106,7 +117,7 @@ func MeasureClock(f func()) *Clock {
 func MeasureLimits() *Limits {
 	l := &Limits{Cores: runtime.NumCPU(), Memory: availableMemory("/proc/meminfo")}
 	var files syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) == nil {
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err == nil {
 		l.Files = files.Cur
 	}
 	return l
@@ -124,10 +135,11 @@ func availableMemory(file string) uint64 {
 // MeasurePorts tries to listen on one port per node, counting up from the port of address.
 func MeasurePorts(address string, nodes int) []Port {
 	host, text, err := net.SplitHostPort(address)
-	first, perr := strconv.Atoi(text)
-	if err != nil || perr != nil {
-		return []Port{{address, "expected HOST:PORT"}}
+	first, portErr := strconv.Atoi(text)
+	if err != nil || portErr != nil {
+		return []Port{{Address: address, Err: "expected HOST:PORT"}}
 	}
+
 	var all []Port
 	for i := range nodes {
 		p := Port{Address: net.JoinHostPort(host, strconv.Itoa(first+i))}
@@ -155,7 +167,10 @@ func MeasurePaging() *Paging {
 
 // MeasureTools looks for the programs that display graphs, and tries the layout that the graphs need.
 func MeasureTools(ctx context.Context) []Tool {
-	all := []Tool{{Name: "graphviz", For: "render graphs as SVG or PNG (dot)"}, {Name: "xdot", For: "view the live graphs that --graph writes"}}
+	all := []Tool{
+		{Name: "graphviz", For: "render graphs as SVG or PNG (dot)"},
+		{Name: "xdot", For: "view the live graphs that --graph writes"},
+	}
 	for i, program := range []string{"dot", "xdot"} {
 		_, err := exec.LookPath(program)
 		all[i].Found = err == nil

@@ -22,14 +22,19 @@ import (
 
 const (
 	pageSize    = message.PageSize
-	requestSize = 44 // as a worker's request for a page
-	goroutines  = 8
+	requestSize = 44 // bytes, the same as a mapd worker's request for a page
+	goroutines  = 8  // of Touch and Acquire
 )
 
+// page is a page of shared memory, as 64-bit words.
 type page [pageSize / 8]atomic.Uint64
 
-func pagesOf(b []byte) []page { return unsafe.Slice((*page)(unsafe.Pointer(&b[0])), len(b)/pageSize) }
+// pagesOf reinterprets page-aligned memory as pages.
+func pagesOf(b []byte) []page {
+	return unsafe.Slice((*page)(unsafe.Pointer(&b[0])), len(b)/pageSize)
+}
 
+// measure runs a command that has no address, and so is not an operation on a single word.
 func (s *server) measure(o Command) (r Result, err error) {
 	pages := pagesOf(s.Bytes())
 	read := func(i int) error {
@@ -43,6 +48,7 @@ func (s *server) measure(o Command) (r Result, err error) {
 		}
 		return nil
 	}
+
 	switch o.Verb {
 	case Fill:
 		for i := range pages {
@@ -66,8 +72,11 @@ func (s *server) measure(o Command) (r Result, err error) {
 		r.Value = spin(&pagesOf(b)[0], o.Length)
 		return r, unix.Munmap(b)
 	case Count:
-		for began := time.Now(); r.Value%64 != 0 || time.Since(began) < o.Length; r.Value++ {
+		// Read the clock only once in 64 adds.
+		began := time.Now()
+		for r.Value%64 != 0 || time.Since(began) < o.Length {
 			pages[rand.IntN(len(pages))][0].Add(1)
+			r.Value++
 		}
 	case Listen:
 		r.Value, err = listen()
@@ -93,10 +102,14 @@ func timeEach(n int, f func(i int) error) (Result, error) {
 	return Result{P50: times[n/2], P99: times[n*99/100]}, nil
 }
 
+// together calls f for each index below n in random order, from several goroutines that share one CPU.
 func together(n int, f func(i int) error) error {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	previous := runtime.GOMAXPROCS(1)
+	defer runtime.GOMAXPROCS(previous)
+
 	var all sync.WaitGroup
-	errs, order := make([]error, goroutines), rand.Perm(n)
+	errs := make([]error, goroutines)
+	order := rand.Perm(n)
 	for g := range errs {
 		all.Go(func() {
 			for i := g; i < n && errs[g] == nil; i += goroutines {
@@ -108,6 +121,8 @@ func together(n int, f func(i int) error) error {
 	return errors.Join(errs...)
 }
 
+// spin loads the words of a page in a loop for the given time, and returns the number of loads.
+//
 //go:noinline
 func spin(p *page, length time.Duration) (loads uint64) {
 	const batch = 1 << 16
@@ -126,17 +141,26 @@ func listen() (port uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	go func() { // ends with the process
 		c, err := l.Accept()
-		for b := make([]byte, pageSize); err == nil; {
-			if _, err = io.ReadFull(c, b[:requestSize]); err == nil {
-				_, err = c.Write(b)
+		if err != nil {
+			return
+		}
+		b := make([]byte, pageSize)
+		for {
+			if _, err := io.ReadFull(c, b[:requestSize]); err != nil {
+				return
+			}
+			if _, err := c.Write(b); err != nil {
+				return
 			}
 		}
 	}()
 	return uint64(l.Addr().(*net.TCPAddr).Port), nil
 }
 
+// trips times n round trips to the port of listen. Each sends a request and receives a page.
 func trips(port uint64, n int) (Result, error) {
 	runtime.GOMAXPROCS(1)
 	c, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
@@ -144,11 +168,13 @@ func trips(port uint64, n int) (Result, error) {
 		return Result{}, err
 	}
 	defer c.Close()
+
 	b := make([]byte, pageSize)
-	return timeEach(n, func(int) (err error) {
-		if _, err = c.Write(b[:requestSize]); err == nil {
-			_, err = io.ReadFull(c, b)
+	return timeEach(n, func(int) error {
+		if _, err := c.Write(b[:requestSize]); err != nil {
+			return err
 		}
+		_, err := io.ReadFull(c, b)
 		return err
 	})
 }

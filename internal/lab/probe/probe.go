@@ -17,7 +17,7 @@ import (
 type Verb string
 
 const (
-	open Verb = "open"
+	open Verb = "open" // maps the allocation at Address; Start sends it first
 
 	// Operations on the word at Address. Result.Value is the word's previous value.
 	Load           Verb = "load"
@@ -53,18 +53,18 @@ type Command struct {
 // Result is the outcome of a Command.
 type Result struct {
 	Value    uint64
-	Took     time.Duration
-	P50, P99 time.Duration
-	Failure  string
-	Lost     bool
+	Took     time.Duration // the whole command
+	P50, P99 time.Duration // of the individual operations of Skip and Trips
+	Failure  string        // text of the error, if the command failed
+	Lost     bool          // the command caused a SIGBUS (PROBE2)
 }
 
 // Probe is a handle to a probe process. It is not safe for concurrent use.
 type Probe struct {
-	cmd     *exec.Cmd
-	orders  *json.Encoder
-	results chan Result // capacity 1; closed when the process has exited
-	busy    bool
+	cmd      *exec.Cmd
+	commands *json.Encoder
+	results  chan Result // capacity 1; closed when the process has exited
+	busy     bool        // a command was sent, and its result has not been received
 }
 
 // Start starts a probe process, which maps the allocation at an address through a node on this machine.
@@ -73,8 +73,11 @@ func Start(ctx context.Context, cluster string, node message.NodeID, a message.A
 	if err != nil {
 		return nil, err
 	}
+
 	cmd := ctlsock.Self("probe")
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), ctlsock.SocketEnv+"="+socket), nil, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env = append(os.Environ(), ctlsock.SocketEnv+"="+socket)
+	cmd.Stderr = nil
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr); err != nil {
@@ -83,13 +86,17 @@ func Start(ctx context.Context, cluster string, node message.NodeID, a message.A
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &Probe{cmd: cmd, orders: json.NewEncoder(in), results: make(chan Result, 1)}
+
+	p := &Probe{cmd: cmd, commands: json.NewEncoder(in), results: make(chan Result, 1)}
 	go func() { // ends with the process
 		defer close(p.results)
-		for d, r := json.NewDecoder(out), (Result{}); d.Decode(&r) == nil; {
+		decoder := json.NewDecoder(out)
+		var r Result
+		for decoder.Decode(&r) == nil {
 			p.results <- r
 		}
 	}()
+
 	if _, err := p.Do(ctx, Command{Verb: open, Address: a}); err != nil {
 		p.Close()
 		return nil, err
@@ -100,21 +107,26 @@ func Start(ctx context.Context, cluster string, node message.NodeID, a message.A
 // Do runs a command. The error message.Busy means that the command was not sent, because the previous one is still running (PROBE1).
 func (p *Probe) Do(ctx context.Context, o Command) (Result, error) {
 	if p.busy {
-		if _, _ = p.await(ctx); p.busy {
+		_, _ = p.await(ctx) // discards the result of the abandoned command
+		if p.busy {
 			return Result{}, message.Errorf(message.Busy, "the program is still waiting for a page")
 		}
 	}
-	p.busy, _ = true, p.orders.Encode(o) // await notices a process that has ended
+
+	_ = p.commands.Encode(o) // await notices a process that has ended
+	p.busy = true
 	return p.await(ctx)
 }
 
+// await waits for the result of the running command. If ctx ends first, the probe stays busy.
 func (p *Probe) await(ctx context.Context) (Result, error) {
 	select {
 	case <-ctx.Done():
 		return Result{}, ctx.Err()
-	case r, lives := <-p.results:
-		switch p.busy = false; {
-		case !lives:
+	case r, alive := <-p.results:
+		p.busy = false
+		switch {
+		case !alive:
 			return r, message.Errorf(message.Internal, "a program using shared memory exited unexpectedly")
 		case r.Lost:
 			return r, message.Errorf(message.Lost, "a program using shared memory received SIGBUS")

@@ -16,7 +16,9 @@ import (
 func Serve(in io.Reader, out io.Writer) error {
 	debug.SetPanicOnFault(true)
 	var s server
-	for commands, results := json.NewDecoder(in), json.NewEncoder(out); commands.More(); {
+	commands := json.NewDecoder(in)
+	results := json.NewEncoder(out)
+	for commands.More() {
 		var o Command
 		if err := commands.Decode(&o); err != nil {
 			return err
@@ -28,18 +30,23 @@ func Serve(in io.Reader, out io.Writer) error {
 	return nil
 }
 
+// server is the state of the probe process. Its region is nil until the command open.
 type server struct{ *mem.Region }
 
+// answer runs and times a command, and reports any failure in the result.
 func (s *server) answer(o Command) (r Result) {
 	defer func() { // report a memory fault (SIGBUS) as Result.Lost and keep running (PROBE2)
 		p := recover()
-		if _, r.Lost = p.(interface{ Addr() uintptr }); p != nil && !r.Lost {
+		_, r.Lost = p.(interface{ Addr() uintptr }) // the panic value of a memory fault has an address
+		if p != nil && !r.Lost {
 			panic(p)
 		}
 	}()
+
 	began := time.Now()
 	r, err := s.do(o)
-	if r.Took = time.Since(began); err != nil {
+	r.Took = time.Since(began)
+	if err != nil {
 		r.Failure = err.Error()
 	}
 	return r
@@ -48,7 +55,8 @@ func (s *server) answer(o Command) (r Result) {
 func (s *server) do(o Command) (r Result, err error) {
 	switch {
 	case o.Verb == open:
-		if s.Region, err = mem.Open(context.Background(), o.Address.String(), 0); err == nil {
+		s.Region, err = mem.Open(context.Background(), o.Address.String(), 0)
+		if err == nil {
 			err = s.Explicit()
 		}
 		return r, err
@@ -57,11 +65,14 @@ func (s *server) do(o Command) (r Result, err error) {
 	case o.Address == 0: // only the verbs for a single word have an address; the others are measurements
 		return s.measure(o)
 	}
+
 	p, err := mem.At[atomic.Uint64](s.Region, uint64(o.Address-s.Address()))
 	if err != nil {
 		return r, err
 	}
-	switch word := p.Get(); o.Verb {
+
+	word := p.Get()
+	switch o.Verb {
 	case Load:
 		r.Value = word.Load()
 	case Swap:
@@ -69,9 +80,20 @@ func (s *server) do(o Command) (r Result, err error) {
 	case Add:
 		r.Value = word.Add(o.Arg) - o.Arg
 	case CompareAndSwap:
-		for r.Value = word.Load(); r.Value == o.Old && !word.CompareAndSwap(o.Old, o.Arg); {
-			r.Value = word.Load()
-		}
+		r.Value = compareAndSwap(word, o.Old, o.Arg)
 	}
 	return r, nil
+}
+
+// compareAndSwap stores value if the word equals old, and returns the word's previous value in either case.
+func compareAndSwap(word *atomic.Uint64, old, value uint64) uint64 {
+	for {
+		current := word.Load()
+		if current != old {
+			return current
+		}
+		if word.CompareAndSwap(old, value) {
+			return current
+		}
+	}
 }

@@ -27,8 +27,8 @@ type report struct {
 // Process is a supervised program.
 type Process struct {
 	supervisor *os.Process
-	control    io.WriteCloser
-	done       chan struct{} // closed when all processes are gone and the fields below are set
+	control    io.WriteCloser // a byte requests SIGTERM; closing it kills the program
+	done       chan struct{}  // closed when all processes are gone and the fields below are set
 	status     syscall.WaitStatus
 	err        error
 }
@@ -39,8 +39,12 @@ func Start(argv, env []string, out *os.File) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cmd := ctlsock.Self(append([]string{Verb, "--"}, argv...)...)
-	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = env, out, out, []*os.File{statusOut}
+	cmd.Env = env
+	cmd.Stdout = out
+	cmd.Stderr = out
+	cmd.ExtraFiles = []*os.File{statusOut}                // becomes statusFD
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the caller decides what Ctrl-C means
 	control, err := cmd.StdinPipe()
 	if err == nil {
@@ -51,8 +55,9 @@ func Start(argv, env []string, out *os.File) (*Process, error) {
 		_ = statusIn.Close()
 		return nil, err
 	}
+
 	reports := json.NewDecoder(statusIn)
-	next := func() (syscall.WaitStatus, error) {
+	nextReport := func() (syscall.WaitStatus, error) {
 		var r report
 		if err := reports.Decode(&r); err != nil {
 			return 0, fmt.Errorf("its supervisor exited unexpectedly: %w", err)
@@ -66,14 +71,17 @@ func Start(argv, env []string, out *os.File) (*Process, error) {
 		_ = cmd.Wait() // the reports say how it went
 		_ = statusIn.Close()
 	}
-	if _, err := next(); err != nil {
+
+	// The first report says whether the program has started, and the second how it ended.
+	if _, err := nextReport(); err != nil {
 		release()
 		return nil, err
 	}
+
 	p := &Process{supervisor: cmd.Process, control: control, done: make(chan struct{})}
 	go func() { // Kill waits for it
 		defer close(p.done)
-		p.status, p.err = next()
+		p.status, p.err = nextReport()
 		release()
 	}()
 	return p, nil
@@ -90,7 +98,8 @@ func (p *Process) Terminate() {
 // Kill ends the program and its descendants if they still run, and returns how the program ended.
 func (p *Process) Kill() (syscall.WaitStatus, error) {
 	_ = p.control.Close() // it may be closed already
-	defer time.AfterFunc(killWait, func() { _ = p.supervisor.Kill() }).Stop()
+	giveUp := time.AfterFunc(killWait, func() { _ = p.supervisor.Kill() })
+	defer giveUp.Stop()
 	<-p.done
 	return p.status, p.err
 }

@@ -21,31 +21,29 @@ const statusFD = 3
 func Serve(argv []string) error {
 	syscall.CloseOnExec(statusFD)
 	status := json.NewEncoder(os.NewFile(statusFD, "status"))
-	exited, quit := make(chan os.Signal, 1), make(chan os.Signal, 1)
+	exited := make(chan os.Signal, 1)
+	quit := make(chan os.Signal, 1)
 	signal.Notify(exited, syscall.SIGCHLD)
 	signal.Notify(quit, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+
 	pid, err := launch(argv)
 	if err != nil {
 		return status.Encode(report{Error: err.Error()})
 	}
 	_ = status.Encode(report{}) // if the caller is gone, the control pipe is closed too
 
-	orders := make(chan struct{})
-	go func() { // ends with the process
-		defer close(orders)
-		for b := make([]byte, 1); ; orders <- struct{}{} {
-			if _, err := os.Stdin.Read(b); err != nil {
-				return
-			}
-		}
-	}()
+	terminate := make(chan struct{})
+	go readControl(terminate) // ends with the process
+
+	// Reap orphans until the program ends, the control pipe closes, or a signal tells the supervisor to quit.
 	c := &children{program: pid}
 	for running := true; running && !c.ended; {
 		select {
 		case <-exited:
-			for c.reap(syscall.WNOHANG) {
+			for more := true; more; {
+				more = c.reap(syscall.WNOHANG)
 			}
-		case _, running = <-orders:
+		case _, running = <-terminate:
 			if running {
 				_ = syscall.Kill(-pid, syscall.SIGTERM) // fails only if the program has left its group; SIGKILL follows
 			}
@@ -53,18 +51,36 @@ func Serve(argv []string) error {
 			running = false
 		}
 	}
-	for platform.KillChildren(pid); c.reap(0); platform.KillChildren(pid) { // each death may hand us more orphans
+
+	// Kill until no child is left, because each death may add more orphans.
+	for more := true; more; {
+		platform.KillChildren(pid)
+		more = c.reap(0)
 	}
 	return status.Encode(report{Status: c.status})
 }
 
+// readControl sends on terminate for each byte from the control pipe, and closes terminate when the pipe closes.
+func readControl(terminate chan<- struct{}) {
+	defer close(terminate)
+	b := make([]byte, 1)
+	for {
+		if _, err := os.Stdin.Read(b); err != nil {
+			return
+		}
+		terminate <- struct{}{}
+	}
+}
+
+// launch makes this process a subreaper, and starts the program.
 func launch(argv []string) (pid int, err error) {
 	if err := platform.AdoptOrphans(); err != nil {
 		return 0, fmt.Errorf("become a subreaper: %w", err)
 	}
 	runtime.LockOSThread() // the parent-death signal is tied to the thread that forks
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = platform.ChildAttr()
 	if err := cmd.Start(); err != nil {
 		return 0, err
@@ -74,9 +90,9 @@ func launch(argv []string) (pid int, err error) {
 
 // children are the program and its orphans.
 type children struct {
-	program int
-	ended   bool
-	status  syscall.WaitStatus
+	program int                // its process id
+	ended   bool               // the program has been reaped
+	status  syscall.WaitStatus // how the program ended
 }
 
 // reap collects one child that has ended, and reports whether there may be more.
@@ -84,7 +100,8 @@ func (c *children) reap(options int) bool {
 	var status syscall.WaitStatus
 	pid, err := syscall.Wait4(-1, &status, options, nil)
 	if pid == c.program && !c.ended {
-		c.ended, c.status = true, status
+		c.ended = true
+		c.status = status
 	}
 	return pid > 0 || errors.Is(err, syscall.EINTR)
 }

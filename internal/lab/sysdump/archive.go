@@ -26,9 +26,9 @@ type Options struct {
 // Summary describes what was collected.
 type Summary struct {
 	Files    int      `json:"files"`
-	Bytes    int64    `json:"bytes"` // before compression
-	Nodes    int      `json:"nodes"` // that answered
-	Silent   int      `json:"silent"`
+	Bytes    int64    `json:"bytes"`  // before compression
+	Nodes    int      `json:"nodes"`  // number of nodes that answered
+	Silent   int      `json:"silent"` // number of nodes that did not
 	Problems []string `json:"problems"`
 }
 
@@ -39,27 +39,34 @@ type archive struct {
 	root  string // the archive's top-level directory
 	now   time.Time
 	sum   Summary
-	index bytes.Buffer
+	index bytes.Buffer // the list of files for index.txt
 }
 
 // Write collects everything into a .tar.gz. It returns an error only if w fails or ctx ends.
 func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, error) {
 	gz := gzip.NewWriter(w)
-	a := &archive{gz: gz, tar: tar.NewWriter(gz), now: o.Now.Truncate(time.Second), root: "sysdump-" + o.Now.UTC().Format("20060102-150405") + "/"}
+	a := &archive{
+		gz:   gz,
+		tar:  tar.NewWriter(gz),
+		now:  o.Now.Truncate(time.Second),
+		root: "sysdump-" + o.Now.UTC().Format("20060102-150405") + "/",
+	}
 	say := func(format string, args ...any) {
 		if o.Progress != nil {
 			o.Progress(fmt.Sprintf(format, args...))
 		}
 	}
+
 	say("querying the cluster")
 	limit := max(o.Timeout, NodeTime)
 	cluster, d := collectCluster(ctx, s, limit)
 	if err := a.part(cluster); err != nil {
 		return a.sum, err
 	}
+
 	err := eachNode(ctx, s, d, limit, func(p *part) error {
 		say("%d of %d nodes", a.sum.Nodes+a.sum.Silent+1, len(d.Present()))
-		if p.answers {
+		if p.answered {
 			a.sum.Nodes++
 		} else {
 			a.sum.Silent++
@@ -79,15 +86,18 @@ func eachNode(ctx context.Context, s Source, d *message.Directory, limit time.Du
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	defer cancel()
+
 	nodes := d.Present()
 	var parts []chan *part // of the nodes queried so far
 	for i := range nodes {
+		// Keep a window of width nodes queried, starting at node i.
 		for _, n := range nodes[len(parts):min(i+width, len(nodes))] {
 			result := make(chan *part, 1)
 			parts = append(parts, result)
 			tasks.Go(func() { result <- collectNode(ctx, s, d, n.ID, limit) })
 		}
-		if err := cmp.Or(f(<-parts[i]), ctx.Err()); err != nil {
+		p := <-parts[i]
+		if err := cmp.Or(f(p), ctx.Err()); err != nil {
 			return err
 		}
 	}
@@ -109,14 +119,23 @@ func (a *archive) part(p *part) error {
 	return nil
 }
 
+// file writes one file, and lists it in the index.
 func (a *archive) file(name string, data []byte) error {
-	h := &tar.Header{Typeflag: tar.TypeReg, Name: a.root + name, Mode: 0o600, Size: int64(len(data)), ModTime: a.now, Format: tar.FormatPAX}
+	h := &tar.Header{
+		Typeflag: tar.TypeReg,
+		Name:     a.root + name,
+		Mode:     0o600,
+		Size:     int64(len(data)),
+		ModTime:  a.now,
+		Format:   tar.FormatPAX,
+	}
 	if err := a.tar.WriteHeader(h); err != nil {
 		return fmt.Errorf("write %s to the archive: %w", name, err)
 	}
 	if _, err := a.tar.Write(data); err != nil {
 		return fmt.Errorf("write %s to the archive: %w", name, err)
 	}
+
 	a.sum.Files++
 	a.sum.Bytes += int64(len(data))
 	fmt.Fprintf(&a.index, "%10d  %s\n", len(data), name)
@@ -129,7 +148,8 @@ func (a *archive) finish(o Options) error {
 	if err := a.file("problems.txt", []byte(problems+"\n")); err != nil {
 		return err
 	}
-	about := fmt.Sprintf("sysdump of a dmalloc cluster, taken %s by dmalloc %s\n%d nodes responded, %d did not; see problems.txt for what is missing and why\n\n%s",
+	about := fmt.Sprintf("sysdump of a dmalloc cluster, taken %s by dmalloc %s\n"+
+		"%d nodes responded, %d did not; see problems.txt for what is missing and why\n\n%s",
 		o.Now.UTC().Format(time.RFC3339), o.Version, a.sum.Nodes, a.sum.Silent, a.index.String())
 	if err := a.file("index.txt", []byte(about)); err != nil {
 		return err

@@ -25,7 +25,7 @@ type Source interface {
 
 const (
 	NodeTime        = 5 * time.Second // the shortest time limit per node
-	firstReplyShare = 5               // a node's first reply may take this fraction of the limit
+	firstReplyShare = 5               // a node's first reply may take a fifth of the limit
 
 	width    = 32        // nodes queried concurrently
 	logLines = 200       // of each company
@@ -42,13 +42,14 @@ type file struct {
 
 // part holds what was collected from one source: a node, or the cluster as a whole.
 type part struct {
-	dir      string
+	dir      string // in the archive, with a trailing slash
 	files    []file
-	size     int
+	size     int      // bytes of all files
 	problems []string // what could not be collected, and why
-	answers  bool
+	answered bool     // the node answered the first request
 }
 
+// fail records why a file is missing or incomplete (SYSDUMP1).
 func (p *part) fail(subject string, err error) {
 	p.problems = append(p.problems, p.dir+subject+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
 }
@@ -59,11 +60,11 @@ func (p *part) add(name string, data []byte) {
 		data = append(bytes.Clone(data[:maxFile]), "\n… truncated\n"...)
 		p.fail(name, fmt.Errorf("truncated at %s", message.SizeText(maxFile)))
 	}
-	if p.size += len(data); p.size > maxNode {
+	if p.size+len(data) > maxNode {
 		p.fail(name, fmt.Errorf("omitted: each node's files are limited to %s", message.SizeText(maxNode)))
-		p.size -= len(data)
 		return
 	}
+	p.size += len(data)
 	p.files = append(p.files, file{p.dir + name, data})
 }
 
@@ -81,6 +82,7 @@ func (p *part) addJSON(name string, data []byte) {
 func collectCluster(ctx context.Context, s Source, limit time.Duration) (*part, *message.Directory) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	p := &part{dir: "cluster/"}
 	keep := func(name string, v any, err error) {
 		if err != nil {
@@ -89,23 +91,28 @@ func collectCluster(ctx context.Context, s Source, limit time.Duration) (*part, 
 		}
 		p.addJSON(name, message.JSON(v))
 	}
+
 	report, err := s.Status(ctx)
 	filterWarnings(&report)
 	keep("status.json", report, err)
 	if err == nil {
-		keep("faults.json", append([]health.Fault{}, report.Faults...), nil)
+		faults := append([]health.Fault{}, report.Faults...) // an empty list is encoded as [], not null
+		keep("faults.json", faults, nil)
 	}
 	p.add("verdict.txt", []byte(report.Verdict+"\n"))
+
 	nodes, err := s.Nodes(ctx)
 	keep("nodes.json", nodes, err)
 	companies, err := s.Companies(ctx)
 	keep("companies.json", companies, err)
+
 	d, err := s.Directory(ctx)
 	keep("directory.json", d, err)
 	if d == nil {
 		return p, &message.Directory{}
 	}
 	keep("settings.json", d.Settings, nil)
+
 	versions := map[message.NodeID]string{}
 	for _, n := range report.Nodes {
 		versions[n.ID] = n.Version
@@ -162,6 +169,7 @@ func nodeRequests(d *message.Directory, n message.NodeID) []nodeRequest {
 	if len(d.Snapshots) > 0 { // otherwise the request could make a node open its snapshot store needlessly
 		all = append(all, nodeRequest{"snapshots.json", message.New(message.KEPT), nil})
 	}
+
 	for i := range d.Companies {
 		for _, o := range d.Companies[i].Owners {
 			if o.Node == n {
@@ -181,19 +189,25 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	p := &part{dir: fmt.Sprintf("nodes/%s/", n)}
-	first, end := context.WithTimeout(ctx, limit/firstReplyShare)
-	a, err := s.Ask(first, n, message.New(message.STATUS))
-	end()
+
+	firstCtx, cancelFirst := context.WithTimeout(ctx, limit/firstReplyShare)
+	reply, err := s.Ask(firstCtx, n, message.New(message.STATUS))
+	cancelFirst()
+
 	requests := nodeRequests(d, n)
-	if p.answers = err == nil; p.answers {
-		p.addJSON("status.json", a.Data)
+	p.answered = err == nil
+	if p.answered {
+		p.addJSON("status.json", reply.Data)
 	} else {
 		p.fail("status.json", err)
-		if message.CodeOf(err) != message.Unavailable || first.Err() != nil {
+		maybeStarting := message.CodeOf(err) == message.Unavailable && firstCtx.Err() == nil
+		if !maybeStarting {
 			return p
 		}
-		requests = requests[:2] // a node that is still opening its files answers only these, which show what it is doing
+		// A node that is still opening its files answers only GOROUTINES and JOURNAL, which show what it is doing.
+		requests = requests[:2]
 	}
+
 	for _, q := range requests {
 		if ctx.Err() != nil {
 			p.fail(q.name, fmt.Errorf("skipped: the node exceeded its time limit of %v", limit))
@@ -226,6 +240,7 @@ func (p *part) addLog(name string, data []byte) {
 		p.fail(name, err)
 		return
 	}
+
 	var b bytes.Buffer
 	for _, l := range lines {
 		l.Key = "" // not requested, but String would print it

@@ -33,12 +33,14 @@ func filterJSON(data []byte) ([]byte, error) {
 	if len(bytes.TrimSpace(data)) == 0 {
 		return []byte("null\n"), nil
 	}
+
 	var v any
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber() // a float64 keeps 53 bits
 	if err := d.Decode(&v); err != nil {
 		return nil, err
 	}
+
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -47,6 +49,7 @@ func filterJSON(data []byte) ([]byte, error) {
 	return b.Bytes(), err
 }
 
+// filterMember returns what the archive may contain of the value v of a JSON member. It modifies objects and arrays in place.
 func filterMember(parent, name string, v any) any {
 	if secretName.MatchString(name) || slices.Contains(opaqueMembers, name) {
 		return removed
@@ -61,18 +64,18 @@ func filterMember(parent, name string, v any) any {
 			v[i] = filterMember(parent, name, v[i])
 		}
 	case string:
-		switch {
-		case v == "", slices.Contains(safeMembers, name), slices.Contains(safeMembers, parent+"."+name):
-		case name == "error":
-			return filterError(v)
-		default:
-			return removed
+		if v == "" || slices.Contains(safeMembers, name) || slices.Contains(safeMembers, parent+"."+name) {
+			break
 		}
+		if name == "error" {
+			return filterError(v)
+		}
+		return removed
 	}
 	return v
 }
 
-// causes are the phrases that are kept of an error text.
+// causes are the phrases of an error text that the archive may contain.
 var causes = []string{
 	"no space left on device", "disk quota exceeded", "input/output error", "read-only file system", "file too large",
 	"permission denied", "operation not permitted", "no such file or directory", "not a directory", "too many open files",
@@ -103,8 +106,10 @@ var stackArguments = regexp.MustCompile(`(?m)\([0-9a-fx{}?_., ]+\)?$`)
 // filterStacks removes the arguments from stack traces, because those that are passed by value may be user data.
 func filterStacks(data []byte) []byte {
 	filtered := make([]byte, 0, len(data))
-	for stack := range bytes.SplitAfterSeq(data, []byte("\n\ngoroutine ")) { // most need no search for secrets
-		filtered = append(filtered, withoutSecretText(stackArguments.ReplaceAll(stack, []byte("(...)")))...)
+	// Filter each goroutine separately, because most need no search for secrets.
+	for stack := range bytes.SplitAfterSeq(data, []byte("\n\ngoroutine ")) {
+		stack = stackArguments.ReplaceAll(stack, []byte("(...)"))
+		filtered = append(filtered, withoutSecretText(stack)...)
 	}
 	return filtered
 }
@@ -118,7 +123,7 @@ var secretText = regexp.MustCompile(`(?i)((?:` + secretWords + `)[\w-]*["']?\s*[
 func withoutSecretText(data []byte) []byte {
 	lower := bytes.ToLower(data)
 	for word := range strings.SplitSeq(secretWords+"|bearer", "|") {
-		if bytes.Contains(lower, []byte(word)) { // much faster than the expression
+		if bytes.Contains(lower, []byte(word)) { // much faster than the regular expression
 			return secretText.ReplaceAll(data, []byte("${1}"+removed))
 		}
 	}

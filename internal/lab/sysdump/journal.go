@@ -32,8 +32,11 @@ var safeErrors = []string{
 
 // safeTargets are the operations whose target is a node, a company, a format, a fault or a table.
 var safeTargets = []message.Op{
-	message.DIE, message.REVIVE, message.PAUSE, message.RESUME, message.CORRUPT, message.NODEREMOVE, message.DISMISS, message.GONE,
-	message.MASTER, message.LEADER, message.RECOVER, message.UPGRADE, message.FAULT, message.HEAL, message.TABLEADD, message.TABLEDROP,
+	message.DIE, message.REVIVE, message.PAUSE, message.RESUME, message.CORRUPT,
+	message.NODEREMOVE, message.DISMISS, message.GONE,
+	message.MASTER, message.LEADER, message.RECOVER, message.UPGRADE,
+	message.FAULT, message.HEAL,
+	message.TABLEADD, message.TABLEDROP,
 }
 
 // safePath matches the start of a URL path that names a part of the API. A caller can put anything in any segment.
@@ -55,8 +58,10 @@ func filterJournal(data []byte) []byte {
 	return b.Bytes()
 }
 
+// textAttribute matches the first name=value of a line. The value may be quoted.
 var textAttribute = regexp.MustCompile(`^(\w+)=("(?:[^"\\]|\\.)*"|[^" ]*)(?: |$)`)
 
+// filterTextRecord filters a line of name=value attributes.
 func filterTextRecord(line string) string {
 	var r record
 	var attributes []string
@@ -66,6 +71,7 @@ func filterTextRecord(line string) string {
 			return removed
 		}
 		line = line[len(m[0]):]
+
 		name, encoded := m[1], m[2]
 		value, err := strconv.Unquote(encoded)
 		if err != nil {
@@ -89,11 +95,15 @@ func filterJSONRecord(line string) string {
 		token, _ := d.Token() // nil on failure
 		name, ok := token.(string)
 		var encoded json.RawMessage
-		if !ok || d.Decode(&encoded) != nil {
+		if !ok {
 			return removed
 		}
+		if err := d.Decode(&encoded); err != nil {
+			return removed
+		}
+
 		var value string
-		if json.Unmarshal(encoded, &value) != nil {
+		if err := json.Unmarshal(encoded, &value); err != nil { // not a string
 			value = string(encoded)
 		}
 		if kept := r.filter(name, value); kept != value {
@@ -138,7 +148,7 @@ func (r *record) filter(name, value string) string {
 	return removed
 }
 
-// filterRequest keeps the name of an operation or a standard HTTP method.
+// filterRequest keeps the name of an operation or a standard HTTP method. It remembers the operation for filterTarget.
 func (r *record) filterRequest(request string) string {
 	name, _, _ := strings.Cut(request, " ")
 	switch name {
@@ -154,6 +164,7 @@ func (r *record) filterRequest(request string) string {
 	return removed
 }
 
+// filterTarget keeps the target of one of safeTargets. Of any other target, it keeps only the start that safePath matches.
 func (r *record) filterTarget(target string) string {
 	if !strings.HasPrefix(target, "/") && slices.Contains(safeTargets, r.op) {
 		return target
