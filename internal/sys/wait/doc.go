@@ -2,5 +2,3 @@
 // a wake-up signal, a background task that runs once at a time, a mutex for virtual time, and for long work a timeout for each
 // step and reports of progress.
 package wait
-
-import ()
