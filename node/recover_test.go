@@ -136,19 +136,19 @@ func TestFounderNeedsInitialState(t *testing.T) {
 		n.AssignMu().Lock()
 		defer n.AssignMu().Unlock()
 		if n.Owners().HasInitialState(1, 9) {
-			t.Error("another replica of the company was accepted as a seed")
+			t.Error("another replica of the company was accepted as an initial state")
 		}
 		o := message.Owner{Node: n.Config().ID, Replica: 9}
 		c := &message.Company{ID: message.MaxCompany, Generation: 1, Owners: []message.Owner{o},
 			Founders: []message.Founder{{Node: o.Node, Incarnation: n.Config().Incarnation, Replica: o.Replica, From: 1}}}
 		if err := n.StartAssigned(c, o); message.CodeOf(err) != message.Corrupt || n.FindRecord(c.ID, o.Replica) != nil {
-			t.Errorf("a missing seed was accepted: %v", err)
+			t.Errorf("a missing initial state was accepted: %v", err)
 		}
 		if err := os.WriteFile(filepath.Join(n.Config().Dir, "seed-64-9"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if !n.Owners().HasInitialState(message.MaxCompany, 9) {
-			t.Error("an existing seed was not found")
+			t.Error("an existing initial state was not found")
 		}
 	})
 }

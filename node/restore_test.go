@@ -93,7 +93,7 @@ func TestRestore(t *testing.T) {
 		}
 
 		// Every replica, including the followers, soon replaces its initial state with a Raft snapshot, from which it can restart.
-		h.Wait("all seeds to be covered by Raft snapshots", func() bool {
+		h.Wait("all initial states to be covered by Raft snapshots", func() bool {
 			for _, n := range h.Nodes {
 				if !initialStatesSettled(n) {
 					return false

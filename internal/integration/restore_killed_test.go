@@ -50,7 +50,7 @@ func TestKilledRestoreReleasesWrites(t *testing.T) {
 	})
 }
 
-// A client that works for long keeps its hold. One whose link stalls in every attempt asks for more patience.
+// A client that works for long keeps its freeze. One whose link stalls in every attempt asks for more patience.
 func TestSlowRestoreSucceeds(t *testing.T) {
 	for stalls, want := range map[bool]int32{false: 1, true: 4} {
 		testcluster.Subtest(t, fmt.Sprint("stalls ", stalls), func(t *testing.T) {

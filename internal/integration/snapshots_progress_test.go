@@ -13,7 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// SNAPSHOTS6: while the client of a restore waits for a slow node, the others keep its cut and its hold. Without its polls, both end.
+// SNAPSHOTS6: while the client of a restore waits for a slow node, the others keep its cut and its freeze. Without its polls,
+// both end.
 func TestPollsKeepCutAndFreeze(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1)
@@ -38,7 +39,7 @@ func TestPollsKeepCutAndFreeze(t *testing.T) {
 		}
 		var kept struct{ Image image.Name }
 		askKept(message.Message{Token: token}, &kept)
-		state := func() (stored, held bool) {
+		state := func() (stored, frozen bool) {
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			_, missing := heap.Pieces(ctx, []message.NodeID{0}).Get([]image.Name{kept.Image})
@@ -52,12 +53,12 @@ func TestPollsKeepCutAndFreeze(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 		}
-		if stored, held := state(); !stored || !held {
-			t.Errorf("with polls: cut stored %v, company held %v", stored, held)
+		if stored, frozen := state(); !stored || !frozen {
+			t.Errorf("with polls: cut stored %v, company frozen %v", stored, frozen)
 		}
 		time.Sleep(4 * time.Minute)
-		if stored, held := state(); stored || held {
-			t.Errorf("without polls: cut stored %v, company held %v", stored, held)
+		if stored, frozen := state(); stored || frozen {
+			t.Errorf("without polls: cut stored %v, company frozen %v", stored, frozen)
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// Whoever restores may die while all companies are held. Their leaders then give the restore up, and it is not done later.
+// Whoever restores may die while all companies are frozen. Their leaders then give the restore up, and it is not done later.
 func TestAbandonedRestore(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -25,14 +25,14 @@ func TestAbandonedRestore(t *testing.T) {
 		before := testcluster.Must[*message.Directory](t)(heap.Decided(ctx))
 		const token = 99
 		c, _ := x.Address.Company()
-		hold := message.New(message.SNAP)
-		hold.Company, hold.Value, hold.Token = c, message.SnapHold, token
-		if a := testcluster.Must[*message.Message](t)(heap.Forward(ctx, c, hold)); a.Status != message.Done {
+		freeze := message.New(message.SNAP)
+		freeze.Company, freeze.Value, freeze.Token = c, message.SnapHold, token
+		if a := testcluster.Must[*message.Message](t)(heap.Forward(ctx, c, freeze)); a.Status != message.Done {
 			t.Fatal(a)
 		}
 		short, end := context.WithTimeout(ctx, 300*time.Millisecond)
 		if _, err := heap.FetchAdd(short, x.Address, 1); message.CodeOf(err) != message.Timeout {
-			t.Errorf("a held company counts: %v", err)
+			t.Errorf("a frozen company counts: %v", err)
 		}
 		end()
 		if err := heap.AbortRestore(ctx, c, before.Company(c).Generation+1, token); err != nil { // as if it had been restored meanwhile

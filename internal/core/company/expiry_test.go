@@ -121,7 +121,7 @@ func TestPreparedTransactionsAndDeadlines(t *testing.T) {
 	d.reload(t)
 	d.applyAt(0, late...)
 	if got := d.deadlines(); !slices.Equal(got, []string{"checked 100"}) || len(d.Reaps(noon+200, 1)) != 0 {
-		t.Errorf("the keys are %q, or the pinned key is proposed for removal", got)
+		t.Errorf("the keys are %q, or the locked key is proposed for removal", got)
 	}
 	if r := d.mustAt(t, noon+200, changeOf(versionCheck("checked", version)), message.Conflict); r.Txn != txnNumber(1) {
 		t.Errorf("the conflict does not name the prepared transaction: %+v", r)
@@ -208,7 +208,7 @@ type expiryModel struct {
 
 type modelKey struct{ version, deadline uint64 }
 
-func (x *expiryModel) pinned(key []byte) bool {
+func (x *expiryModel) lockedByTxn(key []byte) bool {
 	return slices.ContainsFunc(x.prepared, func(y message.Item) bool { return string(y.Key) == string(key) })
 }
 
@@ -229,11 +229,11 @@ func (x *expiryModel) draw(t *rapid.T) (sent, resolved message.Item) {
 // submit applies a request with one item, checks its result, and reports whether it succeeded.
 func (x *expiryModel) submit(t *rapid.T, m *message.Message, item message.Item) bool {
 	key := string(item.Key)
-	if x.overdue(key) && !x.pinned(item.Key) {
+	if x.overdue(key) && !x.lockedByTxn(item.Key) {
 		delete(x.keys, key)
 	}
 	want := message.Done
-	if x.pinned(item.Key) || item.Kind == message.ExtendKey && x.keys[key].version == 0 {
+	if x.lockedByTxn(item.Key) || item.Kind == message.ExtendKey && x.keys[key].version == 0 {
 		want = message.Conflict
 	}
 	if r := x.applyAt(x.now, m).Results[0]; r.Code != want {
@@ -261,7 +261,7 @@ func (x *expiryModel) logReap(t *rapid.T) {
 	x.applyAt(0, m)
 	all, _ := message.ParseItems(m.Data)
 	for _, item := range all {
-		if x.keys[string(item.Key)] == (modelKey{item.Version, item.Deadline}) && !x.pinned(item.Key) {
+		if x.keys[string(item.Key)] == (modelKey{item.Version, item.Deadline}) && !x.lockedByTxn(item.Key) {
 			delete(x.keys, string(item.Key))
 		}
 	}

@@ -51,8 +51,8 @@ type caller struct {
 
 // call runs and records one call. The function do fills in the op's result fields.
 func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Context, o *history.Op) error) error {
-	o, room := c.log.Begin(o)
-	if !room {
+	o, recorded := c.log.Begin(o)
+	if !recorded {
 		c.full = true
 		return errRecorderFull
 	}

@@ -25,8 +25,8 @@ const (
 
 // lease requests a lease on a cell's block and returns its length, or 0 if it got none. An unacknowledged grant just expires.
 func (c *caller) lease(ctx context.Context, t *target, mode string, length time.Duration) time.Duration {
-	o, room := c.log.Begin(c.op(t, history.Hold))
-	if !room {
+	o, recorded := c.log.Begin(c.op(t, history.Lease))
+	if !recorded {
 		c.full = true
 		return 0
 	}

@@ -4,26 +4,26 @@ import "time"
 
 const (
 	meanGap           = 852500 * time.Microsecond // the mean of planner.gap
-	meanHold          = 1800 * time.Millisecond   // the mean of the fault durations that Steps draws
+	meanFaultTime     = 1800 * time.Millisecond   // the mean of the fault durations that Steps draws
 	minPace           = 50 * time.Millisecond
 	maxPace           = time.Hour
 	typicalReviveTime = 300 * time.Millisecond // how long a node usually needs to catch up
-	maxHoldFactor     = 15                     // a slow pace lengthens faults by at most this factor
+	maxDurationFactor = 15                     // a slow pace lengthens faults by at most this factor
 )
 
-// pace holds the factors that scale the default gaps between faults and their durations (holds).
+// pace holds the factors that scale the default gaps between faults and their durations.
 type pace struct {
-	gap    float64
-	hold   float64
-	margin time.Duration // between the end of a fault and a step that depends on it
-	revive time.Duration // time allowed for a revive before the next fault may rely on the node
+	gap      float64
+	duration float64
+	margin   time.Duration // between the end of a fault and a step that depends on it
+	revive   time.Duration // time allowed for a revive before the next fault may rely on the node
 }
 
 // pace chooses fault durations short enough to keep Plan.Pace, given that only a minority may be out at once (DRILL2). Without a
 // Pace nothing is scaled, and the durations limit how often faults start.
 func (p Plan) pace(rows []kindSpec) pace {
 	if p.Pace == 0 {
-		return pace{gap: 1, hold: 1, margin: faultMargin}
+		return pace{gap: 1, duration: 1, margin: faultMargin}
 	}
 
 	outages := 0 // kinds that take nodes out
@@ -42,12 +42,12 @@ func (p Plan) pace(rows []kindSpec) pace {
 		margin: min(faultMargin, scaleDuration(p.Pace, 1.0/8)),
 		revive: min(typicalReviveTime, scaleDuration(p.Pace, 1.0/3)),
 	}
-	c.hold = min(c.gap, maxHoldFactor)
+	c.duration = min(c.gap, maxDurationFactor)
 	if outages > 0 {
 		// Each outage must fit into its share of the time, together with its margin and its revive.
 		available := float64(p.Pace) * float64(max(1, p.Minority())) * float64(len(rows)) / float64(outages)
 		overhead := float64(c.margin) + float64(c.revive)*float64(revives)/float64(outages)
-		c.hold = min(c.hold, (0.85*available-overhead)/float64(meanHold)) // leave slack, because durations vary
+		c.duration = min(c.duration, (0.85*available-overhead)/float64(meanFaultTime)) // leave slack, because durations vary
 	}
 	return c
 }
@@ -57,8 +57,8 @@ func scaleDuration(d time.Duration, by float64) time.Duration {
 	return max(time.Millisecond, time.Duration(float64(d)*by).Truncate(time.Millisecond))
 }
 
-// scaleHold scales a default fault duration to this pace.
-func (c pace) scaleHold(d time.Duration) time.Duration { return scaleDuration(d, c.hold) }
+// scaleFaultTime scales a default fault duration to this pace.
+func (c pace) scaleFaultTime(d time.Duration) time.Duration { return scaleDuration(d, c.duration) }
 
 // scaleGap scales a default gap to this pace.
 func (c pace) scaleGap(d time.Duration) time.Duration { return scaleDuration(d, c.gap) }

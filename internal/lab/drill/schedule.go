@@ -46,7 +46,7 @@ type kindSpec struct {
 	links     bool // needs two nodes
 	exclusive bool // allowed only while no other node is out (DRILL3)
 	revives   bool // ends with a revive, which takes time
-	plan      func(p *planner, hold time.Duration)
+	plan      func(p *planner, duration time.Duration)
 }
 
 func kindSpecs() []kindSpec {
@@ -168,8 +168,8 @@ type Plan struct {
 
 const (
 	faultMargin   = 250 * time.Millisecond // between a fault's expiry and a step that depends on it
-	minHold       = 400 * time.Millisecond // a hold is the duration of a fault
-	maxHold       = 4 * time.Second
+	minFaultTime  = 400 * time.Millisecond // the shortest duration of a fault
+	maxFaultTime  = 4 * time.Second
 	maxMildFaults = 3 // concurrent faults that take no node out, such as slow links and disks
 )
 
@@ -235,12 +235,12 @@ func (p Plan) Steps() ([]Step, error) {
 	var again *kindSpec // a kind that did not fit, and is tried again
 	for {
 		// Draw the duration. The plan is complete when not even the shortest fault has time to end.
-		hold := g.between(minHold, maxHold)
+		duration := g.between(minFaultTime, maxFaultTime)
 		if g.rng.IntN(4) == 0 {
-			hold = g.between(minHold, 2*minHold)
+			duration = g.between(minFaultTime, 2*minFaultTime)
 		}
-		hold = min(g.pace.scaleHold(hold), g.timeLeft().Truncate(time.Millisecond))
-		if hold < g.pace.scaleHold(minHold) {
+		duration = min(g.pace.scaleFaultTime(duration), g.timeLeft().Truncate(time.Millisecond))
+		if duration < g.pace.scaleFaultTime(minFaultTime) {
 			break
 		}
 
@@ -268,7 +268,7 @@ func (p Plan) Steps() ([]Step, error) {
 		}
 
 		again = nil
-		row.plan(g, hold)
+		row.plan(g, duration)
 		if row.revives {
 			g.ongoing[len(g.ongoing)-1].ends += g.pace.revive
 		}
@@ -389,9 +389,9 @@ func (g *planner) between(low, high time.Duration) time.Duration {
 
 func (g *planner) event(at time.Duration, c Command) { g.events = append(g.events, event{at, c}) }
 
-// markOngoing records a fault that starts now and takes out the given number of nodes for hold.
-func (g *planner) markOngoing(hold time.Duration, out int, alone bool) {
-	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: out, exclusive: alone})
+// markOngoing records a fault that starts now and takes out the given number of nodes for duration.
+func (g *planner) markOngoing(duration time.Duration, out int, alone bool) {
+	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + duration, out: out, exclusive: alone})
 }
 
 // victim returns a new victim, which is resolved when the fault is injected. Leaders are preferred.

@@ -12,42 +12,42 @@ func (g *planner) timed(c Command, out int) {
 	g.markOngoing(c.For, out, false)
 }
 
-// outage takes a victim out with one command, and brings it back with another after hold.
-func (g *planner) outage(v NodeRef, start, end Command, hold time.Duration, exclusive bool) {
+// outage takes a victim out with one command, and brings it back with another after duration.
+func (g *planner) outage(v NodeRef, start, end Command, duration time.Duration, exclusive bool) {
 	start.Nodes = []NodeRef{v}
 	end.Nodes = []NodeRef{sameVictim(v)}
 	g.event(g.at, start)
-	g.event(g.at+hold, end)
-	g.markOngoing(hold, 1, exclusive)
+	g.event(g.at+duration, end)
+	g.markOngoing(duration, 1, exclusive)
 }
 
 // There is one method per kind of fault. Each adds the fault's commands and records when it ends.
 
-func (g *planner) kill(hold time.Duration) {
-	g.outage(g.victim(), Command{Verb: "kill"}, Command{Verb: "revive"}, hold, false)
+func (g *planner) kill(duration time.Duration) {
+	g.outage(g.victim(), Command{Verb: "kill"}, Command{Verb: "revive"}, duration, false)
 }
 
-func (g *planner) wipe(hold time.Duration) {
-	g.outage(g.victim(), Command{Verb: "kill"}, Command{Verb: "revive", Wipe: true}, hold, true)
+func (g *planner) wipe(duration time.Duration) {
+	g.outage(g.victim(), Command{Verb: "kill"}, Command{Verb: "revive", Wipe: true}, duration, true)
 }
 
-func (g *planner) corrupt(hold time.Duration) {
+func (g *planner) corrupt(duration time.Duration) {
 	v := g.victim()
-	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, hold, true)
-	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Nodes: []NodeRef{sameVictim(v)}})
+	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, duration, true)
+	g.event(g.at+(duration/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Nodes: []NodeRef{sameVictim(v)}})
 }
 
-func (g *planner) pause(hold time.Duration) {
-	g.outage(g.victim(), Command{Verb: "pause"}, Command{Verb: "resume"}, hold, false)
+func (g *planner) pause(duration time.Duration) {
+	g.outage(g.victim(), Command{Verb: "pause"}, Command{Verb: "resume"}, duration, false)
 }
 
-func (g *planner) partition(hold time.Duration) {
-	g.timed(Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, For: hold}, 1)
+func (g *planner) partition(duration time.Duration) {
+	g.timed(Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, For: duration}, 1)
 }
 
-func (g *planner) oneWay(hold time.Duration) {
+func (g *planner) oneWay(duration time.Duration) {
 	l := g.link()
-	c := Command{Verb: "partition", Groups: [][]NodeRef{{l[0]}, {l[1]}}, OneWay: true, For: hold}
+	c := Command{Verb: "partition", Groups: [][]NodeRef{{l[0]}, {l[1]}}, OneWay: true, For: duration}
 	if g.rng.IntN(2) == 0 {
 		c.Groups = c.Groups[:1]
 		c.Rest = true
@@ -55,53 +55,53 @@ func (g *planner) oneWay(hold time.Duration) {
 	g.timed(c, 1)
 }
 
-func (g *planner) slow(hold time.Duration) {
+func (g *planner) slow(duration time.Duration) {
 	late := g.between(5*time.Millisecond, 200*time.Millisecond)
-	g.timed(Command{Verb: "slow", Nodes: g.link(), Amount: late, For: hold}, 0)
+	g.timed(Command{Verb: "slow", Nodes: g.link(), Amount: late, For: duration}, 0)
 }
 
-func (g *planner) drop(hold time.Duration) {
-	g.timed(Command{Verb: "drop", Nodes: g.link(), Lose: 5 + g.rng.IntN(46), For: hold}, 0)
+func (g *planner) drop(duration time.Duration) {
+	g.timed(Command{Verb: "drop", Nodes: g.link(), Lose: 5 + g.rng.IntN(46), For: duration}, 0)
 }
 
 // diskFull ends with a revive, because a node may stop when its disk is full.
-func (g *planner) diskFull(hold time.Duration) {
+func (g *planner) diskFull(duration time.Duration) {
 	spare := g.pace.margin
-	full := max(hold-spare, g.pace.scaleHold(minHold)/2).Truncate(time.Millisecond)
+	full := max(duration-spare, g.pace.scaleFaultTime(minFaultTime)/2).Truncate(time.Millisecond)
 	g.outage(g.victim(), Command{Verb: "disk full", For: full}, Command{Verb: "revive"}, full+spare, false)
 }
 
-func (g *planner) diskSlow(hold time.Duration) {
+func (g *planner) diskSlow(duration time.Duration) {
 	late := g.between(20*time.Millisecond, 300*time.Millisecond)
-	g.timed(Command{Verb: "disk slow", Nodes: []NodeRef{g.victim()}, Amount: late, For: hold}, 0)
+	g.timed(Command{Verb: "disk slow", Nodes: []NodeRef{g.victim()}, Amount: late, For: duration}, 0)
 }
 
-func (g *planner) clock(hold time.Duration) {
+func (g *planner) clock(duration time.Duration) {
 	shift := g.between(500*time.Millisecond, 5*time.Second)
 	if g.rng.IntN(2) == 0 {
 		shift = -shift
 	}
-	g.timed(Command{Verb: "clock", Nodes: []NodeRef{g.victim()}, Amount: shift, For: hold}, 0)
+	g.timed(Command{Verb: "clock", Nodes: []NodeRef{g.victim()}, Amount: shift, For: duration}, 0)
 }
 
-func (g *planner) lie(hold time.Duration) {
+func (g *planner) lie(duration time.Duration) {
 	all := faults.Lies()
-	g.event(g.at, Command{Verb: "lie", Nodes: []NodeRef{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: hold})
-	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: 1, lies: true})
+	g.event(g.at, Command{Verb: "lie", Nodes: []NodeRef{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: duration})
+	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + duration, out: 1, lies: true})
 }
 
 // majority kills only one node more than a minority, so that the first revived node has a peer to catch up from.
-func (g *planner) majority(hold time.Duration) {
+func (g *planner) majority(duration time.Duration) {
 	for range g.Minority() + 1 {
 		v := g.victim()
 		g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
-		g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
+		g.event(g.at+duration, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
 	}
-	g.markOngoing(hold, g.Minority()+1, true)
+	g.markOngoing(duration, g.Minority()+1, true)
 }
 
-func (g *planner) power(hold time.Duration) {
-	g.outage(g.victim(), Command{Verb: "kill", Power: true}, Command{Verb: "revive"}, hold, false)
+func (g *planner) power(duration time.Duration) {
+	g.outage(g.victim(), Command{Verb: "kill", Power: true}, Command{Verb: "revive"}, duration, false)
 }
 
 // One in blackoutOneIn power failures hits all nodes. Only those reveal a missing sync, because after any other the remaining
@@ -114,14 +114,14 @@ func blackoutSpec() kindSpec {
 }
 
 // blackout leaves most of its time for the restart: nothing happens while all nodes are off.
-func (g *planner) blackout(hold time.Duration) {
-	g.event(g.at, Command{Verb: "kill all", Power: true, For: scaleDuration(hold, 0.25)})
-	g.markOngoing(hold, g.nodes, true)
+func (g *planner) blackout(duration time.Duration) {
+	g.event(g.at, Command{Verb: "kill all", Power: true, For: scaleDuration(duration, 0.25)})
+	g.markOngoing(duration, g.nodes, true)
 }
 
 // dropReplies lets some replies through, so that a client that retries eventually gets one.
-func (g *planner) dropReplies(hold time.Duration) {
-	g.timed(Command{Verb: "drop replies", Nodes: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold}, 0)
+func (g *planner) dropReplies(duration time.Duration) {
+	g.timed(Command{Verb: "drop replies", Nodes: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: duration}, 0)
 }
 
 const (
@@ -130,10 +130,10 @@ const (
 )
 
 // oneWayLong usually cuts a node's incoming traffic. The node keeps sending, so it looks alive to all others.
-func (g *planner) oneWayLong(hold time.Duration) {
+func (g *planner) oneWayLong(duration time.Duration) {
 	if g.at >= g.longCut {
 		long := min(maxLongCut, g.Length/longCutShare, g.timeLeft()).Truncate(time.Millisecond)
-		hold = max(hold, long)
+		duration = max(duration, long)
 		g.longCut = g.at + longCutShare*maxLongCut
 	}
 
@@ -143,7 +143,7 @@ func (g *planner) oneWayLong(hold time.Duration) {
 		Rest:   true,
 		Inward: g.rng.IntN(4) > 0,
 		OneWay: true,
-		For:    hold,
+		For:    duration,
 	}, 1)
 }
 
@@ -154,12 +154,12 @@ const (
 )
 
 // machine kills, pauses or isolates a machine. One time in four, it returns before it has lost its locks.
-func (g *planner) machine(hold time.Duration) {
+func (g *planner) machine(duration time.Duration) {
 	if g.rng.IntN(4) > 0 {
-		hold = max(hold, min(machineOutage, g.timeLeft()).Truncate(time.Millisecond))
+		duration = max(duration, min(machineOutage, g.timeLeft()).Truncate(time.Millisecond))
 	}
 	if g.rng.IntN(3) == 0 {
-		g.partition(hold)
+		g.partition(duration)
 		return
 	}
 
@@ -168,5 +168,5 @@ func (g *planner) machine(hold time.Duration) {
 	if g.rng.IntN(2) == 1 {
 		start, end = "pause", "resume"
 	}
-	g.outage(v, Command{Verb: start, Machine: true}, Command{Verb: end}, hold, false)
+	g.outage(v, Command{Verb: start, Machine: true}, Command{Verb: end}, duration, false)
 }

@@ -68,14 +68,14 @@ func (g *planner) possible(row kindSpec) bool {
 	return true
 }
 
-func (g *planner) join(hold time.Duration) {
+func (g *planner) join(duration time.Duration) {
 	g.nodes++
 	g.event(g.at, Command{Verb: "node add"})
-	g.markOngoing(hold, 0, false)
+	g.markOngoing(duration, 0, false)
 }
 
 // leave usually removes the newest node, so that the clients keep their home nodes.
-func (g *planner) leave(hold time.Duration) {
+func (g *planner) leave(duration time.Duration) {
 	v := g.victim()
 	if g.rng.IntN(4) > 0 {
 		v.Role = Newest
@@ -83,7 +83,7 @@ func (g *planner) leave(hold time.Duration) {
 	}
 	g.nodes--
 	g.event(g.at, Command{Verb: "node remove", Nodes: []NodeRef{v}})
-	g.markOngoing(hold, 0, true)
+	g.markOngoing(duration, 0, true)
 }
 
 // Bounds on how long a node stays dead beyond --replace-after, while the others notice and copy its data.
@@ -94,7 +94,7 @@ const (
 
 func (g *planner) replace(time.Duration) {
 	v := g.victim()
-	hold := g.ReplaceAfter + g.between(minReplaceTime, maxReplaceTime)
-	hold = min(hold, g.timeLeft()).Truncate(time.Millisecond)
-	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, hold, true)
+	duration := g.ReplaceAfter + g.between(minReplaceTime, maxReplaceTime)
+	duration = min(duration, g.timeLeft()).Truncate(time.Millisecond)
+	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, duration, true)
 }

@@ -132,7 +132,7 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 			return s.each(pageState.commit), true
 		}
 		return s, true
-	case Hold: // a lease is granted only after the previous holder, even the same node, has flushed
+	case Lease: // a lease is granted only after the previous holder, even the same node, has flushed
 		return s.each(pageState.commit), true
 	}
 

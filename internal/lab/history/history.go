@@ -45,10 +45,10 @@ const (
 	Add
 	Malloc
 	Free
-	Peek // a read of memory that the client has freed
-	Sync // the client's node flushed its absorbed writes, or released the lease
-	Hold // the client's node was granted a lease
-	Loss // a node may have lost absorbed writes; added by Losses, not called by a client
+	Peek  // a read of memory that the client has freed
+	Sync  // the client's node flushed its absorbed writes, or released the lease
+	Lease // the client's node was granted a lease
+	Loss  // a node may have lost absorbed writes; added by Losses, not called by a client
 
 	Save    // snapshot number Old was taken. It holds Got, unless the call is Blind; if Unknown, it may hold anything
 	Restore // snapshot number Arg was restored. At the same instant, an undo snapshot is taken as by Save
@@ -174,7 +174,7 @@ func (o Op) String() string {
 		fmt.Fprintf(&b, "free %s (%d bytes)", o.Addr, o.Size)
 	case Sync:
 		fmt.Fprintf(&b, "node %s writes back %s", o.Holder, o.Key)
-	case Hold:
+	case Lease:
 		fmt.Fprintf(&b, "node %s acquires a lease on %s", o.Holder, o.Key)
 	case Loss:
 		return fmt.Sprintf("node %s may lose its cached writes to %s", o.Holder, o.Key)

@@ -257,7 +257,7 @@ func (o Op) provesFlush(n message.NodeID) bool {
 	}
 
 	switch o.Do {
-	case Sync, Hold, Swap, Add:
+	case Sync, Lease, Swap, Add:
 		return true
 	case Write:
 		return !o.Absorbed

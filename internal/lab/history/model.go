@@ -33,7 +33,7 @@ func cellStep(s uint64, o Op) (next uint64, ok bool) {
 		return s, false // a live allocation must not refuse a call
 	}
 	switch o.Do {
-	case Sync, Hold:
+	case Sync, Lease:
 		return s, true
 	case Read:
 		return s, o.Torn == "" && o.Got == s

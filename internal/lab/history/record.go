@@ -123,7 +123,7 @@ func (l *Log) Start(o Op) Op {
 	return o
 }
 
-// Granted records that a Hold was answered with a lease. The call joins the cell's history only under write-back.
+// Granted records that a Lease call was granted. The call joins the cell's history only under write-back.
 func (l *Log) Granted(o Op, lease message.Lease) {
 	o.Return = l.r.Stamp()
 	l.grants = append(l.grants, Grant{Client: o.Client, Key: o.Key, Call: o.Call, Return: o.Return, Lease: lease})

@@ -33,7 +33,7 @@ func resolve(ops []Op) []Op {
 		switch {
 		case o.Do != Write && o.Do != Swap:
 		case !observed && o.Unknown:
-			o.Do = Hold // marks it for deletion
+			o.Do = Lease // marks it for deletion
 		case !observed:
 			o.Arg = unseen // unobserved values are interchangeable, so this reduces the number of states
 		case o.Unknown && at > o.Call:
@@ -44,7 +44,7 @@ func resolve(ops []Op) []Op {
 			}
 		}
 	}
-	return slices.DeleteFunc(out, func(o Op) bool { return o.Do == Hold && o.Unknown })
+	return slices.DeleteFunc(out, func(o Op) bool { return o.Do == Lease && o.Unknown })
 }
 
 // firstObservations returns, for each value without its spare bits, the earliest time by which some call had seen it.

@@ -58,12 +58,12 @@ func (c exactly) do(o Op, word bool) []exactly {
 		}
 		return []exactly{c}
 	}
-	if o.Do == Hold || (o.Do == Sync) == (c.holder == o.Holder) {
+	if o.Do == Lease || (o.Do == Sync) == (c.holder == o.Holder) {
 		c = c.commit()
 	}
 	now := c.view()
 	switch o.Do {
-	case Sync, Hold:
+	case Sync, Lease:
 		return []exactly{c}
 	case Read:
 		seen := [2]uint64{o.Got, o.Got}
@@ -134,7 +134,7 @@ func story(t *rapid.T, word bool) (ops []Op) {
 		o := Op{Key: aCell, Client: i, Back: true, Holder: message.NodeID(rapid.IntRange(1, 2).Draw(t, "node"))}
 		o.Call = int64(160*i-rapid.IntRange(1, 400).Draw(t, "before"))*16 + int64(i)
 		o.Return = int64(160*i+rapid.IntRange(0, 400).Draw(t, "after"))*16 + int64(i)
-		kinds := []Action{Read, Read, Write, Write, Write, Loss, Loss, Sync, Hold}
+		kinds := []Action{Read, Read, Write, Write, Write, Loss, Loss, Sync, Lease}
 		if word {
 			kinds = append(kinds, Swap, Swap, Add)
 		}

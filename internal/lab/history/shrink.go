@@ -101,7 +101,7 @@ func without(s Space, ops []Op, size int, illegal func([]Op) bool) []Op {
 // units returns the sets of calls whose removal keeps a legal history legal (HISTORY5):
 //
 //   - a read, and a swap that did not happen, since they change nothing;
-//   - a Sync or a Hold, but not a Loss, on which other calls depend;
+//   - a Sync or a Lease, but not a Loss, on which other calls depend;
 //   - all calls that wrote, saw or added to one value, together with the values that swaps link to it;
 //   - the lifetime of an allocation: its malloc and its frees.
 func units(s Space, ops []Op) [][]int {
@@ -110,7 +110,7 @@ func units(s Space, ops []Op) [][]int {
 	}
 	var out [][]int
 	for i, o := range ops {
-		if o.Do == Read || o.Do == Sync || o.Do == Hold || o.failedSwap() {
+		if o.Do == Read || o.Do == Sync || o.Do == Lease || o.failedSwap() {
 			out = append(out, []int{i})
 		}
 	}
@@ -159,7 +159,7 @@ func valueUnits(ops []Op) [][]int {
 	sets := map[uint64][]int{}
 	for i, o := range ops {
 		unansweredAdd := o.Do == Add && o.Unknown
-		if unansweredAdd || o.Do == Sync || o.Do == Hold || o.Do == Loss {
+		if unansweredAdd || o.Do == Sync || o.Do == Lease || o.Do == Loss {
 			continue
 		}
 		v := o.Got

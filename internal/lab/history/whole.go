@@ -24,7 +24,7 @@ func findSimpleViolation(k Key, ops []Op) *Finding {
 		return checkLifetimes(ops, finding)
 	}
 
-	ops = slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Do == Sync || o.Do == Hold })
+	ops = slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Do == Sync || o.Do == Lease })
 	sortByCall(ops)
 	for _, o := range ops {
 		if o.Code != message.Done {

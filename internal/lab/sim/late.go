@@ -15,7 +15,7 @@ type requestTimes struct{ began, gaveUp int64 }
 
 // lateTracker tracks abandoned requests, to check that none is applied after newer ones (SIM13). It is nil if a request can be late
 // without a stalled process: with long message delays, entries from deposed leaders, or requests through lease holders. The same
-// applies to duplicated entries combined with snapshots, because the first copy may be refused during a hold and the second
+// applies to duplicated entries combined with snapshots, because the first copy may be refused during a freeze and the second
 // accepted.
 type lateTracker map[requestID]*requestTimes
 

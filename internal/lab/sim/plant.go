@@ -30,8 +30,8 @@ const (
 	revokeDrops              // LEASE15: a holder releases a lease and drops its cached writes
 	staleBlockLists          // SPAN1: a client keeps its old block lists after a redirect
 	doneLate                 // a node executes requests that waited while it was frozen
-	cutEarly                 // a company is cut for a snapshot before all are held
-	cutLate                  // HOLD3: a cut is accepted although the hold had expired
+	cutEarly                 // a company is cut for a snapshot before all are frozen
+	cutLate                  // HOLD3: a cut is accepted although the freeze had expired
 	indexInSnapshot          // a snapshot's contents depend on the entry's index
 	checksLeftOut            // CHANGE1: a transaction's home does not validate what the client read there
 	homeNotAsked             // CHANGE2: a reader ignores a prepared transaction instead of asking its home

@@ -236,7 +236,7 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 		c.via = nil
 		c.attempt(message.NoNode)
 	case message.Busy, message.Stale:
-		// A company that is held for a snapshot does not store its refusal either.
+		// A company that is frozen for a snapshot does not store its refusal either.
 		if a.Token != 0 {
 			c.markSent()
 		}

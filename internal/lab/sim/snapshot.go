@@ -12,7 +12,7 @@ import (
 // snapshotWorkload has one client take snapshots while another increments a word in each company in turn. At any instant, no word
 // is greater than the one before it or more than 1 below the first, and the same must hold in each snapshot.
 //
-//	hold all ─▶ all are frozen ─▶ cut all, twice ─▶ each owner builds its chunk tree ─▶ SIM14
+//	freeze all ─▶ all are frozen ─▶ cut all, twice ─▶ each owner builds its chunk tree ─▶ SIM14
 type snapshotWorkload struct {
 	w        *world
 	counter  *session       // increments the words
@@ -33,7 +33,7 @@ type cut struct {
 }
 
 const (
-	maxHoldTime     = 150 // the longest that a company is held
+	maxFreezeTime   = 150 // the longest that a company is frozen
 	snapStepTimeout = 600 // for one step of a snapshot
 )
 
@@ -116,7 +116,7 @@ func (s *snapshotWorkload) take() {
 		s.scheduleTake()
 	}
 
-	if s.w.cfg.planted == cutEarly { // cut each company as soon as it is held, without waiting for the others
+	if s.w.cfg.planted == cutEarly { // cut each company as soon as it is frozen, without waiting for the others
 		captured := gather(len(s.words), done)
 		for _, at := range s.words {
 			s.step(at, token, message.SnapHold, func(ok bool) {
@@ -160,7 +160,7 @@ func (s *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok
 	m.Token = token
 	m.Value = step
 	if step == message.SnapHold {
-		m.Length = maxHoldTime
+		m.Length = maxFreezeTime
 	}
 	s.taker.do(id, m, snapStepTimeout, func(r *message.Message, _ bool) {
 		holdExpired := r != nil && r.Status == message.Stale && step != message.SnapRelease
@@ -172,7 +172,7 @@ func (s *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok
 	})
 }
 
-// buildTrees builds the chunk trees for an entry's cuts. All owners must build the same tree, and a second cut during one hold must
+// buildTrees builds the chunk trees for an entry's cuts. All owners must build the same tree, and a second cut during one freeze must
 // capture the same memory.
 func (o *owner) buildTrees(all []company.Moment) {
 	s := o.g.w.snapshots
@@ -197,7 +197,7 @@ func (o *owner) buildTrees(all []company.Moment) {
 			o.g.w.fail("SIM14", "", "node %s built a different chunk tree for company %s at entry %d than the first node that built one",
 				o.n.id, o.g.id, o.applied)
 		}
-		c.index = 0 // all cuts of one hold share an entry in memories
+		c.index = 0 // all cuts of one freeze share an entry in memories
 		if !matchesFirst(s.memories, c, memory) {
 			o.g.w.fail("SIM14", "",
 				"company %s was held for snapshot %d, but node %s captured different bytes at entry %d than an earlier capture",

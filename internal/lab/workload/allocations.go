@@ -64,7 +64,7 @@ func (s *scenario) allocations(route, body string) {
 	for i, e := range append(x.Results, x.Done...) {
 		all[i].address = e.Address
 	}
-	s.hold(all...)
+	s.fillAndFree(all...)
 }
 
 func mallocInBatch(s *scenario) {
@@ -109,7 +109,7 @@ func preallocated(s *scenario) {
 		}
 	}
 	s.maySnapshot(allocate, checkSnapshot)
-	s.hold(all...)
+	s.fillAndFree(all...)
 }
 
 // slowBlocks abandons a transaction that allocates, which must leak nothing. Then it frees a block in a transaction of all
@@ -162,8 +162,8 @@ func repeatedMalloc(s *scenario) {
 	s.free(block{address: message.Addr(first.values[0])})
 }
 
-// hold fills blocks, checks after a while that they have kept their contents, and frees them.
-func (s *scenario) hold(all ...block) {
+// fillAndFree fills blocks, checks after a while that they have kept their contents, and frees them.
+func (s *scenario) fillAndFree(all ...block) {
 	for _, b := range all {
 		s.fill(b)
 	}

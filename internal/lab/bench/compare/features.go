@@ -19,7 +19,7 @@ func featureRows() []Row {
 		newRow("pager-mirror", "mirrored document edits, both copies in the cluster, 256 in flight", "the cluster pager", PerSecond, 0,
 			many(heap, peer.DocumentEditFar), many(heap, peer.DocumentEdit)),
 		newRow("snap-read", "opening a snapshot and reading 1 MiB, 1 in flight", "reading from the heap", Microseconds, 0,
-			newTask(heap, peer.ReadPast, 1<<20, 1, 1), newTask(heap, peer.ReadWritten, 1<<20, 1, 1)),
+			newTask(heap, peer.ReadSnapshot, 1<<20, 1, 1), newTask(heap, peer.ReadWritten, 1<<20, 1, 1)),
 		newRow("picture", "cluster state query of the web page and top", "status query", Microseconds, 0,
 			one(heap, peer.Picture), one(heap, peer.Status)),
 		newRow("companies", "durable 16 B writes, 256 in flight, one company per node", "one company", PerSecond, 0,

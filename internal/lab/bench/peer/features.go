@@ -20,7 +20,7 @@ const (
 	Picture       = "picture"
 	Status        = "status"
 	ReadWritten   = "read of written pages"
-	ReadPast      = "snapshot read"
+	ReadSnapshot  = "snapshot read"
 )
 
 // operation is what a workload does with a block.

@@ -180,7 +180,7 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	case TablePut, TableGet:
 		release, err = measuredTable(ctx, conns[0].(*client.Conn))
 		adapt = func(c *adapter) { tableKeys(c, o.Work == TableGet) }
-	case ReadPast:
+	case ReadSnapshot:
 		adapt, release = snapshotReads(ctx, conns[0].(*client.Conn))
 	case DocumentEdit, DocumentEditLarge, DocumentEditLive, DocumentEditFar:
 		adapt, release, err = documents(ctx, conns, o.Work)

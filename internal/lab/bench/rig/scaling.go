@@ -50,27 +50,27 @@ func (s *Scaling) Close() {
 	}
 }
 
-// Rest measures the resource use of the idle cluster.
-func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
+// MeasureIdle measures the resource use of the idle cluster.
+func (s *Scaling) MeasureIdle(ctx context.Context) (scale.Idle, error) {
 	if err := pause(ctx, idleAfter); err != nil {
-		return scale.Rest{}, err
+		return scale.Idle{}, err
 	}
 
 	from, err := s.readUsage(ctx)
 	if err != nil {
-		return scale.Rest{}, err
+		return scale.Idle{}, err
 	}
 	cpu, err := cpuPercent(ctx, processes(s.cluster), max(minIdleMeasurement, 2*s.Length))
 	if err != nil {
-		return scale.Rest{}, err
+		return scale.Idle{}, err
 	}
 	to, err := s.readUsage(ctx)
 	if err != nil {
-		return scale.Rest{}, err
+		return scale.Idle{}, err
 	}
 
 	seconds := to.at.Sub(from.at).Seconds()
-	return scale.Rest{
+	return scale.Idle{
 		CPU:      cpu,
 		Disk:     float64(diskUse(s.cluster.Dirs())),
 		Frames:   float64(to.frames-from.frames) / seconds,

@@ -145,8 +145,8 @@ func resourcePanels(s *Sweep, results []Result) (all []plot.Panel) {
 	resident := plot.Series{Name: "resident", Colour: 2, Dashed: true}
 	for i := range results {
 		x := float64(results[i].Point.Value)
-		if rest := results[i].Rest; rest != nil {
-			add(&cpu, x, rest.CPU)
+		if idle := results[i].Idle; idle != nil {
+			add(&cpu, x, idle.CPU)
 		}
 		if m := results[i].Memory; m != nil {
 			add(&counted, x, m.Counted)

@@ -123,7 +123,7 @@ func resourceTable(s *Sweep, results []Result) (title string, rows [][]string) {
 	for _, r := range results {
 		value := fmt.Sprint(r.Point.Value)
 		switch {
-		case r.Rest != nil:
+		case r.Idle != nil:
 			if rows == nil {
 				title = "Cost of the idle cluster (totals for all nodes, except memory)"
 				rows = [][]string{{
@@ -139,11 +139,11 @@ func resourceTable(s *Sweep, results []Result) (title string, rows [][]string) {
 			rows = append(rows, []string{
 				value,
 				compare.Number(r.Start.Seconds()),
-				compare.Number(r.Rest.CPU),
-				compare.Number(r.Rest.Frames),
-				compare.Number(r.Rest.Bytes / (1 << 10)),
-				compare.Number(r.Rest.Resident / (1 << 20)),
-				compare.Number(r.Rest.Disk / (1 << 20)),
+				compare.Number(r.Idle.CPU),
+				compare.Number(r.Idle.Frames),
+				compare.Number(r.Idle.Bytes / (1 << 10)),
+				compare.Number(r.Idle.Resident / (1 << 20)),
+				compare.Number(r.Idle.Disk / (1 << 20)),
 			})
 		case r.Memory != nil:
 			if rows == nil {
@@ -204,7 +204,7 @@ type pointLine struct {
 	Value  int     `json:"value"`
 	Shape  Shape   `json:"shape"`
 	Start  float64 `json:"start_seconds,omitempty"`
-	Rest   *Rest   `json:"rest,omitempty"`
+	Idle   *Idle   `json:"rest,omitempty"`
 	Memory *Memory `json:"memory_per_allocation,omitempty"`
 	Failed string  `json:"failed,omitempty"`
 }
@@ -218,7 +218,7 @@ func (r *Report) JSON(w io.Writer) error {
 			Value:  x.Point.Value,
 			Shape:  x.Point.Shape,
 			Start:  x.Start.Seconds(),
-			Rest:   x.Rest,
+			Idle:   x.Idle,
 			Memory: x.Memory,
 			Failed: x.Failed,
 		})

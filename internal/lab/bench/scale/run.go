@@ -14,15 +14,15 @@ type Bench interface {
 	// Open starts a cluster. The previous one must have been closed.
 	Open(ctx context.Context, s Shape) error
 	Close()
-	// Rest measures the idle cluster.
-	Rest(ctx context.Context) (Rest, error)
+	// MeasureIdle measures the idle cluster.
+	MeasureIdle(ctx context.Context) (Idle, error)
 	// Fill allocates until live allocations exist, and returns the memory per allocation and replica.
 	Fill(ctx context.Context, live int) (Memory, error)
 	Measure(ctx context.Context, t Task) (Sample, error)
 }
 
-// Rest is the resource use of an idle cluster.
-type Rest struct {
+// Idle is the resource use of an idle cluster.
+type Idle struct {
 	CPU      float64 `json:"cpu_percent"` // of a core, all nodes together
 	Frames   float64 `json:"frames_per_second"`
 	Bytes    float64 `json:"bytes_per_second"`
@@ -61,7 +61,7 @@ type Result struct {
 	Sweep  *Sweep
 	Point  Point
 	Start  time.Duration // until every company has a leader; 0 if a cluster was reused
-	Rest   *Rest
+	Idle   *Idle
 	Memory *Memory
 	Rows   []Row
 	Failed string // why the point has no results
@@ -133,13 +133,13 @@ func (r *Result) canReuseCluster(previous *Result) bool {
 
 // measure takes all measurements of a point on a running cluster.
 func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
-	if r.Sweep.Rest {
-		rest, err := b.Rest(ctx)
+	if r.Sweep.Idle {
+		idle, err := b.MeasureIdle(ctx)
 		if err != nil {
 			r.Failed = "idle measurement: " + oneLine(err)
 			return
 		}
-		r.Rest = &rest
+		r.Idle = &idle
 	}
 	if r.Point.Live > 0 {
 		m, err := b.Fill(ctx, r.Point.Live)

@@ -63,8 +63,8 @@ func (u under) Close() {
 	u.open = false
 }
 
-func (u under) Rest(context.Context) (Rest, error) {
-	return Rest{CPU: float64(u.shape.Nodes) * 1.5, Frames: 100, Bytes: 4096, Resident: 40 << 20, Disk: 3 << 20}, u.say(u.T, "rest")
+func (u under) MeasureIdle(context.Context) (Idle, error) {
+	return Idle{CPU: float64(u.shape.Nodes) * 1.5, Frames: 100, Bytes: 4096, Resident: 40 << 20, Disk: 3 << 20}, u.say(u.T, "rest")
 }
 
 func (u under) Fill(_ context.Context, live int) (Memory, error) {

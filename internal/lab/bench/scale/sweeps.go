@@ -45,7 +45,7 @@ type Sweep struct {
 	Name   string
 	Title  string
 	Axis   string // name of the swept parameter
-	Rest   bool   // also measure the idle cluster
+	Idle   bool   // also measure the idle cluster
 	Points []Point
 }
 
@@ -74,7 +74,7 @@ func Sweeps() []Sweep {
 			Name:  "companies",
 			Title: "companies on 3 nodes",
 			Axis:  "companies",
-			Rest:  true,
+			Idle:  true,
 			Points: pointsAt([]int{1, 2, 4, 8, 16, 32, 64}, func(companies int) Point {
 				return Point{Shape: Shape{Nodes: 3, Companies: companies, Replicas: 3}, Loads: writesAndReads}
 			}),
@@ -83,7 +83,7 @@ func Sweeps() []Sweep {
 			Name:  "nodes",
 			Title: "nodes on one machine, one company per node (at most 64)",
 			Axis:  "nodes",
-			Rest:  true,
+			Idle:  true,
 			Points: pointsAt([]int{3, 5, 8, 12, 16, 20, 40, 60, 100}, func(nodes int) Point {
 				companies := min(nodes, message.MaxCompany)
 				return Point{Shape: Shape{Nodes: nodes, Companies: companies, Replicas: 3}, Loads: writesAndReads}
@@ -102,7 +102,7 @@ func Sweeps() []Sweep {
 			Name:  "replicas",
 			Title: "replicas per company, 5 nodes",
 			Axis:  "replicas",
-			Rest:  true,
+			Idle:  true,
 			Points: pointsAt([]int{1, 3, 5}, func(replicas int) Point {
 				return Point{Shape: Shape{Nodes: 5, Replicas: replicas}, Loads: writesAndReads}
 			}),

@@ -140,7 +140,7 @@ func TestNewGenerationKeepsState(t *testing.T) {
 					t.Errorf("the log begins at %d, and who joined would replay it", first)
 				}
 				if err := h.RemoveInitialState(1, 2); err != nil || h.HasInitialState(1, 2) {
-					t.Fatal("the seed is still there", err)
+					t.Fatal("the initial state is still there", err)
 				}
 			}
 			h.Close()
@@ -245,7 +245,7 @@ func TestNoInitialStateBeforeTheSnapshotIsLoaded(t *testing.T) {
 	}
 	assignment, state := successorAssignment(), &seqMachine{}
 	if err != nil || h.loadInitialState(assignment, state) != nil || !slices.Equal(withoutZeros(state.seqs), want) {
-		t.Errorf("the seed has %v, %v; want %v", state.seqs, err, want)
+		t.Errorf("the initial state has %v, %v; want %v", state.seqs, err, want)
 	}
 }
 
