@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/sys/graphviz"
 	"dmalloc/message"
 )
@@ -233,7 +234,7 @@ func disk(f Facts) (out []Finding) {
 func diskSpace(free uint64, nodes int, memory uint64) Finding {
 	empty := uint64(nodes) * nodeDisk
 	says := fmt.Sprintf("%s free; an empty cluster of %s needs %s, and each node can grow to %d times its data plus %s",
-		message.RoughSize(free), nodesText(nodes), message.RoughSize(empty), diskTimes, message.RoughSize(logsDisk))
+		message.RoughSize(free), plural.Count(nodes, "node"), message.RoughSize(empty), diskTimes, message.RoughSize(logsDisk))
 
 	switch {
 	case free < max(noDisk, empty):
@@ -302,11 +303,14 @@ func fileLimit(limit uint64, nodes int) Finding {
 	advice := fmt.Sprintf("raise the limit: ulimit -n %d", want)
 	switch {
 	case limit < want/2:
-		return finding("files", Fail, advice, "the open file limit is %d; required for %s: %d", limit, nodesText(nodes), want)
+		return finding("files", Fail, advice, "the open file limit is %d; required for %s: %d",
+			limit, plural.Count(nodes, "node"), want)
 	case limit < want:
-		return finding("files", Warn, advice, "the open file limit is %d; required for %s: up to %d", limit, nodesText(nodes), want)
+		return finding("files", Warn, advice, "the open file limit is %d; required for %s: up to %d",
+			limit, plural.Count(nodes, "node"), want)
 	}
-	return finding("files", Pass, "", "the open file limit is %d; required for %s: up to %d", limit, nodesText(nodes), want)
+	return finding("files", Pass, "", "the open file limit is %d; required for %s: up to %d",
+		limit, plural.Count(nodes, "node"), want)
 }
 
 func memoryLimit(available uint64, nodes int) Finding {
@@ -317,7 +321,7 @@ func memoryLimit(available uint64, nodes int) Finding {
 		advice = "start fewer nodes on this machine with -n, or spread them over hosts with --hostfile"
 	}
 	return finding("memory", level, advice, "%s available; required for %s with an empty heap: about %s",
-		message.RoughSize(available), nodesText(nodes), message.RoughSize(want))
+		message.RoughSize(available), plural.Count(nodes, "node"), message.RoughSize(want))
 }
 
 func coreCount(cores, nodes int) Finding {
@@ -326,11 +330,8 @@ func coreCount(cores, nodes int) Finding {
 		level = Warn
 		advice = "an overloaded machine can cause spurious elections; start fewer nodes on it, or spread them over hosts with --hostfile"
 	}
-	return finding("cores", level, advice, "%d for %s", cores, nodesText(nodes))
+	return finding("cores", level, advice, "%d for %s", cores, plural.Count(nodes, "node"))
 }
-
-// nodesText formats a number of nodes, such as "1 node" or "3 nodes".
-func nodesText(nodes int) string { return counted(nodes, "node", "nodes") }
 
 func paging(f Facts) []Finding {
 	switch {
@@ -453,5 +454,5 @@ func clocks(c *Cluster) Finding {
 		const advice = "synchronize the clocks with NTP; log timestamps and certificate validity depend on them"
 		return finding("clocks", Warn, advice, "%s", strings.Join(off, ", "))
 	}
-	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", nodesText(len(c.Clocks)), maxSkew)
+	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", plural.Count(len(c.Clocks), "node"), maxSkew)
 }

@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -26,7 +27,7 @@ func snapshotStores(f Facts) (out []Finding) {
 		case store.Broken || store.Damaged > 0:
 			problem := store.Err
 			if store.Damaged > 0 {
-				problem = counted(store.Damaged, "chunk is", "chunks are") + " damaged"
+				problem = plural.Count(store.Damaged, "chunk") + plural.Choose(store.Damaged, " is damaged", " are damaged")
 			}
 			const advice = "keep this directory, start the cluster, and run `snap check` to repair the snapshots from other nodes"
 			out = append(out, finding(check, Warn, advice, "%s: %s", store.Dir, problem))
@@ -52,18 +53,10 @@ func snapshotStores(f Facts) (out []Finding) {
 		return append(out, finding(check, Pass, "", "not checked, because the cluster is running; use `snap check` instead"))
 	}
 	says := fmt.Sprintf("%s on the disks of %s, %s",
-		counted(snapshots, "snapshot", "snapshots"), nodesText(len(f.SnapshotStores)), message.RoughSize(bytes))
+		plural.Count(snapshots, "snapshot"), plural.Count(len(f.SnapshotStores), "node"), message.RoughSize(bytes))
 	if unread > 0 {
 		return append(out, finding(check, Pass, "",
 			"%s; only some were checked before the time limit (`snap check` checks all of them)", says))
 	}
 	return append(out, finding(check, Pass, "", "%s, all intact", says))
-}
-
-// counted formats n with the singular or the plural form of a noun.
-func counted(n int, one, more string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, more)
 }

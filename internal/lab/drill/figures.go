@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/message"
 )
@@ -39,13 +40,13 @@ type KeyFigures struct {
 func (f *KeyFigures) String() string {
 	return strings.Join([]string{
 		fmt.Sprintf("locks: %d acquired, %d renewed, %s under them; %s frozen past the deadline, %s fenced",
-			f.Locks, f.Renewals, count(f.Increments, "write"), count(f.Frozen, "holder"), count(f.Fenced, "request")),
+			f.Locks, f.Renewals, plural.Count(f.Increments, "write"), plural.Count(f.Frozen, "holder"), plural.Count(f.Fenced, "request")),
 		fmt.Sprintf("expiry: %d keys with a short TTL, %d seen to expire, %d rewritten at their deadline",
 			f.Expiring, f.Expired, f.Rewritten),
 		fmt.Sprintf("tables: %d transactions, %d listings, %d counts, %d exports, %d imports",
 			f.Transactions, f.Listings, f.Counts, f.Exports, f.Imports),
 		fmt.Sprintf("key watches: %d events, %s; slots: %d moved in %s",
-			f.Events, count(f.Resumes, "resumption"), f.Slots, count(f.Moves, "move")),
+			f.Events, plural.Count(f.Resumes, "resumption"), f.Slots, plural.Count(f.Moves, "move")),
 	}, "\n  ")
 }
 
@@ -119,7 +120,7 @@ func (l *load) counts(name string) (sum workload.Counts) {
 func (l *load) summary() string {
 	all := l.counts("")
 	return fmt.Sprintf("%s: %d requests answered, %d changes, %d events watched",
-		count(len(l.report), "workload"), all.Go+all.HTTP, all.Changes, all.Events)
+		plural.Count(len(l.report), "workload"), all.Go+all.HTTP, all.Changes, all.Events)
 }
 
 // keyFigures returns nil if the cluster's format has neither locks nor expiring keys.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/history"
 )
 
@@ -185,7 +186,7 @@ func (r *Result) Story() string {
 			fmt.Fprintf(&b, "  "+format+"\n", args...)
 		}
 	}
-	lineIf(r.Leases > 0, "%s acquired, %d of them released", count(r.Leases, "lease"), r.History.Given)
+	lineIf(r.Leases > 0, "%s acquired, %d of them released", plural.Count(r.Leases, "lease"), r.History.Given)
 	lineIf(r.Absorbed != nil, "%s", r.Absorbed)
 	lineIf(r.Snapshots != nil, "%s", r.Snapshots)
 	lineIf(r.Workloads != "", "%s", r.Workloads)
@@ -211,21 +212,13 @@ func (r *Result) Story() string {
 		fmt.Fprintf(&b, "  %s\n", f)
 	}
 	if f := r.Example(); f != nil {
-		fmt.Fprintf(&b, "shortest counterexample found (%s):\n", count(len(f.Ops), "call"))
+		fmt.Fprintf(&b, "shortest counterexample found (%s):\n", plural.Count(len(f.Ops), "call"))
 		for _, o := range f.Ops[:min(len(f.Ops), maxShownCalls)] {
 			fmt.Fprintf(&b, "  %s\n", o.Line())
 		}
 		lineIf(len(f.Ops) > maxShownCalls, "and %d more", len(f.Ops)-maxShownCalls)
 	}
 	return b.String()
-}
-
-// count formats a number with a noun in the singular or plural.
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func (r *Result) faultList() string { return cmp.Or(history.FormatCounts(r.Faults), "none") }

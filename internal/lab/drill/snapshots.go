@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/message"
@@ -56,7 +57,7 @@ type Snapshots struct {
 }
 
 func (s *Snapshots) String() string {
-	text := count(s.Taken, "snapshot")
+	text := plural.Count(s.Taken, "snapshot")
 	if s.Taken > 0 && !s.torn {
 		text += ", all consistent"
 	}
@@ -67,7 +68,7 @@ func (s *Snapshots) String() string {
 		text += fmt.Sprintf("; %d lost with a majority of the disks", s.Gone)
 	}
 	if s.Refused > 0 {
-		text += fmt.Sprintf("; %s failed during faults", count(s.Refused, "more attempt"))
+		text += fmt.Sprintf("; %s failed during faults", plural.Count(s.Refused, "more attempt"))
 	}
 	return text
 }

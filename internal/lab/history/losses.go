@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/message"
 )
 
@@ -364,11 +365,8 @@ func (a *Absorbed) String() string {
 		words = append(words, fmt.Sprintf("node %s: %d", n, a.Lost[n]))
 	}
 
-	writes := "writes"
-	if a.Writes == 1 {
-		writes = "write"
-	}
-	text := fmt.Sprintf("write-back: %d %s cached, %d confirmed as written back, %d lost", a.Writes, writes, a.Synced, total)
+	writes := plural.Count(a.Writes, "write")
+	text := fmt.Sprintf("write-back: %s cached, %d confirmed as written back, %d lost", writes, a.Synced, total)
 	if total > 0 {
 		text += " (" + strings.Join(words, ", ") + ")"
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/bench/delay"
 	"dmalloc/internal/lab/bench/peer"
 )
@@ -18,7 +19,7 @@ func NetworkRows(roundTrips []time.Duration, sync time.Duration) (rows []Row) {
 	for _, trip := range distinct {
 		row := func(verb, ourWork, theirWork string, clients int) Row {
 			name := fmt.Sprintf("%s-%v-%d", verb, trip, clients)
-			text := fmt.Sprintf("table %ss with TLS, %v round trip, %s", verb, trip, Plural(clients, "client"))
+			text := fmt.Sprintf("table %ss with TLS, %v round trip, %s", verb, trip, plural.Count(clients, "client"))
 			connections := min(clients, 8)
 			ours := newTask(peer.HeapNodes, ourWork, word, connections, clients)
 			theirs := newTask(peer.Etcd, theirWork, word, connections, clients)

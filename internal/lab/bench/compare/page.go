@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/message"
@@ -22,7 +23,7 @@ const DetailsFile = "micro-benchmarks.md"
 // page that holds the result of Chart, or empty if there is none. Neither page shows targets; Table does.
 func (r *Report) Page(w io.Writer, chart string) error {
 	b := bufio.NewWriter(w)
-	fmt.Fprintf(b, pageIntro, Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"))
+	fmt.Fprintf(b, pageIntro, plural.Count(r.Replicas, "replica"), plural.Count(r.Machine.Cores, "core"))
 	if busy := r.Machine.Busy(); busy != "" {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
@@ -201,7 +202,7 @@ var productOf = map[string]string{
 
 // Schedule describes how often and how long each measurement runs.
 func Schedule(rounds int, length, warmup time.Duration) string {
-	return fmt.Sprintf("%s, %v per measurement after %v of warm-up", Plural(rounds, "round"), length, warmup)
+	return fmt.Sprintf("%s, %v per measurement after %v of warm-up", plural.Count(rounds, "round"), length, warmup)
 }
 
 // shape describes the load of a task. The tables of results already name its system and its operation.
@@ -220,7 +221,8 @@ func (t Task) shape() string {
 	case Start:
 		return "from an empty directory until the cluster is usable"
 	case peer.LockPair:
-		return fmt.Sprintf("%s × %d in flight, each on a lock of its own", Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+		return fmt.Sprintf("%s × %d in flight, each on a lock of its own",
+			plural.Count(t.Connections, "connection"), t.InFlight/t.Connections)
 	case peer.LockHandoff:
 		return "two clients pass one lock back and forth"
 	case peer.Event, peer.KeyEvent:
@@ -235,25 +237,17 @@ func (t Task) shape() string {
 		return message.SizeText(t.Size)
 	case SnapWait:
 		return fmt.Sprintf("back-to-back snapshots during writes, %s × %d in flight",
-			Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+			plural.Count(t.Connections, "connection"), t.InFlight/t.Connections)
 	case httpload.Put, httpload.Get:
 		return fmt.Sprintf("%s, %s keys, one wrk process per server, %s in total", message.SizeText(t.Size),
-			grouped(httpload.Keys), Plural(t.Connections, "connection"))
+			grouped(httpload.Keys), plural.Count(t.Connections, "connection"))
 	case peer.BatchWrite, peer.BatchPut:
 		return fmt.Sprintf("batches of %d × %s, over %s keys or allocations, %s × %d in flight", t.Batch, message.SizeText(t.Size),
-			grouped(peer.BatchTargets), Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+			grouped(peer.BatchTargets), plural.Count(t.Connections, "connection"), t.InFlight/t.Connections)
 	case Inside:
 		return "one process with an embedded node, one goroutine per core"
 	}
 
 	perConnection := (t.InFlight + t.Connections - 1) / t.Connections // rounded up
-	return fmt.Sprintf("%s, %s × %d in flight", message.SizeText(t.Size), Plural(t.Connections, "connection"), perConnection)
-}
-
-// Plural formats a count with a noun, adding "s" unless the count is 1.
-func Plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return fmt.Sprintf("%s, %s × %d in flight", message.SizeText(t.Size), plural.Count(t.Connections, "connection"), perConnection)
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"dmalloc/internal/core/plural"
 )
 
 // Ratio summarizes the per-round ratios of dmalloc's result to the baseline's.
@@ -85,7 +87,7 @@ func (o *Outcome) failureNotes() (text string) {
 		text += fmt.Sprintf("; %d operations failed", failed)
 	}
 	if o.Skipped != "" {
-		text += fmt.Sprintf("; ended after %s: %s", Plural(len(o.Us), "round"), o.Skipped)
+		text += fmt.Sprintf("; ended after %s: %s", plural.Count(len(o.Us), "round"), o.Skipped)
 	}
 	return text
 }

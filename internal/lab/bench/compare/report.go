@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/bench/peer"
 )
 
@@ -156,7 +157,7 @@ func (r *Report) Table(w io.Writer) error {
 		rows = append(rows, r.Outcomes[i].cells())
 	}
 
-	note := Plural(r.Replicas, "replica") + " per system, " + Schedule(r.Rounds, r.Length, r.Warmup)
+	note := plural.Count(r.Replicas, "replica") + " per system, " + Schedule(r.Rounds, r.Length, r.Warmup)
 	head := r.Machine.Head(r.Version, r.Date, note)
 	if r.hasOldEtcd() {
 		head += "# " + oldEtcd + "\n"

@@ -3,6 +3,7 @@ package compare
 import (
 	"fmt"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/bench/plot"
 )
 
@@ -52,7 +53,8 @@ func (r *Report) Chart() []byte {
 		return nil
 	}
 
-	title := fmt.Sprintf("dmalloc with %s, on one machine with %s", Plural(r.Replicas, "replica"), Plural(r.Machine.Cores, "core"))
+	title := fmt.Sprintf("dmalloc with %s, on one machine with %s",
+		plural.Count(r.Replicas, "replica"), plural.Count(r.Machine.Cores, "core"))
 	const caption = "Logarithmic scale. Bars show the median of the rounds, and lines show their range."
 	return plot.Ratios(title, "dmalloc is slower", "dmalloc is faster", caption, bars...)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/plural"
 	"dmalloc/internal/lab/bench/compare"
 )
 
@@ -60,7 +61,7 @@ func (row *Row) notes() string {
 
 	var words []string
 	if errors > 0 {
-		words = append(words, compare.Plural(errors, "operation")+" failed: "+first)
+		words = append(words, plural.Count(errors, "operation")+" failed: "+first)
 	}
 	if row.Failed != "" {
 		words = append(words, "failed in "+row.Failed)

@@ -134,7 +134,8 @@ func (s *salvager) checkSpanning(src *source, c *state) {
 		s.warn("these allocations span companies and have lost blocks, which cannot be read: %s; copy the rest, and free them", strings.Join(broken, ", "))
 	}
 	if orphans > 0 {
-		s.warn("company %s: freed the blocks of %s that the other companies do not have", c.id, plural.Count(orphans, "allocation"))
+		s.warn("company %s: freed the blocks of %s that the other companies do not have",
+			c.id, plural.Count(orphans, "allocation"))
 	}
 }
 
@@ -156,7 +157,8 @@ func (s *salvager) reportLeftovers(c *state) {
 		}
 	}
 	if unknown > 0 {
-		s.warn("company %s has %s of tables or namespaces that the directory does not list; they cannot be read, and the nodes will delete them after the restore", c.id, plural.Count(unknown, "key"))
+		s.warn("company %s has %s of tables or namespaces that the directory does not list; they cannot be read, and the nodes will delete them after the restore",
+			c.id, plural.Count(unknown, "key"))
 	}
 
 	unsaved := len(c.Mappings()) > 0

@@ -135,7 +135,8 @@ func (s *salvager) writeRegisters(out image.Sink) (*message.RegisterSet, error) 
 	}
 
 	if skipped > 0 {
-		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none", plural.Count(skipped, "register value"))
+		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none",
+			plural.Count(skipped, "register value"))
 	}
 	return w.End()
 }

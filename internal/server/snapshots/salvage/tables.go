@@ -174,7 +174,8 @@ func (s *salvager) placeKeys(c *state) error {
 			continue
 		}
 		if t.Lacks(c.id) {
-			s.warn("company %s has missed a move of keys of %s; older copies of %s were found, and any others are lost, however old they are", c.id, t.name, plural.Count(len(t.rescued[c.id]), "key"))
+			s.warn("company %s has missed a move of keys of %s; older copies of %s were found, and any others are lost, however old they are",
+				c.id, t.name, plural.Count(len(t.rescued[c.id]), "key"))
 		}
 
 		// Lift the capacity while the keys are added. The restore checks whether they fit.

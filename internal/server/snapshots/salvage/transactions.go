@@ -129,7 +129,8 @@ func (s *salvager) reportPartial(src *source, c *state) {
 		}
 	}
 	if len(partial) > 0 {
-		s.warn("company %s lacks its part of at least %s that other companies have applied; check the data that must agree across companies", src.id, plural.Count(len(partial), "transaction"))
+		s.warn("company %s lacks its part of at least %s that other companies have applied; check the data that must agree across companies",
+			src.id, plural.Count(len(partial), "transaction"))
 	}
 }
 
@@ -166,7 +167,8 @@ func (s *salvager) endTransactions(src *source, c *state) error {
 	}
 
 	if doubtful > 0 {
-		s.warn("company %s: aborted %s whose outcome no surviving replica shows", c.id, plural.Count(doubtful, "prepared transaction"))
+		s.warn("company %s: aborted %s whose outcome no surviving replica shows",
+			c.id, plural.Count(doubtful, "prepared transaction"))
 	}
 	return nil
 }
