@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"time"
 
@@ -155,15 +154,12 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 }
 
 // leaveHolder redirects the request from the holder to the leader. It discards the holder's later replies, because the client could
-// no longer tell whether the leader has applied the request too. Unlike abandon, it leaves the outcome as it is.
+// no longer tell whether the leader has applied the request too. The holder may still apply the attempts in flight (OUTCOME2).
 func (r *request) leaveHolder(l leases.Held) {
 	r.route.lease = nil
-	r.attempts.inFlight = slices.DeleteFunc(r.attempts.inFlight, func(t *attempt) bool {
-		if t.to == l.Node {
-			r.h.cfg.Carrier.Forget(t.id)
-		}
-		return t.to == l.Node
-	})
+	for r.attempts.anyInFlight() { // no other node has been asked yet (ROUTE2)
+		r.abandon(r.attempts.inFlight[0])
+	}
 	r.route.clearSilent(l.Node)
 }
 

@@ -12,7 +12,8 @@ import (
 // outcome is what a request knows while it has no final reply: whether it may have been applied, and what has held it up.
 //
 //	OUTCOME1  Only record sets uncertain, and nothing clears it. A refusal speaks for one attempt, never for the earlier ones.
-//	OUTCOME2  When a request gives up, its attempts in flight count as unanswered, because they may still be applied.
+//	OUTCOME2  When a request gives up or leaves a lease holder, its attempts in flight count as unanswered, because they may
+//	          still be applied.
 //
 // The caller relies on this. If a change cannot have been applied, its error says that nothing was changed, and an allocation may
 // move to another company. Otherwise it may be retried only in the same company, under the same sequence number (see Heap.Again).
@@ -52,7 +53,7 @@ func (o *outcome) record(end attemptEnd) {
 	case endNotSent, endRefused: // it had no effect
 	case endUnanswered:
 		o.uncertain = o.uncertain || o.logged
-	case endUnfinished:
+	case endUnfinished: // even if it is not logged: a SYNC, for example, may have written back some of the bytes
 		o.uncertain = true
 	}
 }
