@@ -77,6 +77,7 @@ func (r *request) runAtHolder(ctx context.Context) (end result, over bool) {
 		return result{}, false // request.run reports it
 	}
 
+	r.h.stateCaller(ctx, r.m) // if the lease has ended, the node may serve the request as the leader
 	reply, err := r.tryHolder(ctx, l)
 	switch {
 	case reply != nil:

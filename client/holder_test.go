@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	origin "dmalloc/internal/sys/caller"
 	"dmalloc/message"
 )
 
@@ -72,3 +73,25 @@ func TestLeaveHolderWithAnAttemptInFlight(t *testing.T) {
 type alwaysHeard struct{ Carrier }
 
 func (alwaysHeard) Heard(message.NodeID) time.Time { return time.Now() }
+
+// A node's own client states its caller to a lease holder too. If the lease has ended and that node leads the company, it serves
+// the request as the leader, and checks the caller's access to protected memory.
+func TestHolderLearnsTheCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var got message.Caller
+		holder := func(m *message.Message) *message.Message {
+			got = m.Caller
+			return serveBytes(m)
+		}
+		h := openWithLease(t, &leaseCluster{home: holder}, false)
+		h.cfg.Runs = struct{ Runs }{} // makes it a node's own client
+
+		ctx := origin.With(t.Context(), origin.Job{For: uint64(message.AdminCaller)})
+		if err := h.ReadAt(ctx, make([]byte, 1), leasedPage); err != nil {
+			t.Fatalf("ReadAt = %v, want success", err)
+		}
+		if got != message.AdminCaller {
+			t.Errorf("the holder saw caller %d, want AdminCaller (%d)", got, message.AdminCaller)
+		}
+	})
+}
