@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"crypto/ecdsa"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
@@ -89,9 +90,33 @@ func issuedAccesses(dir string) (all []message.Access) {
 
 // accessIn returns the access of a role's certificate in a directory, so that a renewal never widens it.
 func accessIn(dir string, r Role) message.Access {
-	list, _, err := readCertificates(filepath.Join(dir, r.certificate()))
-	if err != nil || r != Client {
+	if r != Client {
 		return message.Admin
 	}
+	list, _, err := readCertificates(filepath.Join(dir, r.certificate()))
+	if err != nil {
+		return accessOfClientKey(dir)
+	}
 	return AccessOf(list[0])
+}
+
+// accessOfClientKey returns the access of a directory's client key, for when its certificate is missing or corrupt. The key is
+// limited if it is a copy of one that MakeClient wrote for a limited access. Any other key is taken for the one that Make wrote.
+func accessOfClientKey(dir string) message.Access {
+	key, err := readKey(filepath.Join(dir, Client.key()))
+	if err != nil {
+		return message.Admin // a renewal creates a missing key, and fails for a corrupt one
+	}
+	public, ok := key.Public().(*ecdsa.PublicKey)
+	if !ok {
+		return message.Admin // MakeClient creates only ECDSA keys
+	}
+
+	for _, access := range []message.Access{message.ReadOnly, message.ReadWrite} {
+		limited, err := readKey(filepath.Join(clientDir(dir, access), Client.key()))
+		if err == nil && public.Equal(limited.Public()) {
+			return access
+		}
+	}
+	return message.Admin
 }

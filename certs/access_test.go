@@ -2,6 +2,7 @@ package certs
 
 import (
 	"crypto/x509"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -59,5 +60,41 @@ func TestClientsWithRoles(t *testing.T) {
 	}
 	if _, err := MakeClient(dir, 0); message.CodeOf(err) != message.InvalidArgument {
 		t.Errorf("no role: %v", err)
+	}
+}
+
+// Renew replaces a client certificate that is corrupt or missing, but gives its key no more access than it had.
+func TestRenewLostClientCertificate(t *testing.T) {
+	for name, lose := range map[string]func(path string) error{
+		"corrupt": func(path string) error { return os.WriteFile(path, []byte("garbage"), 0o644) },
+		"missing": os.Remove,
+	} {
+		for access := message.ReadOnly; access <= message.Admin; access++ {
+			t.Run(name+"/"+access.String(), func(t *testing.T) {
+				must := func(err error) {
+					t.Helper()
+					if err != nil {
+						t.Fatalf("got %v, want success", err)
+					}
+				}
+				dir := t.TempDir()
+				must(Make(dir, nil, 1))
+				_, err := MakeClient(dir, message.ReadOnly) // must not limit another key
+				must(err)
+				sub, err := MakeClient(dir, access)
+				must(err)
+				key, err := os.ReadFile(filepath.Join(sub, Client.key()))
+				must(err)
+				must(os.WriteFile(filepath.Join(dir, Client.key()), key, 0o600))
+				must(lose(filepath.Join(dir, Client.certificate())))
+
+				must(Renew(dir, nil, 0))
+				c, err := Load(dir, Client)
+				must(err)
+				if got := AccessOf(c.current().cert.Leaf); got != access {
+					t.Errorf("the renewed certificate has access %s, want %s", got, access)
+				}
+			})
+		}
 	}
 }

@@ -29,7 +29,8 @@ type Expiry struct {
 	At        time.Time
 }
 
-// Expiries lists when the certificates in a directory expire, the authority's first. It needs no keys.
+// Expiries lists when the certificates in a directory expire, the authority's first. It needs no keys. It omits the
+// subdirectories that MakeClient wrote: Renew renews those with the rest, so they are not the first to expire.
 func Expiries(dir string) ([]Expiry, error) {
 	authorities, _, err := readCertificates(filepath.Join(dir, authorityCertificate))
 	if err != nil {
