@@ -61,16 +61,17 @@ func (e Extent) edges() [2]Extent {
 
 // Space is a best-fit allocator for a window, the address range of one company. It tracks only the free extents.
 type Space struct {
-	base, limit message.Addr
-	high        message.Addr
-	free        uint64
-	whole       uint64 // bytes in entirely free pages
-	byAddr      set    // keyed by Extent.addrKey; the other sets use Extent.sizeKey
-	bySize      set    // only the extents that contain whole pages; the others appear in byEdges
-	byPages     set    // Extent.Pages of each extent that contains whole pages
-	byEdges     set    // Extent.edges of every extent
+	base, limit message.Addr // the window: its first address, and the first address after it
+	high        message.Addr // the high-water mark: the end of the highest extent that was ever taken (BLOCK4)
+	free        uint64       // bytes in all free extents
+	whole       uint64       // bytes in entirely free pages
+	byAddr      set          // keyed by Extent.addrKey; the other sets use Extent.sizeKey
+	bySize      set          // only the extents that contain whole pages; the others appear in byEdges
+	byPages     set          // Extent.Pages of each extent that contains whole pages
+	byEdges     set          // Extent.edges of every extent
 }
 
+// addrKey and sizeKey turn an extent into an element of a set that is sorted by address, or by size and then by address.
 func (e Extent) addrKey() pair { return pair{uint64(e.Addr), e.Size} }
 func (e Extent) sizeKey() pair { return pair{e.Size, uint64(e.Addr)} }
 
@@ -80,7 +81,7 @@ func fromSizeKey(p pair) Extent { return Extent{message.Addr(p.second), p.first}
 // New returns an entirely free Space. It rounds base up and limit down to multiples of 16 bytes.
 func New(base, limit message.Addr) *Space {
 	const mask = message.Alignment - 1
-	if base > math.MaxUint64-mask {
+	if base > math.MaxUint64-mask { // rounding up would overflow
 		base = math.MaxUint64 &^ mask
 	}
 	base = (base + mask) &^ mask
@@ -134,6 +135,8 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 		return 0, false
 	}
 
+	// A page or more needs a run of whole pages. A smaller footprint goes into a partly used page if it can, and otherwise
+	// to the start of the smallest free extent that has a whole page.
 	best, ok := bestFit(&s.byPages, footprint)
 	if footprint < message.PageSize {
 		best, ok = bestFit(&s.byEdges, footprint)
@@ -145,6 +148,7 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 		return 0, false
 	}
 
+	// best may be only a part of a free extent (its whole pages, or an edge), but carve needs the entire extent.
 	outer, ok := s.Contains(best.Addr)
 	if !ok {
 		return 0, false // contradicts BLOCK2
@@ -167,8 +171,9 @@ func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 	return a, err == nil
 }
 
-// TakeAvoiding is like Take, but if avoid returns true for the address of the best fit, it takes the last whole pages of
-// that free extent instead of the first.
+// TakeAvoiding is like Take, but if the best fit starts on a page boundary and avoid returns true for its address, it takes the
+// last whole pages of that free extent instead of the first. A company uses it to leave space after an allocation that may grow
+// in place.
 func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (message.Addr, bool) {
 	high := s.high
 	a, ok := s.Take(footprint)
@@ -178,9 +183,10 @@ func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (m
 
 	// Undo the allocation, including its effect on the high-water mark, and repeat it at the other end.
 	if err := s.Give(Extent{a, footprint}); err != nil {
-		return a, ok
+		return a, ok // cannot happen: the extent has just been taken
 	}
 
+	// If the free extent begins before a, the allocation does not directly follow another one, and may stay where it was.
 	outer, _ := s.Contains(a)
 	if p := outer.Pages(); p.Size > 0 && outer.Addr == a {
 		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1)
@@ -201,7 +207,8 @@ func (s *Space) Resize(x Extent, size uint64) bool {
 	return true
 }
 
-// bestFit returns the smallest extent of at least a size; the one with the lowest address if there are several.
+// bestFit returns the smallest extent in bySize that has at least size bytes. Among equally small ones, it returns the one with
+// the lowest address. The result is false if no extent is large enough.
 func bestFit(bySize *set, size uint64) (Extent, bool) {
 	_, next := bySize.around(pair{size, 0})
 	return fromSizeKey(next), next != pair{}
@@ -209,6 +216,7 @@ func bestFit(bySize *set, size uint64) (Extent, bool) {
 
 // neighbors returns the last free extent that begins at or before a, and the next one. A missing extent has size 0.
 func (s *Space) neighbors(a message.Addr) (before, after Extent) {
+	// No extent has the size MaxUint64, so one that begins exactly at a sorts before this key.
 	p, q := s.byAddr.around(pair{uint64(a), math.MaxUint64})
 	return fromAddrKey(p), fromAddrKey(q)
 }
@@ -250,6 +258,7 @@ func (s *Space) TakeAt(x Extent) error {
 func (s *Space) TakeAll(all []Extent) error {
 	slices.SortFunc(all, func(a, b Extent) int { return cmp.Compare(a.Addr, b.Addr) })
 	for len(all) > 0 {
+		// Collect a run of adjacent extents, so that the indexes are updated once for all of them.
 		run := Extent{Addr: all[0].Addr}
 		for len(all) > 0 && all[0].Addr == run.End() {
 			if err := s.validate(all[0]); err != nil {
@@ -332,7 +341,8 @@ func (s *Space) Opens(footprint uint64) uint64 {
 	return 1
 }
 
-// Between returns the largest footprint below a page that Take can allocate without using an entirely free page.
+// Between returns the largest footprint that fits between existing allocations: the largest one below a page that Take can
+// allocate without using an entirely free page.
 func (s *Space) Between() uint64 {
 	e := fromSizeKey(s.byEdges.max())
 	return min(e.Size, message.PageSize-message.Alignment)

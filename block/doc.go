@@ -13,6 +13,8 @@
 // the best fit without a scan. Smaller allocations prefer pages that are partly taken. This keeps as many pages as possible
 // entirely free, which matters because a company stores whole pages and charges them to its budget.
 //
+// Take and its variants allocate an extent, and Give frees one.
+//
 //	BLOCK1  Free extents are inside the window, aligned to 16 bytes, and no two overlap or touch.
 //	BLOCK2  All indexes describe the same extents.
 //	BLOCK3  Free is the sum of their sizes.

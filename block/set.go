@@ -14,8 +14,8 @@ const (
 	minSegment = 16  // a shorter segment is merged with a neighbor
 )
 
-// set is an ordered set of pairs: a sorted list in segments, like a B+tree of two levels. Taking or giving an extent updates up to
-// four sets, and a generic B-tree spent most of that time calling its comparison function.
+// set is an ordered set of pairs: a sorted list in segments, like a B+tree of two levels. It is not a generic B-tree because
+// taking or giving an extent updates up to four sets, and such a tree spent most of that time calling its comparison function.
 type set struct {
 	segments [][]pair // only a sole segment may be empty
 	bounds   []pair   // segment i+1 has the pairs from bounds[i] on
@@ -44,7 +44,7 @@ func (s *set) locate(p pair) (segment, i int, found bool) {
 
 	segment = lowerBound(s.bounds, p)
 	if segment < len(s.bounds) && s.bounds[segment] == p {
-		segment++
+		segment++ // a pair that equals a bound belongs to the segment after that bound
 	}
 
 	all := s.segments[segment]
@@ -64,6 +64,7 @@ func (s *set) insert(p pair) {
 		s.segments = make([][]pair, 1)
 	}
 
+	// Grow the segment by one element, shift the pairs from i on to the right, and put p into the gap.
 	all := append(s.segments[k], p)
 	copy(all[i+1:], all[i:])
 	all[i] = p
@@ -72,6 +73,7 @@ func (s *set) insert(p pair) {
 	s.splitIfFull(k)
 }
 
+// splitIfFull divides segment k into two halves if it has reached maxSegment pairs.
 func (s *set) splitIfFull(k int) {
 	if all := s.segments[k]; len(all) >= maxSegment {
 		half := len(all) / 2

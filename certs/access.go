@@ -18,6 +18,7 @@ import (
 // its key is kept. dir must contain the authority's key.
 func MakeClient(dir string, access message.Access) (string, error) {
 	now := time.Now()
+	// Only a valid access level has a name that parses.
 	if _, err := message.ParseAccess(access.String()); err != nil {
 		return "", withOp("certs.MakeClient", err)
 	}
@@ -44,6 +45,7 @@ func AccessOf(c *x509.Certificate) message.Access {
 	return message.Admin
 }
 
+// limitedURI returns the URI in the certificate of a client with limited access, such as dmalloc://clusterless/client/read-only.
 func limitedURI(access message.Access) string { return Client.uri() + "/" + access.String() }
 
 // limitedIssuer returns the authority under a second name, with which it signs certificates of limited access (CERTS6).
@@ -59,7 +61,7 @@ func limitedIssuer(authority *x509.Certificate) *x509.Certificate {
 
 func clientDir(dir string, access message.Access) string { return filepath.Join(dir, access.String()) }
 
-// issueClient writes the subdirectory for an access.
+// issueClient writes the subdirectory of dir for an access level: a client's key and certificate, and a copy of ca.crt.
 func (a *authority) issueClient(dir string, access message.Access, now time.Time) error {
 	sub := clientDir(dir, access)
 	trusted, err := readFile(filepath.Join(dir, authorityCertificate))
@@ -88,7 +90,8 @@ func issuedAccesses(dir string) (all []message.Access) {
 	return all
 }
 
-// accessIn returns the access of a role's certificate in a directory, so that a renewal never widens it.
+// accessIn returns the access level of a role's existing certificate in a directory, so that a renewal can keep that level. It
+// returns Admin for a node and the launcher, which have no limits, and if there is no readable certificate.
 func accessIn(dir string, r Role) message.Access {
 	if r != Client {
 		return message.Admin

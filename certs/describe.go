@@ -29,10 +29,10 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 
 	var out bytes.Buffer
 	w := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0)
-	pool := x509.NewCertPool()
+	pool := x509.NewCertPool() // the trusted issuers, against which the roles' certificates are checked below
 	for _, a := range authorities {
 		pool.AddCert(a)
-		pool.AddCert(limitedIssuer(a))
+		pool.AddCert(limitedIssuer(a)) // the CA's second name, for clients with limited access (CERTS6)
 		remark := describeValidity(a, now)
 		if exists(filepath.Join(dir, authorityKey)) {
 			remark += "; ca.key is also in this directory (nodes do not need it)"

@@ -11,7 +11,8 @@ import (
 // AuthorityExpires returns when the authority that signed the certificate in use expires. Renew cannot extend that.
 func (c *Config) AuthorityExpires() time.Time { return c.current().authorityEnd }
 
-// authorityEnd returns the expiry of the authority that signed a chain. ca.crt may hold several while one replaces another.
+// authorityEnd returns when the CA that signed a chain of certificates expires, or the zero time if none of authorities signed
+// it. There are several authorities in ca.crt while one CA replaces another.
 func authorityEnd(chain, authorities []*x509.Certificate) (end time.Time) {
 	last := chain[len(chain)-1]
 	for _, a := range authorities {
@@ -37,8 +38,8 @@ func Expiries(dir string) ([]Expiry, error) {
 		return nil, withOp("certs.Expiries", err)
 	}
 
-	all := []Expiry{{File: authorityCertificate, Authority: true}}
-	var earliestEnd time.Time // of the authorities that signed the certificates
+	all := []Expiry{{File: authorityCertificate, Authority: true}} // its time is filled in at the end
+	var earliestEnd time.Time                                      // of the authorities that signed the certificates
 	for _, r := range roles(int(message.MaxNodes)) {
 		path := filepath.Join(dir, r.certificate())
 		if !exists(path) {
@@ -56,7 +57,7 @@ func Expiries(dir string) ([]Expiry, error) {
 		}
 	}
 
-	if earliestEnd.IsZero() {
+	if earliestEnd.IsZero() { // the directory has no certificate that one of the authorities signed
 		earliestEnd = authorities[0].NotAfter
 	}
 	all[0].At = earliestEnd

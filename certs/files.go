@@ -49,7 +49,7 @@ func readFile(path string) ([]byte, error) {
 		return nil, &message.Error{Code: message.Forbidden, Text: "cannot read the certificates (run dmalloc as the user who owns them)", Err: err}
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	b, err := io.ReadAll(io.LimitReader(f, maxFileSize+1)) // one extra byte reveals a file that is too large
 	if err != nil {
 		return nil, &message.Error{Code: message.Unavailable, Text: "cannot read " + path, Err: err}
 	}
@@ -59,7 +59,7 @@ func readFile(path string) ([]byte, error) {
 	return b, nil
 }
 
-// readCertificates reads a PEM file with at least one certificate.
+// readCertificates reads a PEM file with at least one certificate. It returns the certificates, and the file's text.
 func readCertificates(path string) (list []*x509.Certificate, text []byte, err error) {
 	text, err = readFile(path)
 	if err != nil {
@@ -95,7 +95,7 @@ func readKeyText(path string) ([]byte, error) {
 			"is a private key that other users can read (mode %04o); run chmod 600 %s, and replace the key if it may have been exposed",
 			info.Mode().Perm(), path)
 	}
-	return readFile(path)
+	return readFile(path) // if Stat failed, this reports why
 }
 
 // readKey reads a key that Make wrote.

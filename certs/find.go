@@ -16,6 +16,7 @@ func NodesIn(dir string) []message.NodeID {
 	var nodes []message.NodeID
 	entries, _ := os.ReadDir(dir) // an unreadable directory counts as empty; Load reports the error
 	for _, e := range entries {
+		// Look for the files node-N.crt, and then for the key of each.
 		name, _ := strings.CutSuffix(e.Name(), ".crt")
 		id, ok := Role(name).node()
 		if !ok || e.Name() != Node(id).certificate() {

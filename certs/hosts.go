@@ -48,7 +48,8 @@ func (n *hostNames) addIP(ip net.IP) {
 	}
 }
 
-// isHostName reports whether s is a valid host name without wildcards.
+// isHostName reports whether s is a valid host name without wildcards. DNS limits a name to 253 characters, and each of its
+// dot-separated labels to 63.
 func isHostName(s string) bool {
 	if len(s) == 0 || len(s) > 253 {
 		return false
@@ -68,8 +69,8 @@ func isHostName(s string) bool {
 	return true
 }
 
-// existingHostNames returns the host names in a role's current certificate. If the role has no server certificate, it returns
-// those in node 0's, or else fallback.
+// existingHostNames returns the host names for renewing a role's certificate: those in its current certificate. If the role has no
+// server certificate yet, as with a new node, it returns those in node 0's, or fallback if that is missing too.
 func existingHostNames(dir string, r Role, fallback hostNames) (hostNames, error) {
 	for _, from := range []Role{r, Node(0)} {
 		path := filepath.Join(dir, from.certificate())

@@ -29,12 +29,12 @@ type material struct {
 	cert    tls.Certificate
 	pool    *x509.CertPool // the trusted issuers of server certificates
 	clients *x509.CertPool // the trusted issuers of client certificates, including those with limited access
-	server  *tls.Config
+	server  *tls.Config    // the settings for a listener, built from cert and clients
 
-	authorityEnd time.Time
+	authorityEnd time.Time // when the CA that signed cert expires
 }
 
-// fileStamps holds the metadata of a role's three files, to detect changes.
+// fileStamps holds the metadata of a role's three files (ca.crt, its certificate and its key), to detect changes.
 type fileStamps [3]os.FileInfo
 
 // Load reads a role's certificate and key, and the CA certificate, from a directory. It fails if the files do not match, if a
@@ -94,7 +94,7 @@ func (c *Config) Problem() error {
 // Reload reads the files again even if they look unchanged, as they do after a chown. It returns Problem.
 func (c *Config) Reload() error {
 	c.mu.Lock()
-	c.seen = fileStamps{}
+	c.seen = fileStamps{} // the files now look changed, so Problem reloads them
 	c.mu.Unlock()
 	return c.Problem()
 }
@@ -128,6 +128,7 @@ func statFiles(dir string, r Role) (s fileStamps) {
 	return s
 }
 
+// same reports whether the files look unchanged. A file that was missing both times counts as unchanged.
 func (s fileStamps) same(other fileStamps) bool {
 	for i, a := range s {
 		b := other[i]
@@ -146,7 +147,8 @@ func (s fileStamps) same(other fileStamps) bool {
 }
 
 // baseTLSConfig returns the settings that clients and servers share. Connections are long-lived, so session resumption would save
-// nothing. Records have their full size from the start, because a partial frame is of no use to the receiver.
+// nothing. Go normally starts a connection with small TLS records, so that the receiver can use the first bytes sooner. That is
+// turned off, because a node can use a frame of dmalloc's protocol only when all of it has arrived.
 func baseTLSConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true}
 }
@@ -178,9 +180,11 @@ func loadMaterial(dir string, r Role, now time.Time) (*material, error) {
 	for _, a := range authorities {
 		m.pool.AddCert(a)
 		m.clients.AddCert(a)
-		m.clients.AddCert(limitedIssuer(a))
+		m.clients.AddCert(limitedIssuer(a)) // the CA's second name, for clients with limited access (CERTS6)
 	}
 
+	// Check the CA's expiry first: its certificates have then expired too, but renewing them would not help. The time is zero if
+	// no CA in ca.crt signed the certificate, which verifyCertificate reports.
 	m.authorityEnd = authorityEnd(list, authorities)
 	if !m.authorityEnd.IsZero() && now.After(m.authorityEnd) {
 		return nil, fileError(message.Forbidden, at(authorityCertificate),

@@ -63,7 +63,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	all := roles(nodes)
 	if have := firstExisting(dir, all); have != "" {
 		advice := "use --renew"
-		if !exists(filepath.Join(dir, authorityCertificate)) { // CERTS1
+		if !exists(filepath.Join(dir, authorityCertificate)) { // ca.crt is written last, so an earlier Make did not finish (CERTS1)
 			advice = "delete this one if an interrupted `dmalloc certs` left it without " + authorityCertificate
 		}
 		return fileError(message.InvalidArgument, filepath.Join(dir, have),
@@ -205,7 +205,7 @@ func newAuthority(now time.Time) (*authority, error) {
 		NotAfter:              now.AddDate(authorityYears, 0, 0),
 		IsCA:                  true,
 		BasicConstraintsValid: true,
-		MaxPathLenZero:        true,
+		MaxPathLenZero:        true, // it may not sign further CAs
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	a := &authority{cert: c, key: key}
@@ -245,7 +245,8 @@ func readAuthority(dir string, now time.Time) (*authority, error) {
 	return &authority{cert: list[i], key: key}, nil
 }
 
-// issue writes a role's certificate, and its key if there is none.
+// issue writes a role's certificate, and its key if there is none. n lists the hosts, which only a role that accepts connections
+// has in its certificate. access is Admin, except for a client with limited access.
 func (a *authority) issue(dir string, r Role, access message.Access, n hostNames, now time.Time) error {
 	key, err := readOrCreateKey(filepath.Join(dir, r.key()))
 	if err != nil {
@@ -255,7 +256,7 @@ func (a *authority) issue(dir string, r Role, access message.Access, n hostNames
 	name := r.String()
 	uriText := r.uri()
 	issuer := a
-	if access != message.Admin { // CERTS6
+	if access != message.Admin { // a limited client has its own URI, and is signed under the CA's second name (CERTS6)
 		name = access.String() + " client"
 		uriText = limitedURI(access)
 		issuer = &authority{cert: limitedIssuer(a.cert), key: a.key}
@@ -265,6 +266,7 @@ func (a *authority) issue(dir string, r Role, access message.Access, n hostNames
 		return &message.Error{Code: message.Internal, Text: "cannot build the URI for the role", Err: err}
 	}
 
+	// A certificate cannot outlive the CA that signs it.
 	end := now.AddDate(roleYears, 0, 0)
 	if end.After(a.cert.NotAfter) {
 		end = a.cert.NotAfter

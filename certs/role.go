@@ -31,6 +31,7 @@ func (r Role) node() (message.NodeID, bool) {
 		return message.NoNode, false
 	}
 	n, err := strconv.ParseUint(digits, 10, 32)
+	// Each node has exactly one role name, so a spelling such as node-01 is rejected.
 	if err != nil || n >= uint64(message.MaxNodes) || strconv.FormatUint(n, 10) != digits {
 		return message.NoNode, false
 	}
@@ -71,10 +72,11 @@ func RoleOf(c *x509.Certificate) (Role, error) {
 		return "", message.Errorf(message.Forbidden, "the certificate of %q has %d URIs, but needs exactly one that identifies its role, such as %s",
 			c.Subject.CommonName, len(c.URIs), Node(0).uri())
 	}
-	if AccessOf(c) != message.Admin {
+	if AccessOf(c) != message.Admin { // only the URI of a client can name a limited access level
 		return Client, nil
 	}
 
+	// Turn the URI into the name of a role: ".../node/3" becomes "node-3", and ".../client" becomes "client".
 	text := c.URIs[0].String()
 	rest, ok := strings.CutPrefix(text, uriPrefix)
 	if digits, node := strings.CutPrefix(rest, "node/"); ok && node {
@@ -108,8 +110,8 @@ func IsLauncher(c *x509.Certificate) bool {
 	return err == nil && r == Launcher
 }
 
-// LauncherIDOf returns the counterpart of NodeIDOf for connections to the launcher. It maps the launcher's certificate to the
-// given ID, and treats every other role as a client.
+// LauncherIDOf returns a function that identifies the peer of a connection to the launcher, as NodeIDOf does between nodes. The
+// function maps the launcher's certificate to the given ID, and every other role to NoNode, which stands for a client.
 func LauncherIDOf(launcher message.NodeID) func(*x509.Certificate) (message.NodeID, error) {
 	return func(c *x509.Certificate) (message.NodeID, error) {
 		r, err := RoleOf(c)

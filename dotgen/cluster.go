@@ -10,6 +10,7 @@ import (
 	"dmalloc/message"
 )
 
+// States of a node, as picture.Node.State has them.
 const (
 	alive   = "alive"
 	unknown = "unknown"
@@ -29,17 +30,20 @@ func DrawCluster(s picture.State) string {
 	const legend = signLead + " leader, " + signOwns + " follower, " + signAway + " unreachable"
 	title := titled(nodes+", "+companies+"; "+legend, s)
 	if len(s.Nodes) > maxDrawn {
-		matrix := drawMatrix(s, true)
+		// There are too many nodes to draw as a network, so the links become rows of the table.
+		const withLinks = true
+		matrix := drawMatrix(s, withLinks)
 		return write(tableGraph("cluster", title, matrix), "nodes, companies and links")
 	}
 
-	// The table becomes the caption of the network.
+	// The table becomes the caption of the network, which shows the links itself.
+	const withLinks = false
 	caption := &table{}
 	caption.open(`BORDER="0" CELLSPACING="4"`)
 	rows := []string{
 		networkLegend(s),
 		tagged(`FONT POINT-SIZE="13"`, title),
-		drawMatrix(s, false).String(),
+		drawMatrix(s, withLinks).String(),
 	}
 	for _, content := range rows {
 		caption.row(func() { caption.cell("", content) })
@@ -48,6 +52,7 @@ func DrawCluster(s picture.State) string {
 	return header("nodes, companies and links") + drawNetwork(s, caption.String())
 }
 
+// describeNode returns the lines of a node's tooltip.
 func describeNode(n picture.Node) []string {
 	lines := []string{nodeName(n.ID) + " " + stateWord(n.State)}
 	if n.CatchingUp {

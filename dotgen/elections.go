@@ -17,6 +17,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file draws the timeline of leaders. Each company has a lane: a horizontal row with a bar for each tenure (one leader's
+// uninterrupted period in office) and a red box for each gap without a leader. Events of nodes and faults are vertical lines
+// across all lanes. Positions are in points, of which Graphviz has 72 to the inch. x grows to the right from the start of the
+// axis, and y grows upward from the first lane, so the later lanes have negative y.
+
 const (
 	// DefaultTenures is the default limit on the tenures (leader terms) shown for each company.
 	DefaultTenures = 50
@@ -25,7 +30,7 @@ const (
 	maxEvents     = 24   // events that have a line; earlier ones are left out
 	axisWidth     = 1000 // of the time axis, in points
 	openTermWidth = 60   // extra width for terms that have not ended
-	eventLevels   = 7    // lines of text for events
+	eventLevels   = 7    // rows of event labels above the lanes
 )
 
 // Elections is what DrawElections draws.
@@ -56,8 +61,9 @@ func DrawElections(in Elections) string {
 	g.Attr("labelloc", dot.Literal("t"))
 
 	lanes := lanesOf(in.State, all)
-	pitch := min(max(1300/len(lanes), 18), 26) // points from one company to the next
-	d := drawing{g: g, scale: timeline, ids: idSet{}, bar: pitch - 7}
+	// The lanes share about 1300 points of height, but each gets between 18 and 26.
+	pitch := min(max(1300/len(lanes), 18), 26)                        // points from one company to the next
+	d := drawing{g: g, scale: timeline, ids: idSet{}, bar: pitch - 7} // 7 points stay empty between two bars
 	for i, id := range lanes {
 		tenures := slices.DeleteFunc(slices.Clone(all), func(t message.Tenure) bool { return t.Company != id })
 		d.lane(id, -i*pitch, tenures, in.State)
@@ -92,10 +98,10 @@ func compareTenures(a, b message.Tenure) int {
 	)
 }
 
-// lastTenures keeps the last limit tenures of each company, and counts the others.
+// lastTenures keeps the last limit tenures of each company, and counts the others. all must be sorted by company and term.
 func lastTenures(all []message.Tenure, limit int) (out []message.Tenure, hidden int) {
 	for i, t := range all {
-		if i+limit < len(all) && all[i+limit].Company == t.Company {
+		if i+limit < len(all) && all[i+limit].Company == t.Company { // the company has at least limit later tenures
 			hidden++
 			continue
 		}
@@ -140,6 +146,7 @@ type scale struct {
 	hidden  int       // tenures that ended before the first moment
 }
 
+// newScale builds an axis from the moments at which a gap, a tenure or an event begins or ends. It keeps the last maxMoments.
 func newScale(all []message.Tenure, events []picture.Event) scale {
 	var moments []int64
 	for _, t := range all {
@@ -174,7 +181,7 @@ func newScale(all []message.Tenure, events []picture.Event) scale {
 	return s
 }
 
-// x returns the position of a time. Times before the start of the axis map to its start.
+// x returns the position of a time, which should be one of the moments. Times before the start of the axis map to its start.
 func (s scale) x(ms int64) float64 {
 	i, _ := slices.BinarySearch(s.moments, ms)
 	return s.at[min(i, len(s.at)-1)]
@@ -191,7 +198,7 @@ type drawing struct {
 	bar   int // height of a tenure's bar
 }
 
-// put draws a box that spans from left to right and is centred on y. All values are in points.
+// put draws a box that spans from left to right and is centred on y. All values are in points. hint is its tooltip, or "".
 func (d *drawing) put(id, colour, label, hint string, left, right float64, y, height int) dot.Node {
 	n := box(d.g, d.ids.id(id), colour, label)
 	n.Attr("pos", quote(fmt.Sprintf("%.1f,%d", (left+right)/2, y)))
@@ -216,14 +223,14 @@ func (d *drawing) write(id, text, colour string, left, right float64, y int) {
 // fits returns the first of the texts that fits into width, or "" if none does.
 func fits(width float64, texts ...string) string {
 	for _, t := range texts {
-		if float64(utf8.RuneCountInString(t))*6.3 <= width {
+		if float64(utf8.RuneCountInString(t))*charWidth <= width {
 			return t
 		}
 	}
 	return ""
 }
 
-// lane draws one company.
+// lane draws one company at the height y: its name to the left of the axis, and then all its tenures with the gaps between them.
 func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s picture.State) {
 	name := "company_" + id.String()
 	d.write(name, companyName(id), "black", -90, -6, y)
@@ -244,7 +251,7 @@ func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s pict
 		if t.GapMS > 0 {
 			length := seconds(t.GapMS)
 			if i > 0 && all[i-1].EndSeenBy == election.ByNobody {
-				length = "≤" + length
+				length = "≤" + length // no node saw the previous tenure end, so the gap may have been shorter
 			}
 			gapID := fmt.Sprintf("%s_before_%d", name, t.Term)
 			d.gap(gapID, length, d.scale.x(gapStart(t)), d.scale.x(t.FromMS), y)
@@ -284,7 +291,7 @@ func (d *drawing) tenureHint(t message.Tenure) string {
 	return hint
 }
 
-// gap draws a period without a leader.
+// gap draws a period without a leader. If text, such as "0.312 s", does not fit, it tries a shorter form, such as "0.31".
 func (d *drawing) gap(id, text string, left, right float64, y int) {
 	short := text
 	if point := strings.IndexByte(text, '.'); point >= 0 {
@@ -310,7 +317,7 @@ func (d *drawing) ticks(y int) {
 			elapsedMS := ms - d.scale.moments[0]
 			text := strconv.FormatFloat(float64(elapsedMS)/1000, 'f', 2, 64)
 			d.write("time_"+strconv.FormatInt(elapsedMS, 10), text, inkGrey, at-30, at+30, y+4)
-			free = at + float64(len(text))*6.5 + 8
+			free = at + float64(len(text))*6.5 + 8 // about 6.5 points for each character, and a margin
 		}
 	}
 }
@@ -318,11 +325,12 @@ func (d *drawing) ticks(y int) {
 // events draws a vertical line through all lanes for each event. Its label goes above the lanes, high enough that no later line
 // crosses it. Boxes are drawn in id order and these ids sort first, so a line never covers a box.
 func (d *drawing) events(all []picture.Event, height int) {
+	// A flag is an event's line with its label. at is its position on the axis, and level is the label's row, from 0 upward.
 	type flag struct {
 		at    float64
 		level int
 	}
-	var later []flag
+	var later []flag // those drawn so far: the events are drawn from the newest to the oldest
 	for _, e := range slices.Backward(all) {
 		if e.AtMS < d.scale.moments[0] {
 			continue
@@ -331,6 +339,7 @@ func (d *drawing) events(all []picture.Event, height int) {
 		id := "at_event_" + strconv.FormatUint(e.ID, 10)
 		text := cut(e.Text, 34)
 		f := flag{at: d.scale.x(e.AtMS)}
+		// The label extends to the right, by about 6.2 points for each character. Raise it above the later flags that it reaches.
 		end := f.at + float64(utf8.RuneCountInString(text))*6.2
 		for _, l := range later {
 			if l.at <= end+4 {
@@ -344,6 +353,7 @@ func (d *drawing) events(all []picture.Event, height int) {
 			later = append(later, f)
 		}
 
+		// The line is a box one point wide. It reaches from its label's row (13 points each) to 12 points below the last lane.
 		top := 14 + f.level*13
 		tooltip := d.scale.since(e.AtMS) + ": " + e.Text
 		line := d.put(id, red, "", tooltip, f.at-0.5, f.at+0.5, (top-height-12)/2, top+height+12)

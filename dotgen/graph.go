@@ -49,7 +49,7 @@ func box(g *dot.Graph, id, colour string, lines ...string) dot.Node {
 	n.Attr("id", quote(id))
 	n.Attr("label", quote(lines...))
 	if strings.HasPrefix(colour, "#") {
-		colour = string(quote(colour))
+		colour = string(quote(colour)) // DOT accepts a colour's name without quotes, but not #rrggbb
 	}
 	n.Attr("fillcolor", dot.Literal(colour))
 	return n
@@ -89,7 +89,8 @@ func unique[T cmp.Ordered](all []T) []T {
 	return slices.Compact(all)
 }
 
-// uniqueFunc is unique with a comparison function, which must cover every field that is drawn.
+// uniqueFunc returns a copy that is sorted by order, without elements that compare equal. order must cover every field that is
+// drawn, or the output would depend on which duplicate survives (DOTGEN1).
 func uniqueFunc[T any](all []T, order func(a, b T) int) []T {
 	all = slices.Clone(all)
 	slices.SortFunc(all, order)

@@ -13,6 +13,11 @@ import (
 	"dmalloc/message"
 )
 
+// The allocations graph has a header, and then a section for each company. A section is a bar, with the company's state and
+// totals, above the company's ranges. A range (heapmap.Range) is a block, a hole, an arena (space set aside for the values of
+// tables and documents), reserved space, or several neighbors merged into one. This file draws the header and the bars,
+// ranges.go lays out the ranges, label.go words them, and sheet.go stacks the lines.
+
 // Heap is what DrawHeap draws.
 type Heap struct {
 	State picture.State
@@ -22,9 +27,9 @@ type Heap struct {
 
 // CompanyMap is what is known about the contents of a company.
 type CompanyMap struct {
-	*heapmap.Map
-	Old        bool // the company may have changed since the map was read
-	Superseded bool // another company is known to have a later change
+	*heapmap.Map      // nil if the company could not be read
+	Old          bool // the company may have changed since the map was read
+	Superseded   bool // another company is known to have a later change
 }
 
 // Dimensions of the allocations graph, in points. It fills the window that `graph` opens at a zoom of about 1.
@@ -46,8 +51,8 @@ type section struct {
 	ranges []heapmap.Range // those to draw
 }
 
-// changed reports whether r has the latest change. If a key changed, its address is unknown, so r must hold all of the
-// company's tables.
+// changed reports whether to highlight r because it holds the latest change. A change of a key has no address. It can be
+// attributed to r only if r holds all of the company's table data.
 func (s *section) changed(r *heapmap.Range) bool {
 	if s.Superseded {
 		return false
@@ -90,7 +95,7 @@ func DrawHeap(in Heap) string {
 	// The header and the bars have fixed heights, and the ranges get the remaining space.
 	fixed := headerHeight + gap + len(sections)*(d.barHeight+gap)
 	width := sheetWidth
-	space := max(sheetHeight-fixed, len(sections)*thinCells.height)
+	space := max(sheetHeight-fixed, len(sections)*thinCells.height) // at least one line for each company
 	if d.beside {
 		width = 2 * sheetWidth
 		space = 0
@@ -110,6 +115,7 @@ func DrawHeap(in Heap) string {
 	return write(d.g, "allocations")
 }
 
+// confidentialHeader starts a graph that shows bytes from a cluster with access control. IsConfidential recognizes it.
 var confidentialHeader = header("allocations") + "// Confidential: this graph may contain data of a cluster that requires a token or a certificate.\n"
 
 // IsConfidential reports whether a graph may contain data that not every user of this machine may read.
@@ -125,6 +131,7 @@ func sectionsOf(in Heap) []section {
 	}
 	slices.SortFunc(companies, func(a, b picture.Company) int { return int(a.ID) - int(b.ID) })
 
+	// A block that has no name in its company's map may have one in the directory.
 	names := map[message.Addr]string{}
 	for _, n := range in.Names {
 		names[n.Address] = n.Name
@@ -146,10 +153,11 @@ func sectionsOf(in Heap) []section {
 	return all
 }
 
-// heading sums up the heap, and says what the sums lack.
+// heading returns the graph's title: the totals of all companies, followed by what those totals leave out.
 func heading(sections []section) string {
-	var allocations, bytes, tableBytes, hidden uint64
-	unseen, old := 0, 0
+	var allocations, bytes, tableBytes uint64
+	var hidden uint64   // allocations that a company has reported, but that are in no map
+	unseen, old := 0, 0 // companies of which nothing is known, and those whose map may be out of date
 	for _, s := range sections {
 		switch {
 		case s.Map == nil && (s.company.Unknown || s.company.State == health.Unavailable):
@@ -160,7 +168,7 @@ func heading(sections []section) string {
 			allocations += s.Allocations
 			bytes += s.Total().BlockBytes
 			tableBytes += s.TableBytes
-			if s.BlocksOnly {
+			if s.BlocksOnly { // the listing of an older node may end before the last allocation
 				hidden += max(s.company.Allocations, s.Allocations) - s.Allocations
 			}
 			if s.Old {
@@ -235,7 +243,7 @@ func (d *heapDrawing) bar(t *table, s *section) {
 	summary := s.summary()
 	summaryID := ""
 	if len(s.ranges) == 0 {
-		summaryID = attr("id", "empty_"+id)
+		summaryID = attr("id", "empty_"+id) // lets scripts find the companies that have no ranges
 	}
 
 	// The left cell is as wide as its text, and the summary is cut to fit into the rest.

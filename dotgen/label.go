@@ -16,11 +16,11 @@ import (
 // label is what the allocations graph says about a range.
 type label struct {
 	kind    string       // the prefix of its id
-	address message.Addr // as users know it
-	what    string       // empty for an ordinary block without a name
+	address message.Addr // the address that users see; for a part of a spanning allocation, not where it is stored
+	what    string       // its name or its kind, in words; empty for an ordinary block without a name
 	size    string
-	part    string // its place in an allocation that spans companies
-	fill    string
+	part    string // its place in an allocation that spans companies, such as "part 2/3"
+	fill    string // the background colour
 }
 
 func (l label) id() string { return l.kind + "_" + l.address.String() }
@@ -28,7 +28,9 @@ func (l label) id() string { return l.kind + "_" + l.address.String() }
 // describe labels a range. parts are the blocks of its allocation, if that spans companies and its first block is known.
 func describe(r *heapmap.Range, company message.CompanyID, parts []message.Block) label {
 	switch {
-	case r.IsHole() && r.Holes == 0: // after the last range; its size is omitted, because the company's capacity is the limit
+	// A free range that counts no holes is the space after the last block (section.top). Its size is omitted, because the
+	// company's capacity limits how much of it can be used.
+	case r.IsHole() && r.Holes == 0:
 		return label{kind: "top", address: r.Address, what: "free", fill: white}
 	case r.IsHole():
 		return label{kind: "free", address: r.Address, what: "free", size: short(r.Length), fill: white}
@@ -47,7 +49,7 @@ func describe(r *heapmap.Range, company message.CompanyID, parts []message.Block
 		size:    short(r.BlockBytes),
 		fill:    shade(r.BlockBytes),
 	}
-	if r.Home != 0 {
+	if r.Home != 0 { // the block belongs to an allocation that spans companies, and starts at r.Home
 		l.kind = "part"
 		l.part = "part"
 		l.fill = fillSpan
@@ -65,6 +67,7 @@ func describe(r *heapmap.Range, company message.CompanyID, parts []message.Block
 	return l
 }
 
+// describeMerged labels a range that stands for several neighboring ones, which were merged to fit the picture.
 func describeMerged(r *heapmap.Range) label {
 	l := label{
 		kind:    "block",
@@ -96,7 +99,7 @@ func (l label) details(r *heapmap.Range) []string {
 	lines := []string{message.SizeText(r.BlockBytes)}
 	if l.part != "" {
 		lines[0] = l.size + ", " + l.part
-	} else if r.Length > r.BlockBytes && r.Length < 1<<20 {
+	} else if r.Length > r.BlockBytes && r.Length < 1<<20 { // show the padding, unless the numbers are too long for the box
 		lines[0] = fmt.Sprintf("%d B + %d B pad", r.BlockBytes, r.Length-r.BlockBytes)
 	}
 	if r.Name != "" {
@@ -115,6 +118,7 @@ func (l label) details(r *heapmap.Range) []string {
 
 // preview shows the first bytes of a block of the given size: as text if they look like it, and otherwise one word in hexadecimal.
 func preview(head []byte, size uint64) string {
+	// Trailing zeros end a text, as in C. If head has none and the block is longer, the text may continue.
 	text := bytes.TrimRight(head, "\x00")
 	more := ""
 	if len(text) == len(head) && uint64(len(head)) < size {

@@ -24,10 +24,10 @@ const (
 func drawMatrix(s picture.State, withLinks bool) *table {
 	nodeStates := states(s)
 	t := &table{}
-	wide := len(s.Nodes) > maxColumns
+	wide := len(s.Nodes) > maxColumns // too many nodes for a column each: one column lists each company's owners instead
 	padding := 3
 	if len(s.Nodes) > 32 && !wide {
-		padding = 1
+		padding = 1 // narrower cells, so that this many columns fit
 	}
 	t.open(fmt.Sprintf(`BORDER="0" CELLBORDER="1" COLOR="%s" CELLSPACING="0" CELLPADDING="%d"`, lineGrey, padding))
 
@@ -82,6 +82,7 @@ func (t *table) head(n picture.Node) {
 		text += "<BR/>" + small(inkRed, plain(stateWord(n.State)))
 	}
 	about := strings.TrimSpace(strings.Join(describeNode(n), ", "))
+	// Graphviz shows a cell's TITLE as a tooltip only if the cell is a link, hence the empty HREF here and elsewhere.
 	t.cell(attr("id", "node_"+n.ID.String())+attr("TITLE", about)+`HREF="#" BORDER="0" WIDTH="20"`+fill, text)
 }
 
@@ -138,6 +139,7 @@ func sign(m picture.Mark) string {
 	return string(m)
 }
 
+// used formats a company's usage and capacity. The directory, company 0, stores no allocations and has neither.
 func used(c picture.Company) string {
 	if c.ID == 0 {
 		return ""
@@ -184,7 +186,7 @@ func (t *table) links(s picture.State) {
 		rows[l.B] = true
 	}
 
-	left := maxLinked
+	left := maxLinked // rows that may still be drawn
 	for _, from := range s.Nodes {
 		if !rows[from.ID] {
 			continue
@@ -252,6 +254,7 @@ func (t *table) faults(s picture.State) {
 
 // remark adds a line of text below the table.
 func (t *table) remark(s picture.State, text string) {
+	// The text spans all columns: those of the nodes, or the single one of a wide table, and the four others.
 	span := min(len(s.Nodes), maxColumns) + 4
 	if len(s.Nodes) > maxColumns {
 		span = 5

@@ -16,8 +16,8 @@ import (
 const (
 	maxDrawn     = 32 // nodes that are drawn as a graph; the links of more are rows of the table
 	maxSmall     = 8  // nodes of a network whose links are all straight and bold
-	maxCutLabels = 6  // cut links that have a label each; the legend explains the others
-	maxBold      = 24 // faulty links of one kind that stand out; if there are more, they would hide everything else
+	maxCutLabels = 6  // with more cut links, they get no labels, and only the legend explains them
+	maxBold      = 24 // with more faulty links of one kind, they are drawn less prominently, or they would hide everything else
 	inkOrange    = "#b45f06"
 	nodeRadius   = 30 // in points
 )
@@ -48,6 +48,7 @@ func drawNetwork(s picture.State, caption string) string {
 		}
 	}
 	if n.cut > 0 {
+		// A link only says that it is cut. The faults say in which directions. The nodes are sorted, so the last has the highest ID.
 		n.cuts = health.CutBy(s.Faults, int(s.Nodes[len(s.Nodes)-1].ID)+1)
 	}
 	for _, l := range links {
@@ -57,7 +58,7 @@ func drawNetwork(s picture.State, caption string) string {
 	return b.String()
 }
 
-// network is what all links of a picture share.
+// network is the information that writeLink needs about the whole picture.
 type network struct {
 	state         picture.State
 	states        map[message.NodeID]string
@@ -106,6 +107,7 @@ func (n *network) writeLink(b *strings.Builder, l picture.Link) {
 		to = to.toward(control, 12/to.distance(control))
 		b.WriteString(", dir=forward")
 	}
+	// Graphviz expects a cubic Bézier curve, with two control points. Those at two thirds of the way to ours give the same curve.
 	fmt.Fprintf(b, `, pos="%s%s %s %s %s"`, arrow, from, from.toward(control, 2.0/3), to.toward(control, 2.0/3), to)
 
 	if faulty {
@@ -162,6 +164,7 @@ func drawnLinks(s picture.State) []picture.Link {
 		return !a || !b
 	})
 
+	// The state of a full mesh lists only its faulty links, so add a plain link for every other pair of nodes.
 	var all []picture.Link
 	for i, a := range s.Nodes {
 		for _, b := range s.Nodes[i+1:] {
@@ -178,7 +181,7 @@ func drawnLinks(s picture.State) []picture.Link {
 // of a line, a ring or a tree do not cross.
 func placeNodes(s picture.State, links []picture.Link) map[message.NodeID]point {
 	n := float64(len(s.Nodes))
-	radius := max(130, n*(2*nodeRadius+12)/(2*math.Pi))
+	radius := max(130, n*(2*nodeRadius+12)/(2*math.Pi)) // the circumference must hold all nodes, 12 points apart
 	stretch := 1.0
 	if n > maxSmall {
 		radius = max(radius, 170)
@@ -193,7 +196,7 @@ func placeNodes(s picture.State, links []picture.Link) map[message.NodeID]point 
 		if _, placed := at[id]; placed {
 			return
 		}
-		sin, cos := math.Sincos(2 * math.Pi * float64(len(at)) / n)
+		sin, cos := math.Sincos(2 * math.Pi * float64(len(at)) / n) // len(at) is the next free place on the ellipse
 		at[id] = point{radius * stretch * sin, radius * cos}
 		for _, l := range links {
 			if !s.Mesh && (l.A == id || l.B == id) {

@@ -53,6 +53,7 @@ func escaped(r rune, n int, bytes string) string {
 	case unicode.IsGraphic(r) && !unicode.Is(unicode.Zs, r): // other kinds of space are escaped, so that they can be seen
 		return bytes
 	}
+	// Show any other character as its Go escape sequence: drop the single quotes, and double the backslash for DOT.
 	word := strconv.QuoteRune(r) // '\n', '\x1b', '\u202e'
 	return strings.ReplaceAll(word[1:len(word)-1], `\`, `\\`)
 }

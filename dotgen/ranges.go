@@ -22,6 +22,7 @@ type cellStyle struct {
 	detailed bool // it has space for the address and the first bytes
 }
 
+// The styles, from the most detailed to the most compact. In boxes, each range is a graph node. In the others, it is a table cell.
 var (
 	boxes         = cellStyle{columns: 6, letters: 23, height: 66 + gap, font: 12, detailed: true}
 	wideCells     = cellStyle{columns: 4, letters: 44, height: 28, font: 10, detailed: true}
@@ -41,6 +42,7 @@ type heapDrawing struct {
 	spans      map[message.Addr][]message.Block // the blocks of the allocations that span companies
 }
 
+// spansOf returns the blocks of each allocation that spans companies, by the allocation's address.
 func spansOf(sections []section) map[message.Addr][]message.Block {
 	spans := map[message.Addr][]message.Block{}
 	for _, s := range sections {
@@ -63,6 +65,7 @@ func (d *heapDrawing) fit(sections []section, height int) {
 		}
 	}
 	needs := make([]int, len(sections)) // the lines that each section takes in the current style
+	// heightWith returns the total height of the ranges if no section may have more than maxLines lines.
 	heightWith := func(maxLines int) (sum int) {
 		for _, n := range needs {
 			sum += min(n, maxLines) * d.style.height
@@ -76,6 +79,7 @@ func (d *heapDrawing) fit(sections []section, height int) {
 			needs[i] = len(d.wrap(s.ranges))
 		}
 		tooManyForDetails := style.detailed && blocks > heapmap.SmallHeap
+		// No section has more lines than heapmap.MaxRanges, so that limit yields the full height.
 		if heightWith(heapmap.MaxRanges) <= height && !tooManyForDetails {
 			return
 		}
@@ -89,13 +93,15 @@ func (d *heapDrawing) fit(sections []section, height int) {
 	for i := range sections {
 		s := &sections[i]
 		for len(d.wrap(s.ranges)) > maxLines {
+			// Merged ranges have longer labels, so the right number is unknown. Remove at least a tenth, and try again.
 			target := min(len(s.ranges)*9/10, maxLines*d.style.columns)
 			s.ranges = heapmap.Merge(s.ranges, target)
 		}
 	}
 }
 
-// columns returns how many columns a range takes, which depends on the length of its label.
+// columns returns how many columns a range takes. That is an estimate of its label's length: a size alone takes one column, a
+// size with a name or a kind takes two, and the list of contents of a mixed merged range takes four.
 func (d *heapDrawing) columns(r *heapmap.Range) int {
 	switch {
 	case d.style.detailed:
@@ -152,10 +158,12 @@ func (d *heapDrawing) section(s *section) {
 	})
 
 	for _, line := range boxLines {
-		d.newLine(boxes.height-gap, true)
+		const shared = true // the line has several nodes
+		d.newLine(boxes.height-gap, shared)
 		for i := range line {
 			d.box(s, &line[i], 1)
 		}
+		// Fill the rest of a short line with the free space after the last range.
 		if top, ok := s.top(); ok && len(line) < boxes.columns {
 			d.box(s, &top, boxes.columns-len(line))
 		}
@@ -170,6 +178,7 @@ func (d *heapDrawing) cells(t *table, s *section, line []heapmap.Range) {
 			d.cell(t, s, &line[i], d.columns(&line[i]))
 			free -= d.columns(&line[i])
 		}
+		// Fill the rest of the company's last line with the free space after its ranges, and that of other lines with a blank.
 		if top, ok := s.top(); ok && free > 0 && top.Address == line[len(line)-1].End() {
 			d.cell(t, s, &top, free)
 		} else if free > 0 { // or Graphviz would stretch the cells
@@ -219,7 +228,7 @@ func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range, columns int) 
 		text = plain(cut(l.address.String()+" "+whole, letters))
 	case d.style == thinCells || l.size == "":
 		text = plain(cut(whole, letters))
-	case l.what == "":
+	case l.what == "": // a block without a name: its size, above its offset in the company's window
 		text = fmt.Sprintf(`%s<BR/><FONT COLOR="#444444">+%x</FONT>`, l.size, uint64(r.Address-s.company.ID.Base()))
 	default:
 		text = plain(cut(l.what, letters)) + "<BR/>" + plain(cut(l.size, letters))
@@ -254,6 +263,7 @@ func (d *heapDrawing) linkSpans() {
 		from, drawn := d.g.FindNodeById("block_" + home.String())
 		for _, b := range d.spans[home][1:] {
 			if to, ok := d.g.FindNodeById("block_" + b.Address.String()); ok && drawn {
+				// The arrow must not affect the layout, hence no constraint and no weight.
 				d.g.Edge(from, to).Attr("constraint", dot.Literal("false")).Attr("weight", 0).Attr("color", inkBlue)
 				from = to
 			}

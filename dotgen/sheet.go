@@ -6,15 +6,16 @@ import (
 	"github.com/emicklei/dot"
 )
 
-// sheet arranges nodes in left-aligned lines with the plain dot layout: a line is a rank, and invisible edges keep the order.
+// sheet arranges graph nodes in left-aligned lines, like words on a page, with the plain dot layout. Each line is one of dot's
+// ranks (rows), and invisible edges keep the lines, and the nodes within a line, in order.
 type sheet struct {
 	g      *dot.Graph
-	line   *dot.Graph
-	lines  int
-	first  dot.Node // of the last line that has a node
-	last   dot.Node // of the current line
-	inLine int      // nodes in the current line
-	height int      // of all lines, in points
+	line   *dot.Graph // receives the nodes of the current line: g itself, or a subgraph
+	lines  int        // the number of lines so far
+	first  dot.Node   // the first node of the last line that has one
+	last   dot.Node   // the last node of the current line
+	inLine int        // nodes in the current line
+	height int        // of all lines, in points
 }
 
 // gap is the space between two lines, and between the nodes of a line, in points. dot keeps ranks at least this far apart.
@@ -37,6 +38,7 @@ func (s *sheet) newLine(height int, shared bool) {
 	s.lines++
 	s.height += height + gap
 	if shared {
+		// A subgraph with rank=same keeps its nodes side by side.
 		s.line = s.g.Subgraph(strconv.Itoa(s.lines))
 		s.line.Delete("label")
 		s.line.Attr("rank", dot.Literal("same"))
@@ -49,9 +51,9 @@ func (s *sheet) add(id string) dot.Node {
 	n.Attr("id", quote(id))
 	n.Attr("fontname", dot.Literal("monospace"))
 	switch {
-	case s.inLine > 0:
+	case s.inLine > 0: // to the right of the previous node
 		s.g.Edge(s.last, n).Attr("style", dot.Literal("invis"))
-	case s.lines > 1:
+	case s.lines > 1: // below the previous line; joining the west (left) sides aligns the two
 		s.g.EdgeWithPorts(s.first, n, "w", "w").Attr("style", dot.Literal("invis"))
 	}
 	if s.inLine == 0 {
@@ -87,7 +89,8 @@ func (t *table) nested(cells func()) {
 	t.WriteString("</TD>")
 }
 
-// pad extends the sheet to a size, because xdot keeps its zoom when it reloads a file.
+// pad extends the sheet to a fixed size with an invisible node. xdot keeps its zoom when it reloads a file, so the picture must
+// start at the size to which it may grow.
 func (s *sheet) pad(width, height int) {
 	missing := max(height-s.height, 1)
 	s.newLine(missing, false)

@@ -12,7 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// ordered sorts the lists of a state, as package picture does.
+// ordered returns a copy of a state whose nodes, companies, owners and faults are sorted by ID, as package picture sorts them. It
+// drops duplicate nodes and companies (DOTGEN1).
 func ordered(s picture.State) picture.State {
 	s.Nodes = slices.Clone(s.Nodes)
 	slices.SortStableFunc(s.Nodes, func(a, b picture.Node) int { return int(a.ID) - int(b.ID) })
@@ -74,7 +75,8 @@ func stateWord(s string) string {
 
 const maxVerdictLines = 4
 
-// verdict wraps the cluster's health verdict to a width.
+// verdict wraps the cluster's health verdict into lines of about the given number of characters. If the state is only a partial
+// view of the cluster, the note that says whose view it is comes first.
 func verdict(s picture.State, letters int) (lines []string) {
 	text := s.Verdict
 	if s.Partial != "" {
@@ -122,7 +124,8 @@ func inkOf(s health.State) string {
 	return inkOrange
 }
 
-// votePrefix turns "candidate" and "voted" into the words for a pre-vote, if that is what a company is holding.
+// votePrefix returns "pre-" if the owner is a candidate or has voted, and the company's election is only a pre-vote. The words
+// for the owner then become "pre-candidate" and "pre-voted". Otherwise it returns "".
 func votePrefix(c picture.Company, o picture.Owner) string {
 	preVote := c.Votes != nil && c.Votes.PreVote
 	if preVote && (o.Mark == picture.Asks || o.Mark == picture.Grants) {

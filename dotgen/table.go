@@ -9,7 +9,8 @@ import (
 	"github.com/emicklei/dot"
 )
 
-// Colours and symbols for tables. The fills remain distinct in print, and each comes with a word or a symbol.
+// Colours and symbols for tables. An ink is a colour of text or lines, a fill is a background, and a sign is a symbol in a cell.
+// The fills remain distinct in print, and each comes with a word or a symbol.
 const (
 	inkRed    = "#b3261e"
 	inkGrey   = "#666666"
@@ -78,7 +79,8 @@ func plain(s string) string { return escapeXML(s, `\`) }
 // hint escapes text for an attribute, where Graphviz also interprets \N and the like.
 func hint(s string) string { return escapeXML(s, `\\`) }
 
-// escapeXML escapes text for a table, which Graphviz parses as XML.
+// escapeXML escapes text for a table, which Graphviz parses as XML. backslash is what to write for each backslash that is to be
+// displayed. Text beyond maxLine characters is cut.
 func escapeXML(s, backslash string) string {
 	var b strings.Builder
 	b.Grow(min(len(s), maxLine))
@@ -132,7 +134,7 @@ func short(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		unitBytes := float64(uint64(1) << (40 - 10*i))
 		f := float64(n) / unitBytes
-		if f >= 9.95 {
+		if f >= 9.95 { // with one decimal, it would round to 10.0 or more
 			return strconv.FormatFloat(f, 'f', 0, 64) + " " + unit
 		}
 		if f >= 1 {

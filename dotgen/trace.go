@@ -47,8 +47,9 @@ func DrawTrace(t *trace.Trace) string {
 	}
 	// Adding 1 wraps NoNode around to 0, so that the shell's lane comes first.
 	s.lanes = uniqueFunc(s.lanes, func(a, b message.NodeID) int { return int(int32(a+1) - int32(b+1)) })
-	s.pitch = float64(min(max(500/len(s.lanes), 50), 110))
+	s.pitch = float64(min(max(500/len(s.lanes), 50), 110)) // the lanes share 500 points, but each gets between 50 and 110
 
+	// Each lane is a box with the node's name, and a vertical line from there to below the last row.
 	for _, n := range s.lanes {
 		x := s.laneX(n)
 		head := s.put("lane_"+trace.Name(n), grey, trace.Name(n), "", x-22, x+22, rowPitch+6, 20)
@@ -115,9 +116,11 @@ func (s *sequence) row(i int, showCompany bool) {
 	s.write(id+"_ms", fmt.Sprintf("%9s", trace.Millis(first.US)), "grey40", -90, -20, int(y))
 	textEnd := textX + 16 + charWidth*float64(min(len(text), maxLine))
 	s.write(id+"_text", text, colour, textX, textEnd, int(y))
+	// Graphviz centres text, unless the line ends with \l. Insert that before the closing quote.
 	flushLeft := strings.TrimSuffix(string(quote(text)), `"`) + `\l"`
 	s.g.Node(id+"_text").Attr("label", dot.Literal(flushLeft))
 
+	// Draw an arrow for each message. It is dashed if the time at one of its ends is unknown.
 	for _, m := range l.Messages() {
 		toX := s.laneX(m.To)
 		switch {
@@ -125,13 +128,13 @@ func (s *sequence) row(i int, showCompany bool) {
 			start := s.point(s.laneX(m.From), y+rowPitch/2)
 			s.line(start, mark, colour).Attr("style", dot.Literal("dashed"))
 		case m.Lost: // the arrow stops short of the receiver's lane
-			distance := max(x-toX, toX-x, 1)
+			distance := max(x-toX, toX-x, 1) // the absolute value, but never 0
 			end := s.point(toX+(x-toX)*0.3*s.pitch/distance, y-rowPitch/2)
 			s.line(mark, end, colour).Attr("arrowhead", dot.Literal("tee"))
-		case m.ArrivedUS == nil:
+		case m.ArrivedUS == nil: // the time of arrival is unknown
 			end := s.point(toX, y-rowPitch/2)
 			s.line(mark, end, colour).Attr("style", dot.Literal("dashed"))
-		default:
+		default: // end the arrow just above the first row that is not earlier than the arrival
 			before := i + 1
 			for before < len(s.lines) && s.lines[before].Steps[0].US < *m.ArrivedUS {
 				before++
@@ -141,7 +144,8 @@ func (s *sequence) row(i int, showCompany bool) {
 	}
 }
 
-// traceColour groups the events by what they are for.
+// traceColour returns the colour of an event: red for a failure, black for the client's request and reply, green for committing
+// and applying, blue for replication, and orange for the rest, such as elections.
 func traceColour(s *trace.Step) string {
 	dropped := s.Lost || s.Ignored || s.Way == trace.Withheld
 	refused := s.Rejected || s.Status != message.Done

@@ -31,13 +31,15 @@ const (
 	AskRecord  = 1
 )
 
-// Ballot is a vote request or a vote that a node sent or received. A request counts as the candidate's vote for itself.
+// Ballot is a vote request or a vote that a node sent or received. A request counts as the candidate's vote for itself, so its
+// For and By are the same node. Trial marks a pre-vote: Raft's non-binding poll, which a candidate must win before it starts a
+// real election.
 type Ballot struct {
 	message.Vote
 	// The remaining fields are set in a request, from what the observing node knows.
-	Own      bool // the observer is the candidate
-	Cause    string
-	SilentMS int64 // since the observer last heard from a leader
+	Own      bool   // the observer is the candidate
+	Cause    string // why the candidate stands: one of the causes above
+	SilentMS int64  // since the observer last heard from a leader
 }
 
 // Campaign is one node's attempt to become the leader in one term.
@@ -65,6 +67,7 @@ type Record struct {
 func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 	request := b.For == b.By
 	preVoteReply := b.Trial && !request
+	// Only binding votes are recorded. A refusal or a reply to a pre-vote adds nothing to a campaign.
 	if b.Company > message.MaxCompany || !b.Yes || preVoteReply {
 		return false
 	}
@@ -98,6 +101,7 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 	if request {
 		c.ToMS = at
 	}
+	// An automatic handover is the most specific cause, which few nodes know, so it replaces whatever was recorded.
 	if isAutomaticHandover(b.Cause) {
 		c.Cause = b.Cause
 	}
@@ -114,16 +118,19 @@ func (c *Campaign) supersededBy(request Ballot, at, pauseMS int64) bool {
 		return false // c got past the pre-vote
 	}
 	paused := at-c.ToMS > pauseMS
+	// at-SilentMS is when the candidate last heard a leader. If that was after c's last request, c had ended by then.
 	heardLeaderSince := request.Own && request.Cause == Timeout && at-request.SilentMS > c.ToMS
-	handover := request.Cause != Timeout && request.Cause != Start
+	handover := request.Cause != Timeout && request.Cause != Start // a leader asked the candidate to take over
 	return paused || heardLeaderSince || handover
 }
 
-// Won records that the observing node has won a term. If it is the only voter, no ballot has shown that.
+// Won records that the observing node has won a term. It adds a campaign only if there is none, as in a company with a single
+// voter, which wins without exchanging any ballots.
 func (h *History) Won(company message.CompanyID, term uint64, node message.NodeID, at int64) {
 	if _, ok := h.Campaign(company, term, node); !ok {
 		vote := message.Vote{Company: company, Term: term, For: node, By: node, Yes: true}
-		h.Count(Ballot{Vote: vote, Own: true, Cause: Start}, at, 0)
+		const noPause = 0 // there is no earlier request that this one could continue
+		h.Count(Ballot{Vote: vote, Own: true, Cause: Start}, at, noPause)
 	}
 }
 
@@ -168,8 +175,9 @@ func (h *History) Record(limit int) (r Record) {
 	return r
 }
 
-// Checkpoint returns the record to save. It is read only after the node has stopped watching, so its open tenures end at the last
-// sign of their leaders. Only a leader that is stopping knows that this is the true end.
+// Checkpoint returns the record to save to disk. The record is read only after a restart, when the node cannot know how long its
+// open tenures went on. Checkpoint therefore ends each of them at the last sign of its leader, and marks the end as ByNobody.
+// The exception is a tenure of this node itself if the node is stopping: that end is certain, and is marked ByLeader.
 func (h *History) Checkpoint(stopping bool) Record {
 	r := h.Record(maxCampaigns)
 	for i := range r.Tenures {
@@ -185,8 +193,10 @@ func (h *History) Checkpoint(stopping bool) Record {
 	return r
 }
 
-// Restore returns a history that continues a saved record, or an empty one if the record is invalid. Older versions saved open
-// tenures. These are known to have lasted until stoppedMS, which is 0 after a crash.
+// Restore returns a history that continues a saved record, or an empty one if the record is invalid.
+//
+// Older versions saved open tenures. Restore ends those at stoppedMS, the time at which the node stopped. After a crash,
+// stoppedMS is 0, and such a tenure ends where it began.
 func Restore(r Record, stoppedMS int64) *History {
 	h := New()
 	for _, t := range r.Tenures {
@@ -242,14 +252,14 @@ func mergeCampaigns(records []Record) (out []Campaign) {
 			out[n-1].Votes = union(out[n-1].Votes, c.Votes)
 			continue
 		}
-		c.Votes = union(c.Votes, nil)
+		c.Votes = union(c.Votes, nil) // a sorted copy
 		out = append(out, c)
 	}
 	return out
 }
 
-// authority ranks the observers of a campaign. Only the old leader and its successor know the reason for a transfer, and only the
-// candidate knows why it timed out.
+// authority says how far to trust one node's record of a campaign, and of its cause in particular; higher is better. Only the
+// old leader and its successor know the reason for a transfer, and only the candidate knows why it timed out.
 func (c Campaign) authority() int {
 	switch {
 	case isAutomaticHandover(c.Cause):

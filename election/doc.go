@@ -19,6 +19,10 @@
 //	ELECTION7  A tenure ends at the last sign that its leader led. Time that no node watched counts as a gap, never as a tenure,
 //	    and ByNobody marks such a gap as an upper bound.
 //
+// A sign of a leader is evidence that it still led at some time: for a follower, a message from the leader, and for the leader
+// itself, contact with a majority. A node reports signs with Heard, and what Raft says about the leader with Observe. Merge
+// combines the histories of several nodes.
+//
 // A campaign is one node's attempt to win a term. Each node records the vote requests and votes that it sends or receives
 // (Count). Explain combines the records of all nodes: a campaign gives a tenure its cause and votes, or else it has failed.
 //

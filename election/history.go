@@ -18,7 +18,7 @@ const (
 // File is the name of the file in which a node saves its Record.
 const File = "elections.json"
 
-// The values of Tenure.EndSeenBy.
+// The values of Tenure.EndSeenBy, which says who witnessed the end of a tenure, and so what its end time means.
 const (
 	ByLeader   = "leader"   // the end is its last contact with a majority
 	ByFollower = "follower" // the end is the last message from the leader
@@ -84,9 +84,12 @@ func (h *History) company(id message.CompanyID) *companyHistory {
 	return h.companies[id]
 }
 
-// Heard records that at was the time of the last sign of life from a company's current leader. It ends the tenure if the leader has
-// been silent for too long, and begins another if the leader is back. Call it at intervals well below MaxSilenceMS: a longer one
-// is taken to mean that this node was paused. It reports whether a tenure began or ended.
+// Heard records a sign of life from a company's current leader. at is the time of the latest sign, and now is the current time.
+// witness is ByLeader if this node is the leader, and ByFollower otherwise.
+//
+// Heard ends the tenure if the leader has been silent for longer than MaxSilenceMS, and begins another if the leader is back. It
+// reports whether a tenure began or ended. Call it at intervals well below MaxSilenceMS: a longer interval is taken to mean that
+// this node was paused.
 func (h *History) Heard(company message.CompanyID, witness string, at, now int64) (changed bool) {
 	leader, term, ok := h.WhoIs(company)
 	if !ok {
@@ -156,10 +159,12 @@ func (w *companyHistory) observeNoLeader(at int64) bool {
 		w.leaderlessSince = at
 		return true
 	}
+	// No tenure is open. If this is the first observation of the company, its leaderless period starts here.
 	if w.leaderlessSince == 0 {
 		w.leaderlessSince = at
 		return true
 	}
+	// The tenure has been closed already, by End. It is still news if Raft named a leader until now.
 	return led
 }
 
@@ -167,6 +172,7 @@ func (w *companyHistory) observeNoLeader(at int64) bool {
 func (w *companyHistory) observeLeader(
 	company message.CompanyID, term uint64, leader message.NodeID, at, maxSilenceMS int64,
 ) bool {
+	// The term already has a tenure. If its leader is back after a short silence, that tenure continues.
 	if n := len(w.tenures); n > 0 && w.tenures[n-1].Term == term {
 		t := &w.tenures[n-1]
 		if t.Leader != leader || t.ToMS == 0 {
@@ -182,6 +188,7 @@ func (w *companyHistory) observeLeader(
 		}
 	}
 
+	// Otherwise a new tenure begins. If the previous one is still open, it ends at the same instant, without a gap.
 	if t := w.current(); t != nil {
 		t.ToMS = at
 		w.leaderlessSince = at
@@ -203,8 +210,8 @@ func (w *companyHistory) observeLeader(
 	return true
 }
 
-// WhoIs returns the last observed leader of a company and its term. If there is no leader, ok is false and term is the highest
-// seen.
+// WhoIs returns the leader that Raft last reported for a company, and its term. It does so even if that leader's tenure has
+// ended because it is silent. If Raft reported no leader, ok is false and term is the highest seen.
 func (h *History) WhoIs(company message.CompanyID) (leader message.NodeID, term uint64, ok bool) {
 	if w := h.companies[company]; w != nil {
 		if w.led {

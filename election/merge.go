@@ -14,8 +14,8 @@ const resolutionMS = 1000
 
 // Merge combines the histories of several nodes into one, sorted by company and term.
 //
-// A tenure begins at its earliest observation, and lasts while any node hears its leader; see tenureEnd. It never ends after the
-// next one begins, and the last tenure is open if any node has it open.
+// A tenure begins at its earliest observation, and lasts while any node hears its leader (tenureEnd has the exact rules). It
+// never ends after the next one begins, and the last tenure is open if any node has it open.
 //
 // If the histories name two leaders for one term, which Raft rules out, the one that more nodes report wins, and the lower ID
 // breaks a tie. Tenures that contradict the others are omitted.
@@ -68,12 +68,13 @@ func prefixLen(all []observation, stop func(observation) bool) int {
 // mergeCompany merges the observations of one company, which must be sorted by term, leader and beginning.
 func mergeCompany(all []observation) (out []message.Tenure) {
 	// Group the observations by term.
-	var terms, tenures [][]observation
-	var beganMS int64
+	var terms, tenures [][]observation // each element has the observations of one term, or of one tenure
+	var beganMS int64                  // when the previous term began
 	for len(all) > 0 {
 		n := prefixLen(all, func(t observation) bool { return t.Term != all[0].Term })
 		seen := mostReportedLeader(all[:n])
-		for i := range seen { // clocks may disagree, but the order of terms is certain
+		// The nodes' clocks may disagree, but the order of terms is certain, so no term may begin before the previous one.
+		for i := range seen {
 			seen[i].FromMS = max(seen[i].FromMS, beganMS)
 			seen[i].Tenure = sanitize(seen[i].Tenure)
 		}
@@ -96,6 +97,7 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 		t := seen[0].Tenure
 		t.ToMS = 0
 		t.EndSeenBy = ""
+		// The first tenure keeps the shortest gap that any node saw. For the others, the gap is computed below.
 		for _, o := range seen {
 			t.GapMS = min(t.GapMS, o.GapMS)
 		}
@@ -112,7 +114,8 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 	return out[max(0, len(out)-maxTenures):]
 }
 
-// splitTerm groups the observations of a term by tenure. There are several if no node heard the leader for a while.
+// splitTerm groups the observations of a term by tenure. A term has several tenures if no node heard its leader for a while.
+// all must be sorted by beginning. nextTermMS is when the next term began, and lastTerm says that there is none.
 func splitTerm(all []observation, nextTermMS int64, lastTerm bool) (tenures [][]observation) {
 	for len(all) > 0 {
 		// The first n observations overlap or nearly touch, so they describe one tenure.
@@ -120,7 +123,7 @@ func splitTerm(all []observation, nextTermMS int64, lastTerm bool) (tenures [][]
 		to := from
 		n := 0
 		for n < len(all) && all[n].FromMS-to < resolutionMS {
-			to = max(to, cmp.Or(all[n].ToMS, math.MaxInt64))
+			to = max(to, cmp.Or(all[n].ToMS, math.MaxInt64)) // an open observation, whose ToMS is 0, never ends
 			n++
 		}
 		group := all[:n]
@@ -132,7 +135,8 @@ func splitTerm(all []observation, nextTermMS int64, lastTerm bool) (tenures [][]
 		case tenures == nil || open || end-from >= resolutionMS:
 			tenures = append(tenures, group)
 		case from < nextTermMS && slices.ContainsFunc(group, observation.endUnseen):
-			// A crash has cut the record short, so the leader may really have returned.
+			// This tenure looks too short only because a crash has cut its record short, so the leader may really have returned.
+			// Drop it, but mark the end of the previous tenure as uncertain.
 			before := tenures[len(tenures)-1]
 			for i := range before {
 				before[i].EndSeenBy = ByNobody
@@ -143,23 +147,26 @@ func splitTerm(all []observation, nextTermMS int64, lastTerm bool) (tenures [][]
 	return tenures
 }
 
-// tenureEnd returns when a tenure ended, and who saw that. next has the observations of the tenure that begins at nextMS, if any.
+// tenureEnd returns when a tenure ended, and who saw that. tenure has its observations, and next has those of the following
+// tenure, which begins at nextMS. The successor is the node that first observed that next tenure.
 //
-// If the leader crashed, the end is its last sign on any node. If it saw the end itself, a minority may have heard it after it had
-// lost the majority, so only the leader and its successor count. Older versions recorded when they learned of the end, which is
-// reliable only on the successor.
+//   - If the leader saw the end itself, only its record and the successor's count. A minority of followers may still have
+//     heard the leader after it had lost its majority.
+//   - Otherwise, as when the leader crashed, the end is its last sign on any node.
+//   - Older versions left EndSeenBy empty, and recorded when they learned of the end. That time is reliable only on the
+//     successor, so the other such records are used only if there is nothing else.
 func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy string) {
-	last := map[int]observation{} // by observer
+	last := map[int]observation{} // each observer's last observation that has a usable end
 	for _, o := range tenure {
 		if o.ToMS != 0 && o.ToMS <= nextMS { // a later end comes from delayed messages
 			last[o.observer] = o
 		}
 	}
 	if len(last) == 0 {
-		return nextMS, ""
+		return nextMS, "" // no node saw an end, so the tenure lasted until the next one began
 	}
 
-	latest := map[string]int64{} // keyed by EndSeenBy
+	latest := map[string]int64{} // the latest end that each kind of witness recorded, keyed by EndSeenBy
 	followers := 0
 	for _, o := range last {
 		if o.EndSeenBy == ByFollower {
@@ -180,14 +187,14 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 	switch {
 	case latest[ByLeader] != 0:
 		return max(successor, latest[ByLeader]), ByLeader
-	case end == 0:
+	case end == 0: // there are only records of older versions
 		return latest[""], ""
 	case end == latest[ByFollower] && enoughFollowers:
 		return end, ByFollower
-	case end == latest[ByFollower], end == latest[ByNobody]:
+	case end == latest[ByFollower], end == latest[ByNobody]: // the leader may have led for longer
 		return end, ByNobody
 	}
-	return end, ""
+	return end, "" // the end comes from the successor's record
 }
 
 // mostReportedLeader returns the observations of the leader that most nodes report for a term. all must be sorted by leader.

@@ -52,8 +52,8 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 		case elected && leader == c.Candidate:
 			won[key{c.Company, c.Term}] = c
 		case len(c.Votes) > 0 || c.Cause != Start: // at a start, pre-votes fail until enough nodes are up
-			c.Votes = append([]message.NodeID{}, c.Votes...)
-			c.Own = false
+			c.Votes = append([]message.NodeID{}, c.Votes...) // not nil, so that JSON has an empty list
+			c.Own = false                                    // it describes one node's record, and means nothing in a merged report
 			r.Failures = append(r.Failures, Failure{c, failureText(c)})
 		}
 	}
@@ -68,10 +68,11 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 		if i > 0 && tenures[i-1].Company == t.Company {
 			old = tenures[i-1]
 		}
-		if old.Term == t.Term {
+		if old.Term == t.Term { // a second tenure in the same term needed no election
 			c = Campaign{Cause: Resumed}
 		}
-		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS { // its followers have not noticed yet
+		// If the launcher knows that the current leader is down, end its tenure, although its followers have not noticed yet.
+		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS {
 			t.ToMS = at
 		}
 		r.Terms = append(r.Terms, Term{
@@ -100,7 +101,8 @@ func downSince(events []message.LauncherEvent, node message.NodeID) (atMS int64)
 
 func name(n message.NodeID) string { return "n" + n.String() }
 
-// causeText says why the tenure t followed old, whose leader is NoNode if it is unknown.
+// causeText explains the election that began tenure t. c is the campaign that won it, and old is the previous tenure, whose
+// leader is NoNode if no previous tenure is known.
 func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent) string {
 	winner := name(t.Leader)
 	before := "the leader"
@@ -142,7 +144,9 @@ func timeoutText(c Campaign, old, t message.Tenure, events []message.LauncherEve
 	return text
 }
 
-// faultText names what the launcher had done to a leader, or else the faults that were in effect, when a campaign began.
+// faultText names the likely reason for a campaign that began at atMS. It replays the launcher's events up to that time. If the
+// leader of the tenure old had been killed or paused, or had died, it says so. Otherwise it lists the injected faults that were in
+// effect. It returns "" if it finds neither.
 func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) string {
 	fate := ""
 	faults := []string{}
@@ -178,7 +182,8 @@ func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) s
 func failureText(c Campaign) string {
 	if len(c.Votes) == 0 {
 		text := name(c.Candidate) + " got no majority in the pre-vote"
-		if c.ToMS-c.FromMS >= 100 {
+		const longEnoughToMentionMS = 100
+		if c.ToMS-c.FromMS >= longEnoughToMentionMS {
 			text += " (it tried for " + durationText(c.ToMS-c.FromMS) + ")"
 		}
 		return text
