@@ -191,22 +191,20 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 	p := &part{dir: fmt.Sprintf("nodes/%s/", n)}
 
 	firstCtx, cancelFirst := context.WithTimeout(ctx, limit/firstReplyShare)
+	defer cancelFirst()
 	reply, err := s.Ask(firstCtx, n, message.New(message.STATUS))
-	cancelFirst()
 
 	requests := nodeRequests(d, n)
 	p.answered = err == nil
-	if p.answered {
-		p.addJSON("status.json", reply.Data)
-	} else {
+	if !p.answered {
 		p.fail("status.json", err)
 		maybeStarting := message.CodeOf(err) == message.Unavailable && firstCtx.Err() == nil
-		if !maybeStarting {
-			return p
+		if maybeStarting {
+			p.takeIfStarting(firstCtx, s, n, requests[:2])
 		}
-		// A node that is still opening its files answers only GOROUTINES and JOURNAL, which show what it is doing.
-		requests = requests[:2]
+		return p
 	}
+	p.addJSON("status.json", reply.Data)
 
 	for _, q := range requests {
 		if ctx.Err() != nil {
@@ -216,6 +214,18 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 		p.take(ctx, s, n, q)
 	}
 	return p
+}
+
+// takeIfStarting adds the replies to GOROUTINES and JOURNAL. A node that is still opening its files answers only these, and they show
+// what it is doing. A failure is not recorded as another problem, because the node is then simply down.
+func (p *part) takeIfStarting(ctx context.Context, s Source, n message.NodeID, requests []nodeRequest) {
+	for _, q := range requests {
+		reply, err := s.Ask(ctx, n, q.message)
+		if err != nil {
+			return
+		}
+		p.add(q.name, q.filter(reply.Data))
+	}
 }
 
 // take sends one request and adds the reply as a file.

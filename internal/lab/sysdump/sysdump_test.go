@@ -230,3 +230,29 @@ func TestOrder(t *testing.T) {
 		}
 	}
 }
+
+// A node that is still opening its files refuses STATUS, but its goroutines and its journal show what it is doing.
+func TestStartingNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		starting := func(_ message.NodeID, m *message.Message) ([]byte, error) {
+			if m.Op == message.GOROUTINES || m.Op == message.JOURNAL {
+				return []byte("opening the log\n"), nil
+			}
+			return nil, message.Errorf(message.Unavailable, "node 0 is starting")
+		}
+		files, _ := dump(t, source{nodes: 1, answer: starting})
+		for _, name := range []string{"nodes/0/goroutines.txt", "nodes/0/journal.txt"} {
+			if files[name] == "" {
+				t.Errorf("%s is missing or empty, want the node's reply", name)
+			}
+		}
+	})
+}
+
+// A node that is down is one problem, although it is asked whether it is starting.
+func TestDeadNodeIsOneProblem(t *testing.T) {
+	_, sum := dump(t, source{nodes: 2, silent: []message.NodeID{1}})
+	if len(sum.Problems) != 1 {
+		t.Errorf("the problems are %q, want only that of nodes/1/status.json", sum.Problems)
+	}
+}
