@@ -291,8 +291,11 @@ func (c Command) endsFaultOf(earlier Command) bool {
 	case "heal":
 		return !needsRevive(earlier.Verb)
 	case "revive", "resume":
+		// The node's other faults, such as a slow disk, last until a heal.
 		sameNode := len(earlier.Nodes) == 1 && earlier.Nodes[0] == c.Nodes[0]
-		return sameNode && earlier.Kind() != ""
+		paused := earlier.Verb == "pause"
+		revived := c.Verb == "revive" && (needsRevive(earlier.Verb) || earlier.Wipe)
+		return sameNode && (paused || revived)
 	}
 	return false
 }

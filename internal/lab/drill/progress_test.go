@@ -22,7 +22,9 @@ func TestStallsFailOnlyWithAConnectedMajority(t *testing.T) {
 		{"kill 0; disk slow 1 1m --for 30s", nil, 9 * time.Second},
 		{"kill 0; kill 1 --for 20s", nil, 19 * time.Second},
 		{"kill 0; kill 1; revive 1; clock 2 +1s", nil, 37 * time.Second},
-		{"kill 0; kill 1; revive 1", nil, time.Second}, // nothing shows that the revive has returned
+		{"kill 0; kill 1; revive 1", nil, time.Second},                              // nothing shows that the revive has returned
+		{"kill 0; disk slow 1 1m; kill 1; revive 1; clock 2 +1s", nil, time.Second}, // the disk stays slow until the heal
+		{"kill 0; disk slow 1 1m; pause 1; resume 1; clock 2 +1s", nil, time.Second},
 		{"partition 0|1|2", nil, 0},
 		{"kill all --power --for 30s", nil, 10 * time.Second},
 		{"kill 0", func(c *Config) { c.AcksAll = true }, 0},
