@@ -379,6 +379,7 @@ func (l *Launcher) startAll(ctx context.Context) error {
 // startFirst starts a node during cluster startup. A failure is recorded in the node's state, where awaitAll finds it.
 func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	l.mu.Lock()
+	m.waiters++ // until markFormed
 	if slices.Contains(l.state.Lost, m.id) {
 		m.failure = message.Errorf(message.Corrupt, "node %s lost its files; run `revive %s` to restart it", m.id, m.id)
 		m.reason = m.failure.Error()
@@ -387,7 +388,6 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	}
 
 	m.beginRun()
-	m.waiters++
 	l.mu.Unlock()
 	_ = l.launch(ctx, m, m.listen, m.httpListen, l.state.formed(m.id))
 }

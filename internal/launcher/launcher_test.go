@@ -252,6 +252,12 @@ func TestWipe(t *testing.T) {
 	if s := state(l, 2); s.State != Dead || s.Incarnation != 1 || len(notices) != 1 || !strings.Contains(notices[0], "revive 2") {
 		t.Errorf("LAUNCHER4: %+v, notices %v", s, notices)
 	}
+	l.mu.Lock()
+	waiters := l.nodes[2].waiters
+	l.mu.Unlock()
+	if waiters != 0 {
+		t.Errorf("node 2 has %d waiters after the start, want 0, or a failed revive would be reported twice", waiters)
+	}
 	broken = false
 	if err := l.Revive(ctx, 2, false, nil); err != nil {
 		t.Fatal(err)
