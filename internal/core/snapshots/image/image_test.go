@@ -186,3 +186,32 @@ func FuzzPiece(f *testing.F) {
 		}
 	})
 }
+
+// failingSource fails every Get after the first few.
+type failingSource struct {
+	Source
+	left int // calls that still succeed
+}
+
+func (s *failingSource) Get(names []Name) ([]Piece, error) {
+	if s.left == 0 {
+		return nil, message.Errorf(message.Unavailable, "the store is gone")
+	}
+	s.left--
+	return s.Source.Get(names)
+}
+
+// Pages ends at its first error, even if the loop goes on.
+func TestPagesStopsAfterAnError(t *testing.T) {
+	store := NewMemStore()
+	root := write(t, store, map[uint64][]byte{0: {1}, width: {2}}) // two subtrees
+	src := &failingSource{Source: store, left: 2}                  // the root, and its children
+
+	var got []error
+	for _, err := range Pages(src, *root) {
+		got = append(got, err)
+	}
+	if len(got) != 1 || got[0] == nil {
+		t.Errorf("Pages yielded %v, want one error and nothing else", got)
+	}
+}

@@ -161,7 +161,11 @@ func Pages(src Source, root Name) iter.Seq2[Page, error] {
 			yield(Page{}, err)
 			return
 		}
-		pages(src, p, anyHeight, 0, yield)
+		untilError := func(page Page, err error) bool {
+			more := yield(page, err)
+			return more && err == nil
+		}
+		pages(src, p, anyHeight, 0, untilError)
 	}
 }
 
