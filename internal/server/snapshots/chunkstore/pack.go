@@ -342,7 +342,7 @@ func decompress(b []byte, size uint64) (body []byte, ok bool) {
 
 // compactionCandidates returns the packs to compact next, and the total garbage in all empty and sparse packs. If any packs have
 // no live chunks, it returns only those. Otherwise it returns the oldest sparse packs, with at most limit bytes of live data in
-// total, but at least one if there is any.
+// total, but at least one if there is any. The result is sorted, because compact searches it.
 func (p *packs) compactionCandidates(limit uint64) (all []uint64, reclaimable uint64) {
 	var sparse []uint64
 	for number, x := range p.all {
@@ -356,6 +356,7 @@ func (p *packs) compactionCandidates(limit uint64) (all []uint64, reclaimable ui
 		}
 	}
 	if len(all) > 0 {
+		slices.Sort(all)
 		return all, reclaimable
 	}
 
