@@ -74,6 +74,7 @@ func (k *Server) copySurviving(
 			return err
 		}
 	}
+	k.counts.copied.Add(1)
 	return nil
 }
 
