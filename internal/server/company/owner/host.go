@@ -194,6 +194,7 @@ func Open(cfg Config) (_ *Host, err error) {
 
 	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
 	if err != nil {
+		h.cancel()
 		return nil, message.Errorf(message.InvalidArgument,
 			"invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
 	}
