@@ -61,8 +61,11 @@ func readTokenFile(path string) ([]byte, error) {
 	defer f.Close()
 
 	info, err := f.Stat()
-	if err != nil || !info.Mode().IsRegular() {
-		return nil, message.Errorf(message.InvalidArgument, "token file %s is not a regular file (%v)", path, err)
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "cannot read the token file: %v", err)
+	}
+	if !info.Mode().IsRegular() {
+		return nil, message.Errorf(message.InvalidArgument, "token file %s is not a regular file", path)
 	}
 	if mode := info.Mode().Perm(); !secretfile.Private(info) {
 		return nil, message.Errorf(message.Forbidden,
