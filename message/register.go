@@ -216,8 +216,12 @@ func (r Registers) Check() error {
 	target := r.Target().Replicas
 	validReplicas := min(r.Replicas, target) >= 1 && max(r.Replicas, target) <= MaxReplicas
 	if r.Epoch == 0 || !validReplicas || len(r.Members) == 0 {
-		return Errorf(InvalidArgument, "invalid register configuration: %d replicas on %d nodes in epoch %d",
-			r.Replicas, len(r.Members), r.Epoch)
+		moving := ""
+		if target != r.Replicas {
+			moving = fmt.Sprintf(", changing to %d replicas", target)
+		}
+		return Errorf(InvalidArgument, "invalid register configuration: %d replicas on %d nodes in epoch %d%s",
+			r.Replicas, len(r.Members), r.Epoch, moving)
 	}
 
 	for _, list := range [][]Member{r.Members, r.Next} {
