@@ -288,9 +288,9 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 		return 0, err
 	}
 	for {
-		try, cancel := context.WithTimeout(ctx, tryFor)
-		if _, ours := s.(*documentTarget); ours { // the dmalloc client fails over by itself
-			try, cancel = context.WithCancel(ctx)
+		try, cancel := ctx, func() {}
+		if _, ours := s.(*documentTarget); !ours { // the dmalloc client fails over by itself
+			try, cancel = context.WithTimeout(ctx, tryFor)
 		}
 		rev, err := s.change(try, 1)
 		cancel()
