@@ -292,6 +292,7 @@ func (m *model) atomically() {
 	m.tx = nil
 	m.txErr = nil
 	m.recent = append(m.recent, fmt.Sprint("commit: ", err))
+	m.scenario.expect(abort == nil || err != nil, "Atomically succeeded, although its function returned an error")
 	if !errors.Is(err, abort) { // the outcome is unknown
 		m.over = true
 	}
