@@ -315,7 +315,7 @@ func (c *Copy) forget(name string) error {
 		c.unsettled--
 	}
 	delete(c.docs, name)
-	delete(c.stream.names, name)
+	delete(c.stream.names, name) // it stays in pending until the open stream reports it, or Forget has that stream replaced
 	delete(c.spaces, strings.TrimSuffix(name, "/"))
 	return nil
 }

@@ -54,6 +54,7 @@ func (s *standalone) join(ctx context.Context) error {
 		return err
 	}
 
+	// After an error, d is the directory that came with the connection, which is enough for a member.
 	d, err := c.Directory(short)
 	if !member {
 		if err != nil {
