@@ -26,7 +26,7 @@ func (a Access) String() string {
 
 // ParseAccess parses the name of a role.
 func ParseAccess(name string) (Access, error) {
-	if i := slices.Index(accessNames[:], name); i > 0 {
+	if i := slices.Index(accessNames[:], name); i > 0 { // element 0 is the empty name of the invalid zero value
 		return Access(i), nil
 	}
 	return 0, Errorf(InvalidArgument, "invalid role %s: expected read-only, read-write or admin", Quote(name))
@@ -43,19 +43,20 @@ func (a Access) Permit(need Access, credential, action string) error {
 		credential, a, action, need)
 }
 
-// Needs returns the role that a client needs to send m. It is that of the operation's Spec, with the exceptions below.
+// Needs returns the role that a client needs to send m. That is the role in the operation's Spec, unless the message's content
+// makes it one of the exceptions below.
 //
 // Some reads send logged operations or REGPUT. The result is ReadOnly for those, but a node must restrict them further: it
 // confines a read-only client to that client's own transactions, and writes back only register values that a replica holds.
 func (m *Message) Needs() Access {
 	need := specs[m.Op].Access
 	switch m.Op {
-	case CHANGE, PREPARE: // a reader takes locks if the data keeps changing while it reads
+	case CHANGE, PREPARE: // one without changes only locks; a reader sends it if the data keeps changing while it reads
 		items, err := ParseItems(m.Data)
 		if err == nil && m.Flags&Receipt == 0 && !slices.ContainsFunc(items, func(x Item) bool { return x.Changes() }) {
 			return ReadOnly
 		}
-	case COMMITPREPARED, ABORT, OUTCOME, FINISH: // a reader releases those locks
+	case COMMITPREPARED, ABORT, OUTCOME, FINISH: // a reader releases those locks; with an Address, these concern an allocation
 		if m.Address == 0 && m.Flags&Receipt == 0 {
 			return ReadOnly
 		}
@@ -72,23 +73,23 @@ func (m *Message) Needs() Access {
 			return ReadWrite
 		}
 	case PAGER:
-		if m.Value >= PagerWrite {
+		if m.Value >= PagerWrite { // a write, or a step of the pager's own program
 			return ReadWrite
 		}
 	case MAP:
-		if m.Value >= MapJoin {
+		if m.Value >= MapJoin { // the steps of nodes
 			return Admin
 		}
 	case NAME:
-		if m.Value > NameRemove {
+		if m.Value > NameRemove { // the steps of leaders
 			return Admin
 		}
 	case REGKEY:
-		if m.Value != KeyRegister && m.Value != KeyUnregister {
+		if m.Value != KeyRegister && m.Value != KeyUnregister { // banning a writer, or lifting the ban
 			return Admin
 		}
 	case REGLIARS:
-		if m.Value != LiarsList && m.Value != LiarsAccuse { // a node verifies an accusation
+		if m.Value != LiarsList && m.Value != LiarsAccuse { // anyone may accuse, because a node verifies the evidence
 			return Admin
 		}
 	case TABLEADD:

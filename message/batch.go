@@ -37,7 +37,7 @@ type Batch struct {
 // AppendHead appends the batch's header to buf. The caller must then call AppendMessage count times.
 func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	switch {
-	case b.Format < RecordedFormat:
+	case b.Format < RecordedFormat: // the older programs in such a cluster can read only version 1
 		buf = append(buf, Version)
 	case b.Now == 0:
 		buf = append(buf, versionWithFormat)
@@ -67,6 +67,7 @@ func AppendMessage(buf []byte, m *Message) ([]byte, error) {
 		return buf[:at], err
 	}
 
+	// Now the length is known. If its varint does not have the reserved size, grow or shrink buf, and move the message.
 	n := binary.PutUvarint(length[:], uint64(len(buf)-at-prefixLen))
 	if n > prefixLen {
 		buf = append(buf, length[:n-prefixLen]...)
@@ -135,12 +136,13 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	if node > MaxNodes {
 		r.fail("node ID %d exceeds the limit of %d", node, MaxNodes)
 	}
-	d.batch.Node = NodeID(node) - 1
+	d.batch.Node = NodeID(node) - 1 // the inverse of wireNode
 	d.batch.Elapsed = r.uvarint()
 	if d.batch.Elapsed > math.MaxUint32 {
 		r.fail("elapsed time of %d ms is out of range", d.batch.Elapsed)
 	}
 
+	// Check the count against the remaining bytes, so that a corrupt count cannot cause a large allocation.
 	const minEncoded = 1 + headerSize // an empty message with its length prefix
 	count := r.uvarint()
 	if count > MaxMessages || count*minEncoded > uint64(len(r.b)) {

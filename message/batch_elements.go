@@ -14,7 +14,7 @@ type Element struct {
 	Key     []byte
 	Data    []byte
 
-	Route       uint8  // as in Item
+	Route       uint8  // the company that had the key when its table was created, if that is another one; see Item.Route
 	Type        uint64 // of the value
 	TTL         uint64 // in milliseconds; 0 if the key does not expire
 	Conditional bool   // the key must have Version
@@ -139,7 +139,8 @@ func (r *reader) uvarintUpTo(limit uint64, name string) uint64 {
 // lengthPrefixed reads a length-prefixed byte string, which may be empty.
 func (r *reader) lengthPrefixed() []byte { return r.take(int(r.uvarintUpTo(MaxData, "length"))) }
 
-// tableKey reads a user's key in a table. It rejects internal keys, so a batch cannot change a table's marker or placement.
+// tableKey reads a user's key in a table: the table's ID, the byte TableKeys, and the rest. It rejects internal keys, so a batch
+// cannot change whether a table is dropped or read-only (its marker), or where its slots are (its placement record).
 func (r *reader) tableKey() []byte {
 	key := r.lengthPrefixed()
 	if len(key) <= TableID || len(key) > MaxKey || key[TableID] != TableKeys {

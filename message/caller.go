@@ -10,13 +10,14 @@ const (
 	// AdminCaller has the role admin. In a cluster without credentials, it is the Unix user who runs the node.
 	AdminCaller
 
-	firstUnixCaller
+	firstUnixCaller // the Caller of uid 0; the other uids follow
 )
 
 // UnixCaller returns the Caller for another Unix user of a node's machine, in a cluster without credentials.
 func UnixCaller(uid uint32) Caller { return firstUnixCaller + Caller(uid) }
 
-// Protected reports whether the mapping is the memory of a program that runs with --threads: the heap of a job that has an owner.
+// Protected reports whether the mapping is the memory of a program that runs with --threads, which only its Unix owner and admins
+// may use. Such memory is a scratch mapping whose File has an owner; a UID of -1 means that it has none.
 func (m *Mapping) Protected() bool { return m.Scratch() && m.Attributes().UID >= 0 }
 
 // Admits reports whether a caller may read or change the mapped memory.
@@ -26,7 +27,7 @@ func (m *Mapping) Admits(c Caller) bool {
 
 // FromMapd reports whether m is a request that only the mapd of a node sends.
 func (m *Message) FromMapd() bool {
-	mapdStep := m.Op == MAP && m.Value >= MapUnlink
+	mapdStep := m.Op == MAP && m.Value >= MapUnlink // every step except MapOpen, MapClose and MapAccept
 	load := m.Op == MAPS && m.Value == MapsLoad
 	return mapdStep || load
 }

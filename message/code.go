@@ -50,6 +50,7 @@ const (
 	codeEnd
 )
 
+// codes has each code's name and HTTP status.
 var codes = [...]struct {
 	name   string
 	status int
@@ -75,7 +76,7 @@ var codes = [...]struct {
 	Busy:            {"busy", statusServiceUnavailable},
 	Internal:        {"internal", statusInternalServerError},
 	Corrupt:         {"corrupt", statusInternalServerError},
-	Canceled:        {"canceled", 499},
+	Canceled:        {"canceled", 499}, // nginx's nonstandard status for a request that the client has closed
 	Aborted:         {"aborted", statusConflict},
 	Forbidden:       {"forbidden", statusForbidden},
 	NotWritten:      {"not_written", statusNotFound},
@@ -155,7 +156,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Is makes errors.Is(err, &Error{Code: c}) compare only the code.
+// Is makes errors.Is(err, &Error{Code: c}) compare only the code. A target with an Op or a Text matches only itself.
 func (e *Error) Is(target error) bool {
 	t, ok := target.(*Error)
 	return ok && t.Code == e.Code && t.Op == "" && t.Text == ""

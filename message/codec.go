@@ -14,7 +14,8 @@ const Version = 1
 // headerSize is the length of a message's fixed header: the version, the operation and the bitmap of present fields.
 const headerSize = 6
 
-// MaxMessage is an upper bound on the encoded size of a message, with every field at its largest.
+// MaxMessage is an upper bound on the encoded size of a message, with every field at its largest. A block has four varints, and
+// the final 512 bytes cover the header and all other fields.
 const MaxMessage = MaxTxBytes + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 +
 	MaxNameChecks*NameCheckSize + 512
 
@@ -68,7 +69,8 @@ const (
 	fEnd
 )
 
-// wireNode returns the encoded form of a node ID. NoNode becomes 0, so that the field is omitted for a client.
+// wireNode returns the encoded form of a node ID, which is the ID plus 1. NoNode wraps around to 0, so that the field is omitted
+// for a client.
 func wireNode(n NodeID) uint64 { return uint64(n + 1) }
 
 // Append appends the encoding of m to b. It rejects any message that Decode would reject.
@@ -104,6 +106,7 @@ func (m *Message) append(b []byte, withData bool) (_ []byte, at int, err error) 
 	b = append(b, Version, byte(m.Op), 0, 0, 0, 0)
 	bitmapAt := len(b) - 4
 	var present field
+	// num appends a numeric field and marks it as present, unless it is 0.
 	num := func(f field, v uint64) {
 		if v != 0 {
 			present |= f
@@ -213,7 +216,7 @@ func DecodeTo(m *Message, b []byte) error { return m.decode(b) }
 
 // HasData reports whether the message encoded in b has Data, and so would alias b once it is decoded.
 func HasData(b []byte) bool {
-	return len(b) >= headerSize && field(binary.LittleEndian.Uint32(b[2:]))&fData != 0
+	return len(b) >= headerSize && field(binary.LittleEndian.Uint32(b[2:]))&fData != 0 // the bitmap follows the version and the op
 }
 
 func (m *Message) decode(b []byte) error {
@@ -258,6 +261,7 @@ func (m *Message) decode(b []byte) error {
 	}
 	m.Seq = num(fSeq, math.MaxUint64, "seq")
 	m.Low = num(fLow, math.MaxUint64, "low")
+	// Subtracting 1 undoes wireNode: an absent field becomes NoNode.
 	m.Source = NodeID(num(fSource, MaxNodes, "source")) - 1
 	m.Target = NodeID(num(fTarget, MaxNodes, "target")) - 1
 	m.Final = NodeID(num(fFinal, MaxNodes, "final")) - 1
@@ -378,7 +382,7 @@ func (r *reader) uvarint() uint64 {
 	return v
 }
 
-// uvarintLen returns the length of the minimal varint encoding of v.
+// uvarintLen returns the length of the minimal varint encoding of v, which has 7 bits in each byte.
 func uvarintLen(v uint64) int { return max(1, (bits.Len64(v)+6)/7) }
 
 // length reads a length prefix, which must be between 1 and limit.

@@ -7,6 +7,17 @@
 // the API that each node describes at /openapi.json. Sections 14 and later cover one feature each. They are in doc_features.go,
 // doc_names.go, doc_pagers.go and doc_requests.go, which go doc shows together with this file.
 //
+// docs/glossary.md defines the product's terms. The specification also uses these:
+//
+//   - A request is logged if it goes through a Raft log, as every change of a company or of the directory does.
+//   - "Format N" is the cluster's data format: the version of its files and of the rules by which it applies log entries. An
+//     upgrade raises it. "From format 7 on" marks what only such clusters support. format.go lists what each format added.
+//   - A session is the life of one process of a node, from its start to its end. Its number increases with every start.
+//   - A step is a variant of an operation, which the field value selects.
+//
+// Lowercase words such as size, value, token and length are the fields of a message (section 2). Many operations give them a
+// meaning of their own, and the tables of operations list the fields that each uses. Go code names those meanings with a [View].
+//
 // # 1. One typed message
 //
 // Every request, every reply and every operation in a Raft entry is a Message. Fields that an operation does not use are zero and
@@ -97,11 +108,17 @@
 //	byte version, 2; varint cluster format, 6 or newer; then the same
 //	byte version, 3; varint cluster format, 6 or newer; varint time, not 0; then the same
 //
-// The cluster format selects the rules by which the entry is applied. Version 1 selects the rules of formats 3 to 5. Origin and
-// number let the proposer recognize its own batch. Node is the proposer, and term is the term in which it was the leader. Elapsed
-// is the time since the same leader's previous batch. It drives the company's clock, which advances only through the log. A batch
-// has one message, or up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages). Clients never see batches.
-// The epoch of a logged message is 0, except that a CHANGE, PREPARE, BATCH or PAGEOUT has the proposer's Directory.VersionFloor there.
+// A leader collects the requests that arrive together into a batch, and proposes it as one entry. Clients never see batches. A
+// batch has one message, or up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages).
+//
+//   - The cluster format selects the rules by which the entry is applied. Version 1 selects the rules of formats 3 to 5.
+//   - Origin and number let the proposer recognize its own batch.
+//   - Node is the proposer, and term is the term in which it was the leader.
+//   - Elapsed is the time since the same leader's previous batch. It drives the company's clock, which advances only through the
+//     log, and is therefore the same on all owners.
+//
+// In a batch, the epoch of a message is 0, except that a CHANGE, PREPARE, BATCH or PAGEOUT has the proposer's
+// Directory.VersionFloor there.
 //
 // Time is the proposer's wall clock in Unix milliseconds, by which keys expire (section 17). A leader uses version 3 only if a
 // message has a TTL or a key may be overdue.
@@ -132,14 +149,16 @@
 // ID is applied every time it arrives.
 //
 // From format 7 on, a company or the directory replies TooOld to a request whose reply it may have evicted, provided that the
-// request has one of the following fields (see Attempt). Otherwise it applies the request again.
+// request has one of the following fields (see Attempt). Without them, a retry looks like a new request, and is applied again.
 //
-//   - Age, in every copy that follows one which may have been applied. The request is refused if it is at least as old as the
-//     newest evicted reply, less one second for its time in transit. A request that changes keys other than locks, or decides a
-//     transaction, is also refused if it is at least as old as the company's last recovery.
-//   - Key and attempt, in a request with an idempotency key. An evicted reply leaves a tombstone with both for 15 minutes, which
-//     refuses other attempts with that key. Beyond 262144 tombstones, those of requests that state their age are dropped first,
-//     and then the oldest of the caller that has the most. A node supplies both fields if a client sends neither, and low is 1.
+//   - Age: the time since the request was first sent. A client sets it in every copy that follows one which may have been applied.
+//     The request is refused if it is at least as old as the newest evicted reply, less one second for its time in transit. A
+//     request that changes keys other than locks, or decides a transaction, is also refused if it is at least as old as the
+//     company's last recovery.
+//   - Key and attempt, in a request with an idempotency key. An evicted reply leaves a tombstone, a small record of both fields, for
+//     15 minutes. The tombstone refuses other attempts with that key. Beyond 262144 tombstones, those of requests that state their
+//     age are dropped first, and then the oldest of the caller that has the most. A node supplies both fields if a client sends
+//     neither, and low is 1.
 //
 // A request that is not logged may also carry a client and seq, if Message.Repeatable is true for it. Copies that arrive while
 // the node is still executing it share that execution and its reply.
@@ -148,27 +167,28 @@
 // clock, regardless of low, up to the newest 65536 replies and 32 MiB. If a request has a token, the reply repeats the token and
 // the data of the request that was applied.
 //
-// RECORD changes only these stored replies. If one is stored under its client and seq, RECORD returns it. Otherwise value selects
-// a step:
+// RECORD lets a client store a reply of its own choice in the directory, so that a retry finds it. It changes nothing else. If a
+// reply is already stored under its client and seq, RECORD returns that one. Otherwise value selects a step:
 //
-//	0  store nothing, and reply with length 1
-//	1  store data as a success
-//	2  store a refusal, with the code in size and the text in data
-//	3  store the current definition of the table named in data, as JSON (no data if the table does not exist)
-//	4  store data as a success that describes the company in size, at the generation in length
+//	0  RecordQuery    store nothing, and reply with length 1
+//	1  RecordResult   store data as a success
+//	2  RecordRefusal  store a refusal, with the code in size and the text in data
+//	3  RecordTable    store the current definition of the table named in data, as JSON (no data if the table does not exist)
+//	4  RecordLookup   store data as a success that describes the company in size, at the generation in length
 //
 // The replies of steps 3 and 4 turn into TooOld once a company that they describe has been restored or recovered.
 //
-// A request about keys or addresses, a DROP, a MALLOC or a RESERVE may have a fence in term (Directory.Fence), which
-// identifies the last restore that the client knew of when it planned the request. After a later restore, the node replies Stale,
-// and the client checks its plan against the new directory. With or without a term, the node replies Missing for a table or a
-// type that a restore has removed.
+// Restoring a snapshot can invalidate what a client has looked up. A request about keys or addresses, a DROP, a MALLOC or a RESERVE
+// may therefore have a fence in term (Directory.Fence): a number that identifies the last restore that the client knew of when
+// it planned the request. After a later restore, the node replies Stale, and the client checks its plan against the new
+// directory. With or without a fence, the node replies Missing for a table or a type that a restore has removed.
 //
 // # 5. Allocation over several companies
 //
 // An allocation spans companies if no single company can hold it, or if it would nearly fill one. The client creates it with
 // two-phase commit. The company of the first block, called the home, records the decision, and the other companies are
-// participants.
+// participants. The block that a participant stores is called a part. To allocate, the client sends RESERVE, COMMIT and CONFIRM,
+// and to free, it sends FREE, DROP and FINISH. OUTCOME and ABORT clean up after an allocation that was not completed.
 //
 //	RESERVE  to each participant: prepare; reserves an extent for the transaction, and names its home
 //	COMMIT   to the home, with the block list: the commit point, from which the allocation exists
@@ -195,6 +215,9 @@
 //
 // All blocks except the last consist of whole pages of 4096 bytes, and no company has two blocks.
 //
+// The user sees one contiguous range of addresses, but a participant stores its part in its own window. Each block therefore has
+// two addresses: address, which the user sees, and behind, the backing address at which its company stores it.
+//
 // The home replies Elsewhere to a READ or WRITE of bytes that it does not store. In that reply, address and size describe the
 // allocation, txn is its transaction, and blocks say where its bytes are stored. The client finds the block that contains its
 // address, and sends the request to that block's company with the flag PartOf, that txn, and the address behind + (address - the
@@ -204,9 +227,13 @@
 // # 6. Registers
 //
 // A register is replicated by quorums, without a leader. It is identified by its space (in company: 0 for users, 1 for job
-// modules) and its number (in address). A message carries its tag in value (ts) and txn (writer, op). Writes are ordered by ts,
-// then writer, then op. Ts 0 means that the register was never written. In each request, term is the epoch of the configuration
-// from which the sender chose the replicas, and index is the incarnation of the intended replica.
+// modules) and its number (in address).
+//
+// Each written value has a tag, which orders the writes: by ts (a counter), then by writer, then by op (the writer's number for
+// the operation). Ts 0 means that the register was never written. A message carries ts in value, and writer and op in txn.
+//
+// The configuration (Registers) lists the members, the nodes that store registers, and has an epoch. In each request, term is the
+// epoch of the configuration from which the sender chose the replicas, and index is the incarnation of the intended replica.
 //
 //	REGTAG     returns the replica's tag
 //	REGGET     returns the tag, the value's size in size and, if that does not exceed the request's size, the value in data
@@ -222,15 +249,16 @@
 // A read sends REGGET to a quorum. If all tags are equal, it returns the value. Otherwise it first writes back the largest tag
 // and its value with REGPUT, until a quorum has them.
 //
-// A quorum is more than half of all replicas, including dead ones. While next is set in the configuration, an operation needs a
-// quorum of the old replicas and a quorum of the new ones.
+// A quorum is more than half of all replicas, including dead ones. While the registers move to other members, the configuration
+// lists those in its field next. An operation then needs a quorum of the old replicas and a quorum of the new ones.
 //
 // A replica serves REGTAG, REGGET and REGPUT only if term is its own epoch and index is its own incarnation. Otherwise it replies
 // Stale, with its own configuration in data if that is newer. The client then restarts the operation with that configuration, and
 // keeps its tag if it has already chosen one. Stale without data means that the replica is behind or has another incarnation, and
 // the client sends it REGCONF. A replica acknowledges and returns only what is on its disk.
 //
-// The replicas of a register are computed from the configuration, in wrapping 64-bit arithmetic:
+// The registers are hashed into 1024 shards, and those of one shard have the same replicas. The replicas of a register are
+// computed from the configuration, in wrapping 64-bit arithmetic:
 //
 //	mix(x)      x += 0x9e3779b97f4a7c15
 //	            x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
@@ -239,10 +267,12 @@
 //	shard       mix(number ^ space * 0x9e3779b97f4a7c15) >> 54
 //	replicas    the members with the greatest mix(mix(shard) ^ mix(node)), as many as the configuration's replicas
 //
-// If the configuration has sites, the replicas are picked one by one: each is the first member in that order that shares a zone,
-// and then a host, with the fewest of those already picked. Unless two members both have a zone, their hosts count as their zones.
-// For the members in next, next_layout overrides replicas and sites. A client that follows these two rules sets length to 1 in its
-// requests. If another client would choose the wrong replicas, the node runs the operation on the right ones, or refuses it.
+// If the configuration has sites (the zone and host of each node), the replicas are spread over them. They are picked one by one:
+// each is the first member in the order above that shares a zone, and then a host, with the fewest of those already picked. Unless
+// two members both have a zone, their hosts count as their zones. For the members in next, next_layout overrides replicas and sites.
+//
+// A client that follows sites and next_layout sets length to 1 in its requests. If a client that does not would choose the wrong
+// replicas, the node runs the operation on the right ones, or refuses it.
 //
 // REGGET with term 0 returns whatever the replica has, and must not count toward a quorum. In REGGET and STATS, seq and low
 // report how many reads the client has completed in one round and in two rounds since its last report. The node adds them to its
@@ -253,11 +283,13 @@
 //
 // # 7. Sums
 //
-// VERIFY asks an owner of company for the Merkle hashes (Sums, JSON) of its state after the first entry whose index is at least
-// index. All owners that had not yet applied that entry when they were asked therefore hash the same state. If no such entry
-// arrives within value milliseconds, the owner hashes its current state. Size 1 also requests the hash of each part, and size 2+k
-// requests those of the pages of part k. Index must then be that of an earlier reply, whose hashes the owner retains until the
-// next one.
+// VERIFY lets a client compare the replicas of a company. It asks an owner of company for the Merkle hashes (Sums, JSON) of its
+// state after the first entry whose index is at least index. All owners that had not yet applied that entry when they were asked
+// therefore hash the same state. If no such entry arrives within value milliseconds, the owner hashes its current state.
+//
+// To locate a difference, the client asks for more detail. Size 1 also requests the hash of each part, a group of pages. Size 2+k
+// requests the hashes of the pages of part k. Index must then be that of an earlier reply, whose hashes the owner retains until
+// the next one.
 //
 // # 8. Codes
 //
@@ -285,7 +317,8 @@
 //
 // STATUS, STATS, ELECTIONS, DIRECTORY, SQL and LOG return JSON in data. GOROUTINES, METRICS and JOURNAL return text, truncated at
 // 1 MiB. Each node serves these from its own state, even if all other nodes are down. While a node is still opening its files, it
-// serves GOROUTINES, JOURNAL and TRACE (a new founder also PEER), and replies Unavailable to everything else.
+// serves GOROUTINES, JOURNAL and TRACE, and replies Unavailable to everything else. A node that is founding a new cluster also
+// serves PEER.
 //
 // In the reply to TEST, index is the number of milliseconds by which slow disks or round trips may delay a write.
 //
@@ -338,7 +371,7 @@
 //
 // A client may send READ, WRITE, CAS and ADD within its lease to the holder. If the holder cannot serve the request, the client
 // sends it to the leader with the same number. In a cluster with write-back, the holder may buffer (absorb) a WRITE and write it
-// back later. The following rules then apply:
+// back later. The company does not know of a buffered write, so the following rules keep a retry from applying it twice:
 //
 //   - A WRITE that may be buffered has the flag WriteBack, and its value is the holder's session, from the lease's JSON. The
 //     reply has the flag if the write was buffered.
@@ -356,8 +389,9 @@
 //
 // # 11. Runs
 //
-// A run is a set of small blocks that a company preallocates for a node, which then allocates them locally.
-// docs/design/preallocation.md explains runs and their rules. Two operations are for the clients of that node:
+// A run is a set of small blocks of equal size that a company preallocates for a node. The node then hands them out in order,
+// without a Raft entry for each, and reports later how many it has allocated. The blocks are numbered from 0, so one number says
+// which are allocated. docs/design/preallocation.md explains runs and their rules. Two operations are for the clients of that node:
 //
 //	TAKE    allocates size bytes. The reply is like MALLOC's, or Busy if the node has no preallocated block: then use MALLOC
 //	TELL    makes the node report its allocations to the companies: those from the run that contains address, or from all
@@ -399,17 +433,22 @@
 //
 // In a cluster with tokens and no certificates, a node replies in this way only to its own Unix user on its own machine. To any
 // other client, it sends a refuse frame whose id is not 0. That id is a challenge, and package internal/transport/auth explains
-// how to answer it; the binding is the client's hello frame. After a correct answer, the node sends its hello. If bit 7 of the
-// class in a node's hello is set, a u32 length and that many bytes follow the frame. This happens only for a hello to destination
-// 0xffffffff from the node's own Unix user, and a client may skip those bytes.
+// how to answer it. What that package calls the binding is the client's hello frame. After a correct answer, the node sends its
+// hello.
+//
+// If bit 7 of the class in a node's hello is set, a u32 length and that many bytes follow the frame. This happens only for a hello
+// to destination 0xffffffff from the node's own Unix user, and a client may skip those bytes.
 //
 // A client whose hello has incarnation 1 gets the challenge even if it runs as the node's Unix user, so that its token's role
 // applies. If its token is refused, that user still receives the node's hello.
 //
 // A token or certificate may have the role read-only or read-write. The reply to a request that needs a higher role
-// ([Message.Needs]) is Forbidden. A node serves the logged requests of a read-only client under aliases of its client and txn, so
-// such a client can end only its own transactions. For its REGPUT, a node stores the value of a replica whose tag is at least the
-// request's, and replies Conflict if it finds none; the client then restarts the read.
+// ([Message.Needs]) is Forbidden. Some reads need requests that normally change data, so a node restricts those for a read-only
+// client:
+//
+//   - It serves the client's logged requests under aliases of its client and txn, so the client can end only its own transactions.
+//   - It does not trust the value in the client's REGPUT. It stores the value of a replica whose tag is at least the request's,
+//     and replies Conflict if it finds none. The client then restarts the read.
 //
 // From format 6 on, the hello of a Raft or bulk connection between nodes has the cluster's format in its version byte.
 // Older programs refuse such a hello, so they never receive an entry that they cannot apply.
@@ -421,12 +460,14 @@
 // another destination, up to 4096 requests per client at a time. If it cannot forward one, it sends a failed frame: u8 code, u8 1
 // if the request may have arrived or 0 if it certainly did not, and the reason as text.
 //
-// When a client first uses keys or snapshots, the node sends it one request, FORMAT. Clients from before format 6 reply
-// InvalidArgument, which tells the node that they cannot follow moved keys. Others reply Unsupported. They must reply before they
-// can watch documents or read snapshots in which keys have moved.
+// A node learns how old a client is by sending it a request that older clients do not know, and which they refuse with
+// InvalidArgument:
 //
-// While members of the registers are down, a node may also send a client one REGLAYOUT. Clients from before format 8 reply
-// InvalidArgument, and then get a register configuration without those members (docs/design/registers.md).
+//   - When a client first uses keys or snapshots, the node sends it FORMAT, once. Clients from before format 6, which cannot follow
+//     keys that have moved to another company, reply InvalidArgument. Others reply Unsupported. A client must reply before it can
+//     watch documents or read snapshots in which keys have moved.
+//   - While members of the registers are down, a node may also send a client one REGLAYOUT. Clients from before format 8 reply
+//     InvalidArgument, and then get a register configuration without those members (docs/design/registers.md).
 //
 // A node closes a connection if it receives anything other than a frame, or if the client does not read its replies for 10 s. It
 // accepts 4096 connections. Package transport describes the rest: connection classes, relaying and Raft's frames.

@@ -1,8 +1,9 @@
 // # 14. Watching a cluster
 //
-// A viewer long-polls each node with PULSE. A node keeps no list of viewers: it replies when it has an event newer than value,
-// and otherwise after size milliseconds, at most 10000. An event occurs when a company changes or loses its leader, when a node
-// requests or casts a vote, when a node is declared dead or alive again, and when the directory changes.
+// A viewer, such as `top`, long-polls each node with PULSE. A node numbers its events, and keeps no list of viewers: it replies
+// when it has an event newer than value, and otherwise after size milliseconds, at most 10000. An event occurs when a company
+// changes or loses its leader, when a node requests or casts a vote, when a node is declared dead or alive again, and when the
+// directory changes.
 //
 // The reply's value is the number of the node's latest event, which the viewer sends as the value of its next request. A node
 // replies to value 0 immediately. The reply's data is a Pulse: the result of STATUS, the operations of the last second, and the
@@ -14,8 +15,10 @@
 //
 // # 15. Snapshots
 //
-// A snapshot is a point-in-time copy of the heap. The client that takes one first freezes all companies. When all are frozen, it
-// makes each capture its state. Token is the same random number in all these requests:
+// A snapshot is a point-in-time copy of the heap. The client that takes one first freezes all companies, so that they accept no
+// changes. When all are frozen, it makes each capture its state. Each owner writes its capture to disk as an image. The client
+// then joins the images under one root (STORE), and adds the snapshot to the directory's list (KEEP). Token is the same random
+// number in all these requests:
 //
 //	SNAP  company, token, value 1, length   freezes the company for at most length milliseconds or, with 0, until it is
 //	                                        unfrozen. The reply to a request that would change it is Busy. The reply to this
@@ -96,13 +99,15 @@
 //
 // From format 6 on, each entry has a work budget. The reply to a CHANGE or PREPARE that exceeds the remaining budget is Busy.
 //
-// ABORT aborts a prepared transaction, and OUTCOME asks the home for its decision, as in section 5. The reply to a READ that
-// overlaps prepared changes is Retry. Its data has the bytes without those changes, followed by each in-doubt transaction
-// (Doubt). The client then sends a LOOK to the home of each, and acts on the reply's value:
+// ABORT aborts a prepared transaction, and OUTCOME asks the home for its decision, as in section 5.
 //
-//   - 0: the transaction is undecided. If all are, the bytes are the result of the read.
-//   - 1: it has committed. Send COMMITPREPARED to the company that was read, and read again.
-//   - 2: it has ended. Read again. If it is still in the way, it was aborted, and the bytes are correct.
+// A participant does not know whether a prepared transaction has already committed at its home: the transaction is in doubt. The
+// reply to a READ that overlaps prepared changes is therefore Retry. Its data has the bytes without those changes, followed by
+// each in-doubt transaction (Doubt). The client then sends a LOOK to the home of each, and acts on the reply's value:
+//
+//   - 0 (TxnUndecided): the home has not decided. If that is so for all of them, the bytes are the result of the read.
+//   - 1 (TxnCommitted): it has committed. Send COMMITPREPARED to the company that was read, and read again.
+//   - 2 (TxnEnded): it has ended. Read again. If it is still in the way, it was aborted, and the bytes are correct.
 //
 // LOOK also has these forms:
 //
@@ -111,8 +116,11 @@
 //	LOOK    company                   lists the company's prepared transactions, encoded as in the reply to a READ
 //
 // A company also stores keys with values. A key has up to 1024 bytes, and starts with the ID of its table. Only transactions
-// change keys. In the reply to a CHANGE, length is the version of the last key that it set. The keys that it set before have the
-// immediately preceding versions.
+// change keys, and each change gives the key a new version. In the reply to a CHANGE, length is the version of the last key that
+// it set. The keys that it set before have the immediately preceding versions.
+//
+// Besides the users' keys, a table has up to two internal keys in each company. The marker says whether the table is dropped or
+// read-only, and every write checks it. The placement record says which company owns each of the table's slots.
 //
 //	GET     company, data             returns the value of the key in data, its type in value, and its version in length. If the
 //	                                  key does not exist, length is 0, and value is the newest version of all keys
@@ -136,7 +144,8 @@
 //	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
 //	                                  has the item's version and deadline, and no prepared transaction needs it
 //	COMPACT company, data             from a leader into its log, from format 8 on: CheckKey items, whose values move into a new
-//	                                  arena if that frees pages. Without data, it releases free pages of arenas. Versions stay
+//	                                  arena (a range of addresses that stores values) if that frees pages. Without data, it
+//	                                  releases free pages of arenas. Versions do not change
 //
 // From format 7 on, an ExtendKey without a TTL clears the deadline, and a SetKey can keep the key's deadline (Item.KeepDeadline)
 // or add to its value (Item.Counter). Such a SetKey sees the earlier items of its request. If it is the last item of a CHANGE, the
@@ -147,14 +156,18 @@
 // table, as many as one bounded step allows, and at least one if there is any. The reply has their number in value, and the number of
 // keys that remain in the range in size.
 //
-// From format 6 on, the slots of a table can move (package slots). A company replies Elsewhere to a GET, LOOK, CHANGE or PREPARE
-// about a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere
-// refuses a SCAN, a range lock or a change of the table's marker whose Item.Route leaves out some of the table's companies. Other
-// checks of such a range are a Conflict. The value of a GET is its Item.Route.
+// From format 6 on, the slots of a table can move between companies (package slots), so a client may ask the wrong one:
 //
-// The PREPARE that moves a batch of keys ends with MoveKeys items. They lock their ranges, and COMMITPREPARED removes the keys in them
-// that the preceding placement record assigns to another company. A CHANGE that sets a placement record is Aborted if its index
-// is from another generation of the company.
+//   - A company replies Elsewhere to a GET, LOOK, CHANGE or PREPARE about a key that it does not own. Value is the company to ask,
+//     and blocks say which items belong where. A GET has no item, so it carries its Item.Route in value.
+//   - A range of keys, or the marker, concerns all of the table's companies, and Item.Route says how many the client is asking. If
+//     that leaves some out, the reply to a SCAN, a range lock or a change of the marker is Elsewhere with value 0. Other checks of
+//     such a range are a Conflict.
+//
+// Keys move in batches, each of which is a transaction. Its PREPARE at the company that the keys leave ends with MoveKeys items,
+// which lock their ranges. COMMITPREPARED then removes those keys in the ranges that the placement record, which an earlier item
+// sets, assigns to another company. A CHANGE that sets a placement record is Aborted if its index is from another generation of
+// the company.
 //
 //	OUTBOUND company, data, value, size  data is that of such a PREPARE. The reply's data is the key that follows a batch of at most
 //	                                  value keys and size bytes; it is empty if all keys fit into the batch
@@ -169,13 +182,17 @@
 // reports. An EditKey must be the only change in its CHANGE, which has no txn but may have checks of keys. The reply's data is
 // the report, and length is the document's new version. An edit that the document has already applied changes nothing, regardless
 // of the checks: the reply has the original report, or no data if the document no longer has that report. To change a document in
-// a larger transaction, the client merges the edit itself and sets the key. From format 6 on, the reply to an edit with low 1, or
-// from a leader's memory, has the document's hash in the low 32 bits of size, and bit 32 set.
+// a larger transaction, the client merges the edit itself and sets the key.
 //
-// A lock is a key with a TTL in the table LockTable, in company 1, and its token is the key's version. A CHANGE acquires it with
-// a CheckKey for version 0 and a SetKey. With a CheckKey for the token, an ExtendKey renews it and a DropKey releases it.
-// While the lock is held, the leader may delay an acquisition by up to length milliseconds, to log it together with the release. A
-// CHANGE that only checks the lock ends these delays, and is logged after the acquisitions.
+// From format 6 on, the reply to an edit with low 1, or from a leader's memory (section 20), has the document's hash in the low
+// 32 bits of size. Bit 32 is then set, to say that the hash is present.
+//
+// A lock is a key with a TTL in the table LockTable, in company 1, and its fencing token is the key's version. A CHANGE acquires
+// it with a CheckKey for version 0 (the key must not exist) and a SetKey. With a CheckKey for the token, an ExtendKey renews the
+// lock and a DropKey releases it.
+//
+// While the lock is held, the leader may delay another client's acquisition by up to length milliseconds, so that it can log it
+// together with the release. A CHANGE that only checks the lock ends these delays, and is logged after the acquisitions.
 //
 // # 18. Receipts
 //
@@ -222,13 +239,13 @@
 //
 // # 20. Live namespaces
 //
-// A company's leader keeps the documents of a live namespace in a write-back cache. It serves GET, LOOK, REFRESH and each CHANGE
-// of one such document from memory. It does so only while it holds the leader lease, so two nodes never do so at once. Before any
-// other operation on the documents, it writes them to the log.
+// A live namespace trades durability for speed: a company's leader keeps its documents in a write-back cache. The leader serves
+// GET, LOOK, REFRESH and each CHANGE of one such document from memory. It does so only while it holds the leader lease, so two
+// nodes never do so at once. Before any other operation on the documents, it writes them to the log.
 //
-// Changes in memory also get versions, which are sequential across a company's live documents. For live documents, versions
-// therefore serve as cursors and indexes. This applies to replies to GET and REFRESH, whose token is then 1, and to FEED with
-// length 1, which only the leader serves. NotLeader names the node to ask.
+// A change in memory has no log index, but it gets a version, and these versions are sequential across a company's live documents.
+// For live documents, versions therefore take the place of log indexes and cursors. This applies to replies to GET and REFRESH,
+// whose token is then 1, and to FEED with length 1, which only the leader serves. NotLeader names the node to ask.
 //
 //	PAGEOUT company, term, size, data        from a leader into its log: writes back its documents, and reserves versions
 //
@@ -253,10 +270,13 @@
 //
 // # 21. Mapped allocations
 //
-// A company's replicated state records which nodes have mapped an allocation, and which parts of it are lent to programs
-// (Mapping). The reply to a request that touches such a part is Leased, with one lease that is marked as mapped. The leader holds
-// the request, and recalls the part from the mapping's home. docs/design/mapped-memory.md has the rules, and mapping.go defines
-// the JSON.
+// Programs can map an allocation into their memory. Each node whose programs have done so is a member of the mapping, through its
+// mapd. The company lends groups of pages, called units, to one member, the mapping's home, which grants pages to the others. The
+// company's replicated state (Mapping) records the members and the lent units.
+//
+// The reply to a request that touches a lent unit is Leased, with one lease that is marked as mapped. The leader holds the request,
+// and recalls the unit: it asks the home to give it back. docs/design/mapped-memory.md has the rules, and mapping.go defines the
+// steps and the JSON.
 //
 //	MAP     company, address, value, data    value is the step, and data is a MapStep. Token, if not 0, must be the mapping's.
 //	        token, length, size              Length is the epoch in which the step was decided. MapSave has bytes in data,
@@ -273,8 +293,8 @@
 // From format 6 on, a mapping can have a File: the exact size, mode and owner of a POSIX shared memory object. MapCreate
 // allocates an empty one, and MapChange changes it and starts a new epoch. Both have a FileChange in their MapStep.
 //
-// From format 8 on, MapCreate with a Reserve creates a scratch mapping, the heap of a job. Heap snapshots omit it, and MapClose
-// with Scratch discards it unsaved. A MapJoin without Scratch is Unsupported.
+// From format 8 on, MapCreate with a Reserve creates a scratch mapping: the heap of a parallel program (`dmalloc run -n`). Heap
+// snapshots omit it, and MapClose with Scratch discards it unsaved. A MapJoin without Scratch is Unsupported.
 //
 // A scratch mapping whose File has an owner is protected: it is the memory of a program that runs with --threads. A request that
 // would read, change, map or free it is Forbidden unless its caller is 1 (an admin), or 2 plus the owner's uid. LEASE is always
@@ -288,6 +308,10 @@
 // are Unsupported. A register has 4 or 7 replicas, placed as in section 6, and a quorum is 3 or 5. A client accepts
 // configurations only from the directory, which also has the keys of members (signers) and writers. docs/design/signed.md
 // explains the rules.
+//
+// Writers and replicas sign statements, each of which makes one of four claims about a tag (section 6). A value is valid only with a
+// certificate, which proves that its writer chose the tag and that a quorum of replicas signed a permit for it. A statement's seal
+// is a digest of what it is about, and a reply's nonce repeats the request's, so that an old reply cannot be replayed.
 //
 // In the following, numbers have 8 bytes and are little endian. Keys and signatures are Ed25519, and digests are SHA-256.
 //

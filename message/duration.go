@@ -16,7 +16,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	// Go has no unit for days, so their number is parsed as hours, and multiplied by 24 at the end.
 	var days time.Duration
 	number, rest, hasDays := strings.Cut(text, "d")
-	if hasDays && strings.Trim(number, "0123456789.") == "" {
+	if hasDays && strings.Trim(number, "0123456789.") == "" { // only digits and a point precede the d
 		days, err = time.ParseDuration(number + "h")
 		if err == nil {
 			d, err = time.ParseDuration("0s" + rest) // the prefix allows an empty rest, and rules out a sign
@@ -26,7 +26,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	switch {
 	case err != nil:
 		return 0, Errorf(InvalidArgument, "invalid duration %s: expected a number with a unit, such as 500ms, 30s or 7d", Quote(text))
-	case days > (math.MaxInt64-max(d, 0))/24:
+	case days > (math.MaxInt64-max(d, 0))/24: // 24*days + d would overflow
 		return 0, errDurationRange
 	}
 	return 24*days + d, nil

@@ -62,8 +62,8 @@ func ParsePutTTL(text string) (time.Duration, error) {
 	return ParseTTL(text)
 }
 
-// TimeLeft returns how long a key lives after now. Both arguments are Unix milliseconds. The result is 0 only for a key
-// without a deadline: a snapshot can hold an overdue key, which has one millisecond left.
+// TimeLeft returns how long a key lives after now. Both arguments are Unix milliseconds. A result of 0 means that the key has no
+// deadline. An overdue key, which a snapshot can hold, therefore gets one millisecond.
 func TimeLeft(deadline, now uint64) time.Duration {
 	if deadline == 0 {
 		return 0
@@ -71,12 +71,13 @@ func TimeLeft(deadline, now uint64) time.Duration {
 	return time.Duration(max(deadline, now+1)-now) * time.Millisecond
 }
 
-// NeedsFormat6 reports whether a request has items that formats before 6 lack: see ItemsFormat.
+// NeedsFormat6 reports whether a CHANGE or PREPARE has items that clusters with a format before 6 cannot apply.
 func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= ExpiryFormat }
 
-// ItemsFormat returns the oldest format that has all items of a CHANGE or PREPARE: ExpiryFormat, SlotMovesFormat, UpdateFormat,
-// DropKeysFormat, LargeTransactionsFormat, or 0 if they need none of these. It does not allocate, because leaders call it for every
-// change. Its result for malformed items is unspecified.
+// ItemsFormat returns the oldest cluster format that supports all items of a CHANGE or PREPARE: ExpiryFormat, SlotMovesFormat,
+// UpdateFormat, DropKeysFormat, LargeTransactionsFormat, or 0 if they need none of these. Its result for malformed items is
+// unspecified. Leaders call it for every change, so it skims the encoding of AppendItem instead of calling ParseItems, which
+// allocates.
 func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
 		return 0
@@ -89,23 +90,23 @@ func (m *Message) ItemsFormat() (format int) {
 		}
 
 		// The first bytes of an item decide which format it needs.
-		if len(r.rest) > 2 && r.rest[0] == itemUpdate {
+		if len(r.rest) > 2 && r.rest[0] == itemUpdate { // the two-byte prefix of an increment or of KeepDeadline
 			format = UpdateFormat
 			r.rest = r.rest[2:]
 		}
 		flags := r.rest[0] & itemFlags
 		kind := ItemKind(r.rest[0] &^ itemFlags)
 		switch {
-		case kind == ExtendKey && flags&itemTTL == 0:
+		case kind == ExtendKey && flags&itemTTL == 0: // it clears a deadline
 			format = UpdateFormat
 		case kind == DropKeys:
 			format = DropKeysFormat
-		case flags&^itemOf != 0 || kind == MoveKeys:
+		case flags&^itemOf != 0 || kind == MoveKeys: // it has a TTL, a version, a deadline or a route, or it moves keys
 			format = max(format, ExpiryFormat, SlotMovesFormat)
 		}
 
-		// Skip the item: its bytes of fixed length, then its varints, and then its byte strings. See AppendItem.
-		skip := 1
+		// Skip the item: its bytes of fixed length, then its varints, and then its byte strings. Only the numbers of each matter.
+		skip := 1 // the kind byte
 		numbers := bits.OnesCount(uint(kind.fields() & (hasAddress | hasSize | hasValue)))
 		if flags&itemRoute != 0 {
 			skip++
@@ -118,7 +119,7 @@ func (m *Message) ItemsFormat() (format int) {
 			numbers++
 		}
 		if flags&itemMoved != 0 {
-			numbers += 2
+			numbers += 2 // Version and Deadline
 		}
 		r.rest = r.rest[min(skip, len(r.rest)):]
 		for range numbers {

@@ -16,8 +16,10 @@ type FeedRow struct {
 }
 
 // AppendFeedRow appends the encoding of a row: the length-prefixed key; Index, Version and Before as varints; and the
-// length-prefixed edit. Without an edit, the varint for its length 0 is padded with Cause extra bytes, which clients that predate
-// causes skip.
+// length-prefixed edit.
+//
+// The format had no field for Cause, and older clients must still be able to read it. A row without an edit therefore encodes
+// Cause in the size of the edit's length: that varint is 0, padded with Cause extra bytes. Older clients just read it as 0.
 func AppendFeedRow(b []byte, r *FeedRow) []byte {
 	b = binary.AppendUvarint(b, uint64(len(r.Key)))
 	b = append(b, r.Key...)
@@ -73,7 +75,7 @@ func ParseFeedRows(b []byte) (all []FeedRow, err error) {
 		}
 		if len(r.Edit) == 0 {
 			r.Edit = nil
-			r.Cause = Cause(before - len(b) - 1) // the padding of the length
+			r.Cause = Cause(before - len(b) - 1) // the number of bytes with which AppendFeedRow has padded the length
 		}
 		all = append(all, r)
 	}

@@ -1,11 +1,15 @@
 package message
 
-// The range of cluster data formats that this program opens. New clusters get LatestFormat. docs/design/formats.md has the rules
-// for compatibility.
+// A cluster's data format is the version of its files, and of the rules by which it applies log entries. All nodes of a cluster
+// use the same format, whatever their programs support, until an upgrade raises it. docs/design/formats.md has the rules for
+// compatibility.
 const (
+	// OldestFormat and LatestFormat are the range of formats that this program opens. New clusters get LatestFormat.
 	OldestFormat = 3
 	LatestFormat = 9
-	DetourFormat = 9 // every node serves the detour epochs of old register clients
+	// DetourFormat is the first format in which every node serves detour configurations. Those are register configurations that
+	// omit the members that are down, for older clients that could otherwise reach no quorum (docs/design/registers.md).
+	DetourFormat = 9
 )
 
 // The first data format that has each feature or rule. Code compares a format with these names, never with a number.
@@ -58,12 +62,12 @@ const (
 	MinGenerationFormat      = 8 // RESTORE can raise Directory.MinGeneration
 	NeedsFormat              = 8 // NEEDS and RESTORE set Company.Need
 	LockReserveFormat        = 8 // a full company accepts locks and the notes of pagers
-	ReferralFormat           = 8 // a company can refer an allocation to another one
+	ReferralFormat           = 8 // a company can store, for retries, that a client has sent an allocation to another company
 	RegisterUseFormat        = 8 // a node that stores a register sends REGUSE
 	RelistFormat             = 8 // a KEEP of a listed snapshot moves it to the end of the list
 	ReplicasFormat           = 8 // REPLICAS and REGLAYOUT; a MOVE of a leaving voter to its own node keeps it
 	RestoringFormat          = 8 // RESTORE sets and clears Directory.Restoring
-	RunTransactionsFormat    = 8 // a transaction can free an open block of a run, and its locks keep a block open
+	RunTransactionsFormat    = 8 // a transaction can free an open block of a run (one that its node may hand out); its locks keep one open
 	ScratchFormat            = 8 // a mapping can be the heap of a job, with Mapping.Reserve
 	VersionFloorFormat       = 8 // TABLEDROP and RESTORE raise Directory.VersionFloor
 	ZonesFormat              = 8 // ADMIT, BOOT and RESOURCES record Node.Zone, and the initial placement follows zones and hosts

@@ -18,6 +18,7 @@ func TermText(term uint64) string { return generationText(term, TermBits) }
 // IndexText formats a log index, a key's version or a document's revision for people: "812", or "1:17" for 17 in generation 1.
 func IndexText(index uint64) string { return generationText(index, IndexBits) }
 
+// generationText formats n, whose low bits count within a generation and whose remaining bits are the generation.
 func generationText(n uint64, bits int) string {
 	text := strconv.FormatUint(n&(1<<bits-1), 10)
 	if generation := n >> bits; generation > 0 {

@@ -5,11 +5,15 @@ import (
 	"encoding/binary"
 )
 
+// A transaction is a list of items for each company that it touches (section 17). An item is either a check, which validates
+// something that the client has read, or a change. The company applies the changes only if all checks pass. This file defines
+// items and their encoding, which is the Data of CHANGE, PREPARE and LOOK.
+
 // ItemKind says what an Item checks or changes. The numbers are part of the wire format, so only append to the list.
 type ItemKind uint8
 
 const (
-	CheckBytes ItemKind = iota + 1 // the Size bytes at Address must equal Data or, if Size exceeds MaxPlain, have the SHA-256 Data
+	CheckBytes ItemKind = iota + 1 // the Size bytes at Address must equal Data; if Size exceeds MaxPlain, Data is their SHA-256
 	SetBytes                       // write Data at Address
 	AddWord                        // add Value to the 8 bytes at Address
 	CheckKey                       // Key must have version Value, or not exist if Value is 0; see also ExistingVersion
@@ -33,15 +37,17 @@ const (
 	// MaxItems is the number of items that one request may have in every format. Before LargeTransactionsFormat, it and MaxData
 	// take the place of MaxTxItems and MaxTxBytes.
 	MaxItems = 4096
-	// MaxPlain is the size up to which a CheckBytes carries the expected bytes instead of their hash.
+	// MaxPlain is the size up to which a CheckBytes carries the expected bytes instead of their hash. It is also the size of a
+	// SHA-256 digest, so the Data of a check is never longer.
 	MaxPlain = 32
 	// MaxKey is the maximum length of a key in bytes, including the ID of its table.
 	MaxKey = 1024
 )
 
 const (
-	// DropQuietly, as the Value of a DropKeys, leaves the deletions out of the change feed if the table's marker says that it is
-	// being dropped. Watches on keys end at that marker, and the deletions would only evict the changes of other tables.
+	// DropQuietly, as the Value of a DropKeys, leaves the deletions out of the change feed if the table is being dropped. The
+	// table's marker, an internal key, says so. Watches on keys end when that marker is set, so nobody needs the deletions, and
+	// they would only evict the changes of other tables from the feed's buffer.
 	DropQuietly = 1
 )
 
@@ -57,9 +63,10 @@ const (
 // Item is one check or change that a transaction makes in a company.
 type Item struct {
 	Kind ItemKind
-	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. In an item about one
-	// key, it is the key's original company, if that is another one. In a CheckKeys, a DropKeys and a change of the table's
-	// marker, it is the number of companies, including the directory, to which the client sends the same item.
+	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. It has two meanings.
+	// In an item about one key, it is the company that had the key's slot when the table was created, or 0 if that is the
+	// company that receives the item. A CheckKeys, a DropKeys and a change of the table's marker concern all of the table's
+	// companies. In those, it is the number of companies, including the directory, to which the client sends the same item.
 	Route uint8
 	// KeepDeadline, which needs format 7, makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
 	// is an increment, whose TTL then applies only if it creates the key.
@@ -73,7 +80,7 @@ type Item struct {
 	Size    uint64
 	Value   uint64
 	Key     []byte
-	Last    []byte
+	Last    []byte // the end of a range of keys, which is excluded
 	Data    []byte
 
 	// The remaining fields need format 6.
@@ -165,6 +172,7 @@ func AppendItem(b []byte, i *Item) []byte {
 		b = binary.AppendUvarint(b, i.Deadline)
 	}
 
+	// The has* bits are in the order of these arrays, so shifting by the index selects each field's bit.
 	fields := i.Kind.fields()
 	for f, v := range [...]uint64{uint64(i.Address), i.Size, i.Value} {
 		if fields&(hasAddress<<f) != 0 {
@@ -255,7 +263,7 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 
 		// The optional fields that its flags indicate.
 		if kind&itemRoute != 0 {
-			if fields&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 {
+			if fields&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 { // a Route may count the directory too
 				return invalid("a kind that this program does not know")
 			}
 			i.Route = b[0]
@@ -323,7 +331,8 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 	return all, nil
 }
 
-// hasUpdatePrefix reports whether b starts with itemUpdate, a valid byte of options, and the kind byte of a SetKey.
+// hasUpdatePrefix reports whether b starts with itemUpdate, a valid byte of options, and the kind byte of a SetKey. Of the flags,
+// that SetKey may have only itemTTL and itemRoute.
 func hasUpdatePrefix(b []byte) bool {
 	if len(b) <= 2 || b[0] != itemUpdate {
 		return false
@@ -345,13 +354,14 @@ func (k ItemKind) allows(flags byte) bool {
 	return false
 }
 
-// parseTimes decodes the TTL, or the version and the deadline, and returns the rest of b.
+// parseTimes decodes the fields that the flags in the kind byte announce: either the TTL, or the version and the deadline. It
+// returns the rest of b, and whether the fields are valid.
 func (i *Item) parseTimes(kind byte, b []byte) (rest []byte, ok bool) {
 	var n int
 	if kind&itemTTL != 0 {
 		i.TTL, n = minimalUvarint(b)
 		validTTL := i.TTL > 0 && i.TTL <= uint64(MaxTTL.Milliseconds())
-		return b[max(n, 0):], n > 0 && validTTL
+		return b[max(n, 0):], n > 0 && validTTL // n is negative if the varint overflows
 	}
 
 	i.Version, n = minimalUvarint(b)
@@ -361,6 +371,7 @@ func (i *Item) parseTimes(kind byte, b []byte) (rest []byte, ok bool) {
 	b = b[n:]
 
 	i.Deadline, n = minimalUvarint(b)
+	// The flag is valid only for a key that moves between companies, or for a SetKey with an explicit deadline.
 	moved := i.Version != 0
 	setsDeadline := i.Deadline != 0 && i.Kind == SetKey
 	return b[max(n, 0):], n > 0 && i.Deadline <= LastDeadline && (moved || setsDeadline)
@@ -371,7 +382,7 @@ func (i *Item) parseTimes(kind byte, b []byte) (rest []byte, ok bool) {
 func (i *Item) invalidReason() string {
 	switch i.Kind {
 	case CheckBytes:
-		if i.Size == 0 || i.Size > MaxData || len(i.Data) != int(min(i.Size, MaxPlain)) {
+		if i.Size == 0 || i.Size > MaxData || len(i.Data) != int(min(i.Size, MaxPlain)) { // Data is the bytes, or their digest
 			return "a check of no bytes, of more than a message holds, or with a digest of another length"
 		}
 	case TakeBlock, FreeBlock:
@@ -424,14 +435,14 @@ func minimalUvarint(b []byte) (v uint64, n int) {
 	return v, n
 }
 
-// Doubt identifies an in-doubt transaction: a prepared one that would change the data that a read returned. It has done so if
-// its coordinator, Home, has committed it.
+// Doubt identifies an in-doubt transaction: a prepared one that would change the data that a read returned. The company that was
+// read does not know its outcome. If its coordinator, Home, has already committed it, the data is out of date.
 type Doubt struct {
 	Txn  Txn
 	Home CompanyID
 }
 
-const doubtSize = len(ClientID{}) + 8 + 4
+const doubtSize = len(ClientID{}) + 8 + 4 // Txn.Client, Txn.Seq and Home
 
 // AppendDoubt appends the encoding of d to b. In a reply, these encodings follow the data that was read.
 func AppendDoubt(b []byte, d Doubt) []byte {

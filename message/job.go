@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	MaxJobAddresses = 1024     // input addresses of one job
-	MaxJobLost      = 3        // nodes that may fail while running one job; the job itself may be crashing them
-	MaxJobModule    = 16 << 20 // bytes of a module
-	MaxJobName      = 64       // bytes of a module's name
-	MaxJobResult    = 512 << 10
-	MaxJobArgs      = 64 << 10
+	MaxJobAddresses = 1024      // input addresses of one job
+	MaxJobLost      = 3         // nodes that may fail while running one job; the job itself may be crashing them
+	MaxJobModule    = 16 << 20  // bytes of a module
+	MaxJobName      = 64        // bytes of a module's name
+	MaxJobResult    = 512 << 10 // bytes of a job's result
+	MaxJobArgs      = 64 << 10  // bytes of its arguments
 )
 
 // JobRequest asks the cluster to run a job on a node that stores its input.

@@ -17,7 +17,7 @@ type FeedValue struct {
 	Data     []byte // empty if the value is too large for the feed
 }
 
-// Complete reports whether Data is the value.
+// Complete reports whether Data has the whole value. It does not if the value was too large for the feed.
 func (v *FeedValue) Complete() bool { return uint64(len(v.Data)) == v.Size }
 
 // AppendFeedValue encodes the kind, the deadline and the size as varints, followed by the data.
@@ -41,5 +41,5 @@ func ParseFeedValue(b []byte) (v FeedValue, ok bool) {
 	v.Data = b
 
 	inRange := v.Size <= MaxData && v.Deadline <= LastDeadline
-	return v, inRange && (len(b) == 0 || v.Complete())
+	return v, inRange && (len(b) == 0 || v.Complete()) // the feed carries all of a value or none of it
 }

@@ -26,7 +26,7 @@ const AllProcesses = 1
 
 // The bits of the Size of a DIE.
 const (
-	DieMachine = 1 // also kill the node's mapd
+	DieMachine = 1 // also kill the node's mapd, as if its whole machine had failed
 	DiePower   = 2 // a power failure: the node loses what it has not synced
 )
 
@@ -46,7 +46,7 @@ const FromLauncher = 1
 
 // The Sizes of a FAULT or HEAL that one node sends to another in a cluster without a launcher.
 const (
-	FaultForwarded = 1 // a client's request, for the node that serializes the changes
+	FaultForwarded = 1 // a client's request, forwarded to the one node that orders all changes of the faults
 	FaultExchange  = 2 // FAULT only: Data has the sender's copy of the active faults, and the reply has the receiver's
 )
 

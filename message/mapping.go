@@ -13,7 +13,7 @@ const (
 	MapperLease = 3000
 	// FenceTime is the number of milliseconds without a successful RENEW after which a node kills its programs that hold locks.
 	FenceTime = 5000
-	// ArenaPrefix starts Mapping.Unlinked in the heap of dm_malloc.
+	// ArenaPrefix marks the heap of dm_malloc: the Mapping.Unlinked of such a heap starts with it.
 	ArenaPrefix = "dm_malloc of "
 )
 
@@ -21,10 +21,10 @@ const (
 type Mapping struct {
 	Address   Addr     `json:"address"`
 	Size      uint64   `json:"size"`
-	Token     uint64   `json:"token"` // identifies this mapping of the allocation; never reused
-	Epoch     uint64   `json:"epoch"` // increases whenever a member joins, leaves or restarts
-	Home      NodeID   `json:"home"`  // the member that grants pages
-	HomeSince uint64   `json:"home_since"`
+	Token     uint64   `json:"token"`      // identifies this mapping of the allocation; never reused
+	Epoch     uint64   `json:"epoch"`      // increases whenever a member joins, leaves or restarts
+	Home      NodeID   `json:"home"`       // the member that grants pages
+	HomeSince uint64   `json:"home_since"` // the epoch in which Home was chosen
 	Members   []Mapper `json:"members,omitempty"`
 	Dead      *Mapper  `json:"dead,omitempty"`    // the latest member to leave that can never return
 	Awaited   []NodeID `json:"awaited,omitempty"` // members whose lease expired; the mapping stays for their programs
@@ -35,7 +35,8 @@ type Mapping struct {
 	Reserve   uint64   `json:"reserve,omitempty"`  // from format 8 on, the size to which a scratch mapping can grow; otherwise 0
 }
 
-// Scratch reports whether the mapping is the heap of a job. Its pages are saved only on request, and heap snapshots omit it.
+// Scratch reports whether the mapping is the heap of a parallel program (a job). Its pages are saved only on request, and heap
+// snapshots omit it. Only such a mapping has a Reserve.
 func (m *Mapping) Scratch() bool { return m.Reserve != 0 }
 
 // File holds the attributes of a POSIX shared memory object. Its allocation has the same size, but at least one page.
@@ -70,11 +71,11 @@ func (m *Mapping) Attributes() File {
 // Mapper is a member of a mapping: the mapd of one node. Since, Joined and Left are epochs of the mapping.
 type Mapper struct {
 	Node    NodeID `json:"node"`
-	Session uint64 `json:"session"` // stays the same for as long as the mapd has its pages
-	Listens string `json:"listens,omitempty"`
-	Since   uint64 `json:"since,omitempty"`  // its first MapJoin
-	Joined  uint64 `json:"joined,omitempty"` // its latest MapJoin
-	Left    uint64 `json:"left,omitempty"`   // the first epoch without it; 0 while it is present
+	Session uint64 `json:"session"`           // stays the same for as long as the mapd has its pages
+	Listens string `json:"listens,omitempty"` // the address at which the other mapds reach it
+	Since   uint64 `json:"since,omitempty"`   // its first MapJoin
+	Joined  uint64 `json:"joined,omitempty"`  // its latest MapJoin
+	Left    uint64 `json:"left,omitempty"`    // the first epoch without it; 0 while it is present
 }
 
 // Loan is the level of access to a unit that the company has granted to programs.
@@ -127,7 +128,8 @@ func (m *Mapping) Member(n NodeID) *Mapper {
 	return nil
 }
 
-// Attended reports whether any member is present. If one is, the home is present, too.
+// Attended reports whether any member is present. It needs to check only the home, because a present member takes that role over
+// when the home leaves.
 func (m *Mapping) Attended() bool {
 	home := m.Member(m.Home)
 	return home != nil && home.Left == 0
@@ -176,13 +178,13 @@ type MapStep struct {
 	First  int         `json:"first,omitempty"` // the step covers the units [First, End)
 	End    int         `json:"end,omitempty"`
 	Unit   Unit        `json:"unit,omitzero"`
-	By     string      `json:"by,omitempty"`
+	By     string      `json:"by,omitempty"` // MapUnlink: the program that unlinks the mapping; becomes Mapping.Unlinked
 	File   *FileChange `json:"file,omitempty"`
 	// Scratch says in MapJoin that the member can serve a scratch mapping. In MapClose, it discards one together with its members.
 	Scratch bool `json:"scratch,omitempty"`
 }
 
-// Renewal is the Data of RENEW.
+// Renewal is the Data of RENEW, with which a member extends its membership and long-polls for a new epoch or new recalls.
 type Renewal struct {
 	Member   Mapper   `json:"member"`
 	Turn     uint64   `json:"turn"`               // the version of the recall list that the member has
@@ -193,13 +195,13 @@ type Renewal struct {
 // Renewed is the reply to RENEW.
 type Renewed struct {
 	Mapping *Mapping `json:"mapping,omitempty"` // set if its epoch differs from the member's
-	Turn    uint64   `json:"turn"`
+	Turn    uint64   `json:"turn"`              // the version of Recalls, which the member sends in its next Renewal
 	Recalls []Recall `json:"recalls,omitempty"`
 	Fencing bool     `json:"fencing,omitempty"` // a member may have expired less than FenceTime ago
 }
 
-// Recall is what a blocked request needs from a mapping: that the loan of the units [First, End) is lowered to Loan, or that the
-// mapping is closed.
+// Recall asks a mapping's home for what a blocked request needs: to lower the loan of the units [First, End) to Loan, or to close
+// the mapping.
 type Recall struct {
 	First int  `json:"first"`
 	End   int  `json:"end"`

@@ -52,6 +52,7 @@ func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
 	u.HeapLimit = heap
 	u.CacheLimit = cache
 	if u.Spill > 0 {
+		// Only the index of the pages, the tables and their garbage stay in memory.
 		heap = min(heap, heap/spillIndexDivisor+u.Tables+u.Tables/spillGarbageDivisor)
 	}
 	u.Limit = heap + cache + Overhead
@@ -65,7 +66,7 @@ func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
 func (u MemoryUse) WithResident(bytes uint64) MemoryUse {
 	u.Resident = bytes
 	counted := u.InMemory() + u.Cache + u.Log + u.Tables + u.Registers
-	u.Other = bytes - min(bytes, counted)
+	u.Other = bytes - min(bytes, counted) // not below 0: counted has estimates, and memory that was never touched
 	return u
 }
 
@@ -121,7 +122,7 @@ func IsDiskFull(err error) bool {
 	return CodeOf(err) == OutOfMemory && strings.HasSuffix(err.Error(), diskFull)
 }
 
-// DiskAlarm returns the DiskFullText of an owner of a company, or "" if all have enough disk space.
+// DiskAlarm returns the DiskFullText for the first owner of a company whose disk is nearly full, or "" if there is none.
 func (d *Directory) DiskAlarm(id CompanyID) string {
 	for _, o := range d.Companies[id].Owners {
 		if n := d.Node(o.Node); n != nil && n.DiskFull {

@@ -22,8 +22,9 @@ const (
 	Receipt                        // add the change to the company's receipt tree: section 18. This is the last available bit
 )
 
-// Deferrable is the meaning of Exclusive in a CHANGE or PREPARE, from format 7 on. A company that lacks the space replies Busy
-// instead of OutOfMemory, and does not remember that. The leader sets it while moving keys to another company may make space.
+// Deferrable is the meaning of Exclusive in a CHANGE or PREPARE, from format 7 on. The two share a bit because none is left. The
+// leader sets it while moving keys to another company may make space. A company that lacks the space then replies Busy instead
+// of OutOfMemory, and does not store that reply, so a retry can succeed.
 const Deferrable = Exclusive
 
 // Message is the single type that clients, nodes and companies exchange. Section 2 of the package comment describes its fields.
@@ -31,27 +32,27 @@ const Deferrable = Exclusive
 type Message struct {
 	Op      Op
 	Flags   Flags
-	Client  ClientID
+	Client  ClientID // with Seq, identifies the request, so that a retry is not applied twice: section 4
 	Seq     uint64
-	Low     uint64
-	Source  NodeID
-	Target  NodeID
-	Final   NodeID
+	Low     uint64 // the client has the replies to all its requests below this number
+	Source  NodeID // the sender on this hop; NoNode for a client
+	Target  NodeID // the receiver on this hop
+	Final   NodeID // the final destination, or another node that the operation names
 	Address Addr
 	Size    uint64
 	Value   uint64
 	Data    []byte
 	Company CompanyID
-	Epoch   uint64
-	Term    uint64
-	Index   uint64
-	Txn     Txn
+	Epoch   uint64 // of the sender's copy of the directory
+	Term    uint64 // a Raft term
+	Index   uint64 // a log index
+	Txn     Txn    // the transaction, or the allocation that spans companies
 	Blocks  []Block
-	Status  Code
-	Text    string
-	Path    []NodeID
-	Token   uint64 // the lease under which the request is made
-	Length  uint64 // the duration of a lease, in milliseconds
+	Status  Code     // of a reply
+	Text    string   // of a reply: a message for people
+	Path    []NodeID // the nodes that a Traced message has passed through
+	Token   uint64   // the lease under which the request is made
+	Length  uint64   // the duration of a lease, in milliseconds
 	Attempt Attempt
 	Caller  Caller
 
@@ -90,6 +91,7 @@ func (m *Message) Fail(err error) *Message {
 	return m.Answer(CodeOf(err), truncateText(err.Error()))
 }
 
+// truncateText shortens s to MaxText bytes. It drops a character that the cut would split, because Text must be valid UTF-8.
 func truncateText(s string) string {
 	if len(s) <= MaxText {
 		return s

@@ -41,14 +41,14 @@ type Monkey struct {
 	BeganMS   int64          `json:"began_ms"`
 	TookMS    int64          `json:"took_ms"` // the duration of the run so far
 	Faults    int            `json:"faults"`
-	Kinds     map[string]int `json:"kinds"`      // Faults by kind
-	Passed    int            `json:"passed"`     // faults that it skipped because they could have cost a majority
-	Elections int            `json:"elections"`  // leader changes during the run, whatever their cause
-	LongestMS int64          `json:"longest_ms"` // the longest time for which a company had no leader
-	Verified  int            `json:"verified"`   // the number of times that the replicas were compared
-	Wrong     string         `json:"wrong,omitempty"`
-	Now       string         `json:"now,omitempty"` // what it is doing or waiting for
-	Text      string         `json:"text"`          // a one-line summary
+	Kinds     map[string]int `json:"kinds"`           // Faults by kind
+	Passed    int            `json:"passed"`          // faults that it skipped because they could have cost a majority
+	Elections int            `json:"elections"`       // leader changes during the run, whatever their cause
+	LongestMS int64          `json:"longest_ms"`      // the longest time for which a company had no leader
+	Verified  int            `json:"verified"`        // the number of times that the replicas were compared
+	Wrong     string         `json:"wrong,omitempty"` // describes a difference that it found between replicas; empty if none
+	Now       string         `json:"now,omitempty"`   // what it is doing or waiting for
+	Text      string         `json:"text"`            // a one-line summary
 	// Script lists the monkey's actions as commands with pauses, which the shell or a drill can replay. The oldest lines are
 	// dropped.
 	Script []string `json:"script"`

@@ -5,6 +5,10 @@ import (
 	"strings"
 )
 
+// The directory has an index of all names, but an allocation's company decides whether its name is valid. The company gives each
+// use of a name a tag, a number that it never reuses. A tag is pending until the directory has accepted the name, then live, and
+// it ends when the name is removed or the allocation is freed. Format 5 had no tags. Section 23, in doc_names.go, has the protocol.
+
 // Name binds a name to a heap address. A name has one address, and an address has at most one name.
 type Name struct {
 	Name    string `json:"name"`
@@ -26,7 +30,8 @@ const (
 	NameLoad   = 7 // add the entries of a NameReport, after a restore or a recovery
 )
 
-// KnowsIndex is the Size of a NameSet, KEEP or RESTORE whose sender knows that Directory.Names may be incomplete.
+// KnowsIndex is the Size of a NameSet, KEEP or RESTORE whose sender knows that Directory.Names may be incomplete. Older clients
+// send 0. It equals KnowsSlots, because a KEEP or RESTORE declares both with the same Size.
 const KnowsIndex = KnowsSlots
 
 // NameReport is what a company's leader tells the directory about its names: the data of NameSync and NameLoad.
@@ -38,7 +43,8 @@ type NameReport struct {
 	Complete bool     `json:"complete,omitempty"`
 }
 
-// TagFence says which tags of a company may still claim a name: those that are pending, and those after Last.
+// TagFence says which tags of a company may still claim a name: those that are pending, and those after Last, the last tag that
+// the company had issued. The directory refuses other claims, so a delayed NameClaim cannot bring back an entry that was purged.
 type TagFence struct {
 	Index   uint64   `json:"index"` // of the company's last log entry
 	Last    uint64   `json:"last"`
@@ -192,12 +198,13 @@ func (d *Directory) Generations() (sum uint64) {
 	return sum
 }
 
-// Fence returns the Term of a request that is planned with d. It is not 0, and grows with every restore.
+// Fence returns a number that identifies the last restore that d knows of. It is not 0, and grows with every restore. A client puts
+// it into a request that it has planned with d (Message.SetFence), and the node refuses the request after a later restore.
 func (d *Directory) Fence() uint64 {
 	if len(d.Companies) < 2 {
 		return 1
 	}
-	return d.Companies[1].Restored + 1 // a restore includes every company
+	return d.Companies[1].Restored + 1 // a restore includes every company, so the first one speaks for all
 }
 
 // Reindexing reports whether the directory is still loading the names of a restored or recovered company.

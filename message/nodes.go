@@ -26,7 +26,7 @@ func (d *Directory) From(id NodeID) []Node {
 	nodes := d.Present()
 	for i, n := range nodes {
 		if n.ID >= id {
-			return append(nodes[i:len(nodes):len(nodes)], nodes[:i]...)
+			return append(nodes[i:len(nodes):len(nodes)], nodes[:i]...) // limiting the capacity makes append copy
 		}
 	}
 	return nodes

@@ -39,7 +39,7 @@ func ParseWord(s string) (uint64, error) {
 		return 0, err
 	case !negative:
 		return n, nil
-	case n > -math.MinInt64:
+	case n > -math.MinInt64: // below the smallest int64
 		return 0, strconv.ErrRange
 	}
 	return -n, nil

@@ -195,7 +195,7 @@ const (
 
 	TRACE // return the events that this node has recorded after the cursor in Data, and keep recording for a few seconds
 
-	WIDEN // directory: raise Directory.Widened by one, to Value
+	WIDEN // directory: let one more company take new data in a packed cluster, by raising Directory.Widened to Value
 
 	NEEDS // directory: set Company.Need of the companies in Data, and divide the nodes' memory accordingly
 
@@ -203,7 +203,7 @@ const (
 
 	REPLICAS  // directory: set Directory.Replicas to Value and RegisterReplicas to Size; Data is as in NEEDS
 	REGLAYOUT // directory: move the registers to the RegisterLayout in Data, which was planned at directory epoch Value
-	REGUSE    // directory: set Directory.RegistersUsed
+	REGUSE    // directory: record that a user has written a register (Directory.RegistersUsed)
 
 	STEP // deliver or drop a Raft message of a held company, or end a replica's timer, as Data says
 
@@ -227,8 +227,14 @@ func (o Op) Spec() *Spec { return &specs[o] }
 // Logged reports whether the operation changes a company, and therefore goes through its Raft log.
 func (o Op) Logged() bool { return specs[o].Logged }
 
-// specs has one row for each operation, and an element for every value of Op, so that a lookup needs no bounds check.
-// Message.Needs has the exceptions to the column of roles. docs/design/adding-an-operation.md has the other steps.
+// specs has one row for each operation, and an element for every value of Op, so that a lookup needs no bounds check. The rows are
+// built by three functions in spec.go, where Spec explains each column:
+//
+//	logged(name, target, senders, role, text in `log`, may have a receipt, kept if its outcome is unknown, oldest format)
+//	unlogged(name, target, senders, role, may be resent while it runs, refused if it would run late)
+//	reply(name)
+//
+// Message.Needs has the exceptions to the column of roles. docs/design/adding-an-operation.md says what else a new operation needs.
 var specs = [math.MaxUint8 + 1]Spec{
 	// Bytes and allocations.
 	MALLOC: logged("MALLOC", ToCompany, FromAnyone, ReadWrite, "allocate", withReceipt, keepInDoubt, anyFormat),

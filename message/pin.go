@@ -1,7 +1,8 @@
 package message
 
-// The steps of PIN, which reads a range of a company's keys as they were at one instant. The client chooses a random Token for the
-// view. A view is not replicated: it exists only on the node that opened it.
+// The steps of PIN, in its Value. PIN reads a range of a company's keys as they were at one instant, which is called a view (and
+// is unrelated to the type View). The client chooses a random Token for the view. A view is not replicated: it exists only on the
+// node that opened it.
 const (
 	// PinOpen goes to the company's leader, with the range as the CheckKeys item in Data. It replaces the view with the same Token.
 	// The reply's Value is the node that has the view. Conflict names a prepared transaction that will change a key in the range,

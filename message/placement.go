@@ -5,9 +5,13 @@ import (
 	"slices"
 )
 
-// A table's keys are hashed into a fixed number of slots, and each slot is stored in one company. The slots refine the placement
-// that the table was created with: each of its first companies starts with SlotsPerCompany consecutive slots. So the first move
-// rehashes nothing. The companies know which keys they own; the directory's map only tells clients where to ask first.
+// A table's keys are hashed into a fixed number of slots, and each slot is stored in one company. Each of the companies that the
+// table was created with starts with SlotsPerCompany consecutive slots. A key's hash first selects one of those companies, and then
+// one of its slots, so every key starts in the company in which it would be without slots. Slots can later move between companies.
+// The companies know which keys they own; the directory's map only tells clients where to ask first.
+//
+// Table.Companies and Table.Span count company 0, the directory, although it stores no keys. Hence the 1 that is subtracted or
+// added below.
 
 // tableSlots is the minimum number of slots in a table.
 const tableSlots = 256
@@ -19,7 +23,8 @@ const (
 	MoveCancel = 2 // move back the keys that have already moved
 )
 
-// KnowsSlots is the Size of a KEEP or RESTORE whose sender has preserved the tables' slot maps.
+// KnowsSlots is the Size of a KEEP or RESTORE whose sender has preserved the tables' slot maps. Older clients, which do not know
+// of slots, send 0.
 const KnowsSlots = 1
 
 // SlotMove is a transfer of some of a table's slots from one company to another. It is immutable, because copies of the
@@ -38,11 +43,11 @@ type TableMove struct {
 	Name string   `json:"name"`
 	ID   string   `json:"id"` // of the table
 	Move SlotMove `json:"move"`
-	// Generations is the sum of both companies' generations, as the mover saw them before it started. A restore or a recovery may
-	// have undone its work since.
+	// Generations is the sum of both companies' generations, as the mover (the process that transfers the keys) saw them before it
+	// started. If the sum has changed since, a restore or a recovery may have undone the mover's work.
 	Generations uint64 `json:"generations"`
-	// After, for the first step, is the Directory.MovesBegun that the move was planned with. Two moves that were planned at the same
-	// time would both count on the free space of the emptiest company.
+	// After, in a MoveBegin, is the Directory.MovesBegun that the move was planned with. The move begins only if that is unchanged,
+	// because two moves that were planned at the same time would both count on the free space of the emptiest company.
 	After *uint64 `json:"after,omitempty"`
 }
 
@@ -66,12 +71,13 @@ func (t *Table) SlotsPerCompany() int {
 // SlotCount returns the number of the table's slots, which never changes.
 func (t *Table) SlotCount() int { return t.SlotsPerCompany() * max(t.Companies-1, 1) }
 
-// SlotOwner returns the company that had a slot when the last move ended. Some keys of the slots in t.Move are in its target.
+// SlotOwner returns the company that had a slot when the last move ended. During a move, some keys of the slots in t.Move are
+// already in its target.
 func (t *Table) SlotOwner(slot int) CompanyID {
 	if slot < len(t.Slots) {
 		return CompanyID(t.Slots[slot])
 	}
-	return CompanyID(slot/t.SlotsPerCompany() + 1)
+	return CompanyID(slot/t.SlotsPerCompany() + 1) // no move has ended yet, so the slot is where it started
 }
 
 // SlotsOf returns the slots of which a company is the SlotOwner, in ascending order.
@@ -120,6 +126,7 @@ func (d *Directory) NextGeneration(id CompanyID) (next uint64) {
 			next = max(next, c.Generation+1)
 		}
 	}
+	// It must also exceed the generations of the versions in restored snapshots and in dropped tables.
 	return max(next, d.MinGeneration, GenerationOf(d.VersionFloor)+1)
 }
 
@@ -166,7 +173,7 @@ type PlacedTable struct {
 	Placement Placement `json:"placement"`
 }
 
-// Placed adds their placement to tables. The result is not nil.
+// Placed pairs each table with the summary of its placement. The result is not nil.
 func Placed(tables []Table) []PlacedTable {
 	all := make([]PlacedTable, len(tables))
 	for i := range tables {

@@ -42,7 +42,7 @@ func ParseRefreshRows(b []byte, items uint64) (all []RefreshRow, err error) {
 
 		r.Alone = size == 0
 		if !r.Alone {
-			size--
+			size-- // the encoding adds 1 to the length, so that 0 can mean Alone
 		}
 		if size > uint64(len(b)) || r.Item < next || r.Item >= items {
 			return nil, Errorf(Internal, "the list of values is truncated or out of order")

@@ -150,10 +150,11 @@ type Registers struct {
 	// delete the values that it stored before that epoch, because its tags may exceed those of later writes.
 	Discarded map[NodeID]uint64 `json:"discarded,omitempty"`
 
-	// The values of these fields are never modified in place.
+	// The following fields say how the members' sites affect the choice of replicas. Their values are never modified in place, so
+	// Clone shares them.
 	Sites      []Site           `json:"sites,omitempty"`       // with Replicas, the RegisterLayout of Members
-	NextLayout *RegisterLayout  `json:"next_layout,omitempty"` // that of Next, if it differs
-	Former     []RegisterLayout `json:"former,omitempty"`      // those under which signed values may have been certified, oldest first
+	NextLayout *RegisterLayout  `json:"next_layout,omitempty"` // the layout of Next, if it differs
+	Former     []RegisterLayout `json:"former,omitempty"`      // earlier layouts, oldest first; signed values may date from them
 }
 
 // RegisterLayout determines which of the members store each register.
@@ -202,8 +203,8 @@ func (r Registers) LayoutAt(epoch uint64) RegisterLayout {
 // KnowsLayouts is the Length of a register request whose sender follows Registers.Sites and Registers.NextLayout.
 const KnowsLayouts = 1
 
-// RegistersUnused reports whether the cluster's format records the first use of UserSpace, and no node has recorded one. A node
-// that cannot reach the directory records its use late.
+// RegistersUnused reports whether no user has written a register, as far as the directory knows. It is false in a format that does
+// not record that. It can be true for a while after the first write, because a node that cannot reach the directory reports late.
 func (d *Directory) RegistersUnused() bool {
 	return d.Format() >= RegisterUseFormat && !d.RegistersUsed
 }

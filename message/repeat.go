@@ -5,7 +5,9 @@ package message
 //
 // Copies of such a request carry the same Client and Seq, so that a node can answer them all with one execution.
 func (m *Message) Repeatable() bool {
-	if m.Op == JOB || m.Op == JOBRUN { // until it is allowed to write
+	// A job with AskFirst pauses before its first write, so starting it twice does no harm. The request that lets it write has a
+	// Token, and must not be repeated.
+	if m.Op == JOB || m.Op == JOBRUN {
 		return m.Flags&AskFirst != 0 && m.Token == 0
 	}
 	return specs[m.Op].Repeatable

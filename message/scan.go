@@ -20,7 +20,8 @@ const (
 	ScanTotal
 )
 
-// ScanLength is the Length of a reply to a SCAN. more says that the reply ends before the range does.
+// ScanLength is the Length of a reply to a SCAN: the mode, above a low bit for more. more says that the reply ends before the
+// range does.
 func ScanLength(mode ScanMode, more bool) uint64 {
 	if more {
 		return uint64(mode)<<1 | 1
@@ -38,6 +39,7 @@ func NewScan(mode ScanMode, from, before []byte, limit, budget uint64) *Message 
 	m := New(SCAN)
 	m.Value = uint64(mode)
 	m.Size = budget
+	// The range travels as a CheckKeys item, which must have a digest to be valid. A SCAN checks nothing, so the digest is zeros.
 	keys := Item{Kind: CheckKeys, Key: from, Last: before, Size: limit, Data: make([]byte, sha256.Size)}
 	m.Data = AppendItem(nil, &keys)
 	return m
@@ -58,7 +60,7 @@ type Row struct {
 // fit. That row tells the client where to continue, and what budget it needs.
 func (r *Row) Complete() bool { return uint64(len(r.Value)) == r.Size }
 
-// AppendRow encodes a key and its version. A CheckKeys has the SHA-256 of these encodings.
+// AppendRow encodes a key and its version. The digest in a CheckKeys item is the SHA-256 of these encodings, for all its keys.
 func AppendRow(b, key []byte, version uint64) []byte {
 	b = appendBytes(b, key)
 	return binary.AppendUvarint(b, version)
@@ -164,13 +166,13 @@ func KeyAfter(key []byte) []byte {
 	if len(key) < MaxKey {
 		return append(slices.Clip(key), 0)
 	}
-	return PrefixEnd(key)
+	return PrefixEnd(key) // no valid key is longer, so none has this one as a prefix
 }
 
 // PrefixEnd returns the smallest byte string that is greater than all that begin with prefix, or nil if there is none.
 func PrefixEnd(prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] != 0xff {
+		if prefix[i] != 0xff { // increment the last byte that can be incremented, and drop those after it
 			return append(prefix[:i:i], prefix[i]+1)
 		}
 	}

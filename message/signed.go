@@ -60,9 +60,9 @@ func (s *Signer) In(epoch uint64) (member bool) {
 // Writer is a key that writes signed registers.
 type Writer struct {
 	Key     PublicKey `json:"key"`
-	Name    string    `json:"name,omitempty"` // how its process describes itself, for display
-	Node    *NodeID   `json:"node,omitempty"` // the node that uses the key for HTTP and jobs; nil for a client's key
-	ShutOut bool      `json:"shut_out,omitempty"`
+	Name    string    `json:"name,omitempty"`     // how its process describes itself, for display
+	Node    *NodeID   `json:"node,omitempty"`     // the node that uses the key for HTTP and jobs; nil for a client's key
+	ShutOut bool      `json:"shut_out,omitempty"` // the key is banned from writing
 }
 
 // The steps of REGKEY, in its Value. Its Data is a Writer.

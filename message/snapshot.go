@@ -19,8 +19,9 @@ const (
 	SnapRelease     = 4 // unfreeze it
 )
 
-// SnapIrregular is a bit in the token of a freeze (SnapHold). It says that the client may be silent for a long time. Older clients
-// always set it. A client that clears it polls every node once a second during the freeze, so the nodes notice its death sooner.
+// SnapIrregular is a bit in the token of a freeze (SnapHold). It tells the nodes that the client may be silent for a long time, so
+// silence does not mean that it has died. Older clients always set it. A client that clears it promises to poll every node once a
+// second during the freeze, so the nodes notice its death sooner.
 const SnapIrregular = 1
 
 // Snapshot is an entry in the directory's list of snapshots. A snapshot is a point-in-time copy of the whole heap.
@@ -47,7 +48,7 @@ type TableCount struct {
 // CountTables counts the tables and the namespaces in a list of both.
 func CountTables(all []Table) (c TableCount) {
 	for _, t := range all {
-		if t.Pager == nil {
+		if t.Pager == nil { // only a namespace has a pager
 			c.Tables++
 		} else {
 			c.Namespaces++
@@ -70,7 +71,8 @@ type RegisterSet struct {
 // LastSnapshot refers to the most recent snapshot. It is not a prefix of any ID.
 const LastSnapshot = "last"
 
-// AllSnapshots stands for every snapshot in a KEPT that has a node verify its copies. It is not a prefix of any ID.
+// AllSnapshots takes the place of an ID in a KEPT that asks a node to verify its copies, and selects every snapshot. It is not a
+// prefix of any ID.
 const AllSnapshots = "*"
 
 // FindSnapshot returns the only snapshot whose ID starts with prefix, or the most recent one if prefix is LastSnapshot.
@@ -129,7 +131,7 @@ type Restored struct {
 	Image    string    `json:"image,omitempty"`
 	Founders []NodeID  `json:"founders"`
 	Tree     string    `json:"tree,omitempty"` // the current receipt tree; empty if there are no receipts
-	Need     uint64    `json:"need,omitempty"` // becomes Company.Need
+	Need     uint64    `json:"need,omitempty"` // bytes of memory that the company needs; becomes Company.Need
 }
 
 // Kept describes an owner's stored capture of a company. It is the reply to KEPT with a token.
@@ -203,14 +205,15 @@ func (r SnapshotRecord) RegisterCount() uint64 {
 // their numbers.
 func (r SnapshotRecord) LacksCompanies() bool {
 	n := len(r.Companies)
-	hasGap := n > 0 && int(r.Companies[n-1]) != n
+	hasGap := n > 0 && int(r.Companies[n-1]) != n // a complete list is 1, 2, …, n
 	return r.Incomplete || hasGap
 }
 
 // SnapshotVersion is the version of a record without registers. One with registers has version 2.
 const SnapshotVersion = 1
 
-// NewestSnapshotMS returns when the newest snapshot was taken, or 0. That need not be the last one, which may be from a file.
+// NewestSnapshotMS returns when the newest snapshot was taken, or 0. That need not be the last one in the list, which may be an old
+// one that was loaded from a file.
 func (d *Directory) NewestSnapshotMS() (ms int64) {
 	for i := range d.Snapshots {
 		ms = max(ms, d.Snapshots[i].TakenMS)

@@ -31,7 +31,7 @@ type Spec struct {
 	// refuses such a request if its process stalled while the request waited.
 	NotLate bool
 
-	initialized bool // built by logged, unlogged or reply, whose arguments have no defaults
+	initialized bool // the row was built by logged, unlogged or reply, so no column was forgotten; a test checks this
 }
 
 // Target says what handles an operation. A node routes by it unless a handler is registered for the operation. The zero

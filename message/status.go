@@ -15,7 +15,7 @@ type ReplicaStatus struct {
 	Term     uint64    `json:"term"`
 	Applied  uint64    `json:"applied"`
 	Members  uint64    `json:"members,omitempty"` // the index of the last membership change that it has applied
-	Used     uint64    `json:"used"`              // bytes allocated, reserved and held as parts
+	Used     uint64    `json:"used"`              // bytes allocated, reserved, and held for allocations that span companies
 	Capacity uint64    `json:"capacity"`          // bytes
 	Count    uint64    `json:"allocations"`
 	Room     uint64    `json:"room"`            // the largest size that a MALLOC could allocate
@@ -28,7 +28,8 @@ type ReplicaStatus struct {
 	Stored uint64 `json:"stored,omitempty"`
 	// InTables is the part of Stored that keys and values take. Older programs do not report it.
 	InTables uint64 `json:"in_tables,omitempty"`
-	// Earlier is an index that the replica had applied HealthyLag ago. It is nil from an older program.
+	// Earlier is an index that the replica had applied HealthyLag ago. Another replica that has not reached it is lagging. It is
+	// nil from an older program.
 	Earlier *uint64 `json:"earlier,omitempty"`
 	// Paused is set on a leader whose company a restore has kept from accepting writes for more than a moment.
 	Paused bool `json:"paused,omitempty"`
@@ -156,7 +157,7 @@ type Tenure struct {
 	EndSeenBy string `json:"end_seen_by,omitempty"`
 }
 
-// LogLine is one operation of a company: "S1 allocate 0x500000001000".
+// LogLine is one operation of a company, as in "S1 allocate 0x500000001000", where S1 means that node 1 proposed it.
 type LogLine struct {
 	Company   CompanyID `json:"company"`
 	Index     uint64    `json:"index"`

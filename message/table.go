@@ -16,8 +16,9 @@ const (
 	MaxOptions    = 1024    // bytes of a pager's options
 )
 
-// PackTable, as the Companies of a TABLEADD, asks a packed cluster to create the table in only the companies that are in use.
-// Clients before format 7 do not ask, because some of them cannot follow the moves that such a table needs when it grows.
+// PackTable, as the Companies of a TABLEADD, asks a packed cluster to create the table in only the companies that are in use. (A
+// packed cluster fills its companies one after another: see Settings.Packed.) Clients before format 7 do not ask, because some of
+// them cannot follow the moves that such a table needs when it grows.
 const PackTable = 1
 
 // Table is the directory's definition of a key-value table. Package tables defines the meaning of Key and Types.
@@ -30,9 +31,11 @@ type Table struct {
 	Types []json.RawMessage `json:"types"` // the value types, oldest first; each value records the number of its type, from 1
 	// Companies is the number of companies, including the directory, that the table started with. It fixes the table's slots.
 	Companies int `json:"companies"`
-	// Span is the number of companies that the table may use, or 0 before its first move. Use Reach.
+	// Span is the number of companies, including the directory, that the table may use, or 0 before its first move. Read it
+	// through Reach.
 	Span int `json:"span,omitempty"`
-	// Slots has the company of each slot, or is nil before the first move has ended. Use SlotOwner. It is never changed in place.
+	// Slots has the company of each slot, or is nil before the first move has ended. Read it through SlotOwner. It is never
+	// changed in place.
 	Slots []byte `json:"slots,omitempty"`
 	// Move is the move in progress, or nil. Moves counts those that have begun.
 	Move  *SlotMove `json:"move,omitempty"`

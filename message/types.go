@@ -15,7 +15,7 @@ import (
 
 const (
 	PageSize   = 4096             // bytes: the unit of leasing, caching, copying and hashing
-	Alignment  = 16               // bytes: the smallest allocation, and the alignment of those below a page
+	Alignment  = 16               // bytes: the smallest allocation, and the alignment of allocations smaller than a page
 	HeapBase   = 0x5000_0000_0000 // the first heap address; fixed, so that every process can map the heap at the same place
 	WindowSize = 64 << 30         // bytes in a company's address window
 	MaxData    = 1 << 20          // bytes of data in a message; larger transfers are split
@@ -75,7 +75,8 @@ func ParseSize(s string) (uint64, error) {
 	}
 	unit := strings.ToLower(s[numberEnd:])
 	fraction := ""
-	if strings.HasPrefix(unit, ".") && strings.HasSuffix(unit, "ib") { // 1.5k could be a file name
+	// A fraction is allowed only with a unit such as KiB, because a word such as 1.5k could be a file name.
+	if strings.HasPrefix(unit, ".") && strings.HasSuffix(unit, "ib") {
 		rest := strings.TrimLeft(unit[1:], "0123456789")
 		fraction = unit[1 : len(unit)-len(rest)]
 		unit = rest
@@ -83,7 +84,7 @@ func ParseSize(s string) (uint64, error) {
 
 	shift, knownUnit := sizeUnitShifts[strings.TrimPrefix(unit, " ")]
 	strayPoint := fraction == "" && strings.Contains(s, ".")
-	validSuffix := knownUnit && unit != " " && !strayPoint
+	validSuffix := knownUnit && unit != " " && !strayPoint // a space is allowed only before a unit
 	n, err := ParseNumber(s[:numberEnd])
 	switch {
 	case errors.Is(err, strconv.ErrRange):
@@ -93,7 +94,7 @@ func ParseSize(s string) (uint64, error) {
 			return bad("write " + plain)
 		}
 		return bad("expected a number of bytes, such as 100, 4k or 1MiB")
-	case bits.LeadingZeros64(n) < int(shift):
+	case bits.LeadingZeros64(n) < int(shift): // multiplying by the unit would overflow
 		return bad("the number does not fit in 64 bits")
 	}
 	n <<= shift
@@ -140,7 +141,7 @@ func FormatSize(n uint64) string {
 // in which the size is at least 1 and a multiple of 0.5.
 func SizeText(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
-		half := uint64(1) << (39 - 10*i)
+		half := uint64(1) << (39 - 10*i) // half of the unit, in bytes
 		if n >= 2*half && n%half == 0 {
 			halves := n / half // a float64 would lose precision
 			return strconv.FormatUint(halves/2, 10) + strings.Repeat(".5", int(halves%2)) + " " + unit
@@ -154,6 +155,7 @@ func SizeText(n uint64) string {
 
 // RoughSize is like SizeText, but rounds down, keeping at least two significant digits. Use it for measured or changing sizes.
 func RoughSize(n uint64) string {
+	// Round down to whole units, in the largest unit (TiB, GiB, MiB or KiB) of which there are at least 10.
 	for shift := 40; shift > 0; shift -= 10 {
 		if n >= 10<<shift {
 			return SizeText(n >> shift << shift)
@@ -230,7 +232,8 @@ func (t Txn) Less(u Txn) bool {
 }
 
 // Block is the part of an allocation that one company stores. The user sees it at Address, and Company stores it at the backing
-// address Behind. Nodes are the company's owners. A Message does not encode them; they are filled in from the directory.
+// address Behind, in its own window. The two differ only in an allocation that spans companies. Nodes are the company's owners. A
+// Message does not encode Nodes, which are filled in from the directory.
 type Block struct {
 	Address Addr      `json:"address"`
 	Size    uint64    `json:"size"`
@@ -239,7 +242,7 @@ type Block struct {
 	Nodes   []NodeID  `json:"nodes"`
 }
 
-// State is the allocation state of an extent.
+// State is the allocation state of an extent. The home of an allocation that spans companies is the company of its first block.
 type State uint8
 
 const (
@@ -383,7 +386,8 @@ type Company struct {
 	Restored uint64 `json:"restored,omitempty"`
 	// Unindexed is set after a restore or a recovery, until the directory has loaded the company's names.
 	Unindexed bool `json:"unindexed,omitempty"`
-	// Need is the bytes that the company used when its owners last had to divide their memory unequally.
+	// Need is the number of bytes that the company used when its owners last had to divide their memory unequally among their
+	// companies.
 	Need uint64 `json:"need,omitempty"`
 }
 
@@ -415,7 +419,7 @@ func (c *Company) Changing() bool {
 	return false
 }
 
-// OwnerNodes returns the nodes of the owners. It lists a node once, although one that replaces its lost replica has two entries.
+// OwnerNodes returns the nodes of the owners, without duplicates. A node is in Owners twice while it replaces its own lost replica.
 func (c *Company) OwnerNodes() []NodeID {
 	nodes := make([]NodeID, 0, len(c.Owners))
 	for _, o := range c.Owners {
@@ -498,8 +502,9 @@ type Directory struct {
 	// MinGeneration is the lowest generation that a restore or a recovery may start. A snapshot from another cluster can contain
 	// versions from a generation that no company here has reached.
 	MinGeneration uint64 `json:"min_generation,omitempty"`
-	// VersionFloor is at least every version of the tables that were dropped, or replaced by a restore. Companies issue greater
-	// ones, because a new table of the same name may place a key in another company.
+	// VersionFloor is at least every version of the tables that were dropped, or replaced by a restore. Companies issue only
+	// greater versions. Otherwise a key of a new table with the same name, which may be in another company, could repeat a version
+	// that a client still has from the old table.
 	VersionFloor uint64 `json:"version_floor,omitempty"`
 	// Snapshots lists the snapshots of the heap, in the order in which they were taken or loaded.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
@@ -515,7 +520,7 @@ type Directory struct {
 	// Replicas and RegisterReplicas are the targets that the last REPLICAS set, or 0 if those of Settings still apply.
 	Replicas         int `json:"replicas,omitempty"`
 	RegisterReplicas int `json:"register_replicas,omitempty"`
-	// RegistersUsed is set permanently by REGUSE.
+	// RegistersUsed is set permanently, by REGUSE, once a user has written a register.
 	RegistersUsed bool `json:"registers_used,omitempty"`
 }
 
@@ -552,12 +557,14 @@ func (d *Directory) Links() []Edge {
 		}
 	}
 
+	// Settings.Nodes is the initial number of nodes, so these are the ones that joined later.
 	for i := max(0, d.Settings.Nodes); i < len(d.Nodes); i++ {
 		if inTopology[i] || d.Nodes[i].Gone {
 			continue
 		}
 		for j := range d.Nodes {
-			// Two nodes that both joined later get their link once, when i is the later one.
+			// Link i to every node in the topology, and to every node with a lower ID. Two nodes that both joined later thus get their
+			// link only once, when i is the later one.
 			needsLink := j != i && (j < i || inTopology[j])
 			if needsLink && !d.Nodes[j].Gone {
 				edges = append(edges, Edge{A: NodeID(j), B: NodeID(i)})

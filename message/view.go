@@ -2,7 +2,8 @@ package message
 
 import "math"
 
-// Operands are the four fields of a Message whose meaning depends on the operation.
+// Operands are the four fields of a Message whose meaning depends on the operation. For example, a CAS has the expected number in
+// Size and the new one in Value. Code that used those fields directly would be hard to read, so it uses a [View].
 type Operands struct{ Size, Value, Token, Length uint64 }
 
 // A View names the operands of one kind of request or reply, and hides how flags and optional values are packed into them.
@@ -26,6 +27,7 @@ func Set[V View](m *Message, v V) {
 	m.Length = o.Length
 }
 
+// oneIf encodes a flag as 1 or 0.
 func oneIf(b bool) uint64 {
 	if b {
 		return 1
@@ -56,6 +58,7 @@ func (m *Message) Fence() uint64 { return m.Term }
 func (m *Message) SetFence(fence uint64) { m.Term = fence }
 
 // Leaf returns the number of the receipt's leaf in the reply to a change, if there is one: section 18.
+// The reply carries that number plus 1 in Low, so that 0 can mean no receipt.
 func (m *Message) Leaf() (number uint64, ok bool) { return m.Low - 1, m.Low != 0 }
 
 // ReadCounts returns the numbers of register reads that a client reports in a REGGET, REGSHOW or STATS: section 6.

@@ -1,8 +1,15 @@
 package message
 
+// This file has the views of the messages about the cluster, snapshots, receipts and diagnostics.
+//
+// A view is a struct that names the operands (Size, Value, Token and Length) of one kind of request or reply. Its method Operands
+// encodes it, for message.Set, and the method of Message that has the view's name decodes it. A field that is "not validated" is
+// a raw number from the sender, whose range the receiver must check. Section numbers refer to the specification in doc.go and
+// doc_*.go.
+
 // RecordRequest is a RECORD: section 4.
 type RecordRequest struct {
-	Step       uint64
+	Step       uint64 // RecordQuery, RecordResult and so on
 	Subject    uint64 // the Code of a RecordRefusal, or the CompanyID of a RecordLookup; not validated
 	Generation uint64 // with RecordLookup: the generation of that company
 }
@@ -65,7 +72,7 @@ func (v SignReply) Operands() Operands { return Operands{Token: v.Generation, Si
 
 func (m *Message) SignReply() SignReply { return SignReply{Generation: m.Token, Size: m.Size} }
 
-// RegChangeRequest is a REGCHANGE.
+// RegChangeRequest is a REGCHANGE, which chooses the nodes that store registers.
 type RegChangeRequest struct {
 	Planned bool   // a node planned the change; otherwise a user chose it
 	Epoch   uint64 // the directory's epoch if Planned; otherwise the registers' epoch, or 0 for any
@@ -79,7 +86,7 @@ func (m *Message) RegChangeRequest() RegChangeRequest {
 	return RegChangeRequest{Planned: m.Value == 1, Epoch: m.Size}
 }
 
-// LiarsRequest is a REGLIARS.
+// LiarsRequest is a REGLIARS, which concerns a node's evidence against Byzantine replicas of signed registers: section 22.
 type LiarsRequest struct {
 	Step uint64
 	Node uint64 // with LiarsForgive; not validated
@@ -89,7 +96,7 @@ func (v LiarsRequest) Operands() Operands { return Operands{Value: v.Step, Size:
 
 func (m *Message) LiarsRequest() LiarsRequest { return LiarsRequest{Step: m.Value, Node: m.Size} }
 
-// MasterRequest is a MASTER.
+// MasterRequest is a MASTER, which makes a node the preferred leader of all companies that it owns.
 type MasterRequest struct {
 	Node  uint64 // not validated
 	Clear bool   // clear the preference instead
@@ -101,7 +108,7 @@ func (m *Message) MasterRequest() MasterRequest {
 	return MasterRequest{Node: m.Value, Clear: m.Size == 1}
 }
 
-// LogRequest is a LOG.
+// LogRequest is a LOG, which asks for the last Count operations.
 type LogRequest struct {
 	Count        uint64
 	AllCompanies bool
@@ -148,8 +155,8 @@ func (m *Message) VerifyRequest() VerifyRequest { return VerifyRequest{Level: m.
 
 // PingRequest is a TEST.
 type PingRequest struct {
-	Echo        uint64
-	AskShutdown bool // ask whether the node is shutting down
+	Echo        uint64 // any number, which the reply repeats
+	AskShutdown bool   // ask whether the node is shutting down
 }
 
 func (v PingRequest) Operands() Operands { return Operands{Value: v.Echo, Size: oneIf(v.AskShutdown)} }
@@ -194,7 +201,7 @@ type StoreRequest struct {
 func (v StoreRequest) Operands() Operands {
 	o := Operands{Value: v.Step, Token: v.Token, Size: v.Sent}
 	if v.HasSource {
-		o.Length = uint64(v.Source) + 1
+		o.Length = uint64(v.Source) + 1 // 0 means no source
 	}
 	return o
 }
@@ -205,6 +212,6 @@ func (m *Message) StoreRequest() StoreRequest {
 		Token:     m.Token,
 		Sent:      m.Size,
 		HasSource: m.Length != 0,
-		Source:    NodeID(max(m.Length, 1) - 1),
+		Source:    NodeID(max(m.Length, 1) - 1), // 0 if there is no source
 	}
 }

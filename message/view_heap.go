@@ -1,5 +1,16 @@
 package message
 
+// This file has the views of the messages about allocations, runs, mappings and names.
+//
+// Every Message has four general-purpose numbers, its operands: Size, Value, Token and Length. Each operation uses them for its
+// own purposes. A view is a struct that gives them meaningful names for one kind of request or reply. Two methods convert it:
+//
+//	func (v CASRequest) Operands() Operands     encodes: says which operand carries each field of the view
+//	func (m *Message) CASRequest() CASRequest   decodes: reads the same operands back
+//
+// A sender calls message.Set(m, CASRequest{Old: 1, New: 2}), and the receiver reads m.CASRequest().Old. The other fields of the
+// message, such as Address and Data, are used directly. Section numbers refer to the specification in doc.go and doc_*.go.
+
 // AllocReply is the reply to MALLOC, RESERVE, COMMIT or TAG. A RUN or a change of keys that runs out of memory also sets Largest.
 type AllocReply struct {
 	Size    uint64
@@ -35,7 +46,10 @@ func (v WordReply) Operands() Operands { return Operands{Value: v.Old, Size: one
 
 func (m *Message) WordReply() WordReply { return WordReply{Old: m.Value, Changed: m.Size == 1} }
 
-// RunRequest is a RUN: section 11.
+// A run is a set of equal blocks that a company preallocates for a node. The node, which is in the message's Final, hands them out
+// in order, and reports its progress with CLAIM. A session identifies one start of that node's process.
+
+// RunRequest is a RUN, which asks for a new run: section 11.
 type RunRequest struct {
 	Session   uint64 // of node Final
 	BlockSize uint64
@@ -52,7 +66,7 @@ func (m *Message) RunRequest() RunRequest {
 
 // RunReply is the reply to RUN or CLAIM.
 type RunReply struct {
-	Run       uint64
+	Run       uint64 // identifies the run
 	Count     uint64 // the number of blocks in the run
 	Allocated uint64 // the blocks below this index are allocated
 	End       uint64 // the node may allocate the blocks below this index
@@ -66,7 +80,7 @@ func (m *Message) RunReply() RunReply {
 	return RunReply{Run: m.Token, Count: m.Size, Allocated: m.Value, End: m.Length}
 }
 
-// ClaimRequest is a CLAIM, or a SETTLE of one run, which ignores End.
+// ClaimRequest is a CLAIM, which reports a node's progress in a run. It is also a SETTLE that ends one run, which ignores End.
 type ClaimRequest struct {
 	Session   uint64 // of node Final
 	Run       uint64 // 0 in a [SettleAllRequest]
@@ -82,7 +96,7 @@ func (m *Message) ClaimRequest() ClaimRequest {
 	return ClaimRequest{Session: m.Value, Run: m.Token, Allocated: m.Size, End: m.Length}
 }
 
-// SettleAllRequest is a SETTLE of all runs that node Final has in its sessions up to Session.
+// SettleAllRequest is a SETTLE that ends all runs that node Final has in its sessions up to Session.
 type SettleAllRequest struct {
 	Session uint64
 	Counted bool // Blocks has a [RunCount] for each run of Session that has allocations
@@ -96,7 +110,8 @@ func (m *Message) SettleAllRequest() SettleAllRequest {
 	return SettleAllRequest{Session: m.Value, Counted: m.Length == 1}
 }
 
-// FreeRequest is a FREE. It is zero unless it comes from the node that allocated the block from a run, and then doubles as a CLAIM.
+// FreeRequest is a FREE. It is zero unless it comes from the node that allocated the block from a run. The company may not know of
+// that allocation yet, so the request then also reports the node's progress in the run, as a CLAIM does.
 type FreeRequest struct {
 	Session   uint64 // of node Final
 	Run       uint64
@@ -113,7 +128,7 @@ func (m *Message) FreeRequest() FreeRequest {
 
 // MapRequest is a MAP or a RENEW: section 21.
 type MapRequest struct {
-	Step   uint64
+	Step   uint64 // MapOpen, MapClose and so on
 	Token  uint64 // the mapping's token, or 0
 	Epoch  uint64 // the mapping's epoch in which the step was decided
 	Offset uint64 // with MapSave: where Data belongs in the allocation
@@ -130,9 +145,9 @@ func (m *Message) MapRequest() MapRequest {
 // MapReply is the reply to MAP, which describes the mapping after the step.
 type MapReply struct {
 	Size  uint64
-	Token uint64
+	Token uint64 // identifies the mapping
 	Epoch uint64
-	Home  NodeID
+	Home  NodeID // the member that grants pages to the others
 }
 
 func (v MapReply) Operands() Operands {
@@ -145,8 +160,8 @@ func (m *Message) MapReply() MapReply {
 
 // NameStep is a TAG, or a NAME that a leader sends: section 23.
 type NameStep struct {
-	Step       uint64
-	Tag        uint64 // with TagDecide and TagEnd
+	Step       uint64 // TagIssue, NameClaim and so on
+	Tag        uint64 // with TagDecide and TagEnd: the number that identifies this use of the name
 	Generation uint64 // of the allocation's company
 }
 
@@ -172,7 +187,10 @@ func (m *Message) NamesReply() NamesReply {
 	return NamesReply{Generations: m.Token, Reindexing: m.Length == 1}
 }
 
-// RunCount is an element of the Blocks of a [SettleAllRequest].
+// The remaining types reuse the fields of a Block in the same way, for messages that need a list of numbers. The method Block
+// encodes, and the method of Block that has the type's name decodes.
+
+// RunCount is an element of the Blocks of a [SettleAllRequest]: a run, and how many of its blocks are allocated.
 type RunCount struct{ Run, Allocated uint64 }
 
 func (v RunCount) Block() Block { return Block{Address: Addr(v.Run), Size: v.Allocated} }

@@ -1,6 +1,12 @@
 package message
 
-// TxnState is the state of a transaction at its home.
+// This file has the views of the messages about transactions, keys and change feeds (sections 17, 19 and 20 of the specification,
+// in doc_features.go).
+//
+// A view is a struct that names the operands (Size, Value, Token and Length) of one kind of request or reply. Its method Operands
+// encodes it, for message.Set, and the method of Message that has the view's name decodes it.
+
+// TxnState is the state of a transaction at its home, the company that coordinates its two-phase commit.
 type TxnState uint64
 
 const (
@@ -9,14 +15,15 @@ const (
 	TxnEnded // it was aborted, or is no longer prepared anywhere
 )
 
-// GetReply is the reply to GET.
+// GetReply is the reply to GET. Two of its operands each have two meanings. Value is the Type if the key exists, and otherwise
+// Newest. Token is 1 for Live, LeftMS+1 for a key that expires, and otherwise 0.
 type GetReply struct {
 	Version uint64 // 0 if the key does not exist
 	Type    uint64 // of the value, if the key exists
 	Newest  uint64 // if it does not: a version that separates its past versions from its future ones
 	Size    uint64 // of the value, which in-doubt transactions may follow in Data
 	LeftMS  uint64 // the time until the key expires; 0 if it never does
-	Live    bool   // the reply's Index belongs to the live feed, not to the log (section 20). It excludes LeftMS
+	Live    bool   // a live document: the reply's Index is a version, not a log index (section 20). LeftMS is then 0
 }
 
 func (v GetReply) Operands() Operands {
@@ -84,7 +91,7 @@ func (v ChangeReply) Operands() Operands {
 	return Operands{
 		Value:  oneIf(v.Applied),
 		Length: v.Version,
-		Size:   oneIf(v.HasHash)<<32 | uint64(v.Hash),
+		Size:   oneIf(v.HasHash)<<32 | uint64(v.Hash), // bit 32 tells a hash of 0 from no hash
 	}
 }
 
@@ -97,7 +104,8 @@ func (m *Message) ChangeReply() ChangeReply {
 	}
 }
 
-// IncrementReply is the reply to a successful CHANGE whose last item is an increment. It extends [ChangeReply].
+// IncrementReply is the reply to a successful CHANGE whose last item is an increment. It can also be decoded as a [ChangeReply],
+// which is why its Value, ChangeReply.Applied, is set too.
 type IncrementReply struct {
 	Version uint64
 	Sum     int64  // the key's new value
@@ -124,7 +132,7 @@ func (m *Message) DropKeysReply() DropKeysReply { return DropKeysReply{Deleted: 
 
 // PrepareReply is the reply to a successful PREPARE.
 type PrepareReply struct {
-	Prepared bool // always true
+	Prepared bool // always true in a successful reply
 	Acks     Acks // the strongest setting among the allocations that the transaction changes
 }
 
@@ -179,7 +187,7 @@ func (v LockConflict) Operands() Operands { return Operands{Value: uint64(v.Home
 
 func (m *Message) LockConflict() LockConflict { return LockConflict{Home: CompanyID(m.Value)} }
 
-// PinReadReply is the reply to a PIN with the step PinRead.
+// PinReadReply is the reply to a PIN with the step PinRead, which reads keys as they were at one instant.
 type PinReadReply struct {
 	RowBytes uint64
 	More     bool // more rows follow
@@ -195,7 +203,7 @@ func (m *Message) PinReadReply() PinReadReply {
 type RefreshReply struct {
 	Examined uint64 // the number of items that the reply covers
 	Newest   uint64 // the newest version of all keys
-	Live     bool   // as in [GetReply]
+	Live     bool   // the keys are live documents, so the reply's Index is a version, not a log index (section 20)
 }
 
 func (v RefreshReply) Operands() Operands {
@@ -236,7 +244,7 @@ func (m *Message) FeedReply() FeedReply {
 	return FeedReply{Cursor: m.Value, Gap: m.Length == 1, NowMS: m.Token}
 }
 
-// PageOutRequest is a PAGEOUT: section 20.
+// PageOutRequest is a PAGEOUT, with which a leader writes its cached live documents to the log: section 20.
 type PageOutRequest struct {
 	Reserve uint64 // the number of versions to reserve for the leader
 	Written uint64 // with this entry, the log has all changes up to this version
