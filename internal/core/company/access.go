@@ -20,16 +20,16 @@ func (c *Company) CheckAccess(m *message.Message) *Result {
 	switch m.Op {
 	case message.LEASE:
 		return c.checkLeasable(m.Address)
-	case message.READ: // the holder of a lease reads whole pages, whichever allocations they belong to
+	case message.READ: // the holder of a lease reads whole pages, whichever allocations they belong to, so check the whole range
 		return c.checkCaller(m.Caller, m.Address, max(m.Size, 1))
-	case message.WRITE, message.CAS, message.ADD, message.FREE: // these stay within one allocation
+	case message.WRITE, message.CAS, message.ADD, message.FREE: // these stay within one allocation, so the first byte decides
 		return c.checkCaller(m.Caller, m.Address, 1)
 	case message.MAP:
-		if m.Value != message.MapCreate { // its address only selects the company
+		if m.Value != message.MapCreate { // Value is the step; the address of a MapCreate only selects the company
 			return c.checkCaller(m.Caller, m.Address, 1)
 		}
 	case message.MAPS:
-		if m.Value == message.MapsLoad {
+		if m.Value == message.MapsLoad { // the only query that returns the contents of a mapping
 			return c.checkCaller(m.Caller, m.Address, 1)
 		}
 	case message.BATCH, message.GATHER:
@@ -66,6 +66,7 @@ func (c *Company) checkCaller(caller message.Caller, a message.Addr, n uint64) (
 		return nil
 	}
 
+	// Walk backward from the last byte of the range, until a mapping ends before the range begins.
 	last := &message.Mapping{Address: a + message.Addr(n) - 1}
 	ordered.DescendFrom(c.maps, last, func(x *message.Mapping) bool {
 		overlaps := x.Address+message.Addr(x.Size) > a

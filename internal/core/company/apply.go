@@ -10,7 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// Result is the outcome of one message of an entry. Its Blocks are shared with the state.
+// Result is the outcome of one message of an entry. Its fields become those of the reply, and the operation determines what Size,
+// Value, Token and Length mean. Its Blocks are shared with the state, and must not be changed.
 type Result struct {
 	Code    message.Code
 	Text    string
@@ -65,7 +66,7 @@ func (r *Result) AnswerTo(a, m *message.Message) {
 	a.Blocks = append([]message.Block(nil), r.Blocks...)
 	a.Token = r.Token
 	a.Length = r.Length
-	a.Low = r.Leaf
+	a.Low = r.Leaf // in a reply, Low carries the receipt's leaf
 	a.Data = r.Data
 	if len(r.Leases) > 0 {
 		a.Data = leasesJSON(r.Leases)
@@ -99,8 +100,8 @@ type Applied struct {
 // entry is the Raft entry that is being applied.
 type entry struct {
 	index   uint64
-	node    message.NodeID
-	message int // index in the batch of the message that is being applied
+	node    message.NodeID // the node that proposed the entry, which log lines show as the actor
+	message int            // index in the batch of the message that is being applied
 	// format is the cluster's data format, which selects the rules for this entry. It is 6 or higher, or 0 for any older format.
 	// Just after an upgrade, a new leader that has not learned of it yet can still log entries with 0.
 	format int
@@ -162,7 +163,8 @@ var operations = [math.MaxUint8 + 1]operation{
 	message.REFRESH:  {check: Config.checkItems, read: (*Company).refresh},
 }
 
-// log adds a log line for m, which took effect.
+// log adds a line to the operation log that users see (not to the Raft log) for m, which took effect on size bytes at a. a is 0 if
+// the operation has no address.
 func (c *Company) log(e *entry, m *message.Message, a message.Addr, size uint64) {
 	e.Log = append(e.Log, message.LogLine{
 		Company:   c.cfg.ID,
@@ -222,6 +224,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 		c.keepBefore()
 	}
 
+	// Advance the index and the clock, adopt the entry's rules for deduplication, and forget what has become too old.
 	c.index = index
 	c.pages.SetIndex(index)
 	c.clock += min(b.Elapsed, maxElapsed)
@@ -232,7 +235,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 
 	a.reset(len(b.Messages))
 	a.Index = index
-	if c.freeze.until != 0 && c.clock >= c.freeze.until { // HOLD4
+	if c.freeze.until != 0 && c.clock >= c.freeze.until { // a freeze for a snapshot ends at its deadline: HOLD4
 		c.freeze = writeFreeze{}
 		a.FreezeChanged = true
 	}
@@ -252,6 +255,7 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 		return
 	}
 
+	// m.Low acknowledges the client's earlier replies, which need not be stored any longer.
 	w := c.clients.touch(m.Client, c.clock)
 	c.clients.advanceLow(w, m.Low)
 	if m.Seq < w.low {
@@ -261,9 +265,10 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 		return
 	}
 
+	// A retry gets the reply that the first attempt stored.
 	if i, ok := w.replies.find(m.Seq); ok && !plantedTwice {
 		*r = w.replies.stored()[i].result(c.cfg.ID)
-		c.restoreReport(m, r)
+		c.restoreReport(m, r) // only for an edit of a document, whose report is not stored
 		return
 	}
 
@@ -282,6 +287,7 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 		return
 	}
 
+	// The request is new.
 	c.clients.noteAttempt(m.Attempt)
 	c.execute(e, m, r)
 	if !isTransient(r.Code) {
@@ -313,9 +319,12 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	} else if renamed := c.checkNames(m); renamed != nil {
 		*r = *renamed
 	} else if c.isReferral(e, m) {
+		// The client has chosen another company for an allocation. Storing this refusal sends its retries there too.
 		*r = Result{Code: message.Elsewhere, Text: referred, Address: m.Blocks[0].Address}
 	} else {
-		if e.format >= message.VersionFloorFormat && m.Epoch >= e.index { // in the log, Epoch is Directory.VersionFloor
+		// In the log, m.Epoch is Directory.VersionFloor: an upper bound on the versions of dropped tables. New versions must exceed
+		// it, so that a table that is created again does not repeat them. They are at least the entry's index anyway.
+		if e.format >= message.VersionFloorFormat && m.Epoch >= e.index {
 			c.tables.newest = max(c.tables.newest, m.Epoch)
 		}
 		*r = apply(c, e, m)
@@ -337,7 +346,8 @@ func isDeferrable(e *entry, m *message.Message) bool {
 	return isTxn && m.Flags&message.Deferrable != 0 && e.format >= message.PackedTablesFormat
 }
 
-// term applies TERM, which records the highest term and its leader.
+// term applies TERM, with which node m.Final announces that it leads in m.Term. The company keeps the highest term, so that it can
+// refuse the decisions of earlier leaders (checkTerm).
 func (c *Company) term(e *entry, m *message.Message) Result {
 	if m.Term > c.leader.term {
 		c.leader = leaderInfo{term: m.Term, node: m.Final, index: e.index}

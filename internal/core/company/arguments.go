@@ -64,6 +64,7 @@ func (Config) checkGet(m *message.Message) *Result {
 	return nil
 }
 
+// checkRelease requires a RELEASE to name either one lease, in Token, or a node and its session, in Final and Value.
 func (Config) checkRelease(m *message.Message) *Result {
 	namesSession := m.Final != message.NoNode && m.Value != 0
 	if m.Token == 0 && !namesSession {
@@ -79,6 +80,7 @@ func (Config) checkExpire(m *message.Message) *Result {
 	return nil
 }
 
+// checkSnap validates a SNAP: Value is the step, Token identifies the freeze, and Length limits its duration in milliseconds.
 func (Config) checkSnap(m *message.Message) *Result {
 	knownStep := m.Value >= message.SnapHold && m.Value <= message.SnapRelease
 	if m.Token == 0 || !knownStep || m.Length > message.MaxLease {
@@ -127,7 +129,7 @@ func (f Config) checkAddress(m *message.Message) *Result {
 	return &r
 }
 
-// checkLease validates the holder, duration, mode and address of a LEASE.
+// checkLease validates a LEASE: the holder (Final) and its session (Value), the duration (Length), the mode and the address.
 func (f Config) checkLease(m *message.Message) *Result {
 	switch {
 	case m.Final >= message.MaxNodes || m.Value == 0:
@@ -152,7 +154,7 @@ func (f Config) checkTxnStep(m *message.Message) *Result {
 		if m.Size == 0 {
 			return wrong("0 bytes cannot be reserved for transaction %s; ask for at least 1", m.Txn)
 		}
-		if m.Value == 0 || m.Value > message.MaxCompany {
+		if m.Value == 0 || m.Value > message.MaxCompany { // Value is the home company
 			return wrong("company %d cannot be the home of what company %s reserves for transaction %s; name one of 1 to %d",
 				m.Value, f.ID, m.Txn, message.MaxCompany)
 		}
@@ -167,7 +169,8 @@ func (f Config) checkTxnStep(m *message.Message) *Result {
 	return nil
 }
 
-// checkCommit validates the blocks of a COMMIT: whole pages in all but the last, one block per company, and no overflow.
+// checkCommit validates the blocks of a COMMIT: whole pages in all but the last, one block per company, and no overflow. m.Value is
+// the size of the home's own block, m.Blocks lists the parts in other companies, and m.Size is the size of the whole allocation.
 func (f Config) checkCommit(m *message.Message) *Result {
 	if n := len(m.Blocks); n == 0 || n >= message.MaxBlocks {
 		return wrong("transaction %s names %d blocks besides the home's; 1 to %d are possible", m.Txn, n, message.MaxBlocks-1)

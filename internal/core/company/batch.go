@@ -8,7 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file implements section 25 of package message: batches.
+// This file implements section 25 of package message: batches. A BATCH carries many small changes of one kind, and a GATHER many
+// small reads. Each is an element, and the message's Value is the operation that all of its elements stand for. An element that
+// cannot be served at once is skipped, and the client sends it again as a single request.
 //
 //	BATCH1  An element that is applied has the same effect as its single request. One that is skipped has none.
 //	BATCH2  The stored reply says exactly which elements were applied, and with what results.
@@ -46,14 +48,16 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 	var (
 		x     message.Element
 		puts  putter
-		last  message.AppliedRange
-		next  uint64 // the result that would continue the last range
-		total uint64 // the bytes of the applied elements
+		last  message.AppliedRange // the last range in r.Blocks, which encodes each range as a block
+		next  uint64               // the result that would continue the last range
+		total uint64               // the bytes of the applied elements
 	)
 	logLines := len(e.Log)
 
 	for all := m.Elements(); len(r.Blocks) < message.MaxBlocks && all.Next(&x); r.Value++ {
 		var one Result
+		// result is what the client learns about the element: a put's version, or an allocation's address. The next element
+		// continues the range if its result is greater by step.
 		var result, step uint64
 		switch single.Op {
 		case message.CHANGE:
@@ -127,20 +131,22 @@ func (c *Company) element(e *entry, m *message.Message, x *message.Element) Resu
 	return skipped
 }
 
-// putter applies the puts of one batch. They cannot change a table's marker, so it checks the marker only once.
+// putter applies the puts of one batch. A put must first check that its table has no marker, the key that says that the table is
+// dropped or read-only. The puts cannot change a marker, so consecutive puts into one table share that check.
 type putter struct {
-	table []byte
-	open  bool // the table accepts changes
-	items [2]message.Item
+	table []byte          // the ID of the table whose marker was checked last
+	open  bool            // the table accepts changes
+	items [2]message.Item // scratch space, so that a put allocates nothing for its items
 }
 
 // changeRequest stands for the CHANGE that a put replaces, where only its operation matters.
 var changeRequest = message.Message{Op: message.CHANGE}
 
-// put takes the same steps as Company.change.
+// put applies one put by the same steps as Company.change, but returns skipped in place of any refusal.
 func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	m := &changeRequest
 	if table := x.Key[:message.TableID]; !bytes.Equal(table, p.table) {
+		// A CheckKey without a version passes only if the key is absent.
 		p.items[0] = message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(string(table))}
 		p.open = c.validateItems(e.format, m, p.items[:1]) == nil
 		p.table = table
@@ -199,7 +205,8 @@ func (c *Company) GatherAt(m *message.Message, now uint64) *message.Message {
 	return c.gatherWith(m, func(single *message.Message) *message.Message { return c.ReadAt(single, now) })
 }
 
-// gatherWith reads elements until the reply is full. read may return nil to skip one.
+// gatherWith turns each element into a single READ or GET and passes it to read, until the reply is full. read may return nil to skip
+// an element. The reply's Value counts the elements that it covers.
 func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *message.Message) *message.Message {
 	var x message.Element
 	reply := (&Result{Index: c.index}).Answer(m)
@@ -215,9 +222,9 @@ func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *me
 			if single.Op == message.GET {
 				got := a.GetReply()
 				g.Version = got.Version
-				g.Type = max(got.Type, got.Newest)
+				g.Type = max(got.Type, got.Newest) // one field carries both: Type for a key that exists, Newest for an absent one
 				g.LeftMS = got.LeftMS
-				g.Served = g.Version != 0 || !c.isDropped(x.Key)
+				g.Served = g.Version != 0 || !c.isDropped(x.Key) // skip an absent key if its whole table is dropped
 			}
 		}
 
@@ -232,7 +239,7 @@ func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *me
 	return reply
 }
 
-// batchSpace is SpaceFor for a BATCH.
+// batchSpace returns an upper bound on the space that a BATCH takes, by the rules that SpaceFor has for single requests.
 func batchSpace(m *message.Message) (space uint64) {
 	var x message.Element
 	var values uint64

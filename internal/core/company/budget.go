@@ -67,6 +67,7 @@ func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) 
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
 
+	// The test counts only earlier requests, so the first request of an entry always proceeds.
 	if c.usage().work >= cmp.Or(uint64(c.thresholds.EntryWorkBytes), maxEntryWork) {
 		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
 		return 0, &r
@@ -104,8 +105,9 @@ func (c *Company) admit(e *entry, m *message.Message, items []message.Item) *Res
 	return c.validateItems(e.format, m, items)
 }
 
-// limitReport returns as much of the report of an edit as its entry may keep: BUDGET2. From format 6 on that is all of it, because
-// the work budget has counted the document, and a report is hardly larger.
+// limitReport returns as much of the report of an edit as its entry may keep: BUDGET2. The report is the part of the reply that tells
+// the client what the edit did. From format 6 on, all of it is kept, because the work budget has counted the document, and a report
+// is hardly larger. An owner at which no client waits keeps none.
 func (c *Company) limitReport(e *entry, report []byte) []byte {
 	u := c.usage()
 	switch {

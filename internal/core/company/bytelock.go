@@ -9,6 +9,9 @@ import (
 )
 
 // This file decides what a request may do with bytes that a prepared transaction has locked: CHANGE2.
+//
+// A lock covers exact bytes, which preparedTxn.ranges lists. Company.pageLocks is only an index: it finds the transactions that have
+// a lock somewhere in a page, and preparedTxn.conflicts then compares the bytes.
 
 // pageLock records that a prepared transaction checks or changes bytes in a page.
 type pageLock struct {
@@ -16,6 +19,7 @@ type pageLock struct {
 	owner *preparedTxn
 }
 
+// pageLockLess orders locks by page, and then by transaction. A lock without an owner is a search key, and comes first in its page.
 func pageLockLess(a, b pageLock) bool {
 	if a.page != b.page {
 		return a.page < b.page
@@ -48,7 +52,8 @@ func (c *Company) visitPageLocks(first, pages uint64, f func(pageLock) bool) {
 	}
 }
 
-// checkByteLocks refuses to change bytes that another prepared transaction has locked, or to rely on bytes that it will change.
+// checkByteLocks refuses an access to n bytes at off that conflicts with a prepared transaction other than m's own. If change is
+// true, every lock on the bytes conflicts. Otherwise the request only reads them, and conflicts only with a pending change.
 func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool) (refused *Result) {
 	if c.pageLocks.Len() == 0 {
 		return nil
@@ -78,7 +83,7 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 // markBytesInDoubt appends the prepared transactions that will change the bytes of the reply a, and sets its status to Retry. The
 // bytes are valid only if none of those transactions has committed.
 func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
-	var last *preparedTxn
+	var last *preparedTxn // saves the search for conflicts when consecutive pages are locked by the same transaction
 	first, pages := pagesOf(off, a.Size)
 	doubts := map[*preparedTxn]bool{}
 	c.visitPageLocks(first, pages, func(l pageLock) bool {
@@ -97,7 +102,7 @@ func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
 	a.Status = message.Retry
 	a.Text = fmt.Sprintf("the range of %s at %s is locked by %d prepared transactions; try again",
 		message.SizeText(a.Size), a.Address, len(doubts))
-	if len(a.Data) > message.MaxData {
+	if len(a.Data) > message.MaxData { // the bytes and the list do not fit into one reply, so the client can only read again
 		a.Data = nil
 	}
 }

@@ -7,10 +7,14 @@ import (
 
 // The capacity is enforced in pages as well as bytes, because memory exists in whole pages: 256 allocations of 16 bytes may occupy
 // one page or 256. It is checked when addresses are allocated, so a write never runs out of space.
+//
+// An allocation must therefore pass three limits: the bytes that are left (bytesLeft), the pages that are left (pagesLeft) and, since
+// the index of keys takes memory too, the pages that the keys leave (leftByKeys, in keyspace.go).
 
 const pageMask = message.PageSize - 1
 
-// pageBytes returns the bytes of all pages that overlap an extent backed here. No other page can exist (COMPANY3).
+// pageBytes returns the bytes of all pages that overlap an extent backed here. No other page can exist (COMPANY3). That is the window,
+// without its entirely free pages and without the addresses whose bytes other companies store.
 func (c *Company) pageBytes() uint64 { return c.cfg.windowSize() - c.space.Whole() - c.unbacked }
 
 // pageBudget returns the capacity, rounded up to whole pages.
@@ -25,13 +29,14 @@ func (c *Company) pagesLeft() uint64 { return remaining(c.pageBudget(), c.pageBy
 // bytesLeft is how much of the capacity is not allocated, if keys are ignored.
 func (c *Company) bytesLeft() uint64 { return remaining(c.cfg.Capacity, c.charged) }
 
-// fitsPages reports whether an extent fits into the capacity, if keys are ignored.
+// fitsPages reports whether an extent fits into the capacity, if keys are ignored. Its footprint must fit into the bytes that are
+// left, and the entirely free pages that it would begin to use (Space.Opens) into the pages that are left.
 func (c *Company) fitsPages(size uint64) bool {
 	f := block.Footprint(size)
 	return f <= c.bytesLeft() && c.space.Opens(f) <= c.pagesLeft()/message.PageSize
 }
 
-// fits reports whether an allocation fits into the capacity.
+// fits reports whether an allocation fits into the capacity. Unlike fitsPages, it also counts the memory of the keys.
 func (c *Company) fits(e *entry, size uint64) bool {
 	if !c.fitsPages(size) {
 		return false
@@ -53,13 +58,14 @@ func (c *Company) largestAllocation(format int) uint64 {
 	if newPages == 0 {                                             // only the gaps in pages that are already in use remain
 		return min(size, c.space.Between()) &^ (message.Alignment - 1)
 	}
-	if size >= message.PageSize {
+	if size >= message.PageSize { // from one page on, footprints are whole pages
 		return min(size, newPages) &^ pageMask
 	}
 	return size &^ (message.Alignment - 1)
 }
 
-// ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
+// ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format: at most the window, and at least the
+// pages in use. Values may occupy pages beyond the present capacity (the reserve, KEYS3), but those do not raise it.
 func (c *Company) ClampCapacity(to uint64, format int) uint64 {
 	minPages := c.pageBytes()
 	if format >= message.KeyCostsFormat {

@@ -31,6 +31,7 @@ const (
 // change applies CHANGE: a transaction within this company, or the commit point of one that spans companies (then m.Txn is set, and
 // m.Blocks names the other participants). The package comment follows a put through it.
 func (c *Company) change(e *entry, m *message.Message) Result {
+	// These first checks concern only the commit point of a transaction that spans companies.
 	if !m.Txn.IsZero() {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
 			return WithView(Result{Txn: m.Txn}, message.ChangeReply{Applied: true})
@@ -53,6 +54,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	var few [2]message.Item                            // enough for a put: a check and a change
 	items, _ := message.ParseItemsInto(few[:], m.Data) // checkItems has validated them
 	if c.staleRecord(e, m, items) {
+		// This is a step of a slot move that was planned before the company was restored or recovered.
 		return txnEnded(m)
 	}
 	if refused := c.redirect(m.Op, items); refused != nil {
@@ -67,7 +69,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if editIndex(items) >= 0 {
 		return c.edit(e, m, items)
 	}
-	counted, refused := c.admitUpdates(e, m, items)
+	counted, refused := c.admitUpdates(e, m, items) // counted is nil unless the last item is an increment
 	if refused != nil {
 		return *refused
 	}
@@ -81,6 +83,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		return *refused
 	}
 
+	// Apply the changes. If they have issued versions, the reply has the last one.
 	done := message.ChangeReply{Applied: true}
 	before := c.tables.newest
 	acks := c.applyItems(e, m, items, places)
@@ -89,7 +92,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		done.Version = c.tables.newest
 	}
 
-	if len(m.Blocks) > 0 {
+	if len(m.Blocks) > 0 { // other companies have prepared the transaction, and must learn that it has committed
 		c.recordDecision(m)
 	}
 	if counted != nil {
@@ -108,8 +111,9 @@ func (c *Company) recordDecision(m *message.Message) {
 	c.decided.ReplaceOrInsert(d)
 }
 
-// fromOtherGeneration reports whether the company was restored or recovered after the transaction began, at m.Index. If so, what the
-// other companies had prepared or reserved for it may be gone.
+// fromOtherGeneration reports whether the company was restored or recovered after the transaction began. If so, what the other
+// companies had prepared or reserved for it may be gone. The bits of a log index above message.IndexBits are its generation, and
+// m.Index is an index of the generation in which the client began.
 func (c *Company) fromOtherGeneration(e *entry, m *message.Message) bool {
 	return e.index>>message.IndexBits != m.Index>>message.IndexBits
 }
@@ -165,7 +169,9 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 		case x.Length() > 0:
 			first, pages := pagesOf(c.off(x.Address), x.Length())
 			index = max(index, c.pages.Changed(first, pages, c.index))
-		case x.Kind == message.CheckKeys || x.Value == 0: // a key may have been added and removed; otherwise its version shows changes
+		case x.Kind == message.CheckKeys || x.Value == 0:
+			// The item checks a range, or that a key is absent (version 0). It passes again after a key was added and removed, so
+			// removals count. For a key that exists, the check of its version already detects every change.
 			index = max(index, c.tables.dropped.Last(x, c.index))
 		}
 	}
@@ -177,6 +183,8 @@ func (c *Company) validateItems(format int, m *message.Message, items []message.
 	var blocks []int // the items so far that allocate or free, by address; they do not overlap
 	for i := range items {
 		x := &items[i]
+		// An item may touch a block that an earlier item allocates or frees only by writing into the new block. Such a write needs
+		// no validation, which would fail because the block is not allocated yet.
 		next, overlap := findOverlap(items, blocks, x)
 		switch {
 		case overlap >= 0 && !writesNewBlock(&items[overlap], x):
@@ -252,7 +260,7 @@ func (c *Company) validateItem(format int, m *message.Message, i int, x *message
 	r := refuse(message.Conflict, "%s at %s are not what the transaction has read; nothing was done, read them again",
 		message.SizeText(n), x.Address)
 	r.Address = x.Address
-	return new(WithView(r, message.CheckFailure{Check: uint64(i + 1), Size: n}))
+	return new(WithView(r, message.CheckFailure{Check: uint64(i + 1), Size: n})) // checks are numbered from 1
 }
 
 // itemRequest returns the request that would access only the bytes of x.
@@ -335,7 +343,8 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 	return acks
 }
 
-// strongerAcks returns the setting that requires at least as many owners as the other, whatever the cluster's default is.
+// strongerAcks returns the setting that requires at least as many owners as the other, whatever the cluster's default is. From the
+// weakest to the strongest, the settings are AcksMajority, AcksDefault (which may mean either of the others) and AcksAll.
 func strongerAcks(a, b message.Acks) message.Acks {
 	if a == message.AcksAll || b == message.AcksMajority {
 		return a
@@ -353,6 +362,7 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 		return &refused
 	}
 
+	// A block of a run can be freed here only while it is open (live), which is when its node may have handed it out.
 	inRun := r.mark != noMark && r.mark != unconfirmed
 	freesRunBlock := x.Kind == message.FreeBlock && inRun && format >= message.RunTransactionsFormat
 	if !exists || (freesRunBlock && !r.live()) {
@@ -387,7 +397,7 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 func (c *Company) changeBlock(e *entry, m *message.Message, x *message.Item) message.Acks {
 	r, _ := c.recordAt(c.at(x.Address))
 	switch {
-	case r.mark == open:
+	case r.mark == open: // a FreeBlock of a block that still belongs to a run
 		c.dropOpen(e, r)
 	case x.Kind == message.FreeBlock:
 		c.removeRecord(r)
@@ -416,7 +426,7 @@ type preparedTxn struct {
 
 func preparedLess(a, b *preparedTxn) bool { return a.txn.Less(b.txn) }
 
-// prepare applies PREPARE: it validates the items, reserves space for their values, and takes their locks.
+// prepare applies PREPARE: it validates the items, reserves space for their values, and takes their locks. m.Value is the home.
 func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
@@ -448,7 +458,7 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	p := &preparedTxn{
 		txn:    m.Txn,
 		home:   message.CompanyID(m.Value),
-		data:   c.stampMove(data, items),
+		data:   c.stampMove(data, items), // a plain copy of data, unless the transaction moves keys to another company
 		places: slices.Clone(places),
 	}
 	if hasTTL(items) {
@@ -504,7 +514,7 @@ func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 		c.noteDefect("CHANGE2: %v", err)
 	}
 	c.unlock(p, items)
-	setDeadlines(items, p.time)
+	setDeadlines(items, p.time) // TTLs count from the PREPARE
 
 	before := c.tables.newest
 	done := message.ChangeReply{Applied: true}
@@ -514,7 +524,7 @@ func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	if e.format >= message.CommitVersionFormat && c.tables.newest != before {
 		done.Version = c.tables.newest
 	}
-	if c.clients.format7 {
+	if c.clients.format7 { // keep the version for the reply to a repeated COMMITPREPARED
 		c.ended.setVersion(p.txn, done.Version)
 	}
 	return WithView(Result{Txn: m.Txn, Acks: acks}, done)
@@ -576,7 +586,7 @@ func (f Config) checkItems(m *message.Message) *Result {
 	case m.Op == message.PREPARE && (m.Txn.IsZero() || !f.isOtherCompany(m.Value)):
 		return wrong("a pledge of transaction %s in company %s for home %d; it names a transaction, and another company",
 			m.Txn, f.ID, m.Value)
-	case m.Op == message.CHANGE && m.Txn.IsZero() != (len(m.Blocks) == 0):
+	case m.Op == message.CHANGE && m.Txn.IsZero() != (len(m.Blocks) == 0): // an ID and other participants: both or neither
 		return wrong("a transaction over several companies has a name and names them; this one has one of both")
 	case m.Op == message.LOOK && slices.ContainsFunc(items, isChange):
 		return wrong("LOOK is read-only; use CHANGE to commit changes")
@@ -602,7 +612,7 @@ func (f Config) isOtherCompany(id uint64) bool {
 // loadChanges reads what Snapshot.writeChanges wrote.
 func (c *Company) loadChanges(r *reader) {
 	c.loadKeys(r)
-	c.tables.dropped.Loaded = c.index
+	c.tables.dropped.Loaded = c.index // a snapshot does not say when keys were removed, so assume that it was just now
 
 	for n := r.num(maxPrepared, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
 		c.loadPrepared(r)

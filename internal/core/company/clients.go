@@ -7,6 +7,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the deduplication table, which makes requests safe to retry. A client numbers its requests (Seq), and the company
+// stores the reply to each until the client acknowledges it, by sending a later request whose Low is greater than that number.
+//
+// The table is bounded, so it evicts whole clients. A late retry of an evicted request would then be applied twice. From format 7 on,
+// package evicted remembers enough to refuse it instead. For that, a request has a message.Attempt, which states its age and a hash
+// of its idempotency key.
+
 const (
 	// MaxWindow is how many requests a client may have outstanding. Further ones are refused with Busy.
 	MaxWindow = 1 << 16
@@ -22,7 +29,8 @@ type client struct {
 	lastSeen uint64 // the company's clock at its last request
 	w        *replyWindow
 
-	since   evicted.Horizon // when this entry was made; later evictions have not affected the client
+	// since is the table's eviction horizon when this entry was made. Later evictions have removed none of this client's replies.
+	since   evicted.Horizon
 	attempt message.Attempt // the attempt that stored the replies
 }
 
@@ -90,7 +98,7 @@ func (s *clients) noteAttempt(a message.Attempt) {
 		return
 	}
 
-	c.attempt = evicted.Join(c.attempt, a)
+	c.attempt = evicted.Join(c.attempt, a) // keeps the key, and notes whether more than one attempt has used it
 	if s.byClient && c.attempt.ID == 0 {
 		c.attempt.ID = a.ID // an ID without a key says that no tombstone is needed
 	}
@@ -102,6 +110,7 @@ func (s *clients) store(w *replyWindow, a storedReply) {
 	w.replies.put(a)
 	s.replyCount += w.replies.len() - before
 
+	// Evict the least recently used clients, but never the one that was just touched. Its lastSeen is the present clock.
 	for s.replyCount > MaxStoredReplies && s.lru.Len() > 1 {
 		s.evict(s.lru.Front(), s.lru.Back().Value.(*client).lastSeen)
 	}
@@ -112,7 +121,7 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 	if s.byClient && s.evicted.RefusesClient(m) {
 		return true
 	}
-	if m.Attempt == (message.Attempt{}) {
+	if m.Attempt == (message.Attempt{}) { // with neither an age nor a key, there is nothing more to go by
 		return false
 	}
 
@@ -126,6 +135,8 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 // evict removes a client and its replies. From format 7 on, it records the eviction so that late retries can be refused.
 func (s *clients) evict(e *list.Element, clock uint64) {
 	c := s.lru.Remove(e).(*client)
+	// A sender from before format 7 states no Attempt. If it has never acknowledged a reply (low is still 1), it may be using an
+	// idempotency key and retry much later, so its client ID gets the tombstone: EVICTED6.
 	if s.byClient && c.attempt == (message.Attempt{}) && c.w.low == 1 {
 		c.attempt = evicted.OfClient(c.id)
 	}

@@ -48,6 +48,7 @@ func (w *writer) bytes(p []byte) {
 	}
 }
 
+// num writes each value as a varint.
 func (w *writer) num(values ...uint64) {
 	w.scratch = w.scratch[:0]
 	for _, v := range values {
@@ -103,7 +104,7 @@ func (r *reader) check(err error) {
 	}
 }
 
-// num reads a minimally encoded varint that must not exceed limit.
+// num reads a minimally encoded varint that must not exceed limit. name describes the number in errors.
 func (r *reader) num(limit uint64, name string) uint64 {
 	var v uint64
 	for i := 0; ; i++ {
@@ -111,7 +112,7 @@ func (r *reader) num(limit uint64, name string) uint64 {
 		if r.err != nil {
 			return 0
 		}
-		if i == binary.MaxVarintLen64-1 && b > 1 {
+		if i == binary.MaxVarintLen64-1 && b > 1 { // nine bytes hold 63 bits, so the tenth may add only one
 			r.fail("%s does not fit in 64 bits", name)
 			return 0
 		}

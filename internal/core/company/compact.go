@@ -15,6 +15,8 @@ import (
 // the free pages around it are cut out of its arena. Smaller values move into new arenas that they fill. docs/design/memory.md has
 // the design.
 //
+// The leader plans a pass over the company (Compaction), and logs it as a series of short steps, each a COMPACT request.
+//
 //	COMPACT1  A step changes only the addresses of values. It ignores locks, because a prepared transaction looks a key up again when
 //	    it commits, and the space that it has reserved is not free.
 //	COMPACT2  A step releases more pages than it takes, or does nothing. So it works in a full company, and steps cannot go on forever.
@@ -99,7 +101,9 @@ type listedValue struct {
 
 // listSmallValues returns the values that share pages, in address order. No index leads from an address to its key, so it scans.
 func listSmallValues(view func(func(*Company))) (all []listedValue) {
-	end := bytes.Repeat([]byte{0xff}, message.MaxKey+1)
+	end := bytes.Repeat([]byte{0xff}, message.MaxKey+1) // greater than every key
+
+	// Scan scanKeys keys in each call of view, so that entries can be applied in between. next is where to resume; nil at the end.
 	for next := []byte{}; next != nil; {
 		from := next
 		left := scanKeys
@@ -142,7 +146,7 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 		}
 	}
 	slices.SortFunc(all, func(a, b movedValue) int { return cmp.Compare(a.At, b.At) })
-	all = slices.CompactFunc(all, func(a, b movedValue) bool { return a.At == b.At })
+	all = slices.CompactFunc(all, func(a, b movedValue) bool { return a.At == b.At }) // a key that is named twice moves once
 
 	// Find the whole pages that moving the values would vacate. Each value is widened by the gaps next to it.
 	var size, stored, vacated uint64
@@ -156,7 +160,7 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 			to = min(gap.End(), (to+pageMask)&^pageMask)
 		}
 
-		if from > run.End() {
+		if from > run.End() { // the value does not adjoin the run: count the run's whole pages, and begin another
 			vacated += run.Pages().Size
 			run.Addr = from
 		}
@@ -191,10 +195,11 @@ func (c *Company) moveValues(all []movedValue) {
 	for _, v := range all {
 		size += v.Extent().Size
 	}
-	arena, ok := c.openArena((size + pageMask) &^ pageMask)
+	arena, ok := c.openArena((size + pageMask) &^ pageMask) // fails if there is nothing to move
 	if !ok {
 		return
 	}
+	// Take the space for all values at once. Copy each value into a buffer and free its old space, and then write the buffer.
 	c.checkArenas(c.tables.space.TakeAt(block.Extent{Addr: arena, Size: size}))
 
 	packed := make([]byte, size)

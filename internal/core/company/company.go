@@ -26,7 +26,8 @@ type Config struct {
 	Arena    pagestore.Arena // where this owner stores the pages; nil means the Go heap
 	Cluster  string          // the cluster's ID, which appears in receipts
 
-	Thresholds *message.Thresholds // nil means the defaults; a pointer, because each request copies the Config
+	// Thresholds overrides internal limits, and nil means the defaults. It is a pointer, because each request copies the Config.
+	Thresholds *message.Thresholds
 }
 
 // WithDefaults fills in the window, and trims it to whole pages and to the largest size that a company can address.
@@ -58,6 +59,7 @@ func (f Config) windowSize() uint64 {
 	return size - min(size, message.PageSize)
 }
 
+// firstAddr returns the lowest allocatable address, which follows the window's first page.
 func (f Config) firstAddr() message.Addr { return f.Limit - message.Addr(f.windowSize()) }
 
 // Company is the complete state of one shard.
@@ -68,14 +70,14 @@ type Company struct {
 	clock      uint64 // logical clock in milliseconds: the sum of the elapsed times in the entries
 
 	space      *block.Space           // the free addresses of the window
-	records    ordered.Tree[record]   // by address
-	links      ordered.Tree[*txnLink] // by address
+	records    ordered.Tree[record]   // the extents that are not free, by address
+	links      ordered.Tree[*txnLink] // the transactions of spanning allocations and reservations, by address
 	linksByTxn ordered.Tree[*txnLink]
 	pages      *pagestore.Store // the bytes of allocations and values
 	leases     *leases.Table
 	maps       ordered.Tree[*message.Mapping] // by address; the values are immutable
 	runs       ordered.Tree[*run]             // by node and number
-	settled    ordered.Tree[settledSession]   // by node
+	settled    ordered.Tree[settledSession]   // for each node, the latest session that may have no more runs
 	lastRun    uint64                         // the highest run number issued
 	clients    clients                        // stored replies, for deduplication
 	ended      endedTxns                      // tombstones of transactions
@@ -145,7 +147,7 @@ type Status struct {
 	Leases      uint64 // active leases
 }
 
-// Status is StatusIn for the latest format.
+// Status is StatusIn for the latest format. The rules that it depends on have not changed since message.KeyCostsFormat.
 func (c *Company) Status() Status { return c.StatusIn(message.KeyCostsFormat) }
 
 // StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
@@ -179,6 +181,7 @@ type Extent struct {
 	Acks        message.Acks    // the allocation's acks setting
 }
 
+// extent describes a record. A block that has no owner yet, such as a preallocated one, is shown as reserved.
 func (c *Company) extent(r record) Extent {
 	a := c.addr(r.at)
 	x := Extent{Address: a, Size: r.size, State: r.state, Home: a, HomeCompany: c.cfg.ID, Acks: r.acks}

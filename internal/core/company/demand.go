@@ -6,11 +6,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file estimates how much space a request can take before it is applied. The estimates are upper bounds that need no state.
+
 // valueSlack bounds the space that a value takes, as a multiple of its footprint. A value that fits into no arena opens a new one, so
 // arenas may stay half empty, and values of a page or more are aligned.
 const valueSlack = 3
 
-// Demand is what a key with a value of this size adds to the argument of SpaceForValues. It allows for the longest key.
+// Demand is what a key with a value of this size adds to the argument of SpaceForValues. It allows for the longest key. The key's cost
+// is divided by valueSlack, rounding up, because SpaceForValues multiplies the whole sum by it.
 func Demand(size int) uint64 {
 	return block.Footprint(uint64(size)) + (keyOverhead+message.MaxKey+valueSlack-1)/valueSlack
 }
@@ -27,7 +30,7 @@ func SpaceForValues(n uint64) uint64 {
 func SpaceFor(m *message.Message) uint64 {
 	switch m.Op {
 	case message.MALLOC, message.RESERVE:
-		return m.Size + 2*message.PageSize
+		return m.Size + 2*message.PageSize // the extra pages allow for rounding to whole pages
 	case message.RUN:
 		q := m.RunRequest()
 		count := min(q.Count, message.WindowSize/message.PageSize)

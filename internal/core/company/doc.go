@@ -3,6 +3,36 @@
 // the same Raft entries and gets the same state and results. To stay deterministic, the package starts no goroutine, reads no clock,
 // never depends on map order, and does I/O only on the readers and writers that it is given.
 //
+// This package has no networking and no Raft. The other directory named company, internal/server/company, has the packages that
+// replicate this state machine and serve its requests.
+//
+// # Terms
+//
+//   - An extent is a range of the window, and a record describes an extent that is not free. An extent's footprint is its size with
+//     padding: rounded up to 16 bytes or, from 4 KiB on, to whole pages. A company backs the bytes that it stores itself.
+//   - The home of an allocation or of a transaction is the company that coordinates it. If an allocation spans companies, the blocks
+//     in the other companies are its parts. A link (txnLink) ties each of these extents to the transaction that made the allocation.
+//   - An item (message.Item) is one check or one change of a transaction. It refers either to bytes or to keys.
+//   - An arena is an extent in which the company stores the values of keys. The glossary's arena and Config.Arena are unrelated.
+//   - A table's marker is an internal key that is set when the table refuses changes, because it is dropped or read-only.
+//   - A tag is one use of a name by one allocation.
+//   - A session is the lifetime of one process of a node. Its number increases with every start. Leases and runs belong to sessions.
+//   - A run is a set of small blocks that the company preallocates for a node, which then hands them out to clients by itself.
+//   - The company's clock is the sum of the elapsed times that leaders record in the entries, so all owners agree on it.
+//   - Format N is the cluster's data format, which `upgrade` raises. Each entry is applied by the rules of the format that it records,
+//     so that a replay gives the same results. A comparison with a constant such as message.TagsFormat selects between such rules.
+//
+// # Conventions
+//
+// All operations share the generic fields of message.Message and Result, such as Value, Size, Token and Length, and each gives them
+// its own meaning. A view, such as message.GetReply, names these operands for one operation; WithView stores a view in a Result.
+//
+// A check that returns a *Result returns nil if the request may proceed, and otherwise the refusal. An address inside the window has
+// two shorter forms: off is its distance from the window's base in bytes, and a uint32 named at is that distance in units of 16 bytes.
+// Constants whose names begin with "planted" are false, except in builds that inject bugs (plant.go).
+//
+// # Entry points
+//
 // Raft snapshots, reads and log entries have one entry point each:
 //
 //	request ────▶ Precheck            rejects invalid arguments before they cost a log entry
@@ -22,7 +52,7 @@
 //
 // For a MALLOC, step 3 calls malloc (memory.go):
 //
-//  1. fits (capacity.go) checks the capacity. If it is exhausted, outOfMemory tells the client to try another company.
+//  1. fits (capacity.go) checks the capacity. If it is exhausted, outOfMemory (memory.go) tells the client to try another company.
 //  2. takeAddresses (record.go) takes a range from the free addresses, Company.space.
 //  3. insertRecord (record.go) adds the allocation to Company.records. No page is written, because free memory is already zero.
 //  4. logChange (apply.go) reports the address in Applied, and the Result returns it to the client.
@@ -39,7 +69,7 @@
 //  5. applyItems (change.go) calls setKey (table.go), which issues the next version. setKeyAs writes the value to Company.pages,
 //     updates the index of keys, and reports a KeyChange in Applied. The Result returns the version to the client.
 //
-// A refusal is a Result too. Its text is stored, so it must never change; package refusal rewords it for display.
+// A refusal is a Result too. Its text is stored, so it must never change; internal/core/refusal rewords it for display.
 //
 // # States of an extent
 //
@@ -83,7 +113,8 @@
 //	receipt.go                        the Merkle tree that proves changes
 //	snapshot.go, load.go, codec.go    Raft snapshots (heapsnapshot.go has snapshots of the whole heap)
 //
-// Package keytree is the index of the keys, and package pagestore holds the bytes.
+// In subdirectories, package keytree is the index of the keys, and package pagestore holds the bytes. The top-level package block is
+// the allocator that tracks free addresses (block.Space). internal/core/tables/slots decides which company a key belongs to.
 //
 // # Concurrency
 //
@@ -91,8 +122,9 @@
 //
 // # Further reading
 //
-// The documentation of package message specifies deduplication (section 4), allocations that span companies (5), leases (10) and runs
-// (11). Package leases has the lease table, and docs/design/leases.md has the rules LEASE1 to LEASE7.
+// The files refer to numbered sections of the documentation of package message, in message/doc.go and message/doc_features.go. It
+// specifies deduplication (section 4), allocations that span companies (5), leases (10) and runs (11). internal/core/leases has the
+// lease table, and docs/design/leases.md has the rules LEASE1 to LEASE7.
 //
-// Next: package owner, which replicates a company.
+// Next: package owner (internal/server/company/owner), which replicates a company.
 package company

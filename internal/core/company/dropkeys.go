@@ -8,6 +8,9 @@ import (
 	"dmalloc/message"
 )
 
+// DropKeys is the item with which a client deletes a range of keys, such as those of a dropped table. One request is a bounded step:
+// it deletes the first keys of the range and reports how many are left, and the client repeats it until there are none.
+
 const (
 	// dropKeysWork is what a DropKeys counts against the budget of its entry, which therefore applies at most four.
 	dropKeysWork = maxEntryWork / 4
@@ -34,6 +37,7 @@ func checkDropKeys(m *message.Message, items []message.Item) *Result {
 
 // dropKeys applies a DropKeys whose request has been admitted. It needs no space (KEYS2).
 func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result {
+	// The client may ask to keep the deletions out of the change feed, which watchers read. Only a dropped table allows that.
 	quiet := x.Value == message.DropQuietly && c.isDropped(x.Key)
 	maxKeyBytes := uint64(quietDropKeyBytes)
 	if !quiet {

@@ -50,10 +50,13 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	}
 
 	version, stored := c.valueOf(x.Key)
-	// A client with an idempotency key never acknowledges a reply, and may ask for it again much later, so its stored reply keeps the
-	// hash. For other clients, followers save the time of computing it.
+	// The report of an edit, which is its reply, has a hash of the document. A client with an idempotency key never acknowledges a
+	// reply, so its Low stays 1. It may ask for the reply again much later, so its stored reply keeps the hash. For other clients, an
+	// owner at which nobody waits for the reply saves the time of computing it.
 	keepHash := e.format >= message.DedupFormat && m.Low == 1
 	skipHash := e.NoWaiter && !keepHash
+
+	// next is the merged document. The error of the merge is reported only after the checks, below.
 	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, skipHash)
 	done := func(version uint64) Result {
 		reply := message.ChangeReply{Applied: true, Version: version, HasHash: keepHash}
@@ -84,9 +87,11 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	x.Kind = message.SetKey
 	x.Data = next
 
-	// Each edit adds to the document's history, so even a removal can make the stored document larger.
+	// Each edit adds to the document's history, so even a removal can make the stored document larger. A full company accepts such an
+	// edit if the content does not grow. That exemption ends once the reserve is exceeded, because history must not fill the arenas
+	// that locks have opened beyond it: KEYS5.
 	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
-	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) { // history must not fill the arenas that locks have opened: KEYS5
+	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) {
 		noNewContent = nil
 	}
 	places, refused := c.placeNow(e, items, noNewContent) // EDIT2
@@ -98,6 +103,8 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if cap(next) > maxScratch {
 		c.tables.readBuf, c.tables.mergeBuf = nil, nil
 	}
+
+	// applyItems has reported a put. Report the edit in place of the whole document.
 	change := &e.Keys[len(e.Keys)-1]
 	change.Edit = edit
 	change.Value = nil // the next edit reuses the memory of the value

@@ -50,6 +50,7 @@ func (s *endedTxns) add(txn message.Txn, clock uint64) bool {
 	return true
 }
 
+// setVersion records in a transaction's tombstone the version that its commit issued. A version of 0 means none, and is ignored.
 func (s *endedTxns) setVersion(txn message.Txn, version uint64) {
 	if x, ok := s.byTxn.Get(endedTxn{txn: txn}); ok && version != 0 {
 		x.version = version
@@ -64,6 +65,7 @@ func (s *endedTxns) forgetOldest() {
 	}
 }
 
+// expire forgets the transactions that ended more than retention ago.
 func (s *endedTxns) expire(clock uint64) {
 	for {
 		x, ok := s.byAge.Min()

@@ -10,7 +10,8 @@ import (
 )
 
 // A key may have a deadline. The company reads no clock: the leader stamps its time on entries, and passes it to reads.
-// docs/design/expiry.md has the design.
+// A key is overdue once its deadline has passed, and stays in the index until an entry removes it. The leader logs REAP requests for
+// that purpose. docs/design/expiry.md has the design.
 //
 //	EXPIRY1  Only a log entry removes a key. REAP removes it only if it still has the version and the deadline that were due.
 //	EXPIRY2  No read returns an overdue key, and no check relies on one. A read waits for the removal; a change performs it.
@@ -49,7 +50,8 @@ func setDeadlines(items []message.Item, now uint64) {
 	}
 }
 
-// extendKey performs an ExtendKey. The key is absent only if the same transaction has removed it.
+// extendKey performs an ExtendKey, which replaces a key's deadline but keeps its value and version. Validation has found the key, so it
+// is absent only if the same transaction has removed it.
 func (c *Company) extendKey(x *message.Item) {
 	if old, found := c.tables.keys.Find(x.Key); found {
 		old.Packed = keytree.Pack(old.Size(), x.Deadline)
@@ -60,6 +62,7 @@ func (c *Company) extendKey(x *message.Item) {
 // expiryBlocker returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. The range lock of a listing does not
 // count, because it relies on no key, and the listing's own reads wait until expired keys are removed.
 func (c *Company) expiryBlocker(key string) (p *preparedTxn) {
+	// Look among the locks on single keys first, and then among the locks on ranges, which are ordered by their start.
 	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(l keyLock) bool {
 		p = l.owner
 		return false
@@ -74,7 +77,8 @@ func (c *Company) expiryBlocker(key string) (p *preparedTxn) {
 	return p
 }
 
-// overdueIn lists up to limit overdue keys that an item refers to. In a range, they do not count toward the item's size.
+// overdueIn lists up to limit overdue keys that an item refers to. A CheckKeys item refers to the first x.Size keys of its range, and
+// overdue keys do not count toward that number.
 func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []string) {
 	switch {
 	case x.Length() > 0: // it refers to bytes
@@ -102,7 +106,7 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 // applyTime prepares the items of a CHANGE or PREPARE for the time of their entry. It sets their deadlines, and removes the overdue
 // keys that they refer to (EXPIRY2). Those stay removed even if the request is then refused.
 func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) *Result {
-	if e.now == 0 && hasTTL(items) {
+	if e.now == 0 && hasTTL(items) { // the entry has no time stamp to count the TTL from
 		r := refuse(message.Retry, "the leader of company %s does not support expiring keys yet; nothing was changed; try again",
 			c.cfg.ID)
 		return &r
@@ -113,7 +117,8 @@ func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) 
 		return nil
 	}
 
-	// Finding overdue keys walks the ranges, so the budget must allow the request first. admit charges one that proceeds.
+	// Finding overdue keys walks the ranges, so the budget must allow the request first. The work is charged here only if the request
+	// is refused, because admit charges a request that proceeds.
 	work, refused := c.checkBudget(e, items)
 	if refused != nil {
 		return refused
@@ -153,6 +158,7 @@ func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 	return nil
 }
 
+// removeExpired removes a key that exists, and reports expiry as the cause in its KeyChange.
 func (c *Company) removeExpired(e *entry, key []byte) {
 	c.setKeyAs(e, &message.Item{Kind: message.DropKey, Key: key}, 0, 0)
 	e.Keys[len(e.Keys)-1].Cause = message.CauseExpired
@@ -197,6 +203,7 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 // prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 	maxKeys := limit * c.reapBatch()
+	// A frozen company refuses REAP, so there is no point in sending one, unless the freeze has a deadline.
 	if c.freeze.token != 0 {
 		if c.freeze.until == 0 {
 			return nil
@@ -209,7 +216,7 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 		switch {
 		case c.expiryBlocker(string(key)) != nil:
 			return true
-		case n%c.reapBatch() == 0:
+		case n%c.reapBatch() == 0: // there is no request yet, or the last one is full
 			reaps = append(reaps, message.New(message.REAP))
 		}
 
@@ -229,11 +236,12 @@ func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
 		return nil
 	}
 
+	// Read has no clock, so add the times to its reply.
 	a := c.Read(m)
 	switch {
 	case m.Op == message.GET && Deadline(a) != 0:
 		got := a.GetReply()
-		got.Live = false
+		got.Live = false // Live and the deadline share the field Token, so the view may have mistaken one for the other
 		got.LeftMS = Deadline(a) - now
 		message.Set(a, got)
 	case m.Op == message.SCAN && c.NextDeadline() != 0:
@@ -257,6 +265,7 @@ func (c *Company) meetsOverdue(m *message.Message, now uint64) bool {
 		items, _ = message.ParseItems(m.Data) // Read refuses malformed items
 	}
 
+	// A ScanTotal counts its whole range, whatever the item's size.
 	if m.Op == message.SCAN && message.ScanMode(m.Value) == message.ScanTotal && len(items) == 1 {
 		return c.tables.keys.HasOverdue(items[0].Key, items[0].Last, now)
 	}

@@ -9,13 +9,13 @@ import (
 // A mapping can be a POSIX shared memory object (message.File). Such an object is resized in place, so it is created with free
 // addresses after it, and other allocations use those addresses last.
 
-// followsFile reports whether a is the first page after a File.
+// followsFile reports whether a is the first page after a File. takeAddresses avoids such pages, which the File needs to grow.
 func (c *Company) followsFile(a message.Addr) bool {
 	x := c.Mapping(a - message.PageSize)
 	return x != nil && x.File != nil
 }
 
-// fileStep applies MapCreate and MapChange.
+// fileStep applies MapCreate, which allocates one page for a new, empty File, and MapChange. m.Value is the step.
 func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Result {
 	if s.File == nil || s.Member.Node >= message.MaxNodes {
 		return *wrong("MAP at %s lacks the attributes of the shared memory object, or names an invalid node", m.Address)
@@ -36,7 +36,7 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 		return c.outOfMemory(e, message.PageSize)
 	}
 
-	if e.format < message.ScratchFormat {
+	if e.format < message.ScratchFormat { // a Reserve would make the mapping the heap of a job, which older formats lack
 		s.File.Reserve = 0
 	}
 	c.insertRecord(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
@@ -49,8 +49,9 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	if refused != nil {
 		return *refused
 	}
+	// x is the mapping after the change, which may be applied only if programs hold no pages from the offset recall on.
 	x, recall := coherence.Change(old, *s.File)
-	if x == old {
+	if x == old { // there is nothing to change
 		return mappingResult(x)
 	}
 
@@ -64,10 +65,11 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	maxFootprint := oldFootprint + next.Size&^pageMask
 	grows := newFootprint > oldFootprint
 	switch {
-	case coherence.Exhausted(old):
+	case coherence.Exhausted(old): // the mapping's remaining epochs are reserved for its members to leave
 		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`",
 			x.Address, x.Address)
 	case grows && !c.fits(e, newFootprint-oldFootprint), x.Scratch() && x.Size > x.Reserve:
+		// The company is full, or the heap of a job would outgrow the size that it reserved.
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s by %s: its company %s has %s free; free some memory, or start the cluster with a larger `--memory`",
 			x.Address, message.SizeText(newFootprint-oldFootprint),
 			c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
@@ -76,7 +78,9 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 			x.Address, message.SizeText(newFileSize), message.SizeText(maxFootprint))
 	}
 
-	last := min(kept, old.Size-1) // leases and transactions on the last page depend on the size
+	// Nobody may be using the bytes from the new end on. The range includes at least the allocation's last byte, because leases and
+	// transactions on the last page depend on the size.
+	last := min(kept, old.Size-1)
 	if refused := c.checkLocksAndLeases(&message.Message{Op: m.Op}, off+last, old.Size-last); refused != nil {
 		return *refused
 	}
@@ -84,6 +88,7 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 		return *refused
 	}
 
+	// Resize the allocation. The bytes that are cut off, or that become part of the file, must read as zero.
 	if oldFileSize != newFileSize {
 		c.pages.Zero(off+kept, oldFootprint-kept)
 	}

@@ -8,8 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// Format 7 keeps more about past requests. A Raft snapshot stores all of that in one section, which a heap snapshot omits: released
-// clients read heap snapshots, and a restore discards the history that the section describes.
+// From data format 7 on, a company keeps more about past requests: which replies it has evicted (package evicted), the version that
+// each ended transaction issued, and the versions of live documents that a leader may have lost (liveLog).
+//
+// A Raft snapshot stores all of that in one section, which this file writes and reads. A heap snapshot omits the section: released
+// clients must be able to read heap snapshots, and a restore discards the history that the section describes.
 
 // RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys. ok is false before format 7.
 func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
@@ -20,10 +23,12 @@ func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
 // NoteLostReplies is called after a recovery, which may have lost any recent reply (EVICTED5).
 func (c *Company) NoteLostReplies() {
 	if c.clients.format7 { // otherwise the Raft snapshot would not carry the horizon to the other replicas
-		c.clients.evicted.Recovery = evicted.Horizon(c.clock + 1)
+		c.clients.evicted.Recovery = evicted.Horizon(c.clock + 1) // a Horizon is a time plus 1, so that 0 can mean none
 	}
 }
 
+// writeFormat7 writes the section. It has no counts or IDs for clients and ended transactions: it extends the lists that the snapshot
+// has written earlier, in the same order.
 func (s *Snapshot) writeFormat7(w *writer) {
 	for _, c := range s.clients {
 		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))
@@ -41,6 +46,7 @@ func (s *Snapshot) writeFormat7(w *writer) {
 	}
 }
 
+// loadFormat7 reads what writeFormat7 wrote. The clients and the ended transactions must be loaded already.
 func (c *Company) loadFormat7(r *reader) {
 	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
 		x := e.Value.(*client)
@@ -56,6 +62,7 @@ func (c *Company) loadFormat7(r *reader) {
 	c.clients.format7 = true
 	c.clients.evicted = set
 
+	// Walk a clone, because setVersion changes the tree.
 	ordered.Ascend(ordered.Clone(c.ended.byAge), func(x endedTxn) bool {
 		c.ended.setVersion(x.txn, r.num(math.MaxUint64, "version of an ended transaction"))
 		return r.err == nil

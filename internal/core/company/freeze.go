@@ -6,7 +6,8 @@ import (
 )
 
 // This file implements write freezes (SnapHold in section 15 of package message). A frozen company still serves reads. Freezing all
-// companies and then cutting (capturing) each one yields a consistent snapshot of the heap.
+// companies and then cutting (capturing) each one yields a consistent snapshot of the heap. The steps of SNAP are SnapHold, which
+// begins a freeze, SnapCapture (CUT below) or SnapCaptureHeld, and SnapRelease (LETGO below). Messages call a freeze a hold.
 //
 //	HOLD1  A frozen company refuses changes with Busy and the freeze's Token. They have no effect and may be retried. Leases can
 //	    still end, the leader can change, and the freeze itself can end. The heaps of jobs, which a heap snapshot omits, can
@@ -44,6 +45,7 @@ func (c *Company) checkFreeze(m *message.Message) *Result {
 		return nil
 	}
 
+	// These requests are allowed, because they change nothing that a heap snapshot contains, or only end a transaction (HOLD3).
 	switch m.Op {
 	case message.SNAP, message.TERM, message.RELEASE, message.EXPIRE:
 		return nil
@@ -52,7 +54,7 @@ func (c *Company) checkFreeze(m *message.Message) *Result {
 			return nil
 		}
 		usesPages := m.Value == message.MapLend || m.Value == message.MapSave || m.Value == message.MapChange
-		if x := c.Mapping(m.Address); x != nil && x.Scratch() && usesPages {
+		if x := c.Mapping(m.Address); x != nil && x.Scratch() && usesPages { // the heap of a job, which snapshots omit
 			return nil
 		}
 	case message.LEASE:
@@ -71,7 +73,8 @@ func (c *Company) checkFreeze(m *message.Message) *Result {
 	return &r
 }
 
-// snap applies SNAP. Its Value is the step: begin a freeze, capture the company, or release the freeze.
+// snap applies SNAP. Its Value is the step: begin a freeze, capture the company, or release the freeze. Token identifies the freeze,
+// and Length is its longest duration in milliseconds, or 0 for no limit. Repeating SnapHold during its freeze changes nothing.
 func (c *Company) snap(e *entry, m *message.Message) Result {
 	frozen := c.freeze.token != 0
 	switch {
@@ -92,7 +95,7 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 	case m.Value == message.SnapRelease:
 		c.freeze = writeFreeze{}
 
-	case !frozen:
+	case !frozen: // a capture that comes after its freeze has ended: HOLD3
 		return refuse(message.Stale, "the hold of company %s has ended, so it may have changed since; nothing was done, hold it again",
 			c.cfg.ID)
 
@@ -115,7 +118,8 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 }
 
 // checkWriteBacks refuses a freeze while a lease holder or a mapping may have newer bytes than the company: HOLD2. A freeze
-// without a deadline is for a restore, which frees every allocation (MAP3).
+// without a deadline (m.Length is 0) is for a restore, which frees every allocation. That also requires that no mapping has a member
+// present (MAP3).
 func (c *Company) checkWriteBacks(m *message.Message) *Result {
 	for _, x := range c.Mappings() {
 		if m.Length == 0 && x.Attended() {

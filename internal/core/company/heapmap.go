@@ -9,11 +9,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file builds the heap map, the picture of a company's blocks and holes that viewers draw (internal/core/observe/heapmap). It has
+// nothing to do with memory that programs map. The work has two steps, so that it does not delay entries: Company.MapSource captures
+// the state quickly, and MapSource.Map walks it later.
+
 // MapSource is what a heapmap.Map is built from: a company's extents at one instant.
 type MapSource struct {
-	figures heapmap.Map
-	extents *Company // has only the configuration, the records, their links and their names
-	heads   map[message.Addr][]byte
+	figures heapmap.Map             // the totals, without the ranges
+	extents *Company                // has only the configuration, the records, their links and their names
+	heads   map[message.Addr][]byte // the first bytes of each block, if the heap is small
 }
 
 // MapSource captures the extents in bounded time. Like Snapshot, it needs exclusive access to the company.
@@ -66,8 +70,8 @@ func (s *MapSource) Map() heapmap.Map {
 	m := s.figures
 	b := heapmap.NewBuilder(heapmap.MaxRanges)
 
-	end := c.cfg.firstAddr()
-	tag := c.nextName(0)
+	end := c.cfg.firstAddr() // where the previous record ends
+	tag := c.nextName(0)     // the tags are in address order too, so they are walked alongside the records
 	ordered.Ascend(c.records, func(r record) bool {
 		x := c.rangeOf(r)
 		if gap := uint64(x.Address - end); gap > 0 {
@@ -80,7 +84,7 @@ func (s *MapSource) Map() heapmap.Map {
 		if tag.At == r.at && tag.Wait == waitNone {
 			x.Name = tag.Name
 		}
-		if r.state != message.Tabled { // what remains of Stored belongs to the tables
+		if r.state != message.Tabled { // TableBytes begins as all stored bytes; without the blocks, the tables remain
 			m.TableBytes = remaining(m.TableBytes, c.backed(r))
 		}
 
@@ -123,7 +127,8 @@ func (c *Company) rangeOf(r record) heapmap.Range {
 	return x
 }
 
-// noteChange remembers an operation that took effect at a, unless it changed neither blocks nor their bytes.
+// noteChange remembers an operation that took effect at a, for the heap map to show as the latest. It ignores the operations that
+// change neither blocks nor their bytes.
 func (c *Company) noteChange(op message.Op, a message.Addr) {
 	switch op {
 	case message.LEASE, message.RELEASE, message.EXPIRE, message.MAP, message.TAG:

@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file writes a company's part of a heap snapshot, the kind of snapshot that users take and restore. It encodes the state as a
+// Raft snapshot does (snapshot.go), but stores it as a tree of chunks that are named by their hashes, so that successive snapshots
+// share what has not changed. internal/core/snapshots/image defines the chunks, which it calls pieces.
+
 // SnapshotRoot is the root chunk of a company in a heap snapshot.
 type SnapshotRoot = image.Company
 
@@ -63,6 +67,7 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, cache *ChunkCache, root *Sn
 	stream := image.NewStream(sink)
 	w := &writer{out: stream, stream: stream}
 	var parts []image.Name
+	// add takes the results of a call that has written one part. It collects the part's root, and keeps the first error.
 	add := func(name image.Name, err error) {
 		parts = append(parts, name)
 		w.err = cmp.Or(w.err, err)
@@ -80,6 +85,7 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, cache *ChunkCache, root *Sn
 	s.writeState(w)
 	add(stream.End())
 
+	// Several parts are joined by a list. Either way, the last name is then the root of the state.
 	if w.err == nil && len(parts) > 1 {
 		add(image.Put(sink, image.ListPiece{Names: parts}.Piece()))
 	}
@@ -122,7 +128,8 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	return &p
 }
 
-// omitScratch removes the heaps of jobs. The company has only those of their pages that have been requested from it.
+// omitScratch removes the heaps of jobs (scratch mappings). Their pages are saved only on request, so the company's copy is
+// incomplete. The trees are cloned before they are changed, because s shares them with the snapshot that it was copied from.
 func (s *Snapshot) omitScratch() {
 	ordered.Ascend(s.maps, func(x *message.Mapping) bool {
 		if off := uint64(x.Address - s.cfg.Base); x.Scratch() {

@@ -10,11 +10,17 @@ import (
 	"dmalloc/message"
 )
 
-// This file implements reads of keys.
+// This file implements reads of keys: GET for one key, and SCAN for a range.
+//
+// A read does not wait for a prepared transaction that is about to change its keys, and only that transaction's home knows whether
+// it has committed. The reply therefore has the present data, the status Retry, and a list of such in-doubt transactions. The data
+// is valid if none of them has committed.
 
-// get serves GET.
+// get serves GET, which reads the key in m.Data.
 func (c *Company) get(m *message.Message) *message.Message {
-	if owner := c.redirectTarget(m.Data, m.Value); owner != 0 {
+	// If the key's slot has moved, send the client to the company that has it now.
+	route := m.Value // the key's original company if a redirect led the client here, and otherwise 0
+	if owner := c.redirectTarget(m.Data, route); owner != 0 {
 		r := movedTo(slots.AppendRedirect(nil, 0, owner))
 		r.Index = c.index
 		return r.Answer(m)
@@ -23,12 +29,14 @@ func (c *Company) get(m *message.Message) *message.Message {
 	var x Result
 	k, found := c.tables.keys.Find(m.Data)
 	if !found {
+		// The reply for an absent key has a version too, which separates the key's past versions from its future ones.
 		newest, index := c.absentVersion(m.Data)
 		x = WithView(Result{Index: index}, message.GetReply{Newest: newest})
 	} else {
 		reply := message.GetReply{Version: k.Version, Type: k.Kind, Size: k.Size()}
 		x = WithView(Result{Index: c.index, Address: k.At}, reply)
-		x.Token = k.Deadline() // see Deadline
+		// Token carries the key's deadline to ReadAt (expiry.go), which knows the time and replaces it with the time that is left.
+		x.Token = k.Deadline()
 	}
 
 	a := x.Answer(m)
@@ -36,12 +44,12 @@ func (c *Company) get(m *message.Message) *message.Message {
 		a.Data = c.copyValue(k)
 	}
 	if c.anyKeyLocked() {
-		c.markKeysInDoubt(a, string(m.Data), string(m.Data)+"\x00")
+		c.markKeysInDoubt(a, string(m.Data), string(m.Data)+"\x00") // the range that contains only this key
 	}
 	return a
 }
 
-// scan serves SCAN.
+// scan serves SCAN, whose one item is a range of keys. The mode in m.Value selects between listing the keys and counting them.
 func (c *Company) scan(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // exactly one: see checkItems
 	if a := c.redirectRead(m, items); a != nil {
@@ -50,14 +58,18 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	x := &items[0]
 	a := (&Result{Index: c.index}).Answer(m)
 
-	// Only a drop, which scans to the end of all key spaces, may see what is left of its table.
-	withinTable := len(x.Key) > message.TableID && len(x.Last) > message.TableID && x.Last[message.TableID] != 0xff
+	// A table that is being dropped refuses scans, except those of the client that drops it, which must find the remaining keys. The
+	// byte after the table's ID selects a key space, such as the users' keys. Only that client ends its range at the space 0xff,
+	// which follows all real ones.
+	const afterAllSpaces = 0xff
+	withinTable := len(x.Key) > message.TableID && len(x.Last) > message.TableID && x.Last[message.TableID] != afterAllSpaces
 	if withinTable && c.isDropped(x.Key) {
 		return m.Answer(message.Missing, "the table or namespace has been dropped; run `kv tables` to list the others")
 	}
 
-	var stop []byte
+	var stop []byte // where the reply ends, if that is before the end of the range
 	if message.ScanMode(m.Value) != message.ScanTotal {
+		// Walk the range, for as many keys as the request and the size of a reply allow.
 		source := keytree.Source{
 			Range:   c.tables.keys.Range,
 			Read:    func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) },
@@ -65,17 +77,23 @@ func (c *Company) scan(m *message.Message) *message.Message {
 		}
 		stop = keytree.Scan(source, m, x, a)
 	} else if refused := c.checkKeyLocks(m, x); refused != nil && m.Size != 0 {
+		// In a ScanTotal, a Size other than 0 asks for a Conflict, instead of a list of in-doubt transactions, if a prepared
+		// transaction is about to change the range. The client asks for that when it adds up the counts of several companies.
 		refused.Index = c.index
 		return refused.Answer(m)
 	} else {
+		// Count the whole range without walking it. The reply also says when a key was last removed, so that a client that gets the
+		// same reply twice knows that no key was added or removed in between.
 		c.tables.keys.Total(x, c.tables.dropped.Last(x, c.index), a)
 	}
 
+	// Only the keys that the reply covers can be in doubt.
 	c.markKeysInDoubt(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
 	return a
 }
 
-// markKeysInDoubt is like markBytesInDoubt for the keys in [from, before).
+// markKeysInDoubt appends to the reply a the prepared transactions that will change keys in [from, before). If there are any, it
+// sets the status to Retry: the data in the reply is valid only if none of them has committed.
 func (c *Company) markKeysInDoubt(a *message.Message, from, before string) {
 	doubts := map[*preparedTxn]bool{}
 	note := func(l keyLock) bool {
@@ -85,7 +103,7 @@ func (c *Company) markKeysInDoubt(a *message.Message, from, before string) {
 		}
 		return true
 	}
-	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, note)
+	ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, note) // the locks on single keys
 	c.rangeLocks(from, before, note)
 
 	if len(doubts) > 0 {
@@ -112,6 +130,7 @@ type KeyView = keytree.View
 // ViewKeys captures the range of a CheckKeys item in constant time. It refuses while a prepared transaction is about to change a key
 // in the range. Like Snapshot, it needs exclusive access to the company.
 func (c *Company) ViewKeys(x *message.Item) (*KeyView, *Result) {
+	// An empty message belongs to no transaction, so the locks of every prepared transaction count.
 	if refused := c.checkKeyLocks(new(message.Message), x); refused != nil {
 		return nil, refused
 	}

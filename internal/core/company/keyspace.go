@@ -13,6 +13,7 @@ import (
 )
 
 // From format 6 on, keys count against the capacity, and a full company still accepts the changes that do not grow its data.
+// Such a change may need new space for a while, so the pages may exceed the capacity by a margin, the reserve (reserveSize).
 // docs/design/memory.md explains the rules.
 //
 //	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterward.
@@ -41,7 +42,7 @@ const inPlace message.Addr = 0
 // keyCost is what a key counts against the capacity. A table's marker is free, because dropping the table sets it, and that must
 // work in a full company.
 func keyCost[K string | []byte](key K) uint64 {
-	if len(key) == message.TableID+1 && key[message.TableID] == 0 {
+	if len(key) == message.TableID+1 && key[message.TableID] == 0 { // a marker's key is the table's ID and a zero byte
 		return 0
 	}
 	return keyOverhead + block.Footprint(uint64(len(key)))
@@ -100,8 +101,9 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 	return g, changes
 }
 
-// place finds space for all values that items set, or for none. exempt, which may be nil, reports whether the change is to be
-// accepted although it grows the data. It is called only if the change does not fit.
+// place finds space for all values that items set, or for none. It returns an address, or inPlace, for each value that is not empty.
+// exempt, which may be nil, reports whether the change is to be accepted although it grows the data. It is called only if the change
+// does not fit.
 func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]message.Addr, *Result) {
 	// First, try to place the values within the capacity. Before format 6, there is no other way.
 	places, failed := c.placeValues(items, c.fitsPages, nil)
@@ -123,18 +125,19 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	if failed == nil && c.inUse()+keys <= c.pageBudget() {
 		return places, nil
 	}
-	g, changes := c.growthOf(items)
+	g, changes := c.growthOf(items) // space is short, so find out how many keys are really new
 	if failed == nil && c.inUse()+uint64(max(g.keys, 0)) <= c.pageBudget() {
 		return places, nil
 	}
 
 	// The company is full. Start again, and decide how far the change may exceed the capacity.
 	c.unplace(items, places)
-	// The reserve bounds the pages. Without this bound, a client could keep trading edit history, which is exempt, for keys.
+	// The reserve bounds only the pages, so the keys need a bound of their own. Without one, a client could keep growing the edit
+	// history of documents, which is exempt, and then replace it with keys in changes whose net growth is zero.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
 	grows := g.total() > 0 || tooManyKeys
 	unlimited := func(uint64) bool { return true }
-	fits := c.fitsReserve // KEYS3
+	fits := c.fitsReserve // decides whether a new arena may be opened: KEYS3
 	switch {
 	case moveExempt(items): // KEYS4
 		fits = unlimited
@@ -146,6 +149,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 		fits = unlimited // with their padding, the values of one transaction can exceed the whole reserve
 	}
 
+	// A value overwrites the present one if it is no larger, and no other item changes the same key.
 	overwrite := func(i int) bool { // KEYS2
 		return changes[string(items[i].Key)] == 1 && c.fitsInPlace(&items[i])
 	}
@@ -156,8 +160,9 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	return places, nil
 }
 
-// onlyCoordinates reports whether the only change of items sets a lock, or the one note that a pager keeps for its namespace. The state
-// has no counter for them, so a lock that is released or expires always makes space for another.
+// onlyCoordinates reports whether the only change of items sets a lock (as in the glossary; it is a key of message.LockTable), or the
+// one note in which a pager records the progress of its namespace. A lock qualifies while there are fewer than message.ReservedLocks.
+// They are counted in the index each time, so a lock that is released or expires always makes space for another.
 func (c *Company) onlyCoordinates(items []message.Item) bool {
 	earlier, x := items[:len(items)-1], &items[len(items)-1]
 	setsSmallKey := x.Kind == message.SetKey && len(x.Key)+len(x.Data) <= maxLockSize
@@ -201,8 +206,8 @@ func contentSize(stored []byte) int {
 	return len((&document.Stored{Document: s.Document}).Append(nil))
 }
 
-// shrinkValue frees the end of a value that a smaller one has overwritten. If that leaves the end of its arena unused, the arena
-// shrinks too, so that allocations can use the space.
+// shrinkValue frees the end of a value that a smaller one has overwritten. from is the old value's extent, and to is the new one's. If
+// that leaves the end of its arena unused, the arena shrinks too, so that allocations can use the space.
 func (c *Company) shrinkValue(from, to block.Extent) {
 	c.freeValue(block.Extent{Addr: to.End(), Size: from.Size - to.Size})
 

@@ -24,6 +24,7 @@ func (c *Company) Layout() *Layout {
 
 // Space summarizes the layout. It walks all records, and may run concurrently with Apply.
 func (l *Layout) Space() message.Layout {
+	// The summary covers as many addresses as the capacity, or up to the end of the last record if that is further.
 	span := message.PageSize + l.cfg.Capacity // the first page is never allocated
 	if last, ok := l.records.Max(); ok {
 		span = max(span, uint64(last.at)*message.Alignment+block.Footprint(last.size))
@@ -35,6 +36,6 @@ func (l *Layout) Space() message.Layout {
 		})
 	}
 	s := summarizeOccupancy(extents, span, uint64(l.cfg.Limit-l.cfg.Base))
-	s.Free = min(s.Free, l.left)
+	s.Free = min(s.Free, l.left) // a free range is usable only as far as the capacity allows
 	return s
 }

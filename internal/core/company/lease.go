@@ -13,6 +13,10 @@ import (
 
 // This file implements leases (section 10 of package message), using the table of package leases. docs/design/leases.md has the
 // rules LEASE1 to LEASE7.
+//
+// A lease covers whole pages, and its token identifies it. An exclusive lease lets its holder write, and a write-back lease also lets
+// it buffer the writes, so that it may have newer bytes than the company. A loan is the counterpart of a lease for memory that
+// programs have mapped (mapping.go). Both can block a request, so the checks in this file cover both.
 
 // LeaseEvent reports that a lease was granted or has ended.
 type LeaseEvent struct {
@@ -44,6 +48,8 @@ func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result
 		return nil
 	}
 
+	// A request with a token comes from a lease holder, and needs that lease to be valid. Any other request conflicts with every
+	// lease on its pages.
 	first, pages := pagesOf(off, n)
 	if m.Token != 0 {
 		if c.leases.MayWrite(m.Token, first, pages) {
@@ -152,6 +158,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	}
 	want.First, want.Pages = pagesOf(off, size)
 
+	// The lease conflicts with every lock of a prepared transaction in its pages, even if it is only for reading: CHANGE2.
 	if refused := c.checkByteLocks(m, want.First*message.PageSize, want.Pages*message.PageSize, true); refused != nil {
 		return *refused
 	}
@@ -166,6 +173,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 		want.Length = message.DefaultLease
 	}
 
+	// The attempt can also end leases, such as those of the node's earlier sessions. They are reported even if it fails.
 	out := c.leases.Grant(e.index, want)
 	for _, l := range out.Ended {
 		e.Leases = append(e.Leases, LeaseEvent{Lease: l, Ended: true, Message: e.message})
@@ -237,6 +245,7 @@ func (c *Company) expire(e *entry, m *message.Message) Result {
 	return c.endLease(e, m)
 }
 
+// endLease ends the lease m.Token. The result's Value is 1 if it did, and 0 if the lease had already ended.
 func (c *Company) endLease(e *entry, m *message.Message) Result {
 	l, ok := c.leases.End(m.Token)
 	if !ok {
@@ -291,7 +300,7 @@ func (c *Company) AllLeases() []leases.Lease {
 // leaseList serves LEASES. The reply's Value and Token are the address and token at which to continue, or 0 at the end.
 func (c *Company) leaseList(m *message.Message) *message.Message {
 	n := c.rowLimit(m.Value)
-	all := c.Leases(m.Address, m.Token, int(n)+1)
+	all := c.Leases(m.Address, m.Token, int(n)+1) // one more than the reply holds, to learn where the list continues
 	x := Result{Index: c.index}
 	if uint64(len(all)) > n {
 		x.Value = uint64(all[n].Address)

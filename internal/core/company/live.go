@@ -8,7 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// The leader serves live documents from its memory, and later writes them back to the log with PAGEOUT (package message, section 20).
+// The documents of a namespace with the pager `live` are in a write-back cache: the leader changes them in its memory, and later writes
+// them back to the log with PAGEOUT (package message, section 20). It issues their versions from a range that it has reserved in the
+// log. If the leader fails, the changes that it had not written back are lost. The company remembers the range of versions that may
+// be affected, a gap, so that watchers can learn that they have seen lost changes.
 //
 //	PAGEOUT1  A written-back document gets the version that its readers saw, and replaces only the version that it was based on.
 //	PAGEOUT2  The versions that a leader issues are reserved for it, and those of a later leader are greater.
@@ -32,7 +35,7 @@ type versionGap struct{ Before, Version uint64 }
 // liveLog tracks the versions that leaders may have acknowledged without writing them back, from format 7 on.
 type liveLog struct {
 	term uint64       // the term of the last PAGEOUT
-	open versionGap   // the gap of that term
+	open versionGap   // the versions that the leader of that term has reserved, and not yet written back
 	lost []versionGap // gaps of earlier terms, oldest first; snapshots share the array
 }
 
@@ -47,6 +50,7 @@ func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved me
 		l.open = versionGap{Before: reserved.After}
 	}
 
+	// The gap shrinks from below as the leader writes back, and grows above as it reserves more.
 	l.open.Before = max(l.open.Before, min(q.Written, reserved.After))
 	if q.Reserve > 0 {
 		l.open.Version = reserved.Last + 1
@@ -71,7 +75,8 @@ func (c *Company) AppendGaps(rows []byte) []byte {
 }
 
 // pageOut applies PAGEOUT. Each row writes back a document or, if its key is only a table ID, renews the versions of that table.
-// The reply has one outcome for each row, followed by the renewed keys.
+// The reply has one outcome for each row, followed by the renewed keys. A new leader begins by renewing versions, because it cannot
+// know which ones its predecessor issued.
 func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
@@ -87,6 +92,7 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 			continue
 		}
 
+		// The row may also carry the replies that the leader gave from memory. They are stored only if the document is.
 		answers, ok := cutAnswers(x)
 		if !ok {
 			outcomes[i] = PageChanged
@@ -109,16 +115,17 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 
 	if c.clients.format7 {
 		if slices.ContainsFunc(outcomes, func(outcome byte) bool { return outcome != PagedOut }) {
-			q.Written = 0
+			q.Written = 0 // a row has failed, so the log does not have all changes up to that version after all
 		}
 		c.live.notePageOut(m.Term, q, reserved)
 	}
 	return WithView(Result{Data: append(outcomes, renewed...)}, reserved)
 }
 
-// writeBack stores or removes the document of one row: PAGEOUT1.
+// writeBack stores or removes the document of one row, and returns the row's outcome: PAGEOUT1. r.Edit is the whole document, r.Version
+// is the version that the leader gave it, and r.Before is the version that the leader expects the company to have.
 func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) byte {
-	if c.redirectTarget(r.Key, 0) != 0 {
+	if c.redirectTarget(r.Key, 0) != 0 { // the key has moved to another company
 		return PageChanged
 	}
 	old, _ := c.tables.keys.Find(r.Key)
@@ -126,7 +133,8 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 		return PagedOut
 	}
 
-	items := []message.Item{{Kind: message.SetKey, Key: r.Key, Value: 1, Data: r.Edit}}
+	const valueType = 1 // the type number with which a document is stored
+	items := []message.Item{{Kind: message.SetKey, Key: r.Key, Value: valueType, Data: r.Edit}}
 	if r.Version == 0 {
 		items[0] = message.Item{Kind: message.DropKey, Key: r.Key}
 	}
@@ -156,13 +164,14 @@ const maxRenewalChanges = 1 << 16
 // renewTable gives all keys of a table new versions. It appends a row for each to rows, up to half the size of a message.
 func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 	from := []byte(id)
-	before := []byte(id + strings.Repeat("\xff", message.MaxKey))
+	before := []byte(id + strings.Repeat("\xff", message.MaxKey)) // greater than every key of the table
 	count := c.tables.keys.Count(from, before)
-	last := max(c.tables.newest, e.index-1)
+	last := max(c.tables.newest, e.index-1) // the new versions follow it, so the first is at least the entry's index
 	if count == 0 {
 		return rows
 	}
 
+	// This walk only reports the versions that Renumber assigns below. It stops when neither list takes more rows.
 	e.MoreKeys = e.MoreKeys || uint64(len(e.Keys))+count > maxRenewalChanges
 	version := last
 	c.tables.keys.Range(from, before, func(key []byte, k keytree.Entry) bool {
@@ -184,6 +193,7 @@ func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 // Version returns a key's version, or 0 if it is absent. free is true if the key belongs here and no transaction has locked it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
 	k, _ := c.tables.keys.Find(key)
+	// A removal conflicts with every lock on the key, so asking whether one would be allowed finds them all.
 	locked := c.checkKeyLocks(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) != nil
 	return k.Version, !locked && c.redirectTarget(key, 0) == 0
 }

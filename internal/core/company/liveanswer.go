@@ -18,8 +18,8 @@ type LiveAnswer struct {
 	Attempt             message.Attempt
 }
 
-// AppendWriteBack encodes a row of PAGEOUT. The answers precede the document in the row's data, as a batch whose length is the
-// row's index.
+// AppendWriteBack encodes a row of PAGEOUT. row.Edit is the document. The answers are encoded as a message.Batch and put in front of
+// it, and row.Index is set to the length of that batch in bytes, so that cutAnswers can separate the two again.
 func AppendWriteBack(b []byte, row message.FeedRow, answers []LiveAnswer) []byte {
 	if len(answers) > 0 {
 		data := new(message.Batch).AppendHead(nil, len(answers))
@@ -44,7 +44,7 @@ func AppendWriteBack(b []byte, row message.FeedRow, answers []LiveAnswer) []byte
 
 // cutAnswers removes the answers from a row of PAGEOUT and returns them. It reports false if they are damaged.
 func cutAnswers(row *message.FeedRow) ([]*message.Message, bool) {
-	if row.Index == 0 {
+	if row.Index == 0 { // Index is the length of the encoded answers
 		return nil, true
 	}
 	if row.Index > uint64(len(row.Edit)) {
@@ -92,6 +92,7 @@ func RepeatedReport(first message.ChangeReply, stored []byte, version uint64, ed
 	if first.HasHash {
 		return document.RepeatedReport(stored, edit, first.Hash)
 	}
+	// Merging an edit that the document remembers gives no new document, but does give the report.
 	if next, report, err := document.Merge(stored, version, edit); err == nil && next == nil {
 		return report
 	}

@@ -13,7 +13,10 @@ import (
 // different configuration would compute different results than the others.
 //
 // WriteTo describes the sections. It uses the lowest version that can represent the state, so Load rejects versions 3 to 7 if the
-// section that the version introduced is empty.
+// section that the version introduced is empty. The versions are named for what they lack (snapshot.go): version > beforeLeases means
+// that the snapshot has leases, and version == beforeMaps that its newest section is the one that precedes mappings.
+//
+// The reader keeps its first error, and then returns zeros, so most steps need not check for errors.
 func Load(in io.Reader, cfg Config) (*Company, error) {
 	c := New(cfg)
 	r := &reader{in: frame.NewReader(in)}
@@ -128,7 +131,7 @@ func (c *Company) loadHead(r *reader) (version uint64) {
 	c.index = r.num(math.MaxUint64, "index")
 	c.clock = r.num(math.MaxUint64, "clock")
 	c.leader.term = r.num(math.MaxUint64, "term")
-	c.leader.node = message.NodeID(r.num(math.MaxUint32, "node")) - 1
+	c.leader.node = message.NodeID(r.num(math.MaxUint32, "node")) - 1 // stored plus 1, so that message.NoNode is 0
 	c.leader.index = r.num(math.MaxUint64, "index")
 	return version
 }
@@ -180,12 +183,13 @@ func loadBlocks(r *reader) []message.Block {
 	return blocks
 }
 
+// loadRecords reads what writeRecords wrote, and takes the records' addresses. It must use up all of links.
 func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLink) {
 	at := uint64(0)
 	for range r.num(c.maxRecords(), "number of records") {
-		at += r.num(c.maxRecords(), "address of a record")
+		at += r.num(c.maxRecords(), "address of a record") // the distance from the previous record
 		x := record{size: r.num(message.WindowSize, "size of a record")}
-		kind := r.byte()
+		kind := r.byte() // from the highest bit down: homeBit, acksBit, the mark and the state
 		if version > beforeFreezes && kind&acksBit != 0 {
 			kind &^= acksBit
 			x.acks = message.Acks(r.byte())
@@ -418,6 +422,7 @@ func (c *Company) loadEnded(r *reader) {
 	}
 }
 
+// loadPages reads what writePages wrote. Each page begins with its distance from the previous one, and a distance of 0 ends the list.
 func (c *Company) loadPages(r *reader) {
 	pages := uint64(c.cfg.Limit-c.cfg.Base) / message.PageSize
 	buf := make([]byte, message.PageSize)

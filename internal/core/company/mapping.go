@@ -9,13 +9,19 @@ import (
 	"dmalloc/message"
 )
 
-// This file implements allocations that programs have mapped (section 21 of package message). Package coherence has the transitions.
+// This file implements allocations that programs have mapped (section 21 of package message). internal/core/programs/coherence
+// computes the changes of a mapping; this file checks them against the rest of the company, and stores them.
+//
+// The members of a mapping are the nodes whose programs use it, and the mapping is attended while one of them is present. Its home is
+// the member that grants pages to the others, so here the word means a node, not a company. The company lends pages in groups called
+// units. A unit's loan says whether programs may have copies of it (LentToRead), or newer data than the company (LentToWrite).
 //
 //	MAP1  Only the mapping's home may read a unit that is lent for writing, or change a unit that is lent at all.
 //	MAP2  A loan conflicts with leases and prepared transactions in the same way as a lease.
 //	MAP3  An allocation is not freed while a member of its mapping is present.
 
-// Closing is the Value of a refusal that lasts until a mapping is closed. Other refusals have the strongest acceptable Loan.
+// Closing is the Value of a refusal that lasts until a mapping is closed. The Value of any other refusal that a mapping causes is the
+// strongest message.Loan that the request tolerates.
 const Closing = uint64(message.LentToWrite) + 1
 
 const (
@@ -99,7 +105,8 @@ func (c *Company) asLease(x *message.Mapping) message.Lease {
 	}
 }
 
-// checkFreeable is checkWritable for an allocation that is to be freed, whose lost pages do not matter (MAP3).
+// checkFreeable is checkWritable for an allocation that is to be freed. Its mapping must have no member present (MAP3), but loans are
+// ignored, because pages that absent members never returned do not matter any more.
 func (c *Company) checkFreeable(m *message.Message, off, n uint64) *Result {
 	if x := c.Mapping(c.cfg.Base + message.Addr(off)); x != nil && x.Attended() {
 		return c.mappingConflict(m.Op, x, Closing)
@@ -113,7 +120,7 @@ func parseMapStep(e *entry, m *message.Message, s *message.MapStep) bool {
 	switch {
 	case m.Value < message.MapOpen || m.Value > message.MapChange:
 		return false
-	case m.Value > message.MapExpire && e.format < message.FilesFormat:
+	case m.Value > message.MapExpire && e.format < message.FilesFormat: // MapCreate or MapChange
 		return false
 	case m.Value == message.MapSave: // its data is the bytes to save
 		return true
@@ -135,6 +142,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
+	// x is the mapping after the step. Nothing is stored until the checks have passed.
 	x, err := coherence.Step(old, m.Value, m.MapRequest().Epoch, s)
 	if err != nil {
 		return Result{Code: err.Code, Text: err.Text}
@@ -146,6 +154,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if m.Value == message.MapSave {
 		return c.saveMapped(old, m)
 	}
+	// Record when the loss of the pages that absent members held was accepted.
 	if m.Value == message.MapAccept && e.format >= message.AcceptedFormat && len(old.Absent()) > 0 {
 		x.Accepted = e.index
 	}
@@ -166,7 +175,8 @@ func mappingResult(x *message.Mapping) Result {
 	return WithView(Result{Address: x.Address}, reply)
 }
 
-// mappingFor finds the mapping that a step refers to. MapOpen, MapJoin and MapUnlink create one if necessary.
+// mappingFor finds the mapping that a step refers to. If m.Token is set, only the mapping with that token will do. Otherwise MapOpen,
+// MapJoin and MapUnlink create one if necessary, which the caller has to store.
 func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*message.Mapping, *Result) {
 	fail := func(r Result) (*message.Mapping, *Result) { return nil, &r }
 	x := c.Mapping(m.Address)
@@ -204,13 +214,13 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 		return c.checkTerm(m)
 	case m.Value == message.MapJoin && !x.Attended(): // a transaction may be about to free it
 		return c.checkByteLocks(m, off, x.Size, false)
-	case coherence.Discards(x, m.Value, s):
+	case coherence.Discards(x, m.Value, s): // the heap of a job is closed without being saved, so its loans do not matter
 		return nil
 	case m.Value == message.MapClose && x.Attended():
 		return c.mappingConflict(m.Op, x, Closing)
 	case m.Value == message.MapClose:
 		return c.checkLoans(m.Op, off, x.Size, message.NotLent)
-	case m.Value == message.MapLend && s.End > s.First: // MAP2
+	case m.Value == message.MapLend && s.End > s.First: // the units [First, End) are checked as a new lease would be: MAP2
 		unit := uint64(x.UnitPages()) * message.PageSize
 		write := s.Unit.Loan == message.LentToWrite
 		from := uint64(s.First) * unit
@@ -248,7 +258,8 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }
 
-// endMapping ends a mapping without members, unless one may return, or the mapping has to remember lost pages or a File.
+// endMapping ends a mapping without members, unless one may return, or the mapping has to remember lost pages or a File. If a program
+// has unlinked the mapping, its allocation is freed too, and neither lost pages nor a File keep it.
 func (c *Company) endMapping(e *entry, x *message.Mapping) {
 	if len(x.Awaited) > 0 {
 		return
@@ -261,12 +272,13 @@ func (c *Company) endMapping(e *entry, x *message.Mapping) {
 	if x.Unlinked == "" {
 		c.maps.Delete(x)
 	} else if c.freeze.token == 0 {
-		// If a lease prevents this, `maps` still lists the mapping.
+		// Freeing the allocation also removes the mapping. A refusal is ignored: if a lease prevents the FREE, `maps` still lists
+		// the mapping.
 		c.free(e, &message.Message{Op: message.FREE, Address: x.Address})
 	}
 }
 
-// readMaps serves MAPS.
+// readMaps serves MAPS. Its Value selects the query: the leader's term, the bytes of a mapping even if they are lent, or a list.
 func (c *Company) readMaps(m *message.Message) *message.Message {
 	a := (&Result{Index: c.index}).Answer(m)
 	switch m.Value {

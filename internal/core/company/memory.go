@@ -9,6 +9,8 @@ import (
 	"dmalloc/message"
 )
 
+// This file implements the basic operations on memory: MALLOC, FREE, WRITE, CAS and ADD.
+
 // outOfMemory returns the refusal that sends a client to another company. Value is the largest size available here. Users see the
 // text only if they ask a company directly; otherwise the client reports where space is left.
 func (c *Company) outOfMemory(e *entry, size uint64) Result {
@@ -21,7 +23,8 @@ func (c *Company) outOfMemory(e *entry, size uint64) Result {
 const referred = "a newer dmalloc client began this request; retry it with that version"
 
 // isReferral reports whether m is a referral: an allocation whose client has chosen another company, and asks this one only to remember
-// the choice for its retries. It is too late for that if an earlier attempt has allocated here, and still waits for its name.
+// the choice for its retries. The address in its one block identifies that company. It is too late for a referral if an earlier
+// attempt has allocated here, and still waits for its name.
 func (c *Company) isReferral(e *entry, m *message.Message) bool {
 	if len(m.Blocks) != 1 || !evicted.Allocates(m) || e.format < message.ReferralFormat {
 		return false
@@ -32,7 +35,8 @@ func (c *Company) isReferral(e *entry, m *message.Message) bool {
 
 // malloc applies MALLOC. If m.Data has a name for the allocation, the result is provisional: see tag.go.
 func (c *Company) malloc(e *entry, m *message.Message) Result {
-	// Look for an earlier attempt in every format: a new leader may log the retry before it learns of an upgrade.
+	// An earlier attempt of a named allocation may be waiting for its name. Look for it in every format, unlike hasName: a new leader
+	// may log the retry before it learns of an upgrade.
 	if len(m.Data) > 0 {
 		if p, ok := c.tags.PendingFor(m); ok {
 			return c.awaitName(p.At)
@@ -64,10 +68,12 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 // free applies FREE. An allocation that spans companies becomes inaccessible, but its addresses stay in use until FINISH reports that
 // the other companies have freed their parts.
 func (c *Company) free(e *entry, m *message.Message) Result {
+	// A FREE from a node that has a run also reports how many of the run's blocks the node has handed out: RUN7.
 	if m.FreeRequest().Session != 0 {
 		c.claimFromFree(e, m)
 	}
 
+	// A FREE by name has that name in Data, and must not free another allocation that has reused the address.
 	tag, _ := c.tagAt(m.Address)
 	byName := len(m.Data) > 0 && e.format >= message.FreeByNameFormat
 	if byName && tag.Name != string(m.Data) {
@@ -77,13 +83,13 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 
 	r, ok := c.recordContaining(m.Address)
 	if !ok || !r.live() {
-		if m.Address < c.space.High() {
+		if m.Address < c.space.High() { // below the highest address ever allocated, so this is probably a double free
 			return refuse(message.AlreadyFree, "%s is free already; nothing was done", m.Address)
 		}
 		return refuse(message.NotAllocated, "%s was never allocated; list the allocations with t", m.Address)
 	}
 	start := c.addr(r.at)
-	if !r.isAllocation() || uint64(m.Address-start) >= r.size {
+	if !r.isAllocation() || uint64(m.Address-start) >= r.size { // an arena, a reservation or a part, or the padding of a block
 		return c.nothingAt(m.Op, m.Address)
 	}
 	if m.Address != start {
@@ -133,6 +139,7 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 		}
 	}
 
+	// The hint describes the nearest record at or before a.
 	hint := "allocate first, or list the allocations with t"
 	ordered.DescendFrom(c.records, record{at: c.at(a)}, func(r record) bool {
 		if r.state == message.Tabled && uint64(a-c.addr(r.at)) < r.size {
@@ -168,6 +175,7 @@ func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *R
 	case !part && r.state == message.Freeing:
 		return fail(refuse(message.NotAllocated, "%s is in the allocation at %s, which has been freed", m.Address, start))
 	case !part && r.state != message.Allocated, !r.live(), into >= r.size:
+		// The address is in an arena, a reservation or a part that the request did not ask for, a block without an owner, or padding.
 		return fail(c.nothingAt(m.Op, m.Address))
 	case n > r.size-into:
 		return fail(refuse(message.OutOfBounds, "%s at %s were asked for; the allocation has %s at %s, %s from there on",

@@ -10,6 +10,9 @@ import (
 
 // This file selects and encodes the keys that one step of a slot move takes out of a company. It only reads the company's
 // index. slots.Mover drives the protocol.
+//
+// Here a record is a table's placement record (slots.Record), which says which company owns each slot. A step is a transaction that
+// sets a new record, and then has MoveKeys items. Each removes the keys of its range that the new record assigns to another company.
 
 const (
 	// planScan is the number of keys, moving or not, after which a batch ends. All of them are locked while it moves.
@@ -45,7 +48,7 @@ func splitMove(items []message.Item) (r *slots.Record, ranges []message.Item) {
 		return nil, nil
 	}
 
-	r, _ = slots.Parse(record.Data)
+	r, _ = slots.Parse(record.Data) // nil if the record is malformed
 	return r, items[at:]
 }
 
@@ -57,8 +60,9 @@ func keyLeaves(source message.CompanyID, r *slots.Record, key []byte) bool {
 	return slots.Placed(key) && r.Owner(key) != source
 }
 
-// planMove returns the first key after a batch of at most m.Value keys and m.Size bytes, or no key if the batch can have all.
-// A batch has at least one key, and it separates a document from its note only if they do not fit into a message together.
+// planMove returns the first key after a batch within the limits of the OUTBOUND request m, or no key if the batch can have all.
+// A batch has at least one key. A mirrored document has a sync note, which is a second key with the same suffix, and a batch separates
+// the two only if they do not fit into a message together. maxScan limits the keys that are examined, whether they move or not.
 func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, maxScan int) []byte {
 	items, _ := message.ParseItems(m.Data) // the company has checked them
 	r, ranges := splitMove(items)
@@ -72,7 +76,7 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 	for _, x := range ranges {
 		n := 0
 		tree.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
-			if slots.Placed(key) {
+			if slots.Placed(key) { // the key belongs to a slot, unlike the table's marker and record
 				entries = append(entries, keyEntry{string(key), k})
 				n++
 			}
@@ -95,7 +99,7 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 		overLimit := keys >= q.MaxKeys || size+cost > q.MaxBytes
 		full := i >= maxScan || (cost > 0 && keys > 0 && overLimit)
 		if full {
-			if size+cost > fetchBytes {
+			if size+cost > fetchBytes { // the key cannot join the batch, even to stay with its document
 				return key
 			}
 			// A document and its note stay in one batch.
@@ -116,8 +120,8 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 // moveBatch collects the keys that leave a company, as the items that store them in another.
 type moveBatch struct {
 	Source message.CompanyID
-	Record *slots.Record
-	Items  []byte
+	Record *slots.Record // the new placement record, which says which keys leave
+	Items  []byte        // an encoded SetKey for each key
 	Reply  message.OutboundReply
 }
 
@@ -162,5 +166,6 @@ func moveExempt(items []message.Item) bool {
 	}
 
 	bringsKey := func(x message.Item) bool { return x.Kind == message.SetKey && slots.Placed(x.Key) }
+	// The type number of the record's value is slots.Returning if a canceled move is bringing the keys back.
 	return items[at].Value == slots.Returning || !slices.ContainsFunc(items, bringsKey)
 }

@@ -13,13 +13,14 @@ import (
 // summarizeOccupancy divides the first span bytes of an address range into cells, and reports how full each is. The range has window
 // bytes. extents yields offsets and sizes in ascending order, all within the span.
 func summarizeOccupancy(extents iter.Seq2[uint64, uint64], span, window uint64) message.Layout {
+	// Cell is the size of a cell in bytes. Double it until the span fits into message.MaxCells cells.
 	s := message.Layout{Cell: message.PageSize}
 	for (span-1)/s.Cell >= message.MaxCells {
 		s.Cell *= 2
 	}
 
 	var cells [message.MaxCells]uint64 // the used bytes of each cell
-	end := uint64(message.PageSize)    // the offset at which the previous extent ends
+	end := uint64(message.PageSize)    // the offset at which the previous extent ends; the first page is never allocated
 	widest := uint64(0)                // the size of the largest hole
 	last := -1                         // the last cell that is in use
 	for at, size := range extents {
@@ -37,8 +38,9 @@ func summarizeOccupancy(extents iter.Seq2[uint64, uint64], span, window uint64) 
 			last = int(cell)
 		}
 	}
-	s.Free = max(widest, window-min(end, window))
+	s.Free = max(widest, window-min(end, window)) // the largest hole, or the space after the last extent
 
+	// Each cell becomes a digit, from 0 for an empty one to 9 for a full one.
 	digits := make([]byte, last+1)
 	for i := range digits {
 		switch used := cells[i]; {

@@ -9,7 +9,13 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the source's part of a move: the item MoveKeys, and the read OUTBOUND. See slots.Mover for the protocol.
+// This file has the source's part in moving a table's keys to another company. slots.Mover drives the move, in batches:
+//
+//  1. The read OUTBOUND, without a transaction, chooses where the next batch ends.
+//  2. A PREPARE with the table's new placement record and MoveKeys items locks the batch's ranges.
+//  3. OUTBOUND with that transaction returns the keys that leave, and the mover stores them in the target company, with
+//     a CHANGE that is the transaction's commit point.
+//  4. When COMMITPREPARED is applied here, moveOut removes those keys.
 
 // checkMove refuses MoveKeys items unless they end the request, and follow the record that says which keys leave.
 func checkMove(m *message.Message, items []message.Item) *Result {
@@ -23,7 +29,7 @@ func checkMove(m *message.Message, items []message.Item) *Result {
 }
 
 func (Config) checkOutbound(m *message.Message) *Result {
-	if !m.Txn.IsZero() {
+	if !m.Txn.IsZero() { // the items are those of the prepared transaction, which were checked then
 		return nil
 	}
 	items, err := message.ParseItems(m.Data)
@@ -33,8 +39,9 @@ func (Config) checkOutbound(m *message.Message) *Result {
 	return checkMove(m, items)
 }
 
-// stampMove returns the items to store in a prepared transaction. It sets the Value of each MoveKeys to the company's newest version
-// or index: see absentVersion.
+// stampMove returns the encoded items to store in a prepared transaction, which for most is just a copy of data. In a move, it sets
+// the Value of each MoveKeys to the company's newest version or its index, whichever is greater. That number becomes keyLock.newest,
+// with which absentVersion caps what reads report while the range is locked. Being in the items, it also survives in snapshots.
 func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)
@@ -52,8 +59,9 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	return stamped
 }
 
-// absentVersion returns the version and the index that a GET reports for an absent key. Watchers ignore later versions unless they exceed
-// both. If the key is leaving, its next company knows only the numbers that were used here before the move read it (SLOTS3).
+// absentVersion returns the version and the index that a GET reports for an absent key. A watcher ignores the key's later changes
+// unless their versions exceed both. Normally these are the company's current numbers. If a move has locked the key's range, they are
+// capped at the numbers from the time of that lock, because the key's next company may know no later ones (SLOTS3).
 func (c *Company) absentVersion(key []byte) (version, index uint64) {
 	version, index = c.tables.newest, c.index
 	c.rangeLocks(string(key), string(key)+"\x00", func(l keyLock) bool {
@@ -81,10 +89,10 @@ func (c *Company) rangeLocks(from, before string, f func(keyLock) bool) {
 	}
 }
 
-// moveOut performs a MoveKeys.
+// moveOut performs a MoveKeys: it removes the keys of the range that the table's new placement record assigns to another company.
 func (c *Company) moveOut(e *entry, x *message.Item) {
 	r := c.placementOf(x.Key) // the preceding item has set it: see checkMove
-	var gone []message.Item
+	var gone []message.Item   // collected first, because the index must not change during Range
 	c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's space.
 		if keyLeaves(c.cfg.ID, r, key) && !c.isLocked(string(key)) {
@@ -93,7 +101,7 @@ func (c *Company) moveOut(e *entry, x *message.Item) {
 		return true
 	})
 	for i := range gone {
-		c.setKeyAs(e, &gone[i], 0, 0)
+		c.setKeyAs(e, &gone[i], 0, 0) // a removal needs no address and no new version
 	}
 }
 
@@ -137,6 +145,7 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 		Reply:  message.OutboundReply{Newest: max(c.tables.newest, c.index)},
 	}
 	for _, x := range ranges {
+		// Refuse while an earlier transaction still has a lock on a key that leaves.
 		var blocker *preparedTxn
 		from, before := keyLock{from: string(x.Key)}, keyLock{from: string(x.Last)}
 		ordered.AscendRange(c.tables.locks, from, before, func(l keyLock) bool {

@@ -10,7 +10,9 @@ import (
 )
 
 // A table whose slots have moved has a placement record in the companies that took part. The record is an ordinary key, which
-// tables.placements holds in parsed form. Package slots states the invariants, SLOTS1 to SLOTS6.
+// tables.placements holds in parsed form. It says which company owns each slot, and a company refuses a request for a key that it does
+// not own with a redirect, which names the company to ask. In this file, "record" always means such a record, not an extent.
+// internal/core/tables/slots states the invariants, SLOTS1 to SLOTS6.
 
 // placementOf returns the record of the table that a key belongs to, or nil.
 func (c *Company) placementOf(key []byte) *slots.Record {
@@ -44,7 +46,7 @@ func (c *Company) notePlacement(key, value []byte) {
 // staleRecord reports whether a CHANGE sets a record that was computed for another generation of this company. Checking the old
 // record's version is not enough: where there is none, the version is 0 both before and after a restore.
 func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item) bool {
-	if e.format < message.SlotMovesFormat || m.Index == 0 {
+	if e.format < message.SlotMovesFormat || m.Index == 0 { // without an Index, the request names no generation
 		return false
 	}
 	return c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)
@@ -68,12 +70,14 @@ func (c *Company) copyValue(k keytree.Entry) []byte {
 	return value
 }
 
-// redirectTarget returns the company to ask for a key, or 0 if this is the one. route is the item's Route: a company that has no
-// record, although a redirect led to it, has been restored or recovered, and sends the client back to the key's first company.
+// redirectTarget returns the company to ask for a key, or 0 if this is the one. The table's record decides, if there is one.
+//
+// route is the key's original company if a redirect led the client here, and otherwise 0. If such a request finds no record, this
+// company has been restored or recovered since, and it sends the client back to the original company.
 func (c *Company) redirectTarget(key []byte, route uint64) message.CompanyID {
 	r := c.placementOf(key)
 	neverMoved := r == nil && route == 0
-	if neverMoved || !slots.Placed(key) {
+	if neverMoved || !slots.Placed(key) { // keys that belong to no slot, such as the marker, exist in each company
 		return 0
 	}
 
@@ -101,10 +105,13 @@ func (c *Company) missesCompanies(x *message.Item) bool {
 	}
 
 	wholeTable := x.Kind == message.CheckKeys || x.Kind == message.DropKeys || (x.Changes() && slots.IsMarker(x.Key))
+	// In such an item, Route is the number of companies that the client asks; 0 stands for those that the table began with. Span is
+	// the number that it has to ask by now.
 	return wholeTable && r.Span() > max(int(x.Route), r.Companies)
 }
 
-// redirect refuses items that belong to other companies. Package slots describes the reply.
+// redirect refuses items that belong to other companies, and returns nil if there are none. The refusal's Blocks say, for the items
+// that have moved, which company to ask: see slots.AppendRedirect.
 func (c *Company) redirect(op message.Op, items []message.Item) *Result {
 	var blocks []message.Block
 	for i := range items {
@@ -114,7 +121,8 @@ func (c *Company) redirect(op message.Op, items []message.Item) *Result {
 		case x.Kind == message.SetKey && slots.IsRecord(x.Key): // a step of a move, whose keys follow the new record
 			return nil
 		case x.Kind == message.CheckKeys && x.Size > 0 && op != message.SCAN:
-			// validateKeyItem makes it a conflict, like any other phantom.
+			// The transaction checks a range that it has read. If the range now extends into other companies, validateKeyItem
+			// reports a conflict, as it does for any other change of the range.
 		case c.missesCompanies(x):
 			r := refuse(message.Elsewhere, "the table has keys in companies that the request did not cover; nothing was changed; try again, with a current version of dmalloc")
 			return &r
@@ -163,7 +171,7 @@ func (c *Company) forgetDropped(e *entry, items []message.Item) {
 		}
 
 		drop := message.Item{Kind: message.DropKey, Key: slots.RecordKey(string(x.Key[:message.TableID]))}
-		if c.checkKeyLocks(&message.Message{}, &drop) == nil {
+		if c.checkKeyLocks(&message.Message{}, &drop) == nil { // the record stays if a prepared transaction has locked it
 			c.setKeyAs(e, &drop, 0, 0)
 		}
 	}

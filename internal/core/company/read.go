@@ -80,12 +80,14 @@ func (c *Company) rowLimit(n uint64) uint64 {
 	return min(cmp.Or(n, MaxTable), cmp.Or(uint64(c.thresholds.ReplyRows), MaxTable))
 }
 
-// table lists the allocations whose home is here, starting at Address. It returns at most Value of them (0 and more than
+// table serves TABLE, which is the table of allocations and has nothing to do with tables of keys.
+//
+// It lists the allocations whose home is here, starting at Address. It returns at most Value of them (0 and more than
 // MaxTable mean MaxTable), and fewer if they do not fit into a message. Value in the reply is the address at which the
 // list continues, or 0 at its end.
 func (c *Company) table(m *message.Message) *message.Message {
 	limit := c.rowLimit(m.Value)
-	x := Result{Index: c.index}
+	x := Result{Index: c.index} // its Size counts the rows
 	data := []byte{'['}
 	c.ascend(m.Address, func(r record) bool {
 		if !r.isAllocation() {

@@ -17,7 +17,8 @@ import (
 //	RECEIPT1  A change has a leaf if and only if it was applied and its request asked for a receipt. A retry gets the same leaf.
 //	RECEIPT2  A generation's tree begins with the last root of the previous generation's tree, if that had leaves.
 
-// receiptTree is the right edge of the Merkle tree. The owners store the rest on disk.
+// receiptTree is the right edge of the Merkle tree: the few hashes that suffice to append a leaf and to compute the root. The owners
+// store the rest on disk.
 type receiptTree struct {
 	cluster    string
 	generation uint64
@@ -35,6 +36,7 @@ type ReceiptLeaf struct {
 // addReceipt appends the leaf for a change, and returns the leaf's number plus one.
 func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 	now := translog.Origin{Cluster: c.cfg.Cluster, Company: c.cfg.ID, Generation: message.GenerationOf(e.index)}
+	// After a restore or a recovery, begin a new tree. In the same cluster, its first leaf records how the previous tree ended.
 	if t := &c.receipts; t.cluster != now.Cluster || t.generation != now.Generation {
 		before := t.checkpoint(c.cfg.ID)
 		*t = receiptTree{cluster: now.Cluster, generation: now.Generation}
@@ -57,6 +59,7 @@ func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 		Answer:  r.Code,
 		Result:  r.Value,
 	}
+	// The request of an allocation has no address, and that of a FREE has no size, so the leaf takes them from the result.
 	if l.Address == 0 {
 		l.Address = r.Address
 	}
@@ -106,7 +109,7 @@ func (c *Company) SetReceiptTree(tree string) error {
 
 	cluster, rest, _ := strings.Cut(tree, "/")
 	generation, edge, _ := strings.Cut(rest, "/")
-	g, generationErr := strconv.ParseUint(generation, 10, 64-message.IndexBits)
+	g, generationErr := strconv.ParseUint(generation, 10, 64-message.IndexBits) // it must fit into the high bits of a log index
 	b, edgeErr := base64.StdEncoding.DecodeString(edge)
 	t := receiptTree{cluster: cluster, generation: g}
 	err := errors.Join(generationErr, edgeErr)

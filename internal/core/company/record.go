@@ -11,7 +11,7 @@ type record struct {
 	at     uint32 // start, in units of Alignment from the window's base
 	state  message.State
 	isHome bool // the home extent of an allocation that spans companies
-	mark   mark // the state of a preallocated or unconfirmed block
+	mark   mark // noMark, unless the block belongs to a run or waits for its name (run.go)
 	acks   message.Acks
 	size   uint64 // the requested size; for a home, that of the whole allocation
 }
@@ -63,6 +63,7 @@ func (c *Company) linkAt(at uint32) *txnLink {
 	return &txnLink{at: at, blocks: make([]message.Block, 1)} // violates COMPANY4, which Verify reports
 }
 
+// linkOf returns the link of a transaction, if the transaction has an extent here.
 func (c *Company) linkOf(txn message.Txn) (*txnLink, bool) {
 	return c.linksByTxn.Get(&txnLink{txn: txn})
 }
@@ -87,7 +88,7 @@ func (c *Company) ascend(from message.Addr, f func(record) bool) {
 
 	from = max(from, c.cfg.Base)
 	at := c.at(from)
-	if c.addr(at) < from {
+	if c.addr(at) < from { // from is not aligned, so round up to the next position
 		at++
 		if c.addr(at) >= c.cfg.Limit || at == 0 { // 0 after an overflow
 			return
@@ -171,7 +172,8 @@ func (c *Company) removeRecord(r record) {
 	}
 }
 
-// takeAddresses allocates addresses for size bytes. The caller has checked the capacity.
+// takeAddresses allocates addresses for size bytes, by best fit. It avoids the pages into which a shared memory object would grow
+// (file.go). The caller has checked the capacity.
 func (c *Company) takeAddresses(size uint64) (message.Addr, bool) {
 	a, ok := c.space.TakeAvoiding(block.Footprint(size), c.followsFile)
 	if plantedOverlap && ok {

@@ -8,8 +8,9 @@ import (
 // refreshRowOverhead is the maximum size of a row without its value.
 const refreshRowOverhead = 32
 
-// refresh serves REFRESH. It returns the keys whose versions differ from those in the items, with their values, for as many items as
-// fit.
+// refresh serves REFRESH, with which a client brings many cached keys up to date at once. Each item has a key and, in Value, the
+// version that the client has. The reply has a row for each key whose version differs, with its value, for as many items as fit. A row
+// that is marked Alone has no value, and tells the client to read that key with a GET.
 func (c *Company) refresh(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // checkItems has validated them
 	x := Result{Index: c.index}

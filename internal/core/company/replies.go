@@ -41,6 +41,7 @@ type replyExtra struct {
 	leaf   uint64 // the number of the receipt's leaf plus 1, or 0
 }
 
+// newStoredReply converts the result of request seq into its compact form. here is the ID of this company.
 func newStoredReply(here message.CompanyID, seq uint64, r *Result) storedReply {
 	a := storedReply{
 		seq:     seq,
@@ -135,7 +136,7 @@ func (s *replyList) drop(low uint64) int {
 	replies := s.stored()
 	n := 0
 	for n < len(replies) && replies[n].seq < low {
-		replies[n].extra = nil
+		replies[n].extra = nil // the slot stays in buf, and must not keep the extra fields from the garbage collector
 		n++
 	}
 

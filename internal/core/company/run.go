@@ -11,6 +11,13 @@ import (
 
 // This file implements runs (section 11 of package message): blocks that the company preallocates for a node, which hands them out
 // locally and reports that later. docs/design/preallocation.md has the rules RUN1 to RUN8.
+//
+//	RUN     creates a run, and opens its first blocks. The node may hand out only open blocks, and only in address order.
+//	CLAIM   reports how many blocks the node has handed out, which become ordinary allocations. It also opens further blocks,
+//	        or closes open ones that the node did not need.
+//	SETTLE  ends a run, or all runs of a node's session, and frees the blocks that were not handed out.
+//
+// In all three, the message's Final is the node.
 
 // mark is the state of a block of a run. Ordinary records have noMark.
 type mark uint8
@@ -177,7 +184,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 	}
 
 	// Number the run, and open its first blocks.
-	c.lastRun = max(c.lastRun+1, e.index)
+	c.lastRun = max(c.lastRun+1, e.index) // log indexes keep growing across a restore, and so do run numbers
 	x.number = c.lastRun
 	x.end = min(len(x.blocks), message.MaxOpen)
 	for i, at := range x.blocks {
@@ -228,7 +235,8 @@ func (c *Company) claim(e *entry, m *message.Message) Result {
 	if !ok {
 		return c.fencedRun(m)
 	}
-	if m.Index <= x.lastClaim { // an abandoned CLAIM that arrives late could close blocks that were opened since (RUN1)
+	// The node numbers its CLAIMs in m.Index. An abandoned one that arrives late could close blocks that were opened since (RUN1).
+	if m.Index <= x.lastClaim {
 		return c.runResult(x)
 	}
 	if q.Allocated > uint64(x.end) {
@@ -246,6 +254,7 @@ func (c *Company) claim(e *entry, m *message.Message) Result {
 
 // advanceRun marks the blocks below n as claimed, opens those in [n, end), and closes the rest.
 func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (*run, *Result) {
+	// Claims cannot be taken back, and at most message.MaxOpen blocks may be open: RUN3.
 	n = max(n, x.next)
 	end = min(max(end, n), n+message.MaxOpen, len(x.blocks))
 	if refused := c.checkClosable(e, m, x, end); refused != nil {
@@ -259,6 +268,7 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 		if i < end {
 			c.setMark(e, r, open)
 		} else {
+			// A client may have written to the block while it was open, and a closed block must be zero: RUN6.
 			c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(r.size))
 			c.setMark(e, r, preallocated)
 		}
@@ -276,7 +286,8 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 	return &advanced, nil
 }
 
-// checkClosable refuses to close the open blocks from end on if they are locked (CHANGE2), or written and leased (RUN6).
+// checkClosable refuses to close the open blocks from end on if they are locked (CHANGE2), or written and leased (RUN6). Closing
+// zeroes a block, which counts as a write only if the block has other contents.
 func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *Result {
 	for i := max(end, x.next); i < x.end && e.format >= message.RunTransactionsFormat; i++ {
 		if refused := c.checkByteLocks(m, c.off(c.addr(x.blocks[i])), x.size, true); refused != nil {
@@ -351,7 +362,7 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 // settleSessions ends all runs of a node up to a session, or none if one cannot be closed. Those sessions get no further runs.
 func (c *Company) settleSessions(e *entry, m *message.Message) Result {
 	q := m.SettleAllRequest()
-	reported := map[uint64]uint64{} // the number of blocks handed out, by run
+	reported := map[uint64]uint64{} // the number of blocks handed out, by run; each of m.Blocks encodes one such count
 	for _, b := range m.Blocks {
 		reported[b.RunCount().Run] = b.RunCount().Allocated
 	}
@@ -417,7 +428,7 @@ func (c *Company) checkReportOverdue(r record) *Result {
 	return nil
 }
 
-// dropOpen frees an open block, which its node may not have handed out: RUN7.
+// dropOpen frees an open block. It erases the bytes but keeps the address, because the run's node may still hand the block out: RUN7.
 func (c *Company) dropOpen(e *entry, r record) {
 	c.pages.Zero(c.off(c.addr(r.at)), block.Footprint(r.size))
 	c.setMark(e, r, dropped)

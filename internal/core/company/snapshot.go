@@ -104,7 +104,8 @@ func (c *Company) capture() *Snapshot {
 // End releases the snapshot. Without it, an owner with a page arena keeps the snapshot's pages until garbage collection.
 func (s *Snapshot) End() { s.pages.End() }
 
-// ForNewLog resets the snapshot's indexes so that it can start a new log. It keeps the leader, because later terms are greater.
+// ForNewLog resets the snapshot's indexes so that it can start a new log. It keeps the leader, because later terms are greater. It also
+// advances the newest key version to the start of the next generation, which is in the high bits of versions and log indexes.
 func (s *Snapshot) ForNewLog() *Snapshot {
 	s.index, s.leader.index = 0, 0
 	if s.newest != 0 { // lost entries may have used any later version of that generation, which can be ahead of the log's
@@ -308,6 +309,7 @@ func writeBlocks(w *writer, blocks []message.Block) {
 	}
 }
 
+// A record's state byte has, from the highest bit down, homeBit, acksBit, two bits for the mark and four for the message.State.
 const (
 	homeBit   = 0x80 // a flag in a record's state byte
 	acksBit   = 0x40 // a byte with the acks setting follows
@@ -372,6 +374,8 @@ func (s *Snapshot) writeClients(w *writer) {
 	}
 }
 
+// writePages writes each page as its distance from the previous one, its length without trailing zeros, and its bytes. A distance is at
+// least 1, so a 0 ends the list.
 func (s *Snapshot) writePages(w *writer) {
 	next := uint64(0) // the first page that may follow
 	for off, p := range s.pages.All() {

@@ -8,6 +8,9 @@ import (
 // This file implements allocations that span companies (section 5 of package message), by two-phase commit. RESERVE prepares a part
 // in each other company, COMMIT at the home decides, and CONFIRM or ABORT completes the parts. Each operation may arrive twice, late,
 // or after its transaction has ended, and detects that from the transaction's link and COMPANY5.
+//
+// A participant that is left waiting asks the home with OUTCOME. After a FREE at the home, DROP frees each part, and FINISH frees the
+// home's addresses. ABORT, OUTCOME and FINISH also serve the transactions of change.go, which have no link.
 
 // txnEnded returns the refusal for a request of a transaction that has ended.
 func txnEnded(m *message.Message) Result {
@@ -44,17 +47,18 @@ func (c *Company) reserve(e *entry, m *message.Message) Result {
 	return Result{Address: a, Size: m.Size, Txn: m.Txn, Acks: r.acks}
 }
 
-// commit applies COMMIT, which creates the allocation at its home. It takes all addresses here, but charges only the first block.
+// commit applies COMMIT, which creates the allocation at its home. It takes addresses for all m.Size bytes here, but charges only the
+// first block, whose size is m.Value. m.Blocks lists the parts that other companies have reserved.
 func (c *Company) commit(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) && !plantedRevive {
 		return txnEnded(m)
 	}
-	if m.Index != 0 && c.fromOtherGeneration(e, m) {
+	if m.Index != 0 && c.fromOtherGeneration(e, m) { // without an Index, the request names no generation
 		return txnEnded(m)
 	}
 	if t, ok := c.linkOf(m.Txn); ok {
 		r, _ := c.recordAt(t.at)
-		if r.mark == unconfirmed {
+		if r.mark == unconfirmed { // an earlier attempt has allocated, and waits for the directory to confirm its name
 			return c.awaitName(r.at)
 		}
 		if r.isHome { // a repeated request
@@ -100,7 +104,7 @@ func (c *Company) commitResult(r record) Result {
 	return Result{Address: t.start, Size: r.size, Txn: t.txn, Blocks: t.blocks, Acks: r.acks}
 }
 
-// confirm applies CONFIRM, which turns a reservation into a part.
+// confirm applies CONFIRM, which turns a reservation into a part. m.Address is the start of the whole allocation, at its home.
 func (c *Company) confirm(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
@@ -178,7 +182,9 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	}
 
 	r, _ := c.recordAt(t.at)
-	if !r.isHome && t.company == c.cfg.ID { // a reservation that no TakeBlock has used in time
+	// A transaction that allocates a block first reserves it, with this company as the home, and then takes it with a TakeBlock item.
+	// If that has not happened yet, the query aborts the reservation.
+	if !r.isHome && t.company == c.cfg.ID {
 		return c.freeTxnExtent(e, m, r)
 	}
 	if !r.isHome {

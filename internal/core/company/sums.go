@@ -11,7 +11,7 @@ import (
 )
 
 // This file computes the Merkle tree of checksums with which `verify` compares the replicas of a company. Equal states have
-// equal trees, and a page that differs changes its part and the root.
+// equal trees, and a page that differs changes its part and the root. Here a part is a group of pages, not a piece of an allocation.
 //
 //	root ── state             allocations, keys, transactions, clients, term, clock, index
 //	     └─ part k            of the pages 512k … 512k+511

@@ -19,6 +19,7 @@ import (
 //	TABLE2  Free bytes in an arena are zero, and an arena that is entirely free is released.
 //	TABLE3  No two values share a version, and a key's version grows even across a restore or recovery (tables.newest, Renew).
 
+// arenaSize is the unit in which writes open arenas.
 const arenaSize = 64 << 10
 
 // keyLock is a prepared transaction's lock on one key, or on the range [from, before).
@@ -30,6 +31,7 @@ type keyLock struct {
 	newest       uint64 // for a range that moves: the company's newest version or index when it was locked
 }
 
+// keyLockLess orders locks by their keys, and then by transaction. A lock without an owner is a search key, and precedes its equals.
 func keyLockLess(a, b keyLock) bool {
 	if a.from != b.from {
 		return a.from < b.from
@@ -67,8 +69,10 @@ func newTables(cfg Config, keys *keytree.Tree) tables {
 		locks:  ordered.New(keyLockLess),
 		ranges: ordered.New(keyLockLess),
 	}
+	// A new Space is entirely free, but this one is to have only the free space inside arenas, and there are none yet. So all of it
+	// is taken, which cannot fail, and openArena gives back each arena's range.
 	if n := cfg.windowSize(); n > 0 {
-		_ = t.space.TakeAt(block.Extent{Addr: cfg.firstAddr(), Size: n &^ (message.Alignment - 1)}) // there are no arenas yet
+		_ = t.space.TakeAt(block.Extent{Addr: cfg.firstAddr(), Size: n &^ (message.Alignment - 1)})
 	}
 	return t
 }
@@ -98,7 +102,7 @@ func (c *Company) openArena(size uint64) (message.Addr, bool) {
 	a, ok := c.takeAddresses(size)
 	if ok {
 		c.insertRecord(record{at: c.at(a), state: message.Tabled, size: size}, nil)
-		c.checkArenas(c.tables.space.Give(block.Extent{Addr: a, Size: size}))
+		c.checkArenas(c.tables.space.Give(block.Extent{Addr: a, Size: size})) // the whole arena is free space for values
 		c.tables.arenaBytes += size
 	}
 	return a, ok
@@ -109,12 +113,14 @@ func (c *Company) trimArenas(x block.Extent) {
 	if x.Size == 0 {
 		return
 	}
+	// The pages pass from the free space for values to the free space for allocations.
 	c.checkArenas(c.tables.space.TakeAt(x))
 	c.checkArenas(c.space.Give(x))
 	c.used -= x.Size
 	c.charged -= x.Size
 	c.tables.arenaBytes -= x.Size
 
+	// Replace the record of each affected arena with records for what remains of it before and after x.
 	keep := func(from, to message.Addr) {
 		if from < to {
 			c.records.ReplaceOrInsert(record{at: c.at(from), state: message.Tabled, size: uint64(to - from)})
@@ -144,8 +150,8 @@ func (c *Company) freeValue(x block.Extent) {
 		return
 	}
 
-	free, _ := c.tables.space.Contains(x.Addr)
-	if free.Size < message.PageSize { // no arena is smaller
+	free, _ := c.tables.space.Contains(x.Addr) // the value's space, merged with the free space around it
+	if free.Size < message.PageSize {          // no arena is smaller
 		return
 	}
 
@@ -163,8 +169,9 @@ func (c *Company) freeValue(x block.Extent) {
 // needsPlace reports whether an item stores bytes in an arena.
 func needsPlace(x *message.Item) bool { return x.Kind == message.SetKey && len(x.Data) > 0 }
 
-// placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. overwrite, which
-// may be nil, selects the values that take the place of the present ones. The next call overwrites the result.
+// placeValues finds space for all values that items set. Otherwise it takes none, and returns the item that failed. fits reports
+// whether a new arena of a given size may be opened. overwrite, which may be nil, selects the values that take the place of the
+// present ones. places is valid only until the next call, which reuses its memory.
 func (c *Company) placeValues(
 	items []message.Item,
 	fits func(size uint64) bool,
@@ -191,7 +198,9 @@ func (c *Company) placeValues(
 	return places, nil
 }
 
-// placeNow is place for changes that are applied at once. If the only change keeps its value's footprint, it keeps the address.
+// placeNow finds space for the values of changes that are applied in this entry, as opposed to prepared. It has a shortcut for the
+// common put: if the only change replaces a value with one of the same footprint, the value keeps its address. Otherwise it calls
+// place.
 func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (places []message.Addr, refused *Result) {
 	var only *message.Item
 	for i := range items {
@@ -238,7 +247,7 @@ func (c *Company) validateKeyItem(m *message.Message, i int, x *message.Item) *R
 	case message.CheckKey:
 		old, found := c.tables.keys.Find(x.Key)
 		switch {
-		case found && old.Version == x.Value:
+		case found && old.Version == x.Value: // Value is the version that the item expects
 			return nil
 		case found:
 			reason = "has another version"
@@ -261,6 +270,7 @@ func (c *Company) validateKeyItem(m *message.Message, i int, x *message.Item) *R
 		}
 		reason = "has another version"
 	case message.CheckKeys:
+		// Data is a hash of the keys and versions that the client has read in the range.
 		if !c.missesCompanies(x) && bytes.Equal(keytree.Digest(c.tables.keys, x), x.Data) {
 			return nil
 		}
@@ -310,11 +320,11 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	case x.Kind == message.MoveKeys:
 		c.moveOut(e, x)
 		return
-	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company
+	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company, and keeps its version
 		c.tables.newest = max(c.tables.newest, x.Version)
 		r := c.placementOf(x.Key)
 		inNamespace := r != nil && r.Namespace != ""
-		if c.clients.format7 && inNamespace && slots.Placed(x.Key) {
+		if c.clients.format7 && inNamespace && slots.Placed(x.Key) { // a document, whose version must not count as lost here
 			c.live.noteArrival(x.Version)
 		}
 		c.setKeyAs(e, x, at, x.Version)
@@ -325,7 +335,8 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	c.setKeyAs(e, x, at, c.tables.newest)
 }
 
-// setKeyAs sets or removes a key. A key that is set gets the given version, which no other value may have.
+// setKeyAs sets or removes a key, as x.Kind says. A key that is set gets the given version, which no other value may have, and its
+// value is written to the address at. A removal ignores both.
 func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version uint64) {
 	var k, old keytree.Entry
 	var found bool
@@ -346,14 +357,15 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 		k = keytree.Entry{
 			At:      at,
 			Packed:  keytree.Pack(uint64(len(x.Data)), x.Deadline),
-			Kind:    x.Value,
+			Kind:    x.Value, // in a SetKey, Value is the type of the value
 			Version: version,
 		}
 		old, found = c.tables.keys.Put(x.Key, k)
 	}
 
+	// Release what the previous value used, and report the change.
 	change := KeyChange{Key: string(x.Key), Version: k.Version, Deadline: k.Deadline(), Kind: k.Kind, Value: x.Data}
-	if x.Version != 0 {
+	if x.Version != 0 { // only a key that arrives or leaves in a move has a Version in its item
 		change.Cause = message.CauseMoved
 	}
 	if found {
@@ -370,10 +382,10 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 		}
 	}
 
-	if slots.IsRecord(x.Key) {
+	if slots.IsRecord(x.Key) { // the key is a table's placement record, which is also kept in parsed form
 		c.notePlacement(x.Key, x.Data)
 	}
-	if found || k.Version != 0 {
+	if found || k.Version != 0 { // removing an absent key is not a change
 		e.Keys = append(e.Keys, change)
 	}
 }
@@ -396,12 +408,13 @@ func keyLockFor(p *preparedTxn, x *message.Item) (l keyLock, isRange bool) {
 		before:       string(x.Last),
 		changes:      x.Changes(),
 		owner:        p,
-		readsNothing: x.Size == 0 && !x.Changes(),
-		newest:       x.Value,
+		readsNothing: x.Size == 0 && !x.Changes(), // a check of zero keys: see isRangeLock
+		newest:       x.Value,                     // meaningful only for a MoveKeys, in which stampMove has set it
 	}
 	return l, x.IsRange()
 }
 
+// lockKey takes the lock for an item of p. A SetKey is also charged for its key now, so that the commit cannot run out of space.
 func (c *Company) lockKey(p *preparedTxn, x *message.Item) {
 	if x.Kind == message.SetKey {
 		c.tables.keyBytes += keyCost(x.Key)
@@ -445,7 +458,7 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 
 	from, before := string(x.Key), string(x.Last)
 	if !x.IsRange() {
-		before = from + "\x00"
+		before = from + "\x00" // the range that contains only this key
 	}
 	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
 	if !isMove(*x) || m.Op != message.PREPARE {

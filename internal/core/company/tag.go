@@ -11,6 +11,10 @@ import (
 
 // This file implements the company's part of section 23 of package message: the names of its allocations.
 //
+// The directory maps names to addresses, and the company keeps a tag for each name of one of its allocations. Naming takes three steps:
+// the company issues a pending tag, its leader asks the directory for the name, and a TAG entry confirms or rejects the tag. Until
+// then, the request gets a provisional reply, Retry. tagtable.go has the states of a tag.
+//
 //	TAG1  A tag identifies one use of a name. It is never reused, and it ends in the log entry that frees the allocation.
 //	TAG2  An allocation that was requested with a name is invisible until TAG confirms it. Snapshots of the heap omit it.
 //	TAG3  The entry that confirms or rejects a pending tag also stores the reply to the original request.
@@ -62,7 +66,8 @@ func (c *Company) PendingNames() (all []message.Name) {
 	return all
 }
 
-// EndedNames reports one batch of the ended tags whose entries the directory may still have.
+// EndedNames reports one batch of the ended tags whose entries the directory may still have, so that it can purge them. The report's
+// Fence says which tags may still claim a name: the pending ones, and those that have not been issued yet.
 func (c *Company) EndedNames() message.NameReport {
 	r := message.NameReport{Company: c.cfg.ID, Fence: message.TagFence{Index: c.index, Last: c.tags.last}}
 	for _, x := range c.tags.Ended(message.MaxNameBatch) {
@@ -123,7 +128,13 @@ func (c *Company) awaitName(at uint32) Result {
 	return WithView(r, message.AllocReply{Tag: x.ID})
 }
 
-// tagStep applies TAG.
+// tagStep applies TAG. Its Value is the step:
+//
+//	TagIssue   begins to name an existing allocation
+//	TagAdopt   does the same for a name that the directory already has from format 5, which had no tags
+//	TagDecide  confirms or rejects a pending tag; Status is the directory's answer
+//	TagEnd     removes a name
+//	TagForget  drops the ended tags that the directory has purged
 func (c *Company) tagStep(e *entry, m *message.Message) Result {
 	if refused := c.cfg.checkAddress(m); refused != nil {
 		return *refused
@@ -134,7 +145,8 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 		return c.issueTag(e, m, waitNaming)
 	case m.Value == message.TagAdopt:
 		return c.issueTag(e, m, waitAdopting)
-	case m.NameStep().Generation != message.GenerationOf(e.index): // a restore brings back tags that had ended
+	case m.NameStep().Generation != message.GenerationOf(e.index):
+		// The remaining steps refer to existing tags. A restore brings back tags that had ended, so a step from before it is refused.
 		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again",
 			c.cfg.ID)
 	case m.Value == message.TagDecide && !isTransient(m.Status):
@@ -174,6 +186,7 @@ func (c *Company) issueTag(e *entry, m *message.Message, why tagWait) Result {
 	case x.Name != string(m.Data):
 		return refuse(message.Taken, "%s already has the name %s; run `name rm %s` first", start, x.Name, x.Name)
 	default:
+		// The allocation already has this name.
 		return WithView(Result{Address: start}, message.AllocReply{Tag: x.ID})
 	}
 }
@@ -232,6 +245,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 	c.setMark(e, r, noMark)
 
+	// Rebuild the original request, which is not stored, for the log line and the receipt.
 	request := message.Message{
 		Op:     message.MALLOC,
 		Client: p.Request.Client,
@@ -252,7 +266,8 @@ func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 	return answer
 }
 
-// readTags serves TAGS.
+// readTags serves TAGS, whose Data is a list of names. If Value is TagsState, the reply has one byte for each, its message.TagState. If
+// it is TagsNames, the reply lists the live names of the given addresses.
 func (c *Company) readTags(m *message.Message) *message.Message {
 	asked, err := message.ParseNames(m.Data)
 	if err != nil || len(asked) > message.MaxNameBatch || m.Value > message.TagsNames {
@@ -274,7 +289,7 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 	return a
 }
 
-// TagState reports the state of an entry's tag.
+// TagState reports the state of the tag that n, an entry of the directory, refers to.
 func (c *Company) TagState(n message.Name) message.TagState {
 	x, ok := c.tagAt(n.Address)
 	otherName := n.Name != "" && n.Name != x.Name // a cluster that has been rolled back issues tags again
@@ -412,7 +427,7 @@ func (c *Company) loadTags(r *reader) {
 		if why == waitAllocating { // the record was stored without its mark
 			x.mark = unconfirmed
 			c.records.ReplaceOrInsert(x)
-			c.count--
+			c.count-- // insertRecord counted it as a visible allocation
 		}
 		t.Begin(p)
 	}

@@ -64,7 +64,7 @@ func newTagTable() tagTable {
 	}
 }
 
-// Clone copies the table in constant time. It counts as a write.
+// Clone copies the table in constant time. It changes the trees' bookkeeping, so it needs exclusive access, as a write does.
 func (t tagTable) Clone() tagTable {
 	return tagTable{ordered.Clone(t.tags), ordered.Clone(t.pending), ordered.Clone(t.ended)}
 }
@@ -156,7 +156,7 @@ func (t tagTable) Ended(limit int) (all []nameTag) {
 // Forget removes an ended tag.
 func (t tagTable) Forget(id uint64) { t.ended.Delete(nameTag{ID: id}) }
 
-// LiveOnly returns a table with only the live tags. It counts as a write.
+// LiveOnly returns a table with only the live tags. Like Clone, it needs exclusive access.
 func (t tagTable) LiveOnly() tagTable {
 	live := newTagTable()
 	live.tags = ordered.Clone(t.tags)

@@ -5,8 +5,10 @@ import (
 	"dmalloc/message"
 )
 
-// admitUpdates is admit, and then turns updates into plain SetKey items, so that everything afterward treats them as puts. If the
-// last item is an increment, it returns that item's reply without the version.
+// An update is a SetKey whose result depends on the key's present state: an increment, or a put that keeps the deadline.
+
+// admitUpdates charges a transaction to its entry and evaluates its checks. It then turns updates into plain SetKey items, so that
+// everything afterward treats them as puts. If the last item is an increment, it returns that item's reply without the version.
 func (c *Company) admitUpdates(e *entry, m *message.Message, items []message.Item) (*message.IncrementReply, *Result) {
 	if refused := c.admit(e, m, items); refused != nil {
 		return nil, refused
@@ -22,9 +24,10 @@ func (c *Company) admitUpdates(e *entry, m *message.Message, items []message.Ite
 	return counted, nil
 }
 
-// admitPrepared is admitUpdates for a PREPARE. It returns the resolved items, which stay valid because their keys stay locked.
+// admitPrepared is admitUpdates for a PREPARE. It returns the encoded items for the prepared transaction to store, with the updates
+// resolved. Their results stay valid until the commit, because their keys stay locked.
 func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.Item) (data []byte, refused *Result) {
-	if isRangeLock(e, items) {
+	if isRangeLock(e, items) { // it checks no key, and must not be refused because of other transactions' locks
 		return m.Data, nil
 	}
 

@@ -60,9 +60,11 @@ func defect(format string, args ...any) error {
 
 // verifyRecords checks COMPANY1 and COMPANY2.
 func (c *Company) verifyRecords() (err error) {
+	// Compute the company's counters again from the records. taken is the sum of the extents' footprints, arenas is the part of
+	// charged that arenas take, and held is the bytes of the pages that hold backed bytes.
 	var taken, used, charged, arenas, count, held uint64
 	paged := c.cfg.firstAddr() // the end of the last page that was counted
-	last := c.cfg.firstAddr()
+	last := c.cfg.firstAddr()  // the end of the previous record
 	ordered.Ascend(c.records, func(r record) bool {
 		x := c.extentOf(r)
 		if x.Addr < last || x.End() > c.cfg.Limit || r.size == 0 {
@@ -94,7 +96,7 @@ func (c *Company) verifyRecords() (err error) {
 	})
 
 	countersMatch := used == c.used && charged == c.charged && count == c.count
-	// Only the arenas of table values may exceed the capacity.
+	// Only the arenas of table values may exceed the capacity, so a company that has never had a value may not exceed it at all.
 	noValues := c.tables.newest == 0 && c.prepared.Len() == 0
 	overCapacity := charged > c.cfg.Capacity && (noValues || charged-arenas > c.pageBudget())
 	switch {

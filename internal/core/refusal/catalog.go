@@ -4,6 +4,9 @@ import "dmalloc/message"
 
 // catalog has the rules for each code. The first rule that matches applies. Change the second string of a rule freely, but never
 // the others: they are copies of stored texts.
+//
+// A rule is reword(stored format, displayed format, parts...). Some refusals are built by passing one literal as an argument to
+// another. The parts then give those inner literals, in the order of the verbs, and arg stands for a verb that remains a real argument.
 var catalog = [...][]rule{
 	message.InvalidArgument: invalidArguments,
 	message.NotAllocated: {

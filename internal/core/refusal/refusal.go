@@ -46,7 +46,7 @@ func clip(s string) string {
 // rule maps one stored format to its display wording.
 type rule struct {
 	stored, shown format
-	literals      []string // the string literals in the source that make up stored
+	literals      []string // the string literals in the source that make up stored; tests compare them with the source (REFUSAL1)
 }
 
 // arg is a part of a rule that leaves a verb in place.
@@ -56,7 +56,7 @@ const arg = ""
 // have an index, as in %[2]s.
 //
 // Some refusals are assembled from several literals. Each of parts replaces the next verb of stored, including the verbs of the
-// parts before it.
+// parts before it. For example, the stored format "%s is gone; %s" with the parts arg and "try %d" becomes "%s is gone; try %d".
 func reword(stored, shown string, parts ...string) rule {
 	r := rule{shown: parse(shown), literals: []string{stored}}
 	from := 0 // where the search for the next verb begins
@@ -85,7 +85,7 @@ type verb struct {
 	number bool // the verb is %d
 }
 
-// nextVerb finds the first verb at or after from. start is -1 if there is none.
+// nextVerb finds the first verb at or after from. start is -1 if there is none. The formats have only the verbs %s, %d and %v.
 func nextVerb(s string, from int) (start, end int) {
 	i := strings.IndexByte(s[from:], '%')
 	if i < 0 {
@@ -112,6 +112,7 @@ func parse(s string) (f format) {
 	}
 }
 
+// render fills in the verbs of f with the arguments, which are already text.
 func (f format) render(args []string) string {
 	var b strings.Builder
 	for i, v := range f.verbs {
@@ -129,6 +130,7 @@ func (f format) match(s string) (args []string, ok bool) {
 		return nil, s == f.text[0]
 	}
 
+	// Remove the fixed text at both ends, and split the rest at the fixed texts between the verbs.
 	s, ok = strings.CutPrefix(s, f.text[0])
 	if !ok {
 		return nil, false
@@ -148,12 +150,15 @@ func (f format) match(s string) (args []string, ok bool) {
 	}
 	args = append(args, s)
 
+	// Reject a split that is implausible or ambiguous.
 	for i, a := range args {
 		_, balanced := scan(a, "")
 		if !balanced || (f.verbs[i].number && !isNumber(a)) {
 			return nil, false
 		}
-		if i > 0 { // if the separator before a occurs again, the text could also be split there (REFUSAL2)
+		// If the separator before a occurs again, the text could also be split there (REFUSAL2). The search begins at the separator's
+		// second byte, so that it also finds an occurrence that overlaps the first.
+		if i > 0 {
 			if again, _ := scan(f.text[i][1:]+a, f.text[i]); again >= 0 {
 				return nil, false
 			}
@@ -175,7 +180,7 @@ func scan(s, separator string) (at int, balanced bool) {
 		case s[i] == '\\' && !quoted:
 			return -1, false
 		case s[i] == '\\':
-			i++
+			i++ // skip the escaped character, which may be a quote
 		}
 	}
 	return -1, !quoted

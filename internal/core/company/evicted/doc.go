@@ -1,6 +1,11 @@
 // Package evicted remembers enough about evicted replies to refuse the retries that they would have answered. A company and the
 // directory each have a [Set] beside their bounded table of replies.
 //
+// A request describes itself in a message.Attempt: how long ago it was first sent (its age), a hash of its idempotency key, and an ID
+// that is random for each attempt. One attempt may consist of several messages, its steps. A tombstone records the key and the ID of
+// an attempt whose replies were evicted. The low byte of the ID is a hash of the caller, so that one busy caller cannot push out the
+// tombstones of the others.
+//
 //	a retry that states its age ─▶ refused if it is at least as old as the newest evicted reply (the horizon)
 //	any retry with a key        ─▶ refused if another attempt with that key has left a tombstone
 //
@@ -12,5 +17,5 @@
 //	EVICTED6  From format 8 on, a keyed request without an Attempt leaves a tombstone for each of its client IDs.
 //
 // All times are milliseconds of the owner's logical clock, which never runs ahead of real time. The package stores no replies.
-// Next: package company.
+// Next: package company (internal/core/company).
 package evicted

@@ -57,7 +57,7 @@ func KeyOf(id message.ClientID) uint64 {
 // first.
 const Timed = 0
 
-// CallerOf returns the hash of a caller's name. It is not Timed.
+// CallerOf returns the hash of a caller's name. It is between 1 and 255, and so never Timed.
 func CallerOf(name string) uint8 { return 1 + sha256.Sum256([]byte(name))[0]%(callers-1) }
 
 // NewID returns the Attempt.ID for a random number and the hash of a caller.
@@ -66,7 +66,8 @@ func NewID(random uint32, caller uint8) uint32 {
 	return number*callers | uint32(caller)
 }
 
-// Join returns what a table must remember of a client under which both attempts have stored replies.
+// Join returns what a table must remember of a client under which both attempts have stored replies: the idempotency key, and the
+// attempt's ID. If the two IDs differ, the ID becomes several, so that the tombstone later refuses both attempts.
 func Join(first, next message.Attempt) message.Attempt {
 	next.Age = 0
 	switch {
@@ -115,7 +116,7 @@ func (s *Set) Add(a message.Attempt, used, clock uint64) {
 	s.Replies = max(s.Replies, Horizon(used+1))
 	t := s.byKey[a.Key]
 	needsTombstone := a.Key != 0 && a.ID != 0 && clock-used <= lifetime
-	hasTombstone := t.count > 1 || t == tally{1, a.ID} // EVICTED2
+	hasTombstone := t.count > 1 || t == tally{1, a.ID} // two tombstones of a key already refuse every attempt: EVICTED2
 	if !needsTombstone || hasTombstone {
 		return
 	}
@@ -189,9 +190,12 @@ func (s *Set) Expire(clock uint64) {
 // Refuses reports whether a request without a stored reply may have had one. since is s.Replies, or its value when the table began
 // to keep the request's client.
 func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
+	// since-1 is when the newest evicted reply was last used. A request that was first sent no later may have had its reply evicted.
 	if a.Age != 0 && since != 0 && uint64(a.Age)+transit >= clock-uint64(since-1) { // EVICTED1
 		return true
 	}
+
+	// Otherwise it is refused if its key has a tombstone, unless the only one is this attempt's own.
 	t := s.byKey[a.Key]
 	return t.count != 0 && t != tally{1, a.ID} // EVICTED4
 }
@@ -201,10 +205,12 @@ func OfClient(id message.ClientID) message.Attempt {
 	return message.Attempt{Key: KeyOf(id), ID: several | uint32(CallerOf(""))}
 }
 
-// RefusesClient reports whether m may have a key, and its client ID has a tombstone. A keyed request never raises Low.
+// RefusesClient reports whether m may have an idempotency key, and its client ID has a tombstone (EVICTED6). A request with a key never
+// acknowledges a reply, so its Low stays 1.
 func (s *Set) RefusesClient(m *message.Message) bool {
 	mayBeOldSender := m.Attempt == (message.Attempt{}) && m.Low == 1 // a sender from before format 7 states no key
 	keyed := m.Attempt.Key != 0 || (mayBeOldSender && AtMostOnce(m.Op))
+	// The Attempt that is looked up has no age, so Refuses needs neither a horizon nor the clock.
 	return keyed && s.count > 0 && s.Refuses(message.Attempt{Key: KeyOf(m.Client), ID: m.Attempt.ID}, 0, 0)
 }
 
@@ -214,13 +220,16 @@ func (s *Set) MayHaveLost(m *message.Message, clock uint64) bool {
 	return s.predatesRecovery(m.Attempt, clock) && leavesCompany(m)
 }
 
-// MayHaveLostPrepare is MayHaveLost for a participant. A keyed retry prepares again even if the home has committed, and after a
-// conflict it would go on to a new attempt, which the home applies too. It also covers a keyed allocation, whose lost reply may
-// have referred it to another company.
+// MayHaveLostPrepare is MayHaveLost for the PREPARE and the allocations of a request with an idempotency key.
+//
+// The retry of such a transaction prepares again even if the home has committed it. If that PREPARE met a conflict, the client would go
+// on to a new attempt, and the home would apply the transaction twice. The lost reply to an allocation may have referred the client to
+// another company, where the allocation still exists.
 func (s *Set) MayHaveLostPrepare(m *message.Message, clock uint64) bool {
 	return (m.Op == message.PREPARE || Allocates(m)) && m.Attempt.Key != 0 && s.predatesRecovery(m.Attempt, clock)
 }
 
+// predatesRecovery reports whether a request's age says that it was first sent before the last recovery.
 func (s *Set) predatesRecovery(a message.Attempt, clock uint64) bool {
 	return s.Recovery != 0 && a.Age != 0 && uint64(a.Age) >= clock-uint64(s.Recovery-1)
 }

@@ -9,7 +9,8 @@ import (
 	"slices"
 )
 
-// Max is the length of every frame but the last two. It also bounds what a reader allocates.
+// Max is the length of the data in every frame but the last two: the one with the rest of the data, and the empty one. It also bounds
+// what a reader allocates.
 const Max = 64 << 10
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -18,7 +19,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type Writer struct {
 	w       io.Writer
 	buf     []byte // the open frame, after 4 bytes for its length
-	sum     uint32
+	sum     uint32 // the running checksum of all frames so far
 	written int64
 	err     error
 }
@@ -68,9 +69,9 @@ func (w *Writer) End() (int64, error) {
 type Reader struct {
 	r     io.Reader
 	frame []byte // the unread part of the current frame
-	buf   []byte
-	sum   uint32
-	ended bool
+	buf   []byte // the whole current frame: length, data and checksum
+	sum   uint32 // the running checksum of all frames so far
+	ended bool   // the empty frame has been read
 }
 
 // NewReader returns a Reader that reads from r.

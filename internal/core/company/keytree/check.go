@@ -19,13 +19,15 @@ func (t *Tree) Check() error {
 	return nil
 }
 
+// checker is the state of a walk over all nodes in key order.
 type checker struct {
 	last, key         []byte // the previous key or separator, and scratch space
 	afterEntry        bool   // last is the key of an entry, so the next one must be greater
-	depth, len, bytes int
-	broken            string
+	depth, len, bytes int    // the depth of the leaves (-1 until the first), and the keys and bytes counted so far
+	broken            string // the violation that was found, if any
 }
 
+// check checks the subtree of n, which is at the given depth. generation is that of its parent.
 func (c *checker) check(n *node, depth int, generation uint64) {
 	before := c.len
 	c.len += len(n.entries)

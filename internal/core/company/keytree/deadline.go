@@ -21,7 +21,8 @@ func (n *node) earliest() (deadline uint64) {
 	return deadline
 }
 
-// replaceDeadline restores KEYTREE3 after the deadline of a key below n has changed.
+// replaceDeadline restores KEYTREE3 after the deadline of a key below n has changed from old to next. It looks at the other keys only
+// if the old deadline was the earliest.
 func (n *node) replaceDeadline(old, next uint64) {
 	if old != 0 && old == n.deadline {
 		n.deadline = n.earliest()
@@ -36,9 +37,11 @@ func (t *Tree) NextDeadline() uint64 { return t.root.deadline }
 // Overdue calls f for the keys that have expired at now, by deadline and then by key, until f returns false. The key is valid only
 // during the call, and f must not change the tree.
 func (t *Tree) Overdue(now uint64, f func(key []byte, e Entry) bool) {
+	// This is a best-first search. The queue holds overdue entries and subtrees, and a subtree at its head is replaced by its own.
 	var due queue
 	var key []byte
-	due.expand(t.root, now, 0, 64)
+	const pathBits = 64 // the root's path is empty, so all bits of candidate.path are still unused
+	due.expand(t.root, now, 0, pathBits)
 	for len(due) > 0 {
 		x := due[0]
 		heap.Pop(&due)
@@ -57,12 +60,15 @@ func (t *Tree) Overdue(now uint64, f func(key []byte, e Entry) bool) {
 // candidate is an overdue entry, or a child that has one below it.
 type candidate struct {
 	deadline uint64
-	path     uint64 // the positions from the root down, in the bits from shift on; it sorts like the keys
+	// path breaks ties between equal deadlines. It has the positions from the root down, 6 bits each, starting at the highest bit, so
+	// it sorts like the keys. Its low shift bits are still unused.
+	path     uint64
 	node     *node
-	i, shift int
+	i, shift int // i is the position of the entry or child in node
 }
 
-// queue is a priority queue for container/heap. It bypasses the values of Push and Pop, which would be allocated.
+// queue is a priority queue for container/heap. Passing a candidate through heap.Push or heap.Pop would allocate, so callers append
+// one and call heap.Fix, and read the head before they call heap.Pop.
 type queue []candidate
 
 // expand adds the overdue entries or children of n, which is at the given path.

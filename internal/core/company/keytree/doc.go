@@ -5,7 +5,11 @@
 // array, so a key needs no allocation of its own, and gives the garbage collector no pointer to follow. Each node also records when
 // its subtree last changed, and its number of keys and earliest deadline. General-purpose B-tree libraries offer none of this.
 //
-// In a snapshot, the keys are a tree of content-addressed chunks (package image). Its shape depends only on the keys, as in a
+// A generation is the time between two snapshots of a Tree; it is unrelated to a company's generation. Nodes of the current
+// generation are modified in place, and older ones are copied first.
+//
+// In a heap snapshot, the keys are a tree of content-addressed chunks (internal/core/snapshots/image). A leaf chunk holds rows, each
+// a key with its entry, and a list holds the names (hashes) of other chunks. The tree's shape depends only on the keys, as in a
 // Merkle search tree, and not on the shape of the B+tree. [Tree.Write] reuses the chunks whose range of keys has not changed, and
 // [Stored] reads a range without fetching the rest.
 //

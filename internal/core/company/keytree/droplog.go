@@ -5,8 +5,10 @@ import "dmalloc/message"
 // DropLog remembers when keys were last removed. A key that was added and removed again between two reads leaves no other trace.
 // It is not replicated state: a replica that loads a snapshot assumes that keys were removed at the snapshot's index.
 type DropLog struct {
-	Loaded uint64     // the index of that snapshot
-	at     [64]uint64 // by the first byte of the key, which is random for each table
+	Loaded uint64 // the index of that snapshot
+	// at has the index of the last removal, in buckets by the first byte of the key, which is random for each table. Tables that share
+	// a bucket see each other's removals, which only makes Last later than necessary.
+	at [64]uint64
 }
 
 // Note records that the log entry with an index has removed a key.
@@ -14,7 +16,8 @@ func (d *DropLog) Note(key []byte, index uint64) { d.at[int(key[0])%len(d.at)] =
 
 // Last is the index of the last entry that removed a key covered by a check, or of a later entry. now is the company's index.
 func (d *DropLog) Last(x *message.Item, now uint64) uint64 {
-	generationStart := now >> message.IndexBits << message.IndexBits // a restore may have removed any key
+	// A restore may have removed any key. It begins a new generation of the company, which is in the high bits of the index.
+	generationStart := now >> message.IndexBits << message.IndexBits
 	index := max(d.Loaded, generationStart)
 
 	first, last := int(x.Key[0]), int(x.Key[0])

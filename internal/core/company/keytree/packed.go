@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// packed is a sorted list of keys. data holds their common prefix, followed by the rest of each key.
+// packed is a sorted list of keys. data holds their common prefix, followed by the rest of each key. For example, the keys "car" and
+// "cats" have the data "carts" and the bounds 2, 3 and 5.
 type packed struct {
 	data []byte
 	// bounds[0] is the length of the prefix, and bounds[i+1] is where key i ends. It is empty if there never was a key.
@@ -76,18 +77,18 @@ func (p *packed) assign(q packed) {
 
 // insert adds a key at position i.
 func (p *packed) insert(i int, key []byte) {
-	if p.len() == 0 {
+	if p.len() == 0 { // a single key is all prefix, and has an empty suffix
 		p.data = append(p.data[:0], key...)
 		p.bounds = append(p.bounds[:0], uint32(len(key)), uint32(len(key)))
 		return
 	}
 
-	if !bytes.HasPrefix(key, p.prefix()) {
+	if !bytes.HasPrefix(key, p.prefix()) { // shorten the prefix to what the new key shares
 		p.assign(p.repack(0, p.len(), commonLength(key, p.prefix())))
 	}
 
 	suffix, at := key[p.bounds[0]:], p.bounds[i]
-	step := growStep * max(len(suffix), 4) / 2
+	step := growStep * max(len(suffix), 4) / 2 // if data must grow, make space for growStep/2 suffixes like this one
 	p.data = reserve(p.data, len(suffix), step)
 	p.data = slices.Insert(p.data, int(at), suffix...)
 	p.bounds = insert(p.bounds, i, at)
@@ -121,6 +122,7 @@ func (p *packed) repack(from, to, length int) packed {
 	prefix := p.prefix()
 	kept := min(length, len(prefix)) // of the old prefix
 	moved := length - kept           // from each suffix into the prefix
+	// Each suffix grows by as many bytes as the prefix shrinks, or the other way around.
 	size := length + int(p.bounds[to]-p.bounds[from]) + (to-from)*(len(prefix)-length)
 
 	q := packed{
@@ -172,6 +174,7 @@ func join(a, b *packed) packed {
 		return *a
 	}
 
+	// Give both lists the same prefix. The suffixes of b can then follow those of a, with their bounds shifted.
 	length := commonLength(a.prefix(), b.prefix())
 	p, q := a.repack(0, a.len(), length), b.repack(0, b.len(), length)
 	shift := uint32(len(p.data) - length)

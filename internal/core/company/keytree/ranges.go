@@ -53,6 +53,7 @@ func (n *node) hasOverdue(from, before []byte, now uint64) bool {
 		if deadline == 0 || deadline > now {
 			continue
 		}
+		// A child's overdue key may be outside the range, so the search descends. Only the first and last child need the bounds.
 		if n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now) {
 			return true
 		}
@@ -77,6 +78,7 @@ func (t *Tree) DeleteFirst(
 	maxKeyBytes uint64,
 	f func(key []byte, e Entry),
 ) (deleted int, values []block.Extent) {
+	// First find how many keys are within the limits, without changing the tree.
 	var keyBytes, valueBytes uint64
 	t.Range(from, before, func(key []byte, e Entry) bool {
 		f(key, e)
@@ -89,6 +91,7 @@ func (t *Tree) DeleteFirst(
 		return len(values) < deleteExtents && keyBytes < maxKeyBytes && valueBytes < deleteValueBytes
 	})
 
+	// Then delete them, a leaf at a time. The later keys move up, so the next one to delete always has the same rank.
 	first := t.rank(from)
 	for left := deleted; left > 0; {
 		left -= t.deleteRun(t.own(&t.root), first, left)
@@ -128,7 +131,7 @@ func (t *Tree) deleteRun(n *node, rank, limit int) (deleted int) {
 		n.count -= deleted
 	}
 
-	if n.deadline != 0 {
+	if n.deadline != 0 { // the key with the earliest deadline may be gone
 		n.deadline = n.earliest()
 	}
 	return deleted

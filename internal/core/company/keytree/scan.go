@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// scanBytes is the size after which a reply to a SCAN ends. The rest of a message is for the prepared transactions that follow.
+	// scanBytes is the size after which a reply to a SCAN ends. The rest of a message is for the list of in-doubt transactions that
+	// may follow the rows.
 	scanBytes = message.MaxData / 2
 	// viewBytes is the size of a reply from a View, unless its first row is larger.
 	viewBytes = message.MaxData / 4
@@ -48,7 +49,7 @@ func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (st
 		a.Data = message.AppendTally(nil, t)
 		stop = t.Next
 	} else {
-		count, stop = s.listRows(a, x, mode, m.Size)
+		count, stop = s.listRows(a, x, mode, m.Size) // Size limits the bytes of all values together
 	}
 
 	message.Set(a, message.ScanPage{
@@ -68,8 +69,9 @@ func (t *Tree) Total(x *message.Item, lastDrop uint64, a *message.Message) {
 	message.Set(a, message.ScanPage{Mode: message.ScanTotal, Count: count, RowBytes: uint64(len(a.Data))})
 }
 
-// listRows fills a reply with rows. The first value may exceed scanBytes, because it could not be listed otherwise. A second row
-// always follows it, so that the client learns the next key.
+// listRows fills a reply with at most x.Size rows, whose values take at most budget bytes. It returns their number, and where the reply
+// ends if that is before the end of the range. The first value may exceed scanBytes, because it could not be listed otherwise. A
+// second row always follows it, so that the client learns the next key.
 func (s Source) listRows(
 	a *message.Message,
 	x *message.Item,

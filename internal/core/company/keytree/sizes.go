@@ -10,7 +10,8 @@ import (
 // maxSizes bounds a Sizes, which starts again when it is full.
 const maxSizes = 1 << 16
 
-// Sizes caches the result of Of for each list. Snapshots share most of their lists, so measuring another one reads little.
+// Sizes caches the result of Of for each list chunk, by the chunk's name. Snapshots share most of their lists, so measuring another one
+// reads little.
 type Sizes map[image.Name]uint64
 
 // Of returns the bytes of the users' keys and values below a stored root. Locks and internal keys do not count.
@@ -23,12 +24,13 @@ func (p *parsed) size() (sum uint64) {
 	for i, key := range p.keys {
 		isTableKey := len(key) > message.TableID && key[message.TableID] == message.TableKeys
 		if isTableKey && !bytes.HasPrefix(key, []byte(message.LockTable)) {
-			sum += uint64(len(key[message.TableID+1:])) + p.entries[i].Size()
+			sum += uint64(len(key[message.TableID+1:])) + p.entries[i].Size() // without the table's ID and the byte of the key space
 		}
 	}
 	return sum
 }
 
+// below returns the size of the keys and values below a chunk. The recursion ends at the leaves, or with an error beyond maxDepth.
 func (s Sizes) below(tree *Stored, name image.Name, depth int) (sum uint64, _ error) {
 	if known, ok := s[name]; ok {
 		return known, nil

@@ -37,7 +37,7 @@ func Open(src image.Source, root image.Name) *Stored {
 	return &Stored{src: src, root: root, cache: map[image.Name]*parsed{}}
 }
 
-// Range is like [Tree.Range], but a nil before is no bound.
+// Range calls f for the keys in [from, before) in order, until f returns false. Unlike in [Tree.Range], a nil before is no bound.
 func (s *Stored) Range(from, before []byte, f func(key []byte, e Entry) bool) error {
 	r := reading{Stored: s, from: from, before: before, f: f}
 	_, err := r.read(s.root, 0)
@@ -63,6 +63,7 @@ func (r *reading) read(name image.Name, depth int) (more bool, err error) {
 		return r.readLeaf(p)
 	}
 
+	// Only the way down to the first leaf needs a search. After that, each list is read from its start.
 	first := 0
 	if r.leaves == 0 {
 		first, err = r.childFor(p, r.from, depth)
@@ -164,6 +165,7 @@ func LeafKeys(piece image.Piece) (keys [][]byte, entries []Entry, size uint64) {
 	return nil, nil, 0
 }
 
+// parse decodes a chunk. One of the kind image.Bytes is a leaf, and any other must be a list.
 func parse(piece image.Piece) (*parsed, error) {
 	p := new(parsed)
 	if piece.Kind != image.Bytes {
@@ -175,6 +177,7 @@ func parse(piece image.Piece) (*parsed, error) {
 		return p, err
 	}
 
+	// The loop runs at least once, so that an empty leaf fails as a malformed row.
 	for rest := piece.Body; len(rest) > 0 || len(p.keys) == 0; {
 		key, e, next, ok := parseRow(rest)
 		outOfOrder := len(p.keys) > 0 && bytes.Compare(p.keys[len(p.keys)-1], key) >= 0

@@ -44,7 +44,7 @@ type leafBlock struct {
 const (
 	inlineBytes    = 252
 	leafBlockBytes = 2688 // the allocator's size class, which inlineBytes fills
-	innerNodeBytes = 128
+	innerNodeBytes = 128  // an inner node without its arrays
 )
 
 // newLeaf returns a leaf with copies of the keys and entries.
@@ -63,6 +63,7 @@ func (t *Tree) newLeaf(keys packed, entries []Entry) *node {
 func (n *node) bytes() int {
 	switch {
 	case !n.isLeaf():
+		// A bound takes 4 bytes, and a pointer 8.
 		return innerNodeBytes + cap(n.keys.data) + 4*cap(n.keys.bounds) + 8*cap(n.children)
 	case cap(n.keys.data) > inlineBytes:
 		return leafBlockBytes + cap(n.keys.data)
@@ -190,7 +191,8 @@ func (t *Tree) own(at **node) *node {
 
 // Put sets the entry of a key, and returns the one that it replaces.
 func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
-	// The ancestors of a leaf of this generation need no copies (KEYTREE2), and with the same deadline they need no update.
+	// Shortcut: if FindForPut has just located this key, replace its entry without another search. The ancestors of a leaf of this
+	// generation need no copies (KEYTREE2), and with the same deadline they need no update.
 	n, i := t.found.leaf, t.found.i
 	modifiable := n != nil && n.generation == t.generation
 	if modifiable && n.entries[i].Deadline() == e.Deadline() && n.keys.equal(i, key) {
@@ -203,7 +205,7 @@ func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 	old, replaced, at := t.put(t.own(&t.root), key, e)
 	if t.root.keys.len() >= t.fanout { // the root is full, so the tree grows by a level
 		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline, count: t.len}
-		t.root.keys.insert(0, nil)
+		t.root.keys.insert(0, nil) // the range of the first child begins at the empty key
 		t.bytes += t.root.bytes()
 		t.split(t.root, 0, at)
 	}
@@ -241,8 +243,8 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 	return old, replaced, at
 }
 
-// split divides child i of a node. If the child is a leaf whose last key has just been inserted, the keys probably arrive in order,
-// and the left leaf keeps as many as it may.
+// split divides child i of a node. inserted is the position in that child that was just changed. If the child is a leaf whose last key
+// has just been inserted, the keys probably arrive in order, and the left leaf keeps as many as it may.
 func (t *Tree) split(parent *node, i, inserted int) {
 	full := parent.children[i]
 	count := full.keys.len()
@@ -402,7 +404,8 @@ func only(applies bool, bound []byte) []byte {
 	return nil
 }
 
-// unchanged reports whether the keys in [from, before) are certainly the same as in an earlier snapshot.
+// unchanged reports whether the keys in [from, before) are certainly the same as in an earlier snapshot. They are if no leaf that
+// overlaps the range has changed in a later generation.
 func (t *Tree) unchanged(since version, from, before []byte) bool {
 	isAncestor := since.origin == t.origin && since.generation <= t.generation
 	return isAncestor && t.root.unchanged(since.generation, from, before)

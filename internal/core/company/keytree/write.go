@@ -7,6 +7,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file cuts the keys into chunks. Hashes of the keys decide where leaves and lists end, so the same keys always give the same
+// chunks, and a change affects only the chunks around it. The builder works bottom-up: at each level it has one open chunk, which it
+// writes and adds to the level above when the rules below end it.
+
 // These constants decide the root hash, so all replicas must agree on them.
 const (
 	// A leaf chunk ends after a key with a probability of (the key's length + rowOverhead) / leafBytes. That makes leaves about
@@ -41,6 +45,7 @@ func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
 		return image.Name{}, message.Errorf(message.Internal, "keytree: cannot write an empty tree")
 	}
 
+	// Go through the range of the previous tree, reusing its chunks where possible, and then add the keys that follow its last one.
 	b := &builder{tree: t, sink: sink, since: last.version}
 	var from []byte
 	if last.root != nil {
@@ -85,6 +90,7 @@ func (b *builder) update(old *chunk, from []byte) {
 		}
 	}
 
+	// The chunk cannot be reused as a whole. Encode a leaf's range again, or try the children of a list.
 	if old.level == 0 {
 		b.addRows(from, old.before)
 	}
@@ -94,7 +100,7 @@ func (b *builder) update(old *chunk, from []byte) {
 	}
 }
 
-// atBoundary reports whether the next row begins a chunk of a level.
+// atBoundary reports whether the next row begins a chunk of a level, which it does if nothing is open at the levels below.
 func (b *builder) atBoundary(level int) bool {
 	for _, open := range b.open[:min(level, len(b.open))] {
 		if len(open) > 0 {
@@ -119,6 +125,7 @@ func (b *builder) addRows(from, before []byte) {
 	w.walk(b.tree.root, from, before)
 }
 
+// endLeaf writes the open leaf. complete is false if it ends only because the keys ran out, so that it must not be reused.
 func (b *builder) endLeaf(complete bool) {
 	c := &chunk{
 		name:     b.put(image.Piece{Kind: image.Bytes, Body: b.rows}),

@@ -12,7 +12,9 @@ import (
 // maxCounter is the size of the longest counter: the head of a CBOR string, a sign and 19 digits.
 const maxCounter = 21
 
-// The major types of CBOR (RFC 8949), and the lowest argument that does not fit into an item's first byte.
+// The major types of CBOR (RFC 8949), and the lowest argument that does not fit into an item's first byte. That byte has the major type
+// in its high 3 bits. Its low 5 bits are the argument itself if that is below 24; 24 to 27 say that it follows in 1, 2, 4 or 8 bytes.
+// The argument of a negative integer n is ^n, and that of a text is its length.
 const (
 	cborUnsigned = 0 << 5
 	cborNegative = 1 << 5
@@ -42,14 +44,15 @@ func Add(form message.CounterForm, stored []byte, exists bool, delta int64) (val
 	return encode(make([]byte, 0, maxCounter), form, sum), sum, nil
 }
 
-// decode is the inverse of encode. Its result for other input is arbitrary.
+// decode is the inverse of encode. Its result for other input is arbitrary, and it ignores errors, because Add detects such input by
+// encoding the result again.
 func decode(form message.CounterForm, b []byte) (n int64) {
 	switch {
 	case len(b) == 0 || len(b) > maxCounter:
 	case form == message.CounterBytes:
 		n, _ = strconv.ParseInt(string(b), 10, 64)
 	case form == message.CounterText:
-		n, _ = strconv.ParseInt(string(b[1:]), 10, 64)
+		n, _ = strconv.ParseInt(string(b[1:]), 10, 64) // the digits follow the one byte of the CBOR head
 	default: // a CBOR integer
 		if len(b) == 1 {
 			n = int64(b[0] &^ cborNegative)
@@ -64,7 +67,7 @@ func decode(form message.CounterForm, b []byte) (n int64) {
 	return n
 }
 
-// encode appends what a put of n stores, which is the shortest form in CBOR.
+// encode appends what a put of n stores: decimal digits, either bare or as a CBOR text, or a CBOR integer in its shortest form.
 func encode(b []byte, form message.CounterForm, n int64) []byte {
 	switch form {
 	case message.CounterBytes:

@@ -19,7 +19,7 @@ func Any(items []message.Item) bool {
 
 // MaxSize returns an upper bound on the size of the value that a SetKey stores.
 func MaxSize(x *message.Item) int {
-	if x.Counter != 0 {
+	if x.Counter != 0 { // an increment, whose Data is the delta and not the value
 		return maxCounter
 	}
 	return len(x.Data)
@@ -69,13 +69,14 @@ func Resolve(
 			}
 		}
 
+		// An increment may create its key, and then has its own TTL. Any other item that keeps the deadline needs the key to exist.
 		if x.KeepDeadline && k.exists {
 			x.TTL, x.Deadline = k.ttl, k.deadline
 		} else if x.KeepDeadline && x.Counter == 0 { // KEYUPDATE3
 			return nil, message.Errorf(message.Missing, "cannot keep the TTL of a key that does not exist or has expired; nothing was changed; put it with a new TTL, or with none")
 		}
 
-		if x.Counter != 0 {
+		if x.Counter != 0 { // an increment: replace the delta in Data with the sum
 			delta := int64(binary.LittleEndian.Uint64(x.Data))
 			var sum int64
 			x.Data, sum, err = Add(x.Counter, k.value, k.exists, delta)
@@ -88,6 +89,7 @@ func Resolve(
 			}
 		}
 
+		// The item is now a plain one. Remember its effect for the later items about the same key.
 		x.KeepDeadline = false
 		x.Counter = 0
 		if isLast {

@@ -23,7 +23,7 @@ type Arena interface {
 // minPrefetch is the fewest contiguous pages for which Arena.Ahead is called.
 const minPrefetch = 4
 
-// prefetch tells the arena that up to n pages, starting at page i, are about to be read.
+// prefetch tells the arena that up to n pages, starting at page i, are about to be read. b is nil for a store without an arena.
 func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 	if b == nil || n < minPrefetch {
 		return

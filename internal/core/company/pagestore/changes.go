@@ -2,6 +2,9 @@ package pagestore
 
 import "sync/atomic"
 
+// This file lets a company ask when pages last changed, with which it validates read-only transactions.
+
+// changeSlots is the size of a changeTable. Page i uses slot i % changeSlots.
 const changeSlots = 1 << 16
 
 // changeTable records when pages last changed. Pages share slots, so it may report a change that did not happen, but never misses
@@ -31,7 +34,7 @@ func (m *changeTracker) markChanged(page uint64) {
 func (m *changeTracker) Changed(first, n, now uint64) uint64 {
 	x := m.table.Load()
 	if x == nil {
-		m.table.CompareAndSwap(nil, &changeTable{begin: now})
+		m.table.CompareAndSwap(nil, &changeTable{begin: now}) // if a concurrent reader wins, its table is used
 		x = m.table.Load()
 	}
 	at := x.begin

@@ -20,5 +20,5 @@
 //	PAGESTORE3  Resident is the total size of the existing pages, in bytes.
 //	PAGESTORE4  A page is returned to its arena once, when neither the store nor a live snapshot can reach it.
 //
-// Next: package company.
+// Next: package company (internal/core/company).
 package pagestore

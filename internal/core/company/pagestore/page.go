@@ -33,6 +33,7 @@ type chunk struct {
 	changed [chunkPages / groupPages]uint64
 }
 
+// owns reports whether page i of the chunk is known to be in no snapshot, so that it may be modified in place.
 func (c *chunk) owns(i uint64) bool { return c.own[i/64]&(1<<(i%64)) != 0 }
 
 // Store holds the bytes of a window, addressed by offset. The zero Store contains only zeros, and allocates pages on the Go heap.
@@ -62,6 +63,8 @@ func (s *Store) Snapshot() *Snapshot {
 	return &Snapshot{s.top, at, pinned}
 }
 
+// endGeneration starts a new generation, in which all existing chunks count as shared. It returns the moment and the pin of the
+// snapshot that shares them.
 func (s *Store) endGeneration() (Moment, *pin) {
 	s.gen++
 	s.shared = true
@@ -93,7 +96,7 @@ func (s *Snapshot) Without(i, n uint64) *Snapshot {
 	view := &Snapshot{slices.Clone(s.top), s.at, s.pin}
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; i++ {
 		if k := i / chunkPages; find(s.top, i) != nil {
-			if view.top[k] == s.top[k] {
+			if view.top[k] == s.top[k] { // copy the chunk before its first change, because s still uses it
 				view.top[k] = new(*s.top[k])
 			}
 			view.top[k].pages[i%chunkPages] = nil
@@ -113,7 +116,8 @@ type Moment struct {
 func (s *Snapshot) Moment() Moment { return s.at }
 
 // Since counts the existing pages among the n pages starting at page i. Both i and n must be multiples of 32. If same is true and
-// the count equals the count at moment then, the range has not changed since then.
+// the count equals the count at moment then, the range has not changed since then. The caller must compare the counts, because a chunk
+// that has lost all of its pages is removed, and leaves no record of that change.
 func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 	same = s.at.store == then.store && then.gen <= s.at.gen
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {
@@ -238,6 +242,7 @@ func (s *Store) WriteAt(off uint64, p []byte) error {
 	return nil
 }
 
+// writePage writes p at the offset at in page i. Zeros go through zeroPage, so that they never create a page (PAGESTORE1).
 func (s *Store) writePage(i, at uint64, p []byte) {
 	if isZero(p) {
 		s.zeroPage(i, at, uint64(len(p)))
@@ -255,7 +260,7 @@ func (s *Store) Zero(off, n uint64) {
 
 	n = min(n, end-off)
 	for n > 0 {
-		if s.top[off/(chunkPages*size)] == nil {
+		if s.top[off/(chunkPages*size)] == nil { // a chunk that does not exist is zero already, so skip to its end
 			skip := min(n, chunkPages*size-off%(chunkPages*size))
 			off, n = off+skip, n-skip
 			continue
@@ -278,7 +283,8 @@ func (s *Store) zeroPage(i, at, n uint64) {
 		return
 	}
 
-	if isZero(page[at+n:]) && isZero(page[:at]) { // does not read a page that is cleared entirely, which might need disk I/O
+	// Drop the page if its other bytes are zero. This reads nothing of a page that is cleared entirely, which might need disk I/O.
+	if isZero(page[at+n:]) && isZero(page[:at]) {
 		s.drop(i)
 		return
 	}
@@ -302,6 +308,7 @@ func (s *Store) chunk(i uint64) *chunk {
 	c := s.top[k]
 	switch {
 	case c == nil:
+		// An earlier chunk may have had pages here, so all groups count as changed now.
 		c = &chunk{gen: s.gen}
 		for g := range c.changed {
 			c.changed[g] = s.gen

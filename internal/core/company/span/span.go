@@ -9,14 +9,14 @@ import (
 
 // Place is the location of the data at a user-visible address.
 type Place struct {
-	Company message.CompanyID
-	Backing message.Addr
+	Company message.CompanyID  // the company that stores the data
+	Backing message.Addr       // the data's address in that company
 	Left    uint64             // bytes to the end of the block; 0 if no list covers the address
 	Whole   message.Allocation // the block's allocation, if a list covers the address
-	Txn     message.Txn        // set for every block but the first
+	Txn     message.Txn        // the transaction that made the allocation; zero for the first block, which is in the home company
 }
 
-// Last reports whether the block is the last one of its allocation.
+// Last reports whether the block is the last one of its allocation. Each block is in a different company, so the company identifies it.
 func (p Place) Last() bool {
 	n := len(p.Whole.Blocks)
 	return n > 0 && p.Whole.Blocks[n-1].Company == p.Company
@@ -87,7 +87,7 @@ func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 	first := blocks[0].Address
 	end := first
 	for _, b := range blocks {
-		overflows := b.Size > uint64(^end)
+		overflows := b.Size > uint64(^end) // ^end is the distance from end to the highest address
 		if b.Address != end || b.Size == 0 || overflows {
 			return
 		}
@@ -115,11 +115,11 @@ func (l *Lists) Forget(a message.Addr) {
 // caller must look up the address again and retry.
 func (l *Lists) Heard(a message.Addr, p Place, answer *message.Message) (again bool) {
 	switch {
-	case answer.Status == message.Elsewhere:
+	case answer.Status == message.Elsewhere: // the home says that the bytes are in other companies, and sends the list
 		l.Forget(a) // the cached list was wrong, even if the reply has no valid one
 		l.Learn(answer.Blocks, answer.Txn)
 		return true
-	case answer.Status == message.NotAllocated && p.Left > 0:
+	case answer.Status == message.NotAllocated && p.Left > 0: // the request followed a cached list
 		l.Forget(a) // it was freed; only its home company knows the address's current use
 		return true
 	}
