@@ -77,7 +77,7 @@ func (s *Shell) expandAlias(c Command) (line string, ok bool) {
 	if !ok {
 		return "", false
 	}
-	if c.traced {
+	if c.traced { // the line was `trace ALIAS`, and parsing has consumed the prefix
 		text = traceVerb + " " + text
 	}
 	return text + c.after, true
@@ -128,7 +128,7 @@ func (s *Shell) alias(c *Call) (Result, error) {
 	s.offerAliases()
 
 	r := Result{Text: name + " = " + format.Escape(line, false) + "\n", Fields: []Field{{"name", name}, {"line", line}}}
-	if len(matching(name)) > 0 {
+	if hidesCommand := len(matching(name)) > 0; hidesCommand {
 		r.Note = "note: this alias hides the command " + name + "; `unalias` removes it"
 	}
 	return r, nil

@@ -10,9 +10,9 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// This file is the only place that separates options from other arguments. The forms of the verb drive it: read splits the line, and
-// check matches the result against them. A command then finds its positional arguments in Args, as many as one of its forms allows,
-// and calls Flag and Option for the rest.
+// This file is the only place that separates options from other arguments. It works in two steps, and the forms of the verb guide
+// both. Command.read splits the line, and Command.check matches the result against the forms. A command's function then finds its
+// positional arguments in Args, as many as one of its forms allows, and gets its options from Flag and Option.
 
 // option is an option as it was typed.
 type option struct {
@@ -45,6 +45,9 @@ func (c *Command) Option(name string) (Word, bool) {
 // fails only on bad quoting and invisible separators. It accepts incomplete commands, because completion and hints need those.
 func (c *Command) read(line string) (err error) {
 	c.forms = format.Map(c.Verb.Forms, parseForm)
+
+	// Each pass reads one argument or option. rest is the unread part of the line, coming is rest without its leading spaces, and
+	// next is the first word of coming.
 	for rest := line; ; {
 		if err := checkSeparator(line, rest); err != nil {
 			return err
@@ -55,11 +58,12 @@ func (c *Command) read(line string) (err error) {
 
 		if c.tailBegins(next) {
 			c.HasTail = true
+			// If the line ends or a ';' follows without a space, the tail is empty, and the command ends in the usual way below.
 			if rest != "" && rest[0] != ';' {
 				_, n := utf8.DecodeRuneInString(rest) // exactly one space separates the tail
 				c.Tail = rest[n:]
 				c.rawArgs = line
-				c.endOn()
+				c.endOn() // the tail of `on` is the exception: it may end at a ';'
 				return nil
 			}
 		}
@@ -91,7 +95,9 @@ func peek(s string) Word {
 
 func (w Word) isOption() bool { return !w.Quoted && strings.HasPrefix(w.Text, "--") }
 
-// tailBegins reports whether the rest of the line, which begins with next, is text to be taken verbatim.
+// tailBegins reports whether the rest of the line, which begins with next, is a tail. Only the forms that have a tail and fit the
+// arguments so far have a say, and all of them must have reached their tail. In a form with options, a word that begins with -- is
+// still an option.
 func (c *Command) tailBegins(next Word) (begins bool) {
 	for _, f := range c.forms {
 		t, ok := f.expects(c.Args, next)
@@ -108,7 +114,8 @@ func (c *Command) tailBegins(next Word) (begins bool) {
 	return begins
 }
 
-// readArgument reads one positional argument from the start of s.
+// readArgument reads one positional argument from the start of s. next is the first word of s. JSON may contain spaces and quotes,
+// so where the argument ends depends on what the forms expect in its place. The TYPE of a table is written as JSON too.
 func (c *Command) readArgument(s string, next Word) (rest string, err error) {
 	mayBeJSON, mayBeKey := false, false
 	for _, f := range c.forms {
@@ -144,7 +151,7 @@ func (c *Command) readOption(s string) (rest string, err error) {
 	}
 	o := option{name: normalizeDashes(s[:end])}
 
-	t, _ := findOption(c.forms, o.name)
+	t, _ := findOption(c.forms, o.name) // an unknown option is read as one without a value, and checkOptions reports it
 	rest, o.hasValue = strings.CutPrefix(s[end:], "=")
 	if takesValue := t.value != ""; takesValue && !o.hasValue {
 		// Without an equals sign, the value is the next word, unless that is another option.
@@ -176,7 +183,8 @@ func findOption(forms []form, name string) (token, bool) {
 	return token{}, false
 }
 
-// awaitedValue returns the token for the value that the last option still lacks.
+// awaitedValue reports whether the last option takes a value that has not been typed yet. If so, it returns the option's name and a
+// token for the value's placeholder. Completion and hints use it.
 func (c *Command) awaitedValue() (name string, value token, ok bool) {
 	if len(c.options) == 0 {
 		return "", token{}, false
@@ -191,6 +199,8 @@ func (c *Command) check() error {
 	if err := c.checkOptions(); err != nil {
 		return err
 	}
+
+	// Join the words that users write with spaces but mean as one argument: the size `4 KiB`, or the partition `n0 | n1`.
 	c.joinSizes()
 	c.joinGroups()
 
@@ -234,7 +244,8 @@ func (c *Command) optionsFit(f form) bool {
 	return !foreign && !missing
 }
 
-// foreignOption returns the first given option that none of the forms has.
+// foreignOption returns the first given option that none of the forms has. --yes never counts, because it fits every form of a
+// command that has it at all.
 func (c *Command) foreignOption(forms []form) (string, bool) {
 	for _, o := range c.options {
 		if _, known := findOption(forms, o.name); !known && o.name != yesOption {
@@ -302,6 +313,8 @@ func (c *Command) optionMismatch(matches []form) error {
 func (c *Command) argumentMismatch() error {
 	forms := c.candidates()
 	name := c.FullName()
+
+	// No form is a candidate if the first argument should be a subcommand, but is not one.
 	if len(forms) == 0 && len(c.Verb.subcommandNames()) > 2 { // the full usage would scroll the error off the screen
 		advice := cmp.Or(c.suggestSubcommand(), "; expected one of "+strings.Join(c.Verb.subcommandNames(), ", "))
 		return message.Errorf(message.InvalidArgument, "%[1]s has no subcommand %[2]s (see `h %[1]s`)%[3]s", name, message.Quote(c.Args[0].Text), advice)
@@ -323,6 +336,7 @@ func (c *Command) argumentMismatch() error {
 		}
 	}
 
+	// Either some form takes all the arguments and needs more, or there is an argument that no form takes.
 	switch {
 	case taken == len(c.Args) && len(missing) > 0:
 		return c.Usage("%s requires %s", name, strings.Join(missing, " or "))

@@ -17,7 +17,8 @@ import (
 // results to standard error. Commands from a pipe cannot be scanned, so such a command fails if the shell has already printed
 // to standard output.
 
-// lookAhead scans the commands of -c, and a script that is a regular file, before any of them runs.
+// lookAhead scans the commands of -c, and a script that is a regular file, before any of them runs. It looks for a command that
+// writes a file to standard output. In a script it also looks for `log`, which must see the earlier lines as separate requests.
 func (s *Shell) lookAhead() {
 	for _, c := range s.Options.Commands {
 		for _, line := range Split(c) {
@@ -30,7 +31,7 @@ func (s *Shell) lookAhead() {
 	}
 	f, err := userfile.Open(s.Options.Script)
 	if err != nil {
-		return // Open also rejects pipes, which must not be scanned because they can be read only once
+		return // Open rejects a pipe, which must not be scanned because it can be read only once
 	}
 	defer f.Close()
 
@@ -50,12 +51,14 @@ func (s *Shell) reserveOutput(line string) {
 	if s.Console.outIsTerminal {
 		return
 	}
+
+	// Parsing is slow, so first check whether the line contains the name of such a subcommand at all.
 	mentioned := func(subcommand string) bool { return strings.Contains(line, subcommand) }
 	if !slices.ContainsFunc(stdoutWords, mentioned) {
 		return
 	}
 
-	for c := (Command{next: line, more: true}); c.more; {
+	for c := (Command{next: line, more: true}); c.more; { // each pass parses one command of the line
 		var err error
 		c, err = parseNext(c.next)
 		if err == nil && c.writesFileToStdout() {

@@ -96,8 +96,8 @@ func allSettings() []setting {
 			name: "timeout",
 			get:  func(s *Shell) string { return s.Timeout.String() },
 			set: func(s *Shell, v string) {
-				s.Timeout, _ = message.ParseDuration(v)
-				s.Options.AdaptTimeout = nil
+				s.Timeout, _ = message.ParseDuration(v) // validate has accepted v
+				s.Options.AdaptTimeout = nil            // otherwise it would replace the user's choice before the next command
 			},
 		},
 		{
@@ -236,6 +236,6 @@ func (s *Shell) clear(*Call) (Result, error) {
 	if !s.Console.outIsTerminal || IsDumbTerminal() {
 		return Result{}, nil
 	}
-	_, err := s.Console.Write([]byte("\x1b[H\x1b[2J\x1b[3J"))
+	_, err := s.Console.Write([]byte("\x1b[H\x1b[2J\x1b[3J")) // cursor to the top left, erase the screen, erase the scrollback
 	return Result{}, err
 }

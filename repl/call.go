@@ -15,6 +15,8 @@ import (
 	"dmalloc/repl/internal/history"
 )
 
+// This file has the helpers with which the commands of the features use the shell.
+
 // ForDuration returns the value of --for, or 0 without it.
 func (c *Call) ForDuration() (time.Duration, error) {
 	w, ok := c.Option("--for")
@@ -58,7 +60,8 @@ func (s *Shell) QuickTable(c *Call, name string) *message.Table {
 	return nil
 }
 
-// QuickTimeout limits the wait for optional information, such as the leases that `t` shows.
+// QuickTimeout limits the wait for optional information, such as the leases that `t` shows. If the timeout adapts to the
+// cluster, the limit is a tenth of it. Otherwise it is a tenth of the default timeout, so that a long `set timeout` does not raise it.
 func (s *Shell) QuickTimeout() time.Duration {
 	if s.Options.AdaptTimeout != nil {
 		return s.Timeout / 10
@@ -71,8 +74,8 @@ func NoLauncher(action string) error {
 	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", action)
 }
 
-// CostOf describes what an action would cost, for a confirmation. It fetches a health report and passes that to describe. It returns
-// "" if Confirm would not ask.
+// CostOf describes the harm that an action would do, for the question that confirms it. It fetches a health report and passes that
+// to describe. Without a report it assumes the worst. It returns "" if Confirm would not ask.
 func (s *Shell) CostOf(c *Call, describe func(health.Report) string) string {
 	if !s.Asks(c) {
 		return ""
@@ -86,7 +89,8 @@ func (s *Shell) CostOf(c *Call, describe func(health.Report) string) string {
 	return describe(r)
 }
 
-// RunCaptured runs a line without aliases or confirmations, and returns all of its output. Calls may run concurrently.
+// RunCaptured runs a line without aliases or confirmations, and returns all of its output. Each call uses a copy of the shell with
+// a console of its own, so calls may run concurrently.
 func (s *Shell) RunCaptured(ctx context.Context, line string) (output string, ok bool) {
 	var out, errs bytes.Buffer
 	inner := *s
@@ -130,12 +134,12 @@ func (s *Shell) InSnapshot(snapshot Heap, f func(*Shell) (Result, error)) (Resul
 	inner.Heap = snapshot
 	inner.FromSnapshot = true
 	r, err := f(&inner)
-	s.references = inner.references
+	s.references = inner.references // the command may have set `_` in the copy
 	return r, err
 }
 
-// Delegate runs the command with the given name, which may belong to another feature. It gets args and the options of c, and
-// its usage errors call it title.
+// Delegate runs the command with the given name, which may belong to another feature. That command gets args as its arguments, and
+// the options of c. Its usage errors show title in place of its name.
 func (s *Shell) Delegate(c *Call, name, title string, args []Word) (Result, error) {
 	inner := *c
 	v := *matching(name)[0]
@@ -163,8 +167,8 @@ func (s *Shell) RunQuietly(ctx context.Context, c *Call, line string) error {
 		return err
 	}
 
-	cmd.options = append(cmd.options, option{name: yesOption})
-	defer c.Progress.Set("%s", c.Progress.current()) // restores the text: the line's own progress is stale once it has ended
+	cmd.options = append(cmd.options, option{name: yesOption}) // after check, which would refuse it for most commands
+	defer c.Progress.Set("%s", c.Progress.current())           // restores the progress text that the caller has now
 	call := &Call{Command: cmd, Ctx: ctx, sh: s, Progress: c.Progress}
 	_, err = call.run()
 	return err

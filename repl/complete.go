@@ -32,11 +32,11 @@ type nameCache struct {
 	ctx  context.Context // of the shell
 	heap Heap
 
-	mu      sync.Mutex // guards what follows
-	names   map[string][]string
-	fetched map[string]time.Time
+	mu      sync.Mutex           // guards what follows
+	names   map[string][]string  // by key, which is usually a placeholder such as COMPANY
+	fetched map[string]time.Time // when each key was last fetched, successfully or not
 
-	aliases []string
+	aliases []string // the user's aliases; completion runs on readline's goroutine, and so cannot read them from the Shell
 }
 
 // setAliases replaces the aliases that completion offers.
@@ -60,10 +60,10 @@ func (l *nameCache) get(token string, fetch Lister) []string {
 
 	ctx, cancel := context.WithTimeout(l.ctx, lookupTimeout)
 	defer cancel()
-	ctx, end := listing.Begin(ctx)
+	ctx, end := listing.Begin(ctx) // lets fetch skip the companies that are down
 	defer end()
 	names, err := fetch(ctx, l.heap)
-	if err == nil || len(names) > 0 {
+	if err == nil || len(names) > 0 { // a partial result is better than an old one
 		l.names[token] = names
 	}
 	l.fetched[token] = time.Now()
@@ -77,7 +77,7 @@ type Lister func(ctx context.Context, h Heap) ([]string, error)
 type Completion struct {
 	Command *Command // the words before the cursor
 	Prefix  string   // what has been typed of this word
-	token   string
+	token   string   // the placeholder, such as COMPANY
 	cache   *nameCache
 }
 
@@ -100,6 +100,7 @@ func OfferFromDirectory(names func(*message.Directory) []string) func(Completion
 	})
 }
 
+// spaced appends the space that marks a candidate as a complete word.
 func spaced(name string) string { return name + " " }
 
 // ListAddresses lists the first allocations, and the names in the directory.
@@ -166,6 +167,7 @@ func lastCommand(line string) string {
 
 // wordStart returns the index of the last word of s, or len(s) if s ends with a space.
 func wordStart(s string) int {
+	// Skip over the quoted words, because the last word may be one whose quote is still open and that contains spaces.
 	for i := 0; i < len(s); i++ {
 		isQuote := s[i] == '"' || s[i] == '\''
 		if !isQuote || !wordBegins(s, i) {
@@ -226,7 +228,7 @@ func (c *completer) candidates(before, prefix string) []string {
 			}
 		}
 	}
-	if _, value, ok := cmd.awaitedValue(); ok {
+	if _, value, ok := cmd.awaitedValue(); ok { // the last word is an option that needs its value
 		return c.values(value, &cmd, prefix)
 	}
 	for _, f := range cmd.candidates() {
@@ -234,7 +236,8 @@ func (c *completer) candidates(before, prefix string) []string {
 			offer(c.values(t, &cmd, prefix)...)
 		}
 
-		// Options are offered after a dash, or if they are all that can follow and the form does not show them one by one.
+		// Options are offered once the user has typed a dash. They are also offered if the positional arguments are complete and the
+		// form hides its options behind one placeholder (Feature.OptionSets), because the hint does not name them then.
 		hasOptionSet := func(t token) bool { return t.optionSet() != nil }
 		onlyOptions := len(f.words) == len(cmd.Args) && slices.ContainsFunc(tokens(f.text), hasOptionSet)
 		for _, t := range f.options {
@@ -251,7 +254,7 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 	request := Completion{Command: cmd, Prefix: prefix, token: t.text, cache: c.cache}
 	if slices.Contains(nodeTokens, t.text) {
 		nodes := OfferFromDirectory(nodeIDs)(request)
-		if prefix == "" { // list each node once
+		if prefix == "" { // 1, n1 and leader can name the same node, so an empty word lists only the numbers
 			return nodes
 		}
 		prefixed := format.Map(nodes, func(id string) string { return "n" + id })
@@ -265,13 +268,13 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 		return OfferFromDirectory(companyIDs)(request)
 	case "COMMAND", "SUBCOMMAND", "TOPIC":
 		return nextHelpWords(cmd.Args)
-	case "NAME":
+	case "NAME": // of a setting; the name of an allocation is a LABEL
 		var names []string
 		for _, x := range allSettings() {
 			names = append(names, spaced(x.name))
 		}
 		return names
-	case "VALUE":
+	case "VALUE": // of the setting in the first argument
 		return settingValues(cmd.Args[0].Text)
 	case "ADDRESS":
 		return c.allocationNames(prefix, true)
@@ -291,12 +294,12 @@ func (c *completer) values(t token, cmd *Command, prefix string) []string {
 	return nil
 }
 
-// allocationNames lists the names of allocations from prefix on and, if withAddresses is set, also the first addresses. It asks the
-// cluster, because the directory lists only the first names.
+// allocationNames lists the names of allocations, in sorted order starting at prefix. If withAddresses is set, it adds the addresses
+// of the first allocations. It asks the cluster, because the directory lists only a limited number of names.
 func (c *completer) allocationNames(prefix string, withAddresses bool) []string {
 	ctx, cancel := context.WithTimeout(c.cache.ctx, lookupTimeout)
 	defer cancel()
-	names, _, _ := c.cache.heap.NamesFrom(ctx, prefix, MaxCompletions)
+	names, _, _ := c.cache.heap.NamesFrom(ctx, prefix, MaxCompletions) // after an error, Tab just offers less
 
 	all := format.Map(names, func(n message.Name) string { return n.Name })
 	if withAddresses {
@@ -346,7 +349,8 @@ func files(prefix string) []string {
 	return out
 }
 
-// hintFor returns the arguments that can still follow line.
+// hintFor returns the hint for a line that is being typed: the arguments that can still follow, which the terminal shows in gray.
+// There is a hint only between words. If several forms fit, their hints are separated by " | ".
 func hintFor(line string) string {
 	line = lastCommand(line)
 	if !strings.HasSuffix(line, " ") || strings.TrimSpace(line) == "" {

@@ -21,10 +21,10 @@ type Console struct {
 	err      io.Writer
 	spinning bool   // a spinner is on the terminal's last line
 	failure  error  // the first error in writing to out
-	page     *pager // receives the command's output first; nil if there is no paging
+	page     *pager // takes the command's output in place of out; nil if there is no paging. page.in is set while its program runs
 
 	written  bool // something has been written to out
-	reserved bool // out is reserved for a snapshot file, so results go to err
+	reserved bool // out is reserved for a file, such as a snapshot or an export, so results go to err (binary_output.go)
 
 	outIsTerminal bool
 	errIsTerminal bool       // err is a terminal that can redraw a line
@@ -35,7 +35,8 @@ type Console struct {
 	errColor atomic.Bool // the same for err
 }
 
-// newConsole prints to out and err, which may belong to a line reader. The underlying terminals determine color and width.
+// newConsole returns a console that prints to out and err. In an interactive shell those are the line editor's writers, which are
+// not files. outTerminal and errTerminal are the streams behind them, and determine color and width. They may be nil.
 func newConsole(out, err io.Writer, outTerminal, errTerminal any) *Console {
 	c := &Console{
 		out:           bufio.NewWriterSize(out, 1<<16),
@@ -136,7 +137,7 @@ func (c *Console) Err() error {
 func (c *Console) Say(colour, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p := c.page; p != nil && p.in != nil {
+	if p := c.page; p != nil && p.in != nil { // a pager or a full-screen view has the terminal, so the message must wait
 		if len(p.deferred) < maxDeferred {
 			p.deferred = append(p.deferred, func() { c.print(colour, text) })
 		}
@@ -164,13 +165,13 @@ func (c *Console) print(colour, text string) {
 func (c *Console) spin(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.page != nil && c.page.in != nil {
+	if c.page != nil && c.page.in != nil { // a pager or a full-screen view has the terminal
 		return
 	}
 	if width := c.errWidth(); width > 0 {
 		text = tty.Clip(text, width-1)
 	}
-	_, _ = io.WriteString(c.err, "\r\x1b[K"+format.Escape(text, false))
+	_, _ = io.WriteString(c.err, "\r\x1b[K"+format.Escape(text, false)) // returns to the first column, and erases the line
 	c.spinning = true
 }
 

@@ -58,6 +58,18 @@
 // further methods that it needs. Between `begin` and `commit`, transaction.go wraps the Heap in a transaction. groups.go uses
 // package group to send consecutive lines of a script together.
 //
+// # Terms
+//
+//   - A form is one way to call a command, as its usage shows it: "ADDRESS SIZE DATA" is a form of `w`. Verb explains the syntax.
+//   - A token is one part of a form. It is a placeholder such as ADDRESS, a literal word such as net, or an option.
+//   - A tail is a last argument that takes the rest of the line verbatim, such as the DATA of `w`.
+//   - A reference is a word that stands for the result of an earlier command: `_` for an address, and `last` for a snapshot.
+//   - A listing is a command that prints many rows, such as `t`. During an outage it prints the rows that it can get.
+//   - A long command (Verb.Long) has no overall timeout. The timeout applies to each of its requests.
+//   - A spool (format.Spool) buffers output in memory, and in a temporary file once it is large.
+//   - The shell's node, or home, is the node to which the shell's client is attached. The prompt shows its number.
+//   - Type-ahead is what the user types or pastes while a command is running.
+//
 // # Invariants
 //
 //	REPL1  With JSON output, each command prints exactly one object on one line to standard output, also if it cannot

@@ -7,16 +7,19 @@ import (
 	"dmalloc/message"
 )
 
-// A command that the shell cannot identify may have been meant to set any reference. The shell does not guess which, and marks them
-// all as in doubt. Such a reference can still be used to read. A change through it needs the user's consent until it is set again
-// (REPL9).
+// A command that the shell cannot identify may have been meant to set a reference (`_` or `last`). For example, after the typo
+// `mm 100`, a following `f _` would free an older allocation. The shell does not guess which reference was meant, and marks them all
+// as in doubt. Such a reference can still be used to read. Until it is set again, a change through it needs the user's consent (REPL9).
+//
+// This is unrelated to Heap.InDoubt, which is about a request whose outcome is unknown.
 
 // doubtReferences records that the shell could not identify the command in text.
 func (s *Shell) doubtReferences(text string) {
 	s.doubtBecause("the shell did not understand " + message.Quote(strings.Trim(text, Spaces)))
 }
 
-// doubtSkipped is doubtReferences for text that was not run. An answer to a question was never meant as a command.
+// doubtSkipped marks the references as in doubt because of text that was not run and is not a known command. It ignores a yes or a
+// no, which was meant as the answer to a question.
 func (s *Shell) doubtSkipped(text string) {
 	if meansYes(text) || meansNo(text) {
 		return
@@ -26,10 +29,12 @@ func (s *Shell) doubtSkipped(text string) {
 
 // UnknownSubcommand records that the running command cannot identify its subcommand, which counts as an unknown command.
 func (s *Shell) UnknownSubcommand(c *Call) {
-	s.KeepReference()
-	s.doubtReferences(Split(c.name + c.after)[0])
+	s.KeepReference()                             // the references become doubtful instead of unset
+	s.doubtReferences(Split(c.name + c.after)[0]) // the command as it was typed, up to a ';'
 }
 
+// doubtBecause marks all references as in doubt. `_` is exempt until it has a value. `last` never is, because the cluster resolves it,
+// so it can have a value that this shell has not set.
 func (s *Shell) doubtBecause(why string) {
 	s.doubt[LastSnapshot] = why
 	if s.hasLast {
@@ -74,7 +79,7 @@ func (s *Shell) confirmDoubtful(c *Call, use doubtfulUse) error {
 	if err == nil {
 		s.doubt[r] = ""
 	} else if s.claim.reference == r {
-		s.KeepReference() // it can still be used to read
+		s.KeepReference() // this failure would unset r, which should remain usable for reading
 	}
 	return err
 }

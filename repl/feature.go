@@ -27,7 +27,8 @@ type Feature struct {
 
 	Begin func(*Shell, *Call) error // called by `begin` when the transaction is open
 	After func(*Shell, *Call)       // called when a command has printed its result
-	// HeldChange runs in place of a command that changes data, while a company is held.
+	// HeldChange runs in place of Verb.Run for a command that changes data, while `raft hold` has suspended a company. Such a change
+	// cannot finish until the user delivers its messages, so it must not block the shell.
 	HeldChange func(*Shell, *Call) (Result, error)
 	Close      func(*Shell) // called when the shell ends; stops the feature's background work
 }
@@ -63,7 +64,7 @@ func Register(all ...Feature) {
 			section.commands = append(section.commands, commands...)
 		}
 		for name, options := range f.OptionSets {
-			optionSets[name] = splitForm("[" + strings.Join(options, "] [") + "]")
+			optionSets[name] = splitForm("[" + strings.Join(options, "] [") + "]") // the brackets make each of them optional
 		}
 		for name, use := range f.Files {
 			if _, subcommand, _ := strings.Cut(name, " "); use&FileStdout != 0 {

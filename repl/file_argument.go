@@ -8,14 +8,15 @@ import (
 	"dmalloc/message"
 )
 
-// checkFiles applies fileName to each argument and option value that one of the forms takes as a FILE.
+// checkFiles finds the arguments and option values that one of the forms takes as a FILE. It checks each and replaces it with its
+// path. It also collects the paths in c.files, so that the shell can ask before it overwrites a snapshot file.
 func (c *Command) checkFiles(forms []form) (err error) {
 	for i, w := range c.Args {
 		isFile := slices.ContainsFunc(forms, func(f form) bool {
 			t, _ := f.at(i)
 			return t.text == "FILE"
 		})
-		mayBeJSONOrSize := w.Raw != "" || w.IsNumber() // the command itself decides about these
+		mayBeJSONOrSize := w.Raw != "" || w.IsNumber() // another form may take the word, so the command itself decides
 		if isFile && !mayBeJSONOrSize {
 			if c.Args[i].Text, err = c.fileName(w); err != nil {
 				return err
@@ -29,7 +30,7 @@ func (c *Command) checkFiles(forms []form) (err error) {
 			if c.options[i].value.Text, err = c.fileName(o.value); err != nil {
 				return err
 			}
-			if o.name != "--replay" {
+			if o.name != "--replay" { // `drill --replay` only reads its file
 				c.files = append(c.files, c.options[i].value.Text)
 			}
 		}
@@ -44,13 +45,14 @@ func (c *Command) fileName(w Word) (string, error) {
 	if name == "" {
 		return "", c.Usage("the file name is empty")
 	}
-	if c.Verb.Name == KeysVerb && isKeyPattern(name) { // Redis users also quote patterns
+	if c.Verb.Name == KeysVerb && isKeyPattern(name) { // even if it is quoted, because Redis users quote their patterns
 		return "", message.Errorf(message.InvalidArgument, "`keys FILE` saves the public keys for receipts and does not match patterns such as %s; to list the keys of a table, run `kv ls TABLE`", message.Quote(name))
 	}
 	if w.Quoted {
 		return name, nil
 	}
 
+	// why is the reason to suspect that the word was not meant as a file name.
 	var why string
 	switch {
 	case name == "-" && fileUses[c.FullName()]&(FileStdin|FileStdout) != 0:
@@ -71,7 +73,7 @@ func (c *Command) fileName(w Word) (string, error) {
 			return name, nil
 		}
 	}
-	return name, c.NotAFile(w, why)
+	return name, c.NotAFile(w, why) // nil if the file exists
 }
 
 // Path returns the word with an unquoted leading ~ replaced by the user's home directory.

@@ -53,7 +53,8 @@ func isKeyPattern(name string) bool {
 	return looksLikeKey && !fileExists(name)
 }
 
-// otherMeaning says what a word in the place of a FILE probably stands for, or returns "" if it looks like a file name.
+// otherMeaning explains why a word in the place of a FILE was probably meant as something else, or returns "" if it looks like a
+// file name. It recognizes a position in a document (@2), `receipt on` or `off`, and the ID of a receipt (a LeafID).
 func (c *Command) otherMeaning(name string) string {
 	_, isPosition := ParsePosition(name)
 	_, leafErr := client.ParseLeafID(name)

@@ -10,13 +10,16 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// This file parses the forms of commands, and matches arguments against them. A form is a usage without the command's name, such as
+// "SIZE as LABEL [--acks majority|all]". Verb describes the syntax.
+
 // token is one part of a form.
 type token struct {
 	source   string // as the form has it: [--for DURATION]
 	text     string // ADDRESS, on|off, net, --yes
 	value    string // what an option takes, such as DURATION; "" if it takes nothing
-	optional bool
-	many     bool // one or more of them, as NODE...; only options can follow
+	optional bool   // it is in [brackets]
+	many     bool   // one or more of them, as NODE...; only options can follow
 }
 
 // The forms are a fixed set, and each line of a script consults many of them, so they are parsed once.
@@ -148,7 +151,7 @@ func (f form) takes(args []Word) int {
 		switch {
 		case i == len(args) || t.isTail() || t.rejects(args[i]):
 			return i
-		case t.text == "SIZE" && f.hasTail() && !args[i].IsNumber(): // `w ADDRESS FILE` has no tail
+		case t.text == "SIZE" && f.hasTail() && !args[i].IsNumber(): // tells `w ADDRESS SIZE DATA` from `w ADDRESS FILE`
 			return i
 		case t.many:
 			return len(args)
@@ -165,8 +168,8 @@ func (f form) next(args []Word) (token, bool) {
 	return f.at(len(args))
 }
 
-// expects is next for a known word. It skips an optional token before a required one, as in [AT] JSON, if the word does
-// not look like a value of it.
+// expects returns the token that the word w would fill if it followed args. That is usually the next token. The exception is an
+// optional token before a required one, as in [AT] JSON: if w does not look like a value of the optional token, it fills the other.
 func (f form) expects(args []Word, w Word) (token, bool) {
 	t, ok := f.next(args)
 	after, more := f.at(len(args) + 1)
@@ -191,13 +194,14 @@ func (f form) accepts(args []Word, tail bool) bool {
 	return tail == f.hasTail() && len(args) >= required && f.takes(args) == len(args)
 }
 
-// fitting returns the forms of the subcommand that the first argument names, or else the forms without a subcommand.
+// fitting returns the forms of the subcommand that the first argument names, or else the forms without a subcommand. Without
+// arguments it returns all forms. It returns nil if the first argument can only be a subcommand, but is not one.
 func (v *Verb) fitting(args []Word) []string {
 	if len(args) == 0 {
 		return v.Forms
 	}
 
-	var named, free []string
+	var named, free []string // the forms of the subcommand args[0], and those without any subcommand
 	for _, form := range v.Forms {
 		switch SubcommandOf(form) {
 		case "":
@@ -211,7 +215,7 @@ func (v *Verb) fitting(args []Word) []string {
 		return named
 	}
 	if len(v.Forms) > 1 && slices.Equal(free, []string{""}) {
-		return nil // the only other form takes no arguments
+		return nil // the only form without a subcommand takes no arguments, so args[0] is an unknown subcommand
 	}
 	return free
 }
@@ -280,7 +284,8 @@ func (v *Verb) subcommandNames() (names []string) {
 	return names
 }
 
-// verbTable is verbs(), built once for find. An initializer would be a cycle, because commands call find.
+// verbTable caches the result of verbs(). It is filled on first use, because the features must register first, and because an
+// initializer would be a cycle: commands look up other commands.
 var verbTable struct {
 	once sync.Once
 	all  []Verb

@@ -8,6 +8,10 @@ import (
 	"dmalloc/repl/group"
 )
 
+// This file speeds up scripts. A group is a sequence of consecutive lines, such as many `w` commands, whose requests package group
+// sends together. The shell then runs each of those lines as usual, but on a heap that only returns the answer already received.
+// Grouping is an optimization: any line that does not qualify runs alone. It is unrelated to the groups of commands in the help.
+
 // runLines runs script lines that have already been read. Where it can, it has package group send their requests in advance.
 // first is the number of the first line, or 0 if the lines have no numbers.
 func (s *Shell) runLines(ctx context.Context, lines []string, first int) {
@@ -16,7 +20,7 @@ func (s *Shell) runLines(ctx context.Context, lines []string, first int) {
 	}
 
 	for at := 0; at < len(lines) && !s.finished(ctx); {
-		begin := func(i int) {
+		begin := func(i int) { // records the number of the line that is about to run, for error messages
 			if first > 0 {
 				s.line = first + at + i
 			}
@@ -32,7 +36,8 @@ func (s *Shell) runLines(ctx context.Context, lines []string, first int) {
 	}
 }
 
-// stopGroupingForLog ends grouping if line has a `log` command, which would show transactions in place of the script's own operations.
+// stopGroupingForLog turns grouping off for good if line has a `log` command. A group of changes is one transaction, so the log would
+// show transactions in place of the script's own operations.
 func (s *Shell) stopGroupingForLog(line string) {
 	if !strings.Contains(line, "log") {
 		return
@@ -54,7 +59,7 @@ func (s *Shell) mayGroup() bool {
 	if showsEachRequest {
 		return false
 	}
-	// `again` and `raft step` depend on single requests.
+	// `again` retries a single request whose outcome is unknown, and during a hold `raft step` advances single requests.
 	return s.Heap.InDoubt() == 0 && s.held.Load() == nil
 }
 
@@ -115,10 +120,10 @@ func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (
 
 	// Run each command as usual, on a heap that replays its answer.
 	heap := s.Heap
-	timePerLine := s.Options.now().Sub(start) / time.Duration(max(len(g.ops), 1))
+	timePerLine := s.Options.now().Sub(start) / time.Duration(max(len(g.ops), 1)) // each line reports an equal share of the group's time
 	defer func() { s.Heap = heap }()
 	for i := range answers {
-		// Only reads can be left out. Every change that was sent must be reported.
+		// If the shell must stop, it can drop the remaining reads. The changes have been sent, so each must still be reported.
 		if g.ops[i].Kind == group.Read && s.finished(ctx) {
 			break
 		}
@@ -134,7 +139,7 @@ func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (
 			s.fail("", err, 0)
 		}
 	}
-	return max(g.length, 1), answers != nil
+	return max(g.length, 1), answers != nil // without answers, the group was not performed and nothing has changed
 }
 
 // answered is the heap for one line of a group. The methods of Answer hide those of Heap, which is embedded more deeply.
@@ -158,7 +163,7 @@ func (s *Shell) opOf(c *Command, parseErr error) (op group.Op, ok bool) {
 	if err := c.check(); err != nil || c.Verb.Batch == nil {
 		return op, false
 	}
-	if s.inDoubt(LastAddress) && c.usesLastAddress() {
+	if s.inDoubt(LastAddress) && c.usesLastAddress() { // the shell may have to refuse the line before its request is sent
 		return op, false
 	}
 	return c.Verb.Batch(s, c)

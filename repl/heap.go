@@ -40,7 +40,7 @@ type Heap interface {
 	Companies(ctx context.Context) ([]client.Company, error)
 	// Status asks every node directly and needs no quorum. It fails only if ctx ends.
 	Status(ctx context.Context) (health.Report, error)
-	// InDoubt identifies the last allocation, add or cas whose outcome is unknown. It returns 0 if there is none.
+	// InDoubt returns the sequence number of the last allocation, add or cas whose outcome is unknown, or 0 if there is none.
 	InDoubt() uint64
 	// Home returns the shell's node, or another one while that is unreachable.
 	Home() message.NodeID

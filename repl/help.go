@@ -31,7 +31,8 @@ func helpVerb() Verb {
 	}
 }
 
-// help is `h`. A full command name takes precedence over an alias, an alias over a topic, and a topic over an abbreviation.
+// help is `h`. If the subject has several meanings, the first of these wins: a reference page such as `h errors`, one of the user's
+// aliases, the full name of a command, a topic, and an abbreviation of a command.
 func (s *Shell) help(c *Call) (Result, error) {
 	width := s.Console.Width()
 	if len(c.Args) == 0 {
@@ -130,7 +131,7 @@ func (v *Verb) help(args []Word, width int) (Result, error) {
 		switch {
 		case slices.Contains(names, args[0].Text):
 			v = v.only(args[0].Text)
-		case advice != "" || len(v.fitting(args)) == 0:
+		case advice != "" || len(v.fitting(args)) == 0: // the word resembles a subcommand, or can be nothing else
 			if advice == "" {
 				advice = "; expected one of " + strings.Join(names, ", ")
 			}
@@ -139,7 +140,7 @@ func (v *Verb) help(args []Word, width int) (Result, error) {
 	}
 
 	r := commandsResult([]*Verb{v})
-	if t := findTopic(v.Name, terms); t != nil {
+	if t := findTopic(v.Name, terms); t != nil { // the command's name is also a term, such as node
 		r.Fields = append(r.Fields, Field{"topic", t.summary()})
 	}
 	r.Text = fold(v.page(), width)
@@ -285,6 +286,7 @@ func nextHelpWords(args []Word) (next []string) {
 	for _, subject := range helpSubjects() {
 		if rest, ok := strings.CutPrefix(subject, typed); ok {
 			first, _, more := strings.Cut(rest, " ")
+			// helpSubjects lists a command before its subcommands, so a word that is a subject by itself is in next already.
 			if more && !slices.Contains(next, first) {
 				first += " " // the word is not a subject by itself
 			}

@@ -24,6 +24,7 @@ func helpLessons(words []Word, width int) (_ Result, ok bool, _ error) {
 		Text   string `json:"text,omitempty"`
 	}
 
+	// Each lesson is a Markdown section whose heading begins with its number. The page's title and introduction precede them.
 	sections := strings.Split(docs.Lessons, "\n## ")
 	_, introduction, _ := strings.Cut(sections[0], "\n")
 	r := Result{Columns: []string{"number", "title"}}
@@ -52,7 +53,8 @@ func helpLessons(words []Word, width int) (_ Result, ok bool, _ error) {
 	return r, true, nil
 }
 
-// markup matches the links, emphasis and comments of Markdown. Its groups are the text to keep.
+// markup matches the links, emphasis and comments of Markdown. Its two capture groups are the text to keep: that of a link, and the
+// emphasized text.
 var markup = regexp.MustCompile(`\[([^\]]*)\]\([^)]*\)|\*+([^*]+)\*+|<!--.*?-->`)
 
 // plainText converts Markdown for a terminal. It folds the paragraphs, and leaves code blocks as they are.

@@ -21,7 +21,7 @@ const (
 // firstScreen is the text of `h` in an interactive shell. It fits 80x24 between two prompts.
 func firstScreen(width int, heading func(string) string) string {
 	var rows [][]string
-	for _, m := range groups[0].members() {
+	for _, m := range groups[0].members() { // the basic commands
 		if slices.Contains([]string{"w", "r", "d"}, m.Name) { // for the other commands, the first form is enough
 			rows = append(rows, m.allRows()...)
 		} else {
@@ -44,7 +44,7 @@ func overview(width int, heading func(string) string) string {
 	for i := range groups {
 		var rows [][]string
 		for _, m := range groups[i].members() {
-			if i == 0 {
+			if i == 0 { // the basic commands are shown in full
 				rows = append(rows, m.allRows()...)
 			} else {
 				rows = append(rows, m.mainRows()...)
@@ -86,8 +86,9 @@ func (v *Verb) allRows() (rows [][]string) {
 	return rows
 }
 
-// mainRows has a row for every form, unless the group features some subcommands. Then it has a row for the command itself
-// and for each of those, and one that names the others.
+// mainRows returns the rows of a command in the overview. If its forms have no descriptions of their own, that is one row.
+// Otherwise it is a row for every form, unless the command's group features only some subcommands. In that case there is a row for
+// the command without a subcommand, one for each featured subcommand, and a last one that names the others.
 func (m listed) mainRows() (rows [][]string) {
 	if m.Each == nil {
 		return [][]string{m.row(0, false)}

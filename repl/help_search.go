@@ -97,6 +97,7 @@ func helpUnknown(subject string, width int) (Result, error) {
 		if found := searchHelp(subject); len(found) > 0 {
 			return searchResult(subject, found, width), nil
 		}
+		// The search found nothing, so look for a typo, also among the words of the help text.
 		for _, p := range passages() {
 			names = append(names, searchWords(p.Text)...)
 		}

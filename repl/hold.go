@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file adapts the shell to a hold. `raft hold` stops a company's timers and queues its messages, so a change to that company
+// cannot finish until the user runs `raft step` or `raft release`. The shell must stay usable meanwhile, so package raft runs such a
+// change in the background, as a Detached.
+
 // Held returns the company that `raft hold` has suspended, as far as the shell knows. The shell learns of another client's hold from
 // the command `raft` and, at a terminal, from the polls of leaderWatch.
 func (s *Shell) Held() (_ message.CompanyID, held bool) {
@@ -37,7 +41,7 @@ func (s *Shell) blameHold(ctx context.Context, err error) error {
 
 	ctx, cancel := context.WithTimeout(ctx, holdLookup)
 	defer cancel()
-	faults, _ := s.Options.Control.Faults(ctx)
+	faults, _ := s.Options.Control.Faults(ctx) // if the launcher does not answer, the original error stands
 	if id, held := health.HeldBy(faults); held {
 		return message.Errorf(code, "%s is held, so requests to it may need `raft step` or `raft release`: %v", id.Name(), err)
 	}
@@ -47,7 +51,8 @@ func (s *Shell) blameHold(ctx context.Context, err error) error {
 // holdLookup is the most that blameHold delays an error.
 const holdLookup = 250 * time.Millisecond
 
-// runner returns the function that runs a command. During a hold, a feature runs the changes that one node can serve.
+// runner returns the function that runs a command, which is normally Verb.Run. During a hold, a change outside a transaction goes to
+// Feature.HeldChange instead, if it is one of the simple commands that one node can serve (onCommands).
 func (s *Shell) runner(c *Call) func(*Shell, *Call) (Result, error) {
 	_, held := s.Held()
 	heldChange := held && s.Tx == nil && c.effect() != NoChange
@@ -66,8 +71,8 @@ type Detached struct {
 	Line   string          // as it was typed
 	Done   <-chan struct{} // closed when it has ended
 	cancel context.CancelFunc
-	shell  *Shell
-	claim  referenceClaim
+	shell  *Shell         // the copy in which it runs
+	claim  referenceClaim // the reference, such as `_`, that it should set
 	result Result
 	err    error
 }
@@ -95,9 +100,10 @@ func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
 	if r := d.claim.reference; r != NoReference {
 		s.invalidate(d.claim, "is still pending")
 		s.unset[r].pending = d
-		s.claim.set = true
+		s.claim.set = true // End will set the reference; the command that called Detach must not count as an empty listing
 	}
 
+	// The command outlives the caller's context, and has no timeout, neither as a whole nor for its steps.
 	call.sh = &inner
 	call.untimed = nil
 	call.Progress = &Progress{con: inner.Console}
@@ -113,8 +119,8 @@ func (s *Shell) Detach(ctx context.Context, c *Call) *Detached {
 	return d
 }
 
-// End cancels the command if it still runs, and returns its result. It settles the command's reference in s, unless a later
-// command has claimed that.
+// End cancels the command if it still runs, and returns its result. If the command should set a reference, End sets that in s, or
+// leaves it unset after an error. It does neither if a later command has set or unset the reference in the meantime.
 func (d *Detached) End(s *Shell) (Result, error) {
 	d.cancel()
 	<-d.Done

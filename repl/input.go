@@ -17,12 +17,13 @@ import (
 
 // input reads a file such as standard input. The end of a context, or Close, cancels a blocked read without leaking a goroutine.
 //
-// A read waits on both the file and a pipe (the self-pipe trick). A byte in the pipe means an interrupt, and its end means stop.
+// A read waits on both the file and a pipe (the self-pipe trick). Interrupt writes a byte to the pipe, which cancels one read. Stop
+// closes the pipe, which ends all reads.
 type input struct {
 	file       *os.File
 	wakeReader *os.File // stays readable once stop has closed wakeWriter
 	wakeWriter *os.File
-	stop       func()
+	stop       func()      // closes wakeWriter; it may be called repeatedly
 	unregister func() bool // unregisters stop from the context
 	close      sync.Once
 }
@@ -56,7 +57,7 @@ func (i *input) ReadFor(p []byte, timeout time.Duration) (int, error) {
 		timeout = platform.Forever
 	}
 	for {
-		// ready is the index of the first readable descriptor.
+		// ready is the index of the first readable descriptor: 0 for the pipe, 1 for the file, or -1 after the timeout.
 		ready, err := platform.Readable(timeout, int(i.wakeReader.Fd()), int(i.file.Fd()))
 		switch {
 		case err == unix.EINTR:
@@ -95,7 +96,7 @@ func (i *input) Drain() (drained []byte) {
 // Ready reports whether Read would return immediately.
 func (i *input) Ready() bool {
 	ready, _ := platform.Readable(0, int(i.file.Fd()))
-	return ready == 0
+	return ready == 0 // the index of the file; -1 if it is not readable
 }
 
 // Interrupt cancels the blocked Read, or the next one. Any goroutine may call it.

@@ -59,7 +59,8 @@ func (i *interrupts) during(cancel context.CancelCauseFunc) func() {
 	return func() { set(nil) }
 }
 
-// since returns a function that reports whether Ctrl-C has been pressed since this call. That drops the rest of a line.
+// since returns a function that reports whether Ctrl-C has been pressed since this call. The shell uses it to skip the remaining
+// commands of a line.
 func (i *interrupts) since() func() bool {
 	if i == nil {
 		return func() bool { return false }

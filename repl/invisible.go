@@ -12,7 +12,8 @@ const zeroWidth = "\u200b\u2060\ufeff"
 
 var zeroWidthNames = map[rune]string{'\u200b': "zero-width space", '\u2060': "word joiner", '\ufeff': "byte-order mark"}
 
-// checkSeparator refuses to split what the user sees as one word. rest is the end of line that follows a word.
+// checkSeparator returns an error if only invisible characters separate two words, because the user sees those as one word. rest is
+// the part of line that follows the first word.
 func checkSeparator(line, rest string) error {
 	after := strings.TrimLeft(rest, zeroWidth)
 	if len(after) == len(rest) || endsWord(after) {

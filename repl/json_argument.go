@@ -9,14 +9,16 @@ import (
 	"dmalloc/internal/core/text"
 )
 
-// nextJSON cuts a JSON argument off s. A valid value is one argument, whatever spaces it contains, so that options, a
-// comment or another command can follow it. So is a single word, which may be a file name. The end of anything else is
-// unknown, so it takes the rest of the line, and the command reports what is wrong with it.
+// nextJSON cuts a JSON argument off s, and returns it and the rest of s. There are three cases:
+//
+//   - A valid value is one argument, whatever spaces it contains. Options, a comment or another command can follow it.
+//   - A single word before an option or the end of the command is one argument too, because it may be a file name.
+//   - Anything else has no recognizable end. It takes the rest of the line, and the command reports what is wrong with it.
 func nextJSON(s string) (Word, string) {
 	if w, rest, ok := cutJSON(s); ok {
 		return w, rest
 	}
-	if w, rest, err := nextRawWord(s); err == nil && s[0] != '{' {
+	if w, rest, err := nextRawWord(s); err == nil && s[0] != '{' { // a { that cutJSON has refused begins an invalid object
 		after := strings.TrimLeft(rest, Spaces)
 		if json.Valid([]byte(w.JSON())) || endsCommand(after) || peek(after).isOption() {
 			return w, rest

@@ -15,19 +15,24 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// keyboard is the input of readline. It delivers only keys that readline knows, one at a time, so that readline's buffer is empty
-// when a command starts. For any other event it delivers carrier, and the terminal then fetches the event with take.
+// keyboard is the input of readline. It decodes the terminal's bytes into events, and passes them on one at a time, so that
+// readline's buffer is empty when a command starts.
+//
+// readline receives only the keys that it handles correctly. Any other event, such as a paste or PageUp, is queued in events, and
+// readline receives the placeholder key carrier instead. readline reports that key to terminal.pressed, which calls take to get the
+// real event.
 type keyboard struct {
 	in *input
 
-	mu     sync.Mutex // guards what follows
-	keys   tty.Keys
+	mu     sync.Mutex  // guards what follows
+	keys   tty.Keys    // the decoder, with the bytes that have been read but not yet delivered
 	events []tty.Event // each announced by a carrier
 
 	searching bool // readline is searching its history
 }
 
-// carrier is a key whose only effect in readline, which draws nothing here, is to end a history search.
+// carrier is the key that stands in for a queued event. Ctrl-L suits because it normally just redraws the screen, and readline draws
+// nothing here. Its only remaining effect is to end a history search.
 const carrier = readline.CharCtrlL
 
 const (
@@ -83,7 +88,7 @@ func (k *keyboard) fill(timeout time.Duration) error {
 	for total := 0; ; {
 		n, err := k.in.ReadFor(buf, timeout)
 		if errors.Is(err, errNoInput) {
-			if total == 0 {
+			if total == 0 { // the rest of an escape sequence has not come, so decode the bytes as they are
 				k.mu.Lock()
 				defer k.mu.Unlock()
 				k.keys.Flush()
@@ -117,11 +122,12 @@ func (k *keyboard) translate(e tty.Event) string {
 		return string(e.Text)
 	case e.Key == tty.Control && strings.IndexByte(safeControls, e.Code) >= 0:
 		keys = string(rune(e.Code))
-	case keys == "":
+	case keys == "": // readline has no key for the event
 		k.events = append(k.events, e)
 		keys = string(rune(carrier))
 	}
 
+	// Track whether readline is in a history search, because pasted text must then reach it directly.
 	staysInSearch := k.searching && strings.Contains(eraseKeys, keys)
 	k.searching = staysInSearch || strings.Contains(searchKeys, keys)
 	return keys

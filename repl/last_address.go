@@ -9,14 +9,17 @@ import (
 )
 
 // lastAddress is the latest value of `_`. Only resolveLastAddress knows whether it is still valid.
+//
+// `_` moves in two ways. The user chooses an address with a command such as `m`. A listing such as `t` also moves `_`, to each row that
+// it prints. The user may overlook that, so the shell remembers the last choice too, and asks before a change if the two differ.
 type lastAddress struct {
-	last    message.Addr
-	hasLast bool
-	chosen  message.Addr // what last would be if listings did not move it; 0 if it would be unset, or was in doubt
+	last    message.Addr // the value of `_`
+	hasLast bool         // `_` has had a value
+	chosen  message.Addr // the address that the user chose last; 0 if there is none, or if `_` has since been unset or in doubt
 
-	chosenCompany message.CompanyID // what CurrentCompany would be if listings did not move `_`; 0 until the user has chosen one
+	chosenCompany message.CompanyID // the company that the user chose or confirmed last; 0 until there is one
 
-	emptyListing string // the command that has printed no address since last was set; "" if there is none
+	emptyListing string // a listing that has printed no rows since last was set, and so has not moved it; "" if there is none
 }
 
 // SetLastAddress remembers the address that `_` stands for.
@@ -28,7 +31,7 @@ func (s *Shell) SetLastAddress(a message.Addr) {
 
 // SetListedAddress is SetLastAddress for a row of a listing, which the user did not choose.
 func (s *Shell) SetListedAddress(a message.Addr) {
-	if s.inDoubt(LastAddress) {
+	if s.inDoubt(LastAddress) { // the listing will end the doubt, but the user's last choice remains unknown
 		s.chosen = 0
 	}
 	s.last = a
@@ -81,6 +84,7 @@ func (s *Shell) confirmLastAddress(cmd Command) error {
 		return err
 	}
 
+	// The user has consented, so the address now counts as chosen.
 	s.chosen = s.last
 	s.chosenCompany = s.CurrentCompany()
 	s.emptyListing = ""

@@ -9,8 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// Effect says whether a command changes the data that users store. `receipt` proves the last change, so a change without a
-// receipt must displace the receipt of the one before it. The zero value is invalid.
+// Effect says whether a command changes the data that users store. The shell needs to know, because `receipt` proves the last
+// change: after a change without a receipt, it must not show the receipt of an earlier one. The zero value is invalid.
 type Effect uint8
 
 const (
@@ -27,7 +27,8 @@ func (c *Command) effect() Effect {
 	return c.Verb.Effects[0]
 }
 
-// withReceipts requests receipts for the changes of a command, after `set receipts on`. leaves returns those that were issued.
+// withReceipts requests receipts for the changes of a command, after `set receipts on`. When the command has ended, leaves returns
+// the IDs of its receipts. (Each identifies a leaf of a company's Merkle tree.)
 func (s *Shell) withReceipts(ctx context.Context) (_ context.Context, leaves func() []client.LeafID) {
 	if !s.receiptsOn {
 		return ctx, func() []client.LeafID { return nil }
@@ -44,6 +45,7 @@ func (s *Shell) recordChange(c *Call, leaves []client.LeafID, r Result, err erro
 		return
 	}
 
+	// There are no new receipts. If the command has certainly changed nothing, the earlier change remains the last one.
 	name := c.FullName()
 	effect := c.effect()
 	awaitsCommit := effect == Provable && s.Tx != nil && name != "commit"
@@ -88,7 +90,8 @@ func (r Result) changedNothing() bool {
 const AgainVerb = "again"
 
 // suggestAgain adds advice to run `again` to the error of a non-idempotent command whose outcome is unknown. before is the value of
-// InDoubt when the command started.
+// Heap.InDoubt when the command started. If that value has not changed, the unknown outcome belongs to an earlier command, and the
+// advice applies only if this command was `again` itself.
 func (s *Shell) suggestAgain(v *Verb, before uint64, err error) error {
 	now := s.Heap.InDoubt()
 	if now == 0 || (now == before && v.Name != AgainVerb) {
@@ -96,9 +99,9 @@ func (s *Shell) suggestAgain(v *Verb, before uint64, err error) error {
 	}
 
 	if now != before {
-		s.Retry = nil // it belongs to an earlier change, which `again` would retry in place of this one
+		s.Retry = nil // it belongs to an earlier change, and `again` would call it instead of retrying this one
 	}
-	if s.claim.reference == LastAddress {
+	if s.claim.reference == LastAddress { // the command was an allocation, so its retry should set `_`
 		s.mallocInDoubt = now
 	}
 	return &message.Error{Code: message.CodeOf(err), Text: err.Error() + "; run `again` to retry without applying the change twice"}

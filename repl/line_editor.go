@@ -84,18 +84,19 @@ func (p *dumbTerminal) read(prompt string) (string, error) {
 	line, err := p.lines.next()
 	if err == nil && len(line) == maxCanonicalLine {
 		fmt.Fprintf(p.err, "error: the terminal truncated the line at %d bytes, so it was not run; write large data from a file\n", maxCanonicalLine)
-		return "", nil
+		return "", nil // an empty line, so that the shell continues
 	}
 	if errors.Is(err, errInterrupted) || errors.Is(err, io.EOF) {
 		fmt.Fprintln(p.out)
 	}
 	if errors.Is(err, errInterrupted) {
-		return "", errInterrupted
+		return "", errInterrupted // without the fatalReadError that lines.next has wrapped around it
 	}
 	return line, err
 }
 
-// discard leaves canonical mode while it drains the terminal, because the kernel would hold back an unfinished line.
+// discard drops the type-ahead. It turns canonical (line by line) mode off meanwhile, because the kernel would hold back an unfinished
+// line.
 func (p *dumbTerminal) discard() {
 	m, err := newModes(p.in.file, p.out)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// LineReader reads lines from a user at a terminal. Any goroutine may use SetPrompt and the two writers, and only one the rest.
+// LineReader reads lines from a user at a terminal. Any goroutine may call SetPrompt and use the two writers. A single goroutine
+// calls the other methods.
 type LineReader interface {
 	ReadLine() (string, error)           // io.EOF if the user exits; errInterrupted, with the partial line, on Ctrl-C
 	Ask(question string) (string, error) // reads a line that is typed after the question appears, and is not added to the history
@@ -54,7 +55,7 @@ func (l *lines) next() (string, error) {
 		}
 
 		switch {
-		case errors.Is(err, bufio.ErrBufferFull):
+		case errors.Is(err, bufio.ErrBufferFull): // the line continues beyond the buffer
 			continue
 		case err != nil && !errors.Is(err, io.EOF):
 			return "", fatalReadError{fmt.Errorf("read commands: %w", err)}

@@ -36,8 +36,8 @@ func newModes(in *os.File, out io.Writer) (*modes, error) {
 func (m *modes) edit() error {
 	m.setCurrent(m.edit)
 	state := m.raw()
-	state.Lflag &^= unix.ISIG
-	state.Iflag &^= unix.IXON
+	state.Lflag &^= unix.ISIG // Ctrl-C and Ctrl-Z are keys, not signals
+	state.Iflag &^= unix.IXON // Ctrl-S and Ctrl-Q are keys, not flow control
 	if err := m.set(state); err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (m *modes) edit() error {
 // run selects the mode for a running command.
 func (m *modes) run() error {
 	m.setCurrent(m.run)
-	_, err := io.WriteString(m.out, tty.NoMarks)
+	_, err := io.WriteString(m.out, tty.NoMarks) // disables bracketed paste
 	if err != nil {
 		return err
 	}
@@ -87,8 +87,8 @@ func (m *modes) raw() unix.Termios {
 	state := m.original
 	state.Iflag &^= unix.IGNBRK | unix.BRKINT | unix.PARMRK | unix.ISTRIP | unix.INLCR | unix.IGNCR | unix.ICRNL
 	state.Lflag &^= unix.ECHO | unix.ECHONL | unix.ICANON | unix.IEXTEN
-	state.Cc[unix.VMIN] = 1
-	state.Cc[unix.VTIME] = 0
+	state.Cc[unix.VMIN] = 1  // a read returns as soon as there is one byte
+	state.Cc[unix.VTIME] = 0 // and has no timeout
 	return state
 }
 

@@ -13,8 +13,8 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// This file is the only place that knows how users may name nodes. Before a command runs, resolveNodes rewrites its node arguments
-// as plain numbers, which is also all that launchers of earlier releases understand.
+// This file is the only place that knows how users may name nodes: as 1, as n1, or as `leader`. Before a command runs, resolveNodes
+// rewrites its node arguments as plain numbers, which is also the only spelling that launchers of earlier releases understand.
 
 // leaderWord stands for the leader of the company that holds `_`.
 const leaderWord = "leader"
@@ -59,6 +59,7 @@ func (s *Shell) resolveNodes(c *Call) (err error) {
 		return nil
 	}
 
+	// resolve returns the number for one node. It stores a failure to find the leader in err.
 	var leader string // looked up at most once
 	resolve := func(w string) string {
 		if w == leaderWord {
@@ -101,13 +102,17 @@ func (s *Shell) CurrentCompany() message.CompanyID {
 	return defaultCompany
 }
 
-// CheckCurrentCompany returns an error if a command has left `_` unset, or if c acts on the cluster and the company may not be the
-// one that the user has in mind. instead is what the user can give, such as "a node number".
+// CheckCurrentCompany must be called before c acts on the company of `_`. It fails if `_` is unset. It asks for confirmation if the
+// company may not be the one that the user has in mind, because `_` is in doubt or a listing has moved it.
+//
+// The other arguments are for messages. word is what refers to the company, such as "leader". instead is what the user can give in
+// its place, such as "a node number".
 func (s *Shell) CheckCurrentCompany(c *Call, word, instead string) error {
 	if why := s.unset[LastAddress].why; why != "" {
 		return message.Errorf(message.InvalidArgument, "`%s` refers to the company of _, which is not set, because %s; give %s", word, why, instead)
 	}
 
+	// These commands use a node only to send it a request or to select rows, so a wrong guess cannot disrupt the cluster.
 	onlyAsksNode := c.Verb.runsItsTail() || slices.Contains(onCommands, c.Verb.Name)
 	if onlyAsksNode {
 		return nil

@@ -27,7 +27,8 @@ func onVerb() Verb {
 	}
 }
 
-// endOn makes `on` end where the command inside it ends, so that more commands can follow on the line.
+// endOn makes `on` end where the command inside it ends, so that more commands can follow on the line. The tail of `on` initially
+// has the whole rest of the line. endOn parses that, and cuts it off at the ';' that ends the inner command.
 func (c *Command) endOn() {
 	if c.Verb.Name != "on" {
 		return
@@ -35,7 +36,7 @@ func (c *Command) endOn() {
 
 	rest := strings.TrimLeft(c.Tail, Spaces)
 	v, err := find(peek(rest).Text)
-	if err != nil || v.Name == "on" || v.Name == traceVerb { // nesting would recurse without a bound
+	if err != nil || v.Name == "on" || v.Name == traceVerb { // a nested `on`, even after `trace`, would recurse without a bound
 		return
 	}
 
@@ -47,7 +48,8 @@ func (c *Command) endOn() {
 	}
 }
 
-// runOn turns c into the command inside it, so that the shell treats its result and its receipts as that command's.
+// runOn is `on NODE LINE`. It replaces the command in c with the inner one, so that the shell treats the result and the receipts as
+// those of the inner command.
 func (s *Shell) runOn(c *Call) (Result, error) {
 	node, err := ParseNode(c.Args[0].Text)
 	if err != nil {
@@ -74,6 +76,7 @@ func (s *Shell) runOn(c *Call) (Result, error) {
 		return Result{}, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", node)
 	}
 
+	// Shell.execute has seen only `on`, so the confirmations and the timeout of the inner command are applied here.
 	c.Progress.Pause()
 	err = s.confirmArguments(cmd)
 	c.Progress.Resume()

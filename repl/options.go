@@ -42,7 +42,8 @@ type Options struct {
 
 	Output  string        // table, json or csv; "" means table
 	Timeout time.Duration // how long one command may take; 0 means 5 s
-	// AdaptTimeout, if not nil, replaces Timeout before each command, until `set timeout`.
+	// AdaptTimeout, if not nil, returns a timeout that suits the cluster. Its result replaces Timeout before each command, until the
+	// user runs `set timeout`.
 	AdaptTimeout func() time.Duration
 	StopOnError  bool   // exit after the first command that fails
 	Yes          bool   // never ask for a confirmation

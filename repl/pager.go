@@ -20,7 +20,8 @@ const (
 	maxDeferred        = 1000 // messages that can wait for a pager to exit
 )
 
-// pager receives a command's output. It buffers the output until that exceeds the screen, so that a short result starts no program.
+// pager sends a command's output to a program such as less. (It is unrelated to the pagers of documents.) It buffers the output until
+// that exceeds the screen, so that a short result starts no program.
 // The command's goroutine owns it, except for what the console's lock guards.
 type pager struct {
 	start  func() (io.WriteCloser, func(), error) // starts the program; returns its input and a wait function
@@ -37,7 +38,8 @@ type pager struct {
 	deferred []func() // messages that wait for the pager; guarded by the console's lock
 }
 
-// paged sends output through a pager until end is called. It does nothing in a script, or if paging is off.
+// paged sends output through a pager until end is called. It does nothing in a script, or if paging is off. If the user quits the
+// pager early, it calls cancel to stop the command.
 func (s *Shell) paged(ctx context.Context, cancel context.CancelCauseFunc) (end func()) {
 	words := pagerWords()
 	if s.interrupts == nil || !s.paging || len(words) == 0 || IsDumbTerminal() {
@@ -103,7 +105,7 @@ func (s *Shell) startPager(ctx context.Context, words []string) (io.WriteCloser,
 // write takes a part of the output. It starts the program when the output no longer fits the screen.
 func (p *pager) write(c *Console, b []byte) (int, error) {
 	if p.in != nil {
-		if _, err := p.in.Write(b); err != nil {
+		if _, err := p.in.Write(b); err != nil { // the program has exited
 			p.onQuit()
 		}
 		return len(b), nil
@@ -111,7 +113,7 @@ func (p *pager) write(c *Console, b []byte) (int, error) {
 
 	for line := range bytes.Lines(b) {
 		columns := len(line) - len("\n")
-		p.bufferedRows += max(1, (columns+p.width-1)/p.width)
+		p.bufferedRows += max(1, (columns+p.width-1)/p.width) // a long line wraps, and an empty one takes a row too
 	}
 	p.buffered = append(p.buffered, b...)
 	if p.bufferedRows > p.rows {
@@ -171,7 +173,8 @@ func (c *Console) StopPaging() {
 	c.recordError(c.out.Flush())
 }
 
-// takeScreen gives a command exclusive use of the terminal. Messages wait until endPage, as they do for a pager.
+// takeScreen gives a command exclusive use of the terminal. It installs a pager that seems to be running, but writes straight to the
+// terminal. Messages and the spinner are thus held back until endPage, as they are for a real one.
 func (c *Console) takeScreen() {
 	c.StopPaging()
 	c.mu.Lock()

@@ -25,18 +25,18 @@ type Word struct {
 
 // Command is a parsed command. Its arguments have not necessarily been checked against its forms.
 type Command struct {
-	name    string   // as typed
-	Verb    *Verb    // nil: an empty line or a comment
+	name    string   // the first word as it was typed, which may be an abbreviation or an alias
+	Verb    *Verb    // nil: an empty line, a comment, or an unknown command
 	forms   []form   // of the verb
 	Args    []Word   // the positional arguments
 	options []option // in the order typed
 	files   []string // the arguments and option values that are a FILE, except for scripts to replay; set by check
-	rawArgs string   // what follows the name, verbatim; the rest of the line if the command is unknown
-	after   string   // the whole line after the name
+	rawArgs string   // the arguments and options, verbatim; the rest of the line if the command is unknown
+	after   string   // the whole line after the name, including any later commands
 	Tail    string   // the rest of the line, verbatim, for forms that end in DATA, QUERY, TEXT or LINE
 	HasTail bool     // whether the form ends in such a tail, empty or not
 	next    string   // what follows the ';' that ended the command
-	more    bool     // whether a ';' did
+	more    bool     // a ';' ended the command, so next must be parsed too
 	traced  bool     // the line asks for a trace of the command
 	Comment string   // the comment that ended the command
 }
@@ -77,7 +77,8 @@ func parse(line string) (Command, error) {
 	return c, err
 }
 
-// parseOne is parseNext, except that it stops after the prefix `trace`.
+// parseOne parses the first command of a line. If the line begins with the prefix `trace`, it stops there: it sets c.traced, and
+// leaves the traced command in c.after for parseNext.
 func parseOne(line string) (c Command, err error) {
 	rest := strings.TrimLeft(line, Spaces)
 	rest = rest[len(pastedPrompt.FindString(rest)):]
@@ -97,10 +98,10 @@ func parseOne(line string) (c Command, err error) {
 	c.after = rest
 	c.Verb, err = find(first.Text)
 	if err != nil {
-		// Where an unknown command ends is only certain if it has no arguments.
+		// The arguments of an unknown command may be text that contains a ';'. Its end is therefore certain only if it has none.
 		c.rawArgs = rest
 		if strings.HasPrefix(rest, ";") {
-			c.ends(rest)
+			c.ends(rest) // records the commands that follow
 		}
 		return c, err
 	}
@@ -173,7 +174,7 @@ var curlyQuotes = map[rune]string{'“': `”“"`, '”': `”"`, '„': `“�
 // inside double quotes \" and \\ stand for " and \. An opening quote that is never closed is an error, but a quote inside a word is
 // an ordinary character.
 func nextWord(s string) (Word, string, error) {
-	first, open := utf8.DecodeRuneInString(s)
+	first, open := utf8.DecodeRuneInString(s) // open is the length in bytes of the opening quote, if first is one
 	closers := curlyQuotes[first]
 	if first != '"' && first != '\'' && closers == "" {
 		end := strings.IndexAny(s, Spaces+";")
@@ -187,7 +188,7 @@ func nextWord(s string) (Word, string, error) {
 	if closers != "" {
 		end = open + strings.IndexAny(s[open:], closers)
 	}
-	if end < open {
+	if end < open { // either search has returned -1
 		return Word{}, "", message.Errorf(message.InvalidArgument, "missing closing quote for %s", message.Quote(s[open:]))
 	}
 
@@ -230,7 +231,7 @@ func closingQuote(s string) int {
 		case s[i] == s[0]:
 			return i
 		case s[i] == '\\' && s[0] == '"':
-			i++
+			i++ // skip the escaped character
 		}
 	}
 	return -1
@@ -297,6 +298,7 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 		return 0, err
 	}
 	if word, _, _ := strings.Cut(w.Text, "+"); message.IsName(word) {
+		// The command's context remembers the allocation that the name has resolved to.
 		if err := byname.From(c.Ctx).CheckOffset(base, offset); err != nil {
 			return 0, err
 		}
@@ -367,7 +369,8 @@ func QuoteWord(s string) string {
 
 const quotesNote = "note: the quotes were written as part of the data; omit them to write only the text"
 
-// NoteQuotes returns a note for the user if data is one quoted word and its first size bytes include the opening quote.
+// NoteQuotes returns a note for a user who has quoted the DATA of a write, which is taken verbatim, quotes included. There is a note
+// if data is one quoted word and the size bytes that are written include the opening quote. Otherwise it returns "".
 func NoteQuotes(data string, size int) string {
 	text := strings.TrimLeft(data, Spaces)
 	w, rest, err := nextWord(text)

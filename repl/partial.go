@@ -8,10 +8,12 @@ import (
 	"dmalloc/internal/command/multistep"
 )
 
-// Partial makes a command a listing (see package listing): it does not wait for companies that are down, and its result says what
-// it lacks. The command fails if it has omitted a company.
+// Partial wraps the function of a command that lists things, so that it still gives a partial result during an outage (see package
+// listing). The command does not wait for companies that are down, and its result says what it lacks. If it has omitted a company,
+// the result is printed, but the command counts as failed.
 func Partial(run func(*Shell, *Call) (Result, error)) func(*Shell, *Call) (Result, error) {
 	return func(s *Shell, c *Call) (Result, error) {
+		// multistep.Begin makes the command fail if the heap is restored meanwhile, so that it cannot mix rows from before and after.
 		ctx, end := listing.Begin(multistep.Begin(c.Ctx))
 		defer end()
 
@@ -28,7 +30,7 @@ func Partial(run func(*Shell, *Call) (Result, error)) func(*Shell, *Call) (Resul
 			r.Failure = cmp.Or(r.Failure, l.Err())
 			r.Empty = "" // "no keys" would be a guess
 			r.Fields = append(r.Fields, Field{"missing_companies", gaps.Missing})
-			s.recordFailure(c.Verb.Name, r.Failure)
+			s.recordFailure(c.Verb.Name, r.Failure) // an open transaction must know of the failure
 		}
 		if len(gaps.Stale) > 0 {
 			r.Fields = append(r.Fields, Field{"stale_companies", gaps.Stale})

@@ -26,7 +26,7 @@ type Progress struct {
 
 	mu     sync.Mutex // guards what follows
 	text   string
-	show   bool // a second has passed
+	show   bool // progressDelay has passed, so the progress is visible
 	silent bool // paused
 }
 

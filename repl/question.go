@@ -25,7 +25,7 @@ func (s *Shell) Confirm(c *Call, description string) error {
 
 	if err == nil && !meansNo(answer) { // it may be the next command of a user who has overlooked the question
 		s.Console.Say(format.Gray, "note: "+message.Quote(answer)+" was taken as the answer no, and was not run")
-		s.invalidateSkipped(answer)
+		s.invalidateSkipped(answer) // if it was `m 100`, for example, the user must not go on with the old `_`
 	}
 	s.Decline()
 	return message.Errorf(message.Canceled, "canceled; nothing was changed")

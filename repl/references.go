@@ -9,14 +9,15 @@ import (
 
 // Reference is a word that stands for the result of an earlier command.
 //
-// A command that should set a reference says so in Verb.Sets. Its own arguments still see the old value, but the old value does not
-// outlive it: however the command ends, the reference either has the command's result or is unset (REPL9). Only a listing
-// without rows leaves it alone. If the shell cannot tell what a command should have set, see doubt.go.
+// A command that should set a reference says so in Verb.Sets, and is said to claim it. The command's own arguments still see the old
+// value, but the old value does not outlive the command: however that ends, the reference either has its result or is unset (REPL9).
+// Thus `f _` after a failed `m` cannot free an older allocation. Only a listing without rows leaves the reference alone. doubt.go
+// handles the case in which the shell cannot tell what a command should have set.
 type Reference uint8
 
 const (
 	NoReference  Reference = iota
-	LastAddress            // `_`, and `leader`, which follows it
+	LastAddress            // `_`, and `leader`, which means the leader of the company that holds `_`
 	LastSnapshot           // `last`. The cluster resolves it; the shell only knows whether it may be used
 	referenceCount
 )
@@ -28,7 +29,7 @@ type references struct {
 	doubt [referenceCount]string // a clause that says why the reference may be out of date; "" if it is not
 	claim referenceClaim         // of the running command
 
-	mallocInDoubt uint64 // the Heap.InDoubt of a command that should have set `_`; `again` completes that command
+	mallocInDoubt uint64 // identifies an allocation whose outcome is unknown, as Heap.InDoubt does; `again` sets `_` when it retries that
 }
 
 // unsetReason says why a reference cannot be used. The zero value means that it can.
@@ -42,8 +43,8 @@ type referenceClaim struct {
 	reference Reference
 	command   string // its name, for messages
 	set       bool   // it has set the reference, or has left that to a Detached
-	kept      bool   // see KeepReference
-	derived   bool   // its arguments contain `_`, so its result is as doubtful as that
+	kept      bool   // the reference stays as it is, even if the command fails (KeepReference)
+	derived   bool   // its arguments contain `_`, so its result is in doubt if `_` was
 }
 
 // Always is the Verb.Sets of a command whose forms all set r.
@@ -73,9 +74,9 @@ func (s *Shell) claimReference(c Command) (settle func(failure error)) {
 		case failure != nil:
 			s.invalidateWrapped(c)
 			s.invalidate(claim, describeFailure(failure))
-		case s.claim.set && !claim.derived:
+		case s.claim.set && !claim.derived: // the new value does not depend on the old one, so any doubt ends
 			s.doubt[claim.reference] = ""
-		case !s.claim.set && claim.reference == LastAddress:
+		case !s.claim.set && claim.reference == LastAddress: // it succeeded without an address, so it was a listing without rows
 			s.emptyListing = claim.command
 		}
 	}
@@ -129,7 +130,7 @@ func (s *Shell) checkReference(r Reference) error {
 		return nil
 	}
 	if s.claim.reference == r {
-		s.KeepReference() // later errors still name the first cause
+		s.KeepReference() // otherwise this failure would replace the original reason in later errors
 	}
 
 	if r == LastSnapshot {
@@ -155,7 +156,8 @@ func (s *Shell) invalidateUnrun(c Command, text, outcome string) {
 	s.invalidate(s.claimOf(c), outcome)
 }
 
-// invalidateWrapped handles the commands inside an `on` or a `watch` that has failed or will not run.
+// invalidateWrapped unsets the references that the commands inside c would have set, if c is an `on` or a `watch` that has failed or
+// will not run.
 func (s *Shell) invalidateWrapped(c Command) {
 	if !c.Verb.runsItsTail() {
 		return
@@ -166,7 +168,7 @@ func (s *Shell) invalidateWrapped(c Command) {
 		_, isAlias := s.aliases[inner.name]
 		switch {
 		case i > 0 && err == nil && inner.Verb == nil: // nothing follows the ';'
-		case inner.Verb == nil, isAlias, inner.Verb.runsItsTail():
+		case inner.Verb == nil, isAlias, inner.Verb.runsItsTail(): // it is not evident what the inner command would have set
 			s.doubtReferences(c.name + c.rawArgs)
 		default:
 			s.invalidate(s.claimOf(inner), "was not run")

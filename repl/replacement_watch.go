@@ -70,7 +70,7 @@ func (w *replacementWatch) follow(heap Heap, con *Console) {
 	var before health.Report
 	for {
 		now, err := heap.Status(w.ctx)
-		if err != nil || now.Cluster.ReplaceAfterMS < 0 {
+		if err != nil || now.Cluster.ReplaceAfterMS < 0 { // a negative delay means that this cluster never replaces nodes
 			return
 		}
 		for _, text := range replacements(before, now) {
@@ -87,7 +87,8 @@ func (w *replacementWatch) follow(heap Heap, con *Console) {
 	}
 }
 
-// isDown reports whether a node is dead, paused, or cut off from the others.
+// isDown reports whether a node is dead, paused, or cut off from the others. A node that is cut off still answers the shell, but the
+// failure detectors of the other nodes consider it dead.
 func isDown(n health.Node) bool { return !n.Answers || n.Detector == "dead" }
 
 // replacements describes the replicas that have moved away from nodes that were down.

@@ -20,10 +20,10 @@ type Field = struct {
 	Value any
 }
 
-// Result is the outcome of a command, for all three output formats.
+// Result is the outcome of a command, for all three output formats. The comment on a field begins with the formats that use it.
 type Result struct {
 	Fields      []Field                          // JSON: the members between "ok" and "ms"
-	Text        string                           // table: printed instead of the columns; see shownText
+	Text        string                           // table: printed instead of the columns, with control characters escaped unless Styled
 	Styled      bool                             // Text contains colors, so the command has escaped all user data in it
 	Columns     []string                         // CSV, and the table without Text; if empty, made from Fields
 	Right       []bool                           // the columns that are right-aligned
@@ -49,7 +49,8 @@ func (r Result) shownText() string {
 	return format.Escape(r.Text, true)
 }
 
-// shownCell returns a cell as a table shows it. Terms, log indexes, versions and revisions appear as GENERATION:NUMBER.
+// shownCell returns a cell as a table shows it. A term, log index, version or revision combines a generation and a number in one
+// integer. It is shown as GENERATION:NUMBER, or as the plain number in generation 0.
 func (r Result) shownCell(column, cell string) string {
 	if n, err := strconv.ParseUint(cell, 10, 64); err == nil && !r.Literal {
 		switch column {
@@ -161,7 +162,7 @@ func (s *Shell) writeResult(r Result) error {
 		}
 	}
 
-	for ; l != nil; l = l.Next {
+	for ; l != nil; l = l.Next { // a narrowing step may have split the table into several
 		if err := format.WriteTable(s.Console, l.Columns, l.Rows, l.Right, width, s.Paint); err != nil {
 			return err
 		}

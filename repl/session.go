@@ -65,10 +65,11 @@ func runTerminal(ctx context.Context, o Options) int {
 	defer w.stop()
 	s.pauseLeaderWatch = w.pause
 
-	s.readLoop(ctx, reader, func() {
+	beforePrompt := func() {
 		s.skipPasted(reader.takeDiscarded())
 		updatePrompt() // `set color` may have changed the prompt
-	})
+	}
+	s.readLoop(ctx, reader, beforePrompt)
 
 	s.abortOpenTransaction(ctx)
 	con.Flush()

@@ -24,20 +24,23 @@ import (
 
 // Shell runs commands one after another. One goroutine owns it. Commands read from Heap, which is Options.Heap or a substitute for
 // it, such as the open transaction.
+//
+// Some commands, such as `watch`, run other commands in a shallow copy of the Shell. State that the copies must share is therefore
+// held by pointer.
 type Shell struct {
 	Options        Options
 	Heap           Heap
 	Console        *Console
 	Ask            func(question string) (string, error) // nil if there is no user to ask
 	history        *history.History
-	Tracing        bool            // every command is traced
-	inTrace        bool            // a trace is running, so a command that another one runs gets none of its own
-	receiptsOn     bool            // changes request receipts
-	Receipts       []client.LeafID // of the last command that got any
-	NoReceipt      string          // why the last change has no receipt; "" if it has one, or there was no change
-	Output         string
-	Timeout        time.Duration
-	color          string
+	Tracing        bool              // every command is traced
+	inTrace        bool              // a trace is running, so a command that another one runs gets none of its own
+	receiptsOn     bool              // changes request receipts
+	Receipts       []client.LeafID   // of the last command that got any
+	NoReceipt      string            // why the last change has no receipt; "" if it has one, or there was no change
+	Output         string            // table, json or csv
+	Timeout        time.Duration     // of a command, or of each request of a long command
+	color          string            // auto, on or off
 	stopOnError    bool              // exit after the first failure
 	Yes            bool              // never ask for confirmation
 	aliases        map[string]string // lines by their names
@@ -48,24 +51,24 @@ type Shell struct {
 	Retry        func(context.Context, *Shell) (Result, error)
 	FromSnapshot bool      // Heap reads from a snapshot
 	state        *sync.Map // of the features, by type; see StateOf
-	exiting      bool
+	exiting      bool      // `exit` has run
 
-	groups *group.Runner // nil: every line is a request of its own
+	groups *group.Runner // sends the requests of consecutive script lines together; nil if every line is sent alone
 	line   int           // the line of the script that is running; 0 at a terminal and with -c
 
 	Tx            *OpenTx      // the transaction that commands are part of; nil: there is none
 	inTransaction *atomic.Bool // Tx != nil, for the prompt, which another goroutine may draw
 
-	held *atomic.Pointer[message.CompanyID] // see Held
+	held *atomic.Pointer[message.CompanyID] // the company that `raft hold` has suspended; it holds nil if there is none
 
 	references
 	terminalSettings
 
-	interrupts       *interrupts   // nil in a script
-	declines         *atomic.Int64 // counts the declined questions, also those of copies of the shell
-	discardInput     func()        // discards pasted lines and type-ahead; nil in a script
-	pauseLeaderWatch func() func() // keeps the background watch quiet while a command runs
-	replacements     *replacementWatch
+	interrupts       *interrupts       // nil in a script
+	declines         *atomic.Int64     // counts the declined questions, also those of copies of the shell
+	discardInput     func()            // discards pasted lines and type-ahead; nil in a script
+	pauseLeaderWatch func() func()     // suspends the background polling for leaders, and returns the function that resumes it
+	replacements     *replacementWatch // reports when the replicas of a node that is down move to other nodes
 }
 
 // Run runs a shell until its input ends or ctx does, and returns the exit status.
@@ -97,11 +100,11 @@ func Run(ctx context.Context, o Options) int {
 		s.groups = group.NewRunner(c)
 	}
 
-	s.lookAhead()
+	s.lookAhead() // before any output, find out whether a command will write a file to standard output
 	commands := slices.Concat(format.Map(o.Commands, Split)...)
 	s.runLines(ctx, commands, 0)
 	if in != nil {
-		s.runScript(ctx, newLines(text.NewReader(in)))
+		s.runScript(ctx, newLines(text.NewReader(in))) // text.NewReader converts the script to UTF-8
 	}
 	return s.exitStatus(ctx)
 }
@@ -171,7 +174,7 @@ func (s *Shell) runScript(ctx context.Context, lines *lines) {
 				s.fail("", err, 0)
 			}
 			return
-		case err != nil:
+		case err != nil: // the line was too long and has been skipped, so the shell does not know what it would have set
 			s.fail("", err, 0)
 			s.doubtReferences(fmt.Sprintf("line %d", s.line))
 		default:
@@ -203,8 +206,9 @@ type Call struct {
 	sh       *Shell
 	Progress *Progress
 
-	untimed   context.Context // ends with the command or at Ctrl-C; nil if the timeout has not started
-	restarted context.Context // set by restartTimeout
+	// These let the timeout start again after the user has answered a question.
+	untimed   context.Context // Ctx without its deadline, which ends with the command or at Ctrl-C; nil if there is no timeout to restart
+	restarted context.Context // the context with the new deadline; nil unless restartTimeout has made one
 }
 
 // run calls the command's function. A panic in it is returned as its error.
@@ -213,7 +217,7 @@ func (c *Call) run() (r Result, err error) {
 		if err := c.sh.resolveNodes(c); err != nil {
 			return err
 		}
-		run := c.sh.runner(c)
+		run := c.sh.runner(c) // Verb.Run, except for changes while a company is held
 		r, err = run(c.sh, c)
 		return err
 	})
@@ -283,7 +287,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 	typedBytes := len(line)
 	interrupted := s.interrupts.since()
 	declined := s.declinedSince()
-	remembered := false
+	remembered := false // the line has been added to the history
 	for c, rest := (Command{more: true}), line; c.more && !s.finished(ctx); rest = c.next {
 		if declined() && !endsCommand(strings.TrimLeft(rest, Spaces+";")) {
 			s.Console.Say(format.Gray, "the rest of the line was not run")
@@ -301,7 +305,7 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 			rest = expanded
 			c, err = parseNext(rest)
 		}
-		if c.Verb == nil && err == nil {
+		if c.Verb == nil && err == nil { // an empty command or a comment
 			continue
 		}
 
@@ -326,12 +330,15 @@ func (s *Shell) failToParse(c Command, line string, err error, took time.Duratio
 	if c.more {
 		return
 	}
+
+	// The end of c is unknown, so the rest of the line will not run either.
 	for _, unread := range Split(line)[1:] {
 		s.invalidateSkipped(unread)
 	}
 }
 
-// noteUnreadRest adds to a parse error that the later commands did not run, because their start is unknown.
+// noteUnreadRest extends a parse error to say that the later commands of the line did not run. That happens if the parser could not
+// find the end of c.
 func noteUnreadRest(c Command, line string, err error) error {
 	if e, ok := err.(*message.Error); ok && !c.more && len(Split(line)) > 1 {
 		return message.Errorf(e.Code, "%s; the rest of the line was not run", e.Text)
@@ -347,7 +354,8 @@ func explainCarriageReturns(line string, err error) error {
 	return message.Errorf(message.CodeOf(err), "the line contains carriage returns; if they are line endings, convert them to newlines. As a single line it is invalid: %v", err)
 }
 
-// warnSwallowedCommand tells an interactive user that something that looks like a command was taken as text.
+// warnSwallowedCommand tells an interactive user that something that looks like a command was taken as text. For example,
+// `echo done; t` prints "done; t" and does not run `t`.
 func (s *Shell) warnSwallowedCommand(c Command) {
 	if s.Ask == nil || !c.HasTail || c.Verb.Name == "watch" { // watch runs all of its text
 		return
@@ -384,6 +392,7 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 		return err
 	}
 
+	// Both Ctrl-C and quitting the pager cancel the command. The pager gets the parent context, so that Ctrl-C does not end it.
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	restoreInterrupts := s.interrupts.during(cancel)
@@ -406,10 +415,11 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 	call := &Call{Command: cmd, untimed: ctx, sh: s}
 	ctx, done := s.withTimeout(ctx, cmd.Verb)
 	defer done()
-	inDoubtBefore := s.Heap.InDoubt()
+	inDoubtBefore := s.Heap.InDoubt() // to tell afterwards whether this command has left an unknown outcome
+	// The fence makes a request fail if a name that the command has looked up is freed, or the heap restored, before it is used.
 	call.Ctx = client.WithRestoreFence(ctx)
 	r, err := s.supervise(call)
-	if call.restarted != nil {
+	if call.restarted != nil { // a question has restarted the timeout
 		ctx = call.restarted
 	}
 	took := s.Options.now().Sub(start)
@@ -427,6 +437,7 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 		err = s.report(cmd.Verb.Name, r, took)
 	}
 
+	// Clean up. A field that is too large for memory has a temporary file.
 	for _, f := range r.Fields {
 		if sp, ok := f.Value.(*format.Spool); ok {
 			sp.Close()
@@ -444,7 +455,7 @@ func (s *Shell) execute(parent context.Context, cmd Command, start time.Time) er
 
 // report prints a result. It returns an error, which it has also reported, if printing fails or the result includes a failure.
 func (s *Shell) report(cmd string, r Result, took time.Duration) error {
-	if err := s.Print(cmd, s.markPending(r), took); err != nil {
+	if err := s.Print(cmd, s.markPending(r), took); err != nil { // in a transaction, markPending adds "(when committed)"
 		s.fail(cmd, err, took)
 		return err
 	}
@@ -479,7 +490,8 @@ func (s *Shell) withTimeout(ctx context.Context, v *Verb) (context.Context, cont
 	return context.WithTimeout(ctx, s.Timeout)
 }
 
-// supervise runs a command with its progress and notices.
+// supervise runs a command, and meanwhile shows its progress and the client's notices of why it waits. It then records the command's
+// receipts for `receipt`.
 func (s *Shell) supervise(c *Call) (Result, error) {
 	c.Progress = newProgress(s.Console, c.Verb, s.interrupts != nil)
 	defer c.Progress.stop()
@@ -499,7 +511,7 @@ func (s *Shell) Explain(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(context.Cause(ctx), errCanceled) && message.CodeOf(err) != message.Canceled:
 		return message.Errorf(message.Canceled, "canceled")
-	case errors.As(err, &e) && e.Code != message.Done: // includes what is known about a canceled request
+	case errors.As(err, &e) && e.Code != message.Done: // it has an error code; its text may say what became of a canceled request
 		return &message.Error{Code: e.Code, Text: err.Error()}
 	case errors.Is(err, context.DeadlineExceeded):
 		return message.Errorf(message.Timeout, "no response within %v; the outcome is unknown (use `set timeout` to wait longer)", s.Timeout)

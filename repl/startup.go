@@ -97,14 +97,14 @@ func (s *Shell) startUpLine(ctx context.Context, line string) error {
 // applyCommandLine makes options with non-default values override the startup file.
 func (s *Shell) applyCommandLine() {
 	o := s.Options
-	if o.Output != outputs[0] {
+	if o.Output != outputs[0] { // the first element of outputs, and of colorModes, is the default
 		s.Output = o.Output
 	}
 	if o.Color != colorModes[0] {
 		s.color = o.Color
 		s.Console.setColor(s.color)
 	}
-	if o.Timeout != defaultTimeout && o.AdaptTimeout == nil {
+	if o.Timeout != defaultTimeout && o.AdaptTimeout == nil { // an adaptive timeout is not the user's choice
 		s.Timeout = o.Timeout
 	}
 	s.stopOnError = s.stopOnError || o.StopOnError

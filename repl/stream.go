@@ -16,8 +16,8 @@ type Listing[T any] struct {
 	Show    func(column, cell string) string // formats a cell of the table; may be nil
 }
 
-// Stream prints the items that each produces, and returns their number. It prints a table or CSV as they arrive, and collects JSON
-// in a spool (REPL6).
+// Stream prints a list, and returns the number of its items. each produces the list by calling do for every item. A table or CSV is
+// printed as the items arrive. JSON must begin with the command's status, so it is collected in a spool and returned in r (REPL6).
 func Stream[T any](s *Shell, l Listing[T], each func(do func(T) error) error) (r Result, n int, err error) {
 	var add func(T) error // prints one item
 	var end func() error  // completes the output

@@ -60,7 +60,7 @@ func suggestedCommands(word string, all []Verb) []string {
 			names = append(names, all[i].Aliases...)
 		}
 	}
-	return strings.Fields(Nearest(word, names))
+	return strings.Fields(Nearest(word, names)) // one name, or none if Nearest returns ""
 }
 
 // suggestion names a command or a subcommand, and says what it does.
@@ -112,7 +112,7 @@ func (c *Command) SizeHint() string {
 		return ""
 	}
 
-	_, rest, _ := nextWord(strings.TrimLeft(c.rawArgs, Spaces))
+	_, rest, _ := nextWord(strings.TrimLeft(c.rawArgs, Spaces)) // skips the address
 	text := strings.Trim(rest, Spaces)
 	if c.Args[1].Quoted && len(c.Args) == 2 {
 		text = c.Args[1].Text

@@ -7,7 +7,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// tabHandler completes the common prefix of the candidates. If they have none, it lists them.
+// tabHandler handles the Tab key. It completes the word as far as all candidates agree. If that adds nothing, it lists them.
 type tabHandler struct {
 	completer completer
 	view      *view
@@ -15,10 +15,10 @@ type tabHandler struct {
 
 // Do implements readline.AutoCompleter. It returns at most one candidate, because readline would draw a menu.
 func (o *tabHandler) Do(line []rune, pos int) ([][]rune, int) {
-	var rests [][]rune
-	var typed int
+	var rests [][]rune // what each candidate would add to the word
+	var typed int      // the length of the word so far
 	err := CatchPanic(func() error {
-		before := []rune(watchedLine(string(line[:pos])))
+		before := []rune(watchedLine(string(line[:pos]))) // after `watch` or `on`, complete the inner command
 		rests, typed = o.completer.Do(before, len(before))
 		return nil
 	})
@@ -60,11 +60,11 @@ func commonPrefix(texts [][]rune) []rune {
 
 // inColumns lays names out from top to bottom, in as many columns as fit.
 func inColumns(names []string, width int) string {
-	wide := 0
+	wide := 0 // the width of a column, including a gap of two spaces
 	for _, n := range names {
 		wide = max(wide, tty.Width(n)+2)
 	}
-	columns := max(1, (width+1)/wide)
+	columns := max(1, (width+1)/wide) // the last column needs no gap, so this leaves the terminal's last cell free
 	rows := (len(names) + columns - 1) / columns
 
 	var b strings.Builder

@@ -43,7 +43,7 @@ type terminal struct {
 	pasted  []string   // pasted lines that have not run yet
 	dropped []string   // lines that were discarded, until takeDiscarded
 
-	// Only readline's goroutine uses these.
+	// The state of a search with PageUp and PageDown. Only readline's goroutine uses it.
 	typed    []rune // the line before PageUp
 	seek     string // the text before the cursor at that time
 	recalled int    // the index in past of the line that is shown, or -1
@@ -116,7 +116,7 @@ func (t *terminal) handleSignal(s os.Signal) {
 		_ = t.modes.restore()
 		signal.Reset(syscall.SIGQUIT)
 		_ = syscall.Kill(os.Getpid(), syscall.SIGQUIT)
-	case syscall.SIGTSTP:
+	case syscall.SIGTSTP: // catching the signal has kept the process from stopping, so it stops itself
 		_ = t.modes.restore()
 		_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 	case syscall.SIGCONT:
@@ -138,6 +138,7 @@ func (t *terminal) ReadLine() (string, error) {
 		return line, err
 	}
 
+	// The user has pasted several lines. Erase them, and queue them so that each is shown at its own prompt when it runs.
 	t.view.erase()
 	t.mu.Lock()
 	for part := range strings.SplitSeq(line, "\n") {
@@ -168,7 +169,8 @@ func (t *terminal) edit() (string, error) {
 	return line, err
 }
 
-// Ask reads a line with question as the prompt. It discards type-ahead, and the lines of a bracketed paste keep waiting.
+// Ask reads a line with question as the prompt. Nothing that was entered earlier may answer the question (REPL10). Type-ahead is
+// therefore discarded. The queued lines of a paste stay queued, and run afterwards unless the user declines.
 func (t *terminal) Ask(question string) (string, error) {
 	typeAhead := tty.Lines(t.drain())
 	t.mu.Lock()
@@ -208,7 +210,7 @@ func (t *terminal) Remember(line string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.past = append(t.past, line)
-	if len(t.past) > 2*history.MaxLines {
+	if len(t.past) > 2*history.MaxLines { // trim in large steps, so that the copy is rare
 		t.past = append([]string(nil), t.past[history.MaxLines:]...)
 	}
 }
@@ -237,7 +239,9 @@ func (t *terminal) takeDiscarded() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.pasted) > 0 {
-		return nil // these were entered first, so they must not set a reference after the dropped lines have unset it
+		// The pasted lines were entered before the dropped ones, so they must run first. The caller unsets the references that the
+		// dropped lines would have set, and an earlier line must not set them again.
+		return nil
 	}
 	lines := t.dropped
 	t.dropped = nil
@@ -268,7 +272,8 @@ func (t *terminal) lend() (back func()) {
 	return func() { _ = t.modes.run() }
 }
 
-// pressed is called after readline has handled a key, and implements what readline lacks.
+// pressed is called after readline has handled a key, and implements what readline lacks. line and pos are readline's result, and
+// old is the line before the key. If changed is true, readline adopts newLine and newPos.
 func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newPos int, changed bool) {
 	old := t.view.last()
 	isBackspace := key == readline.CharBackspace || key == readline.CharCtrlH
@@ -279,7 +284,7 @@ func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newP
 	case key == readline.CharEnter || key == readline.CharCtrlJ:
 		t.recalled = -1
 		return nil, 0, false // leave draws the line
-	case key == carrier:
+	case key == carrier: // it stands for an event that readline cannot handle
 		newLine, newPos = t.handleEvent(t.keys.take(), line, pos)
 		changed = true
 	case isBackspace && len(line) == len(old.Text)-1:
@@ -306,7 +311,7 @@ func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newP
 	}
 
 	searching := t.rl.Operation.IsSearchMode() && key != carrier
-	t.view.edited(newLine, newPos, searching, !t.keys.waiting())
+	t.view.edited(newLine, newPos, searching, !t.keys.waiting()) // draws only if no further key is waiting
 	return newLine, newPos, changed
 }
 
@@ -319,7 +324,7 @@ func (t *terminal) handleEvent(e tty.Event, line []rune, pos int) ([]rune, int) 
 	switch e.Key {
 	case tty.Text:
 		text := tty.Runes(e.Text)
-		space := max(0, tty.MaxPaste+1-len(line)) // a longer line is refused anyway
+		space := max(0, tty.MaxPaste+1-len(line)) // one more than the limit, so that a truncated line is refused as too long
 		text = text[:min(len(text), space)]
 		out := make([]rune, 0, len(line)+len(text))
 		out = append(out, line[:pos]...)

@@ -21,7 +21,8 @@ import (
 // own syntax, confirmations and timeout.
 const traceVerb = "trace"
 
-// isTracedCommand reports whether what follows `trace` is a command to trace. `trace on 0 r _` traces the command `on`.
+// isTracedCommand reports whether what follows `trace` is a command to trace, rather than the arguments of `trace` itself. The word
+// on is ambiguous: `trace on` switches tracing on, but `trace on 0 r _` traces the command `on`.
 func isTracedCommand(rest string) bool {
 	command := strings.TrimLeft(rest, Spaces)
 	w := peek(command)
@@ -37,7 +38,7 @@ func isTracedCommand(rest string) bool {
 func parseNext(line string) (c Command, err error) {
 	c, err = parseOne(line)
 	traced := c.traced
-	for c.traced {
+	for c.traced { // each pass consumes one `trace`
 		c, err = parseOne(c.after)
 	}
 	c.traced = traced
@@ -108,7 +109,8 @@ func (s *Shell) shouldTrace(cmd *Command) bool {
 	return cmd.traced || (s.Tracing && !exempt)
 }
 
-// quietPeriod returns how long the cluster may pause between two effects of a command that has succeeded.
+// quietPeriod returns how long the cluster may pause between two effects of a command that has succeeded. The trace waits that long
+// for more. A fault, for example, has no visible effect until an election timer fires.
 func (s *Shell) quietPeriod(cmd *Command, t *tracer.Tracer) time.Duration {
 	name := cmd.Verb.Name
 	changesFaults := slices.Contains(findTopic("fault injection", groups).commands, name) && name != "faults"
@@ -125,7 +127,7 @@ func (s *Shell) quietPeriod(cmd *Command, t *tracer.Tracer) time.Duration {
 // trace as a separate object instead.
 func (s *Shell) reportTraceAsJSON(t *trace.Trace, r Result) []Field {
 	events := "events"
-	if slices.ContainsFunc(r.Fields, func(f Field) bool { return f.Name == events }) {
+	if slices.ContainsFunc(r.Fields, func(f Field) bool { return f.Name == events }) { // the command's own result has this field
 		events = "trace_events"
 	}
 	fields := traceFields(events, t)
@@ -167,8 +169,8 @@ func traceNotes(t *trace.Trace) []string {
 	return format.Map(t.Notes, func(note string) string { return "note: " + note })
 }
 
-// summarize returns the short form of a trace for an interactive shell, or "" if it needs none, and the notes to print after the
-// trace. They share one screen with the command's line, its result r and the next prompt.
+// summarize shortens a trace so that it fits on one screen, together with the command's line, its result r and the next prompt. The
+// summary is "" if the trace needs no shortening, or the shell is not interactive. notes are the lines to print after the trace.
 func (s *Shell) summarize(t *trace.Trace, r Result) (summary string, notes []string) {
 	const promptRows, minRows = 2, 12 // a long result must not squeeze out the election
 	width, height := terminalSize(s.Options.Out)
@@ -192,7 +194,8 @@ func (s *Shell) summarize(t *trace.Trace, r Result) (summary string, notes []str
 	return summary, notes
 }
 
-// printTrace prints a trace. It is the result of `trace COMMAND`, but only a comment on the results after `trace on`.
+// printTrace prints a trace. requested is true for `trace COMMAND`, where the trace is a result, and as a table goes to standard
+// output. After `trace on`, and with CSV, the trace only accompanies the results, and goes to standard error.
 func (s *Shell) printTrace(t *trace.Trace, requested bool, r Result) {
 	summary, notes := s.summarize(t, r)
 	switch {

@@ -39,7 +39,7 @@ type OpenTx struct {
 	mu          sync.Mutex // guards what follows; parts of a file are transferred concurrently
 	Transaction Transaction
 	Pending     bool   // the running command has made a change that takes effect at the commit
-	Failed      string // the first command that failed, or ""
+	Failed      string // the name of the first command that failed, or ""
 
 	Crashed bool // a command ended in an internal error and may have left partial changes, so commit must abort
 	Sent    bool // a commit has an unknown outcome, so later commands cannot change what is committed
@@ -71,6 +71,7 @@ func (b *OpenTx) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	})
 }
 
+// Write returns an empty Written, because nothing reaches a log before the commit.
 func (b *OpenTx) Write(ctx context.Context, p []byte, a message.Addr) (w client.Written, err error) {
 	return w, b.Do(true, func(tx Transaction) error {
 		return inChunks(p, a, func(p []byte, a message.Addr) error { return tx.WriteAt(ctx, p, a) })
@@ -121,7 +122,8 @@ func (s *Shell) LeaveTransaction() {
 	s.inTransaction.Store(false)
 }
 
-// recordFailure notes that a command failed in a transaction, because later commands may have depended on it.
+// recordFailure notes that a command failed in a transaction, because later commands may have depended on it. It ignores failures
+// that cannot affect what is committed: those of `begin` and `commit` themselves, and any after a commit has been sent.
 func (s *Shell) recordFailure(cmd string, err error) {
 	b := s.Tx
 	if b == nil || b.Sent || cmd == "commit" || cmd == "begin" {
@@ -166,7 +168,8 @@ func (s *Shell) abortOpenTransaction(ctx context.Context) {
 	s.Console.Say(format.Yellow, text)
 }
 
-// Within calls f with a context that makes table operations part of the transaction. change is as for Do.
+// Within calls f with a context that makes table operations part of the transaction. change says that f, if it succeeds, makes a
+// change that takes effect at the commit.
 func (b *OpenTx) Within(ctx context.Context, change bool, f func(context.Context) error) error {
 	return b.Do(change, func(t Transaction) error {
 		tx, err := t.Tx(ctx)

@@ -17,8 +17,8 @@ import (
 // If the first argument is the literal that some forms begin with, only those forms apply.
 type Verb struct {
 	Name           string
-	Aliases        []string
-	Forms          []string
+	Aliases        []string // built-in synonyms, such as malloc for m; the user's own aliases are in alias.go
+	Forms          []string // the ways to call it, in the syntax above; "" means without arguments
 	Does           string   // one line, an imperative phrase
 	Each           []string // what each form does, a line each; nil if Does covers them
 	More           string   // further text for the help and the manual
@@ -114,7 +114,8 @@ var values = map[string]string{
 	"as":         "introduces a name or a note",
 }
 
-// verbs returns all commands, in the order of completion. It is a function, because help walks the table that holds it.
+// verbs returns all commands, in the order of completion. It cannot be a variable: `h` is one of the commands and also reads the
+// list, which would be an initialization cycle.
 func verbs() []Verb {
 	all := []Verb{helpVerb()}
 	for _, f := range features {

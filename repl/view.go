@@ -16,10 +16,10 @@ type view struct {
 	out  io.Writer
 	size func() (width, height int)
 
-	mu          sync.Mutex // guards what follows
-	screen      tty.Screen
-	line        tty.Line
-	editing     bool
+	mu          sync.Mutex  // guards what follows
+	screen      tty.Screen  // produces the escape sequences that replace the previous drawing of the line
+	line        tty.Line    // the prompt, the text and the cursor
+	editing     bool        // the line is on the screen; false while a command runs
 	searchState string      // the state of readline's history search, to be shown below the line
 	hint        func() bool // reports whether hints are shown
 }
@@ -36,7 +36,8 @@ func newView(out io.Writer) *view {
 	return v
 }
 
-// above prints text below the current line, and then draws the prompt and the line again.
+// above prints text between two copies of the line: the current one stays on the screen, and editing continues in a new one below
+// the text. Tab lists its candidates in this way.
 func (v *view) above(text string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -44,7 +45,7 @@ func (v *view) above(text string) {
 	_, _ = v.out.Write(append(all, v.screen.Draw(v.shown())...))
 }
 
-// Write prints above the line.
+// Write prints p. If a line is being edited, Write erases it first and draws it again afterwards, so p appears above it.
 func (v *view) Write(p []byte) (int, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -99,12 +100,13 @@ func (v *view) begin() {
 	v.editing = true
 }
 
-// edited stores the new line, and draws it if show is set.
+// edited stores the new line, and draws it if show is set. searching says that readline is in a history search.
 func (v *view) edited(text []rune, pos int, searching, show bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.line.Text = append([]rune(nil), text...) // readline reuses its buffer
 	v.line.Pos = pos
+	// Show the search state that readline has printed for this key. If it printed none, keep the old one until the search ends.
 	if v.searchState != "" || !searching {
 		v.line.Below = v.searchState
 	}
@@ -150,8 +152,8 @@ func (v *view) erase() {
 func (v *view) clear() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.screen.Erase()
-	_, _ = io.WriteString(v.out, "\x1b[H\x1b[2J")
+	v.screen.Erase()                              // only so that screen forgets its drawing; the sequence below erases everything
+	_, _ = io.WriteString(v.out, "\x1b[H\x1b[2J") // cursor to the top left, erase the screen
 }
 
 // prompt changes the prompt and returns the one before.

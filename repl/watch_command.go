@@ -89,7 +89,7 @@ func parseInterval(w string) (time.Duration, bool) {
 		return d, true
 	}
 	seconds, err := strconv.ParseFloat(w, 64)
-	valid := err == nil && math.Abs(seconds) <= math.MaxInt32
+	valid := err == nil && math.Abs(seconds) <= math.MaxInt32 // also refuses NaN, and values that would overflow a Duration
 	return time.Duration(math.Round(seconds * float64(time.Second))), valid
 }
 
@@ -106,6 +106,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 		return Result{}, c.Usage("watch requires --times in a script, where Ctrl-C cannot stop it")
 	}
 
+	// The line runs in a copy of the shell. The copy keeps it out of the history, and leaves Ctrl-C to cancel `watch` as a whole.
 	inner := *s
 	inner.history = &history.History{}
 	inner.interrupts = nil
@@ -135,8 +136,9 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 		}
 	}
 
+	// Take over what the runs have changed in the copy.
 	s.references = inner.references
-	s.KeepReference() // each run has settled its own
+	s.KeepReference() // each run has already set or unset its reference, so the outcome of `watch` must not change that
 	s.Receipts = inner.Receipts
 	s.NoReceipt = inner.NoReceipt
 	s.Retry = inner.Retry
@@ -146,7 +148,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	if declined() {
 		return Result{}, message.Errorf(message.Canceled, "`watch` has stopped, because it cannot ask for confirmation; run the command alone, or run `set yes on` first")
 	}
-	if err := c.Ctx.Err(); err != nil && !errors.Is(context.Cause(c.Ctx), errCanceled) {
+	if err := c.Ctx.Err(); err != nil && !errors.Is(context.Cause(c.Ctx), errCanceled) { // Ctrl-C is the normal way to end it
 		return Result{}, err
 	}
 	return Result{Printed: true, PrintedJSON: true}, nil
@@ -154,7 +156,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 
 // watchScreen draws each run of the command in the same place.
 type watchScreen struct {
-	sh, inner *Shell
+	sh, inner *Shell // sh has the terminal, and inner runs the command
 	request   watchRequest
 	before    string // the output of the previous run
 	begun     bool   // a run has been drawn
@@ -191,7 +193,8 @@ func (d *watchScreen) round(ctx context.Context, line string) {
 	d.sh.Console.Flush()
 }
 
-// frame renders a title and as many lines as fit below it.
+// frame renders a title and as many lines as fit below it. It overwrites the previous frame: \x1b[K erases the rest of each row, and
+// \x1b[J erases the rest of the screen.
 func frame(title string, lines []string, width, height int) string {
 	width = max(width, 1)
 	var b strings.Builder

@@ -149,7 +149,7 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	keepsNodesUp := c.Verb.Name == "slow" || c.Verb.Name == "lie" || c.Verb.Name == "clock"
 	if !keepsNodesUp {
-		s.WatchReplacements()
+		s.WatchReplacements() // a node may now count as down, so report it if its replicas move elsewhere
 	}
 
 	r := repl.Result{
@@ -159,7 +159,7 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if f.LeftMS > 0 {
 		r.Fields = append(r.Fields, repl.Field{"left_ms", f.LeftMS})
 	}
-	if c.Verb.Name == "lie" && words[1] != "silent" {
+	if c.Verb.Name == "lie" && words[1] != "silent" { // every other mode returns false values, which only signed registers detect
 		if d, err := s.Heap.Directory(c.Ctx); err == nil && !d.Settings.Signed {
 			r.Note = "this cluster uses plain registers, which accept false values; to tolerate this fault, start a cluster with `dmalloc up -n 4 --registers signed`"
 		}
@@ -221,7 +221,7 @@ func faultTable(name string, all []client.Fault) repl.Result {
 			left = format.Plain(f.LeftMS)
 		}
 		id := ""
-		if f.ID != 0 {
+		if f.ID != 0 { // killed and paused nodes are listed too, but have no fault number
 			id = format.Plain(f.ID)
 		}
 		r.Rows = append(r.Rows, []string{id, f.Fault, left})
@@ -237,7 +237,7 @@ func checkDown(s *repl.Shell, c *repl.Call, id message.NodeID) error {
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	nodes, _ := heap(s).Nodes(ctx)
+	nodes, _ := heap(s).Nodes(ctx) // after an error, the check is left to the launcher too
 	for _, n := range nodes {
 		if n.ID == id && n.State != "dead" && n.State != "unknown" {
 			return message.Errorf(message.AlreadyAlive, "node %s is %s and has its files open; run `kill %s` first", id, n.State, id)
@@ -252,7 +252,7 @@ func corrupt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	seed := uint64(0)
+	seed := uint64(0) // 0 means that none was given; the result reports the one that was used
 	if w, ok := c.Option("--seed"); ok {
 		seed, err = message.ParseNumber(w.Text)
 		if err != nil || seed == 0 {

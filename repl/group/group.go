@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	// MinOps is the size of the smallest group, which itself takes several round trips.
+	// MinOps is the size of the smallest group. A group takes several round trips itself, so it would gain little on fewer lines.
 	MinOps = 16
-	// MaxOps is the size of the largest group. It bounds the lines that share an unknown outcome, or that a refusal slows down.
+	// MaxOps is the size of the largest group. It limits how many lines share an unknown outcome, and how many must be sent again one
+	// by one after a refusal.
 	MaxOps = 256
 	// MaxBytes is the size of the largest read or write in a group.
 	MaxBytes = 4 << 10
@@ -58,9 +59,9 @@ type Op struct {
 
 // Answer is the result of an Op. The shell calls its methods instead of the heap's when it runs the Op's line.
 type Answer struct {
-	directory *message.Directory
-	applied   client.Applied
-	data      []byte
+	directory *message.Directory // as it was when the group was checked
+	applied   client.Applied     // the result of a change, or the row that a get has read
+	data      []byte             // the bytes of a read of memory
 	err       error
 }
 
@@ -103,6 +104,8 @@ func (r *Runner) Do(ctx context.Context, ops []Op, timeout time.Duration) []Answ
 	}
 
 	answers, err := r.do(ctx, ops, timeout)
+
+	// A group that fails slowly, as during an outage, only delays its lines. Back off, so that such attempts take little of the time.
 	took := time.Since(start)
 	slow := took >= timeout/leaseTimeoutDivisor
 	if err != nil && slow {
@@ -120,7 +123,7 @@ func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Ans
 		return nil, err
 	}
 	unfit := func(op Op) bool { return !op.fits(d) }
-	if directory.CanBatch(d) != nil || slices.ContainsFunc(ops, unfit) {
+	if directory.CanBatch(d) != nil || slices.ContainsFunc(ops, unfit) { // a cluster with an old data format has no batches
 		return nil, nil
 	}
 
@@ -147,8 +150,9 @@ func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Ans
 	return answers, nil
 }
 
-// fits reports whether a transaction or a batch does exactly what op's command would. Content keys and documents take other paths,
-// and so does freeing a block that a node has preallocated.
+// fits reports whether a transaction or a batch does exactly what op's command would. That is not so in three cases, for which the
+// client has special code: a free in a cluster whose nodes preallocate blocks (Settings.Runs), a table whose keys are derived from
+// the contents of its values, and a namespace of documents (a table with a pager).
 func (op Op) fits(d *message.Directory) bool {
 	if op.Kind == Free {
 		return d.Settings.Runs == 0
@@ -196,10 +200,10 @@ func (r *Runner) change(ctx context.Context, ops []Op, answers []Answer, timeout
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
 	defer stop()
 	applied, refused, err := r.cluster.ApplyTogether(txCtx, changes)
-	if refused {
+	if refused { // nothing was changed
 		return err
 	}
-	if err != nil {
+	if err != nil { // the outcome is unknown, so every line fails, and none may be sent again
 		copy(answers, Failed(len(ops), err))
 	}
 	for i, a := range applied {

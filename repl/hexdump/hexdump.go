@@ -18,14 +18,14 @@ const dumpBuffer = 64 << 10
 // lines becomes a single *, and the last line is the end address. Write flushes all complete lines before it returns.
 type Writer struct {
 	w        io.Writer
-	at       message.Addr
-	offsets  bool // at is an offset into the data, not an address
+	at       message.Addr // the position of the next line
+	offsets  bool         // at is an offset into the data, not an address
 	perLine  int
 	pending  []byte // the bytes of an incomplete line
 	previous []byte // the previous line, whether printed or suppressed
 	starred  bool   // the * for the current run of repeated lines has been printed
 	out      []byte // buffered output, to avoid one system call per line
-	err      error
+	err      error  // the first error from w, after which nothing more is written
 }
 
 // New returns a Writer for bytes that start at a heap address.
@@ -55,7 +55,7 @@ func (h *Writer) appendPosition() {
 		return
 	}
 
-	// Pad the offset with zeros to eight digits.
+	// Pad the offset with zeros to eight digits. 1<<28 is the smallest number with eight hexadecimal digits, and each shift removes one.
 	for threshold := uint64(1) << 28; threshold > max(uint64(h.at), 1); threshold >>= 4 {
 		h.out = append(h.out, '0')
 	}

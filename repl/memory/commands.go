@@ -102,7 +102,7 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	var a message.Allocation
 	created := true
 	if c.Flag("--if-missing") {
-		a, created, err = heap(s).MakeBlock(c.Ctx, size, o)
+		a, created, err = heap(s).MakeBlock(c.Ctx, size, o) // returns the existing allocation if one has the name
 	} else {
 		a, err = heap(s).MallocWith(c.Ctx, size, o)
 	}
@@ -134,7 +134,7 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // mallocOptions returns the name and the acks that `m` was given.
 func mallocOptions(c *repl.Call) (o client.MallocOptions, err error) {
-	if len(c.Args) > 2 {
+	if len(c.Args) > 2 { // SIZE as LABEL
 		o.Name = c.Args[2].Text
 	}
 	if acks, ok := c.Option("--acks"); ok {
@@ -229,7 +229,7 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	id, inside := a.Company()
+	id, inside := a.Company() // by the address ranges; inside is false if no company's range has the address
 	found, err := s.Heap.Lookup(c.Ctx, a)
 	code := message.CodeOf(err)
 	isFree := code == message.NotAllocated || code == message.AlreadyFree
@@ -240,6 +240,7 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		allocation = found.Address
 		size = found.Size
 		state = "allocated"
+		// An allocation can span several companies, so its blocks decide which one stores the address.
 		for _, b := range found.Blocks {
 			if a >= b.Address && uint64(a-b.Address) < b.Size {
 				id = b.Company
@@ -299,7 +300,7 @@ type filter struct {
 	limit   int // 0 means all
 	company *message.CompanyID
 	node    *message.NodeID
-	onPage  func([]message.Allocation) // sees each page before its allocations are filtered; may be nil
+	onPage  func([]message.Allocation) // sees each page of results (not of memory) before it is filtered; may be nil
 }
 
 // parseFilter parses the arguments of `t`.
@@ -325,7 +326,7 @@ func parseFilter(s *repl.Shell, c *repl.Call) (f filter, err error) {
 		f.node = &id
 		args = args[2:]
 
-	case len(args) == 2, len(args) > 0 && !looksLikeCount(args[0].Text):
+	case len(args) == 2, len(args) > 0 && !looksLikeCount(args[0].Text): // the first argument is an ADDRESS
 		if f.from, err = s.ParsePosition(c, args[0]); err != nil {
 			return f, err
 		}
@@ -361,13 +362,14 @@ func (f filter) selects(company message.CompanyID, owners []message.NodeID) bool
 
 // eachAllocation calls do for every allocation that matches f. Each request has its own timeout, because a page may need many companies.
 func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Allocation) error) error {
+	// Tell the listing which companies matter, so that an outage of the others does not make it incomplete.
 	l := listing.From(c.Ctx)
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
 
 	listed := 0
 	for from := f.from; ; {
 		limit := repl.PageRows
-		if f.limit > 0 && f.company == nil && f.node == nil {
+		if f.limit > 0 && f.company == nil && f.node == nil { // without a filter every row counts, so fetch no more than is needed
 			limit = min(limit, f.limit-listed)
 		}
 		page, err := s.Heap.Table(c.Ctx, from, limit)
@@ -387,7 +389,7 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 			}
 			listed++
 			if listed == f.limit {
-				l.EndAt(a.Address)
+				l.EndAt(a.Address) // companies beyond the last row are not missing from the result, even if they are down
 				return nil
 			}
 		}
@@ -449,7 +451,7 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			s.SetListedAddress(a.Address)
 			bytes += a.Size
 			a.Blocks = format.Blocks(a)
-			leasesErr = cmp.Or(leasesErr, leases.check(a))
+			leasesErr = cmp.Or(leasesErr, leases.check(a)) // keeps the first reason why leases may be missing
 			name := names[a.Address]
 			return do(allocationRow{
 				Allocation:  a,

@@ -44,7 +44,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Partial(dumpAll)(s, c)
 	}
 	if c.Args[0].IsLastAddress() {
-		s.KeepReference()
+		s.KeepReference() // a failure need not unset `_`, because success would leave it in the same allocation
 	}
 
 	a, err := s.ParseAddress(c, c.Args[0])
@@ -72,6 +72,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{Printed: true}, dumpCSV(s, c, x)
 	}
 
+	// The output is JSON.
 	sp := &format.Spool{}
 	if err := dumpData(s, c, sp, x); err != nil {
 		sp.Close()
@@ -204,7 +205,7 @@ func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 	}
 
 	return eachAllocation(s, c, f, func(x message.Allocation) error {
-		for _, b := range x.Blocks {
+		for _, b := range x.Blocks { // an allocation that spans companies may have been listed although one of them is down
 			if len(x.Blocks) > 1 && listing.From(c.Ctx).Skip(b.Company) {
 				s.Console.Say("", fmt.Sprintf("%s is not dumped: it has a block in company %s, which is unavailable", x.Address, b.Company))
 				return nil

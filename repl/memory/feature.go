@@ -37,6 +37,7 @@ func Feature() repl.Feature {
 type Heap interface {
 	// MallocWith leaves nothing allocated if the name cannot be assigned.
 	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
+	// MakeBlock allocates memory with the name o.Name, unless an allocation already has that name. Then it returns that one.
 	MakeBlock(ctx context.Context, size uint64, o client.MallocOptions) (x message.Allocation, created bool, err error)
 	Name(ctx context.Context, name string, a message.Addr) error
 	Unname(ctx context.Context, name string) error
@@ -59,6 +60,7 @@ type inTransaction struct {
 	tx *repl.OpenTx
 }
 
+// CompareAndSwap is a pending change only if it swaps, so it sets Pending itself instead of telling Do in advance.
 func (b inTransaction) CompareAndSwap(
 	ctx context.Context, a message.Addr, old, new uint64,
 ) (current uint64, swapped bool, err error) {
@@ -70,6 +72,7 @@ func (b inTransaction) CompareAndSwap(
 	return current, swapped, err
 }
 
+// MallocWith is not a pending change: a transaction allocates at once, and frees the memory again if it does not commit.
 func (b inTransaction) MallocWith(
 	ctx context.Context, size uint64, o client.MallocOptions,
 ) (x message.Allocation, err error) {

@@ -17,13 +17,13 @@ import (
 // leaseIndex holds leases sorted by address, for range queries.
 type leaseIndex struct {
 	all     []message.Lease
-	maxSize uint64              // size of the largest
+	maxSize uint64              // the size of the largest lease, which bounds how far before a range an overlapping one can start
 	missing []message.CompanyID // the companies whose leases are unknown
 }
 
 // fetchLeases requests all leases once. If some do not arrive in time, why explains that.
 func fetchLeases(s *repl.Shell, c *repl.Call) (found leaseIndex, why error) {
-	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), s.QuickTimeout())
+	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), s.QuickTimeout()) // missing leases must not fail the listing
 	defer cancel()
 	all, why := s.Heap.Leases(ctx)
 	found = newLeaseIndex(all)
@@ -55,7 +55,9 @@ func newLeaseIndex(all []message.Lease) leaseIndex {
 // overlapping lists the leases that touch an allocation.
 func (l leaseIndex) overlapping(a message.Allocation) (out []message.Lease) {
 	for i, b := range a.Blocks {
-		from := b.Behind // leases refer to the block's backing address
+		// A lease refers to the address at which the block's company stores it, which is Behind. The first block of an allocation
+		// is stored at its own address.
+		from := b.Behind
 		if from == 0 && i == 0 {
 			from = b.Address
 		}

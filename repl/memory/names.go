@@ -31,7 +31,7 @@ func nameVerb() repl.Verb {
 // hasNames reports whether a listing needs a column for names. It falls back on the cached directory if the cluster is slow to answer.
 func hasNames(s *repl.Shell, c *repl.Call) bool {
 	d := s.QuickDirectory(c)
-	if d != nil && d.MoreNames {
+	if d != nil && d.MoreNames { // there are more names than the directory lists
 		return true
 	}
 	if s.FromSnapshot {
@@ -43,7 +43,7 @@ func hasNames(s *repl.Shell, c *repl.Call) bool {
 	const probe = 64 // the first entries may be those of freed allocations
 	names, next, err := s.Heap.NamesFrom(ctx, "", probe)
 	if err != nil {
-		return d == nil || len(d.Names) > 0
+		return d == nil || len(d.Names) > 0 // if nothing is known, show the column
 	}
 	return len(names) > 0 || next != ""
 }

@@ -10,8 +10,9 @@ import (
 // during file I/O, and while the last reply of each part is pending.
 const parallelParts = 2
 
-// inParallel calls do for each part of size bytes, concurrently and in no particular order. It waits for all calls that it started.
-// It returns the error of the failed part with the lowest offset; all earlier parts have been transferred.
+// inParallel divides size bytes into parts, and calls do for each with its offset and a buffer of its length. The calls run
+// concurrently, and inParallel waits for all that it has started. After a failure it starts no more. It returns the error of the
+// failed part with the lowest offset, so all parts before that one have been transferred.
 func inParallel(size uint64, do func(at uint64, p []byte) error) error {
 	var (
 		mu       sync.Mutex // guards what follows

@@ -66,7 +66,7 @@ func write(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if !c.HasTail {
+	if !c.HasTail { // there is no DATA, so the second argument is a FILE
 		return writeFile(s, c, a)
 	}
 
@@ -157,9 +157,10 @@ func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, action strin
 	return client.Fits(x, action, a, size)
 }
 
-// lookup returns the allocation that contains a.
+// lookup returns the allocation that contains a. It also replaces c.Ctx, so that the command's later requests fail if the heap is
+// restored in the meantime. After a restore, another allocation could be at the address.
 func lookup(s *repl.Shell, c *repl.Call, a message.Addr) (message.Allocation, error) {
-	c.Ctx = multistep.Begin(c.Ctx) // a restore invalidates the result for the rest of the command
+	c.Ctx = multistep.Begin(c.Ctx)
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	return s.Heap.Lookup(ctx, a)
@@ -190,7 +191,7 @@ func copyIn(s *repl.Shell, c *repl.Call, f *os.File, a message.Addr, size uint64
 		case at == 0:
 			return err
 		}
-		err = multistep.InterruptedWrite(err, "the rest may be missing")
+		err = multistep.InterruptedWrite(err, "the rest may be missing") // the error must not claim that nothing was changed
 		return fmt.Errorf("only the first %s of %s were written: %w", message.SizeText(at), message.SizeText(size), s.Explain(c.Ctx, err))
 	})
 	return all, err
@@ -264,7 +265,7 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if size > repl.ChunkSize { // before anything is printed
+	if size > repl.ChunkSize { // a large read prints as it goes, so check its end before anything is printed
 		if err := fits(s, c, a, size, "read"); err != nil {
 			return repl.Result{}, err
 		}
@@ -291,7 +292,6 @@ func readLarge(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.R
 
 // readSmall reads with one call. It prints the bytes as text if they are printable, and otherwise as a hex dump.
 func readSmall(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.Result, error) {
-
 	p := make([]byte, size)
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -316,7 +316,7 @@ func readSmall(s *repl.Shell, c *repl.Call, a message.Addr, size uint64) (repl.R
 		return repl.Result{Text: text, Note: note}, nil
 	}
 	h := hexdump.New(s.Console, a).Fit(s.Console.Width())
-	_, _ = h.Write(p)
+	_, _ = h.Write(p) // End returns the error
 	return repl.Result{Printed: true}, h.End()
 }
 
@@ -382,7 +382,9 @@ func readFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error) 
 	}, nil
 }
 
-// batchMemory returns the request of an `f`, or of a small `w` or `r` that involves no file.
+// batchMemory is the Verb.Batch of `f`, `w` and `r`. It returns the request that the line will make, so that a script can send it
+// together with those of its neighbors. ok is false if the line must run alone, because it is large, involves a file or a name, or
+// is invalid.
 func batchMemory(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
 	name := c.Verb.Name
 	writesText := name == "w" && c.HasTail
@@ -394,7 +396,7 @@ func batchMemory(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
 		if err != nil || size > group.MaxBytes || dataTooShort {
 			return op, false
 		}
-		op.Data = make([]byte, size)
+		op.Data = make([]byte, size) // op.Kind is group.Read, the zero value, unless it is changed below
 		if c.HasTail {
 			op.Kind = group.Store
 			copy(op.Data, c.Tail)

@@ -35,6 +35,7 @@ func againSets(s *repl.Shell, _ *repl.Command) repl.Reference {
 
 // again retries the last request whose outcome is unknown, and prints the result of the original command.
 func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	// Some commands leave a function that retries them. The client itself remembers an allocation, an add or a cas.
 	if retry := s.Retry; retry != nil {
 		s.Retry = nil
 		return retry(c.Ctx, s)

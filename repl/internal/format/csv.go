@@ -29,7 +29,7 @@ func (w CSVWriter) cells(cells []string) {
 
 // SpooledRow writes a record that ends with a cell too large for memory: base64 in double quotes.
 func (w CSVWriter) SpooledRow(cells []string, last *Spool) error {
-	w.cells(append(cells, ""))
+	w.cells(append(cells, "")) // the empty cell produces the comma before the last one
 	if err := last.CopyTo(&base64Cell{w: w.Writer}); err != nil {
 		return err
 	}

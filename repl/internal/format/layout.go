@@ -10,7 +10,7 @@ import (
 // without losing information. Pipes and files have no width, so scripts always get every column.
 type Layout struct {
 	Columns []string
-	Right   []bool
+	Right   []bool // the columns that are right-aligned; may be shorter than Columns
 	Rows    [][]string
 	Footer  []string // lines below the table
 	Next    *Layout  // a second table
@@ -45,7 +45,8 @@ func (l *Layout) Uniform(column string) bool {
 	return !slices.ContainsFunc(l.Rows, func(row []string) bool { return row[j] != l.Rows[0][j] })
 }
 
-// ToFooter moves columns of a table of nodes below it, with one line for all nodes that have the same values.
+// ToFooter removes columns from a table that has a row for each node, and shows their values in the footer instead. Nodes that have
+// the same values share a line. separator goes between the values on a line.
 func (l *Layout) ToFooter(separator string, columns ...string) {
 	values := make([]string, len(l.Rows))
 	for _, column := range columns {
@@ -58,11 +59,11 @@ func (l *Layout) ToFooter(separator string, columns ...string) {
 	l.GroupNodes("%s: %s", Map(values, func(v string) string { return strings.TrimPrefix(v, separator) }))
 }
 
-// GroupNodes adds a footer line for each distinct value. values has an element for each row, and format receives the
-// nodes and their value.
+// GroupNodes adds a footer line for each distinct value, such as "nodes 0,2: VALUE". values has an element for each row, and the first
+// cell of a row must be its node's ID. format is a format string with two verbs, for the nodes and for their value.
 func (l *Layout) GroupNodes(format string, values []string) {
 	for first, v := range values {
-		if v == "" || slices.Index(values, v) < first {
+		if v == "" || slices.Index(values, v) < first { // there is no value, or an earlier row has already covered it
 			continue
 		}
 

@@ -24,8 +24,11 @@ const (
 	maxAligned = 256 // columns are padded to this width at most, so that one huge cell does not make every row huge
 )
 
-// WriteTable prints a header and rows, in columns two spaces apart and within width (0 means unlimited). paint may add color to a
-// cell.
+// WriteTable prints a header and rows, in columns two spaces apart and within width (0 means unlimited). right marks the columns that
+// are right-aligned, and paint may add color to a cell.
+//
+// If the table is too wide, it first wraps the text in the widest columns. If that is not enough, it stacks the table: each row
+// continues on indented lines.
 func WriteTable(
 	w io.Writer, columns []string, rows [][]string, right []bool, width int, paint func(column, cell string) string,
 ) error {
@@ -49,6 +52,8 @@ func WriteTable(
 		return writeStacked(w, header, safe, widths, right, width)
 	}
 	if hasHugeCell := slices.Max(widths) > max(maxAligned, width); hasHugeCell {
+		// writeAligned would pad every row to the huge cell. With an unlimited width, writeStacked prints each row on one line too,
+		// but pads only to the widths that it is given.
 		for j := range widths {
 			widths[j] = min(widths[j], maxAligned)
 		}
@@ -137,7 +142,7 @@ func fit(columns []string, rows [][]string, width int) {
 		minWidths[j] = minColumn
 		for _, row := range rows {
 			for word := range strings.FieldsFuncSeq(row[j], isGap) {
-				needed := min(runewidth.StringWidth(word)+1, maxUnbroken)
+				needed := min(runewidth.StringWidth(word)+1, maxUnbroken) // 1 for the space, comma or semicolon after the word
 				minWidths[j] = max(minWidths[j], needed)
 			}
 		}
@@ -281,7 +286,7 @@ func Wrap(s string, width int) string {
 			break
 		}
 
-		if cut == 0 {
+		if cut == 0 { // no gap fits, so break inside the word; at least one byte must go, or the loop would not end
 			cut = max(end, 1)
 		}
 		lines = append(lines, strings.TrimRight(s[:cut], " "))

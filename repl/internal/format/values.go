@@ -111,7 +111,7 @@ func CompaniesText(all []message.CompanyID) string {
 	for i := 0; i < len(all); {
 		// Three or more consecutive numbers become a range.
 		end := i
-		for end+1 < len(all) && all[end+1] == all[end]+1 {
+		for end+1 < len(all) && all[end+1] == all[end]+1 { // end becomes the index of the last consecutive number
 			end++
 		}
 		if end < i+2 {

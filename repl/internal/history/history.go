@@ -59,8 +59,8 @@ func Load(file string) (*History, error) {
 		p.Add(sc.Text())
 	}
 
-	p.file = file // only now, so that Add has not appended the lines to the file again
-	if total > 2*MaxLines {
+	p.file = file           // only now, so that Add has not appended the lines to the file again
+	if total > 2*MaxLines { // Add only appends to the file, so trim it now and then
 		return p, p.rewrite()
 	}
 	return p, sc.Err()
@@ -75,7 +75,8 @@ func (p *History) rewrite() error {
 	})
 }
 
-// Add appends a line, unless it repeats the previous one or is too long. It reports whether it did.
+// Add appends a line, and reports whether it did. It skips a line that is empty, repeats the previous one, is too long, or could not
+// be saved as one line of text.
 func (p *History) Add(line string) bool {
 	line = strings.TrimSpace(line)
 	savable := len(line) <= MaxLength && utf8.ValidString(line) && !strings.ContainsAny(line, "\n\r\x00")

@@ -11,6 +11,7 @@ import (
 
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
+	// FindSnapshot returns the snapshot that a word names: the beginning of its ID, or `last`.
 	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)
 	// Past opens a snapshot, which can be read until ctx ends.
 	Past(ctx context.Context, id string) (*client.Past, error)

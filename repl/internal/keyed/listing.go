@@ -19,6 +19,7 @@ func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.
 		if t.Moves > 0 {
 			return true
 		}
+		// t.Companies counts the directory, so the table started on the companies 1 to t.Companies-1. Those in use are 1 to InUse.
 		return d != nil && t.Companies <= balance.PolicyOf(d).InUse
 	}
 	if !slices.ContainsFunc(tables, unusual) {

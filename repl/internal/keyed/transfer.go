@@ -18,7 +18,9 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// transferNouns returns the nouns for what `kv` or `doc` transfers. It refuses a name that belongs to the other command.
+// transferNouns returns the nouns for what the command transfers: table and key for `kv`, or namespace and document for `doc`. It
+// refuses a name that belongs to the other command. A namespace is a table that has a pager. If the table is unknown here, the check
+// is left out.
 func transferNouns(s *repl.Shell, c *repl.Call) (container, row string, err error) {
 	name := c.Args[1].Text
 	t := s.QuickTable(c, name)
@@ -36,7 +38,8 @@ func transferNouns(s *repl.Shell, c *repl.Call) (container, row string, err erro
 // spellOptions rewrites the names of options in a message as the shell spells them.
 func spellOptions(text string) string { return tablefile.SpellOptions(text, "the option --$1") }
 
-// transferError spells the options in an error as the shell does.
+// transferError rewords an error of the client for the shell. It spells options with their dashes, and for `doc` it calls a missing
+// table a namespace.
 func transferError(c *repl.Call, err error) error {
 	name := message.Quote(c.Args[1].Text)
 	if c.Verb.Name == "doc" && strings.HasPrefix(err.Error(), "table "+name+" does not exist;") {
@@ -55,7 +58,7 @@ func exportFormat(c *repl.Call, file string) (string, error) {
 		return transfer.CSV, nil
 	case ".jsonl", ".ndjson", ".json":
 		return transfer.JSONLines, nil
-	case ".tsv", ".xls", ".xlsx", ".ods", ".gz", ".zip", ".zst":
+	case ".tsv", ".xls", ".xlsx", ".ods", ".gz", ".zip", ".zst": // the name would promise a format that the file does not have
 		advice := "end the name with .csv or .jsonl, or add `--format csv` to write CSV under this name"
 		if c.Verb.Name == "doc" {
 			advice = "end the name with .jsonl, or add `--format jsonl` to write JSON Lines under this name"
@@ -122,7 +125,7 @@ func ExportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	done := fmt.Sprintf("exported %s from %s", plural.Count(e.Keys, row), name)
 	if piped {
 		s.Console.Say("", done)
-		return repl.Result{Printed: true, PrintedJSON: true}, nil
+		return repl.Result{Printed: true, PrintedJSON: true}, nil // standard output has the file, so the shell must print nothing more
 	}
 	return repl.Result{
 		Text: fmt.Sprintf("%s to %s (%s)\n", done, format.Escape(file, false), message.RoughSize(e.Bytes)),
@@ -206,7 +209,7 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	r.Fields = append(r.Fields, repl.Field{"replaced", x.Replaced}) // last, so that the CSV columns of earlier releases keep their places
 
-	// JSON output prints no notes, so it gets their contents as fields.
+	// JSON output prints no notes, so it gets their contents as fields. Reading says how the file was interpreted.
 	if s.Output == "json" && x.Reading.Format != "" {
 		r.Fields = append(r.Fields, repl.Field{"reading", x.Reading})
 	}

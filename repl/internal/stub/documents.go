@@ -46,7 +46,7 @@ func sampleEvents() []client.DocumentEvent {
 	}
 }
 
-// WatchDocuments delivers one event of each kind, and then waits.
+// WatchDocuments delivers one event of each kind for each document, and then waits. It fails for the namespace named "none".
 func (f *Cluster) WatchDocuments(ctx context.Context, seen []client.Seen, tell func(client.DocumentEvent) error) error {
 	for _, s := range seen {
 		if strings.HasPrefix(s.Name, "none/") {

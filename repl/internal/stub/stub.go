@@ -25,24 +25,24 @@ import (
 	"dmalloc/message"
 )
 
-// Cluster is a heap and a launcher. It is the real client, connected to nothing: it records and refuses every request. Its own
-// methods give tests something to parse, complete and print.
+// Cluster is a fake heap and launcher. It embeds the real clients, but connects them to a network that records and refuses every
+// request. The methods in this package override some of theirs, to give tests something to parse, complete and print.
 type Cluster struct {
 	*client.Heap
 	*control.Client
-	ApplyTogether struct{} // hides the method, so that the shell does not batch the lines of a script
-	Metadata      message.Directory
+	ApplyTogether struct{}            // hides the client's method of this name, so that the shell does not batch the lines of a script
+	Metadata      message.Directory   // what Directory returns
 	EntryIDs      map[string][]string // the IDs of the entries of each document
 
 	Mu             sync.Mutex
-	Calls          []string        // of methods that only record their arguments
-	Requests       map[string]bool // that the client has sent
-	Allocs         map[message.Addr][]byte
-	NextAddress    message.Addr
+	Calls          []string                // the calls of the methods that only record their arguments
+	Requests       map[string]bool         // the requests that the embedded clients have sent
+	Allocs         map[message.Addr][]byte // the contents of each allocation
+	NextAddress    message.Addr            // of the next allocation
 	RegisterValues map[uint64][]byte
-	NodeStates     map[message.NodeID]string
-	Injected       []client.Fault
-	Notice         func(string)
+	NodeStates     map[message.NodeID]string // alive, paused or dead
+	Injected       []client.Fault            // the faults that Fault has added
+	Notice         func(string)              // the function that the shell has passed to SetNotice
 }
 
 // New returns a stub with three nodes and three companies, and no data.
@@ -116,7 +116,7 @@ func (f *Cluster) Directory(context.Context) (*message.Directory, error) { retur
 // Memory and registers are plain maps, so that a test can see which bytes the shell made of a line.
 
 func (f *Cluster) MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error) {
-	if size > 1<<30 {
+	if size > 1<<30 { // more than the stub's memory, so let the real client refuse it
 		return f.Heap.MallocWith(ctx, size, o)
 	}
 
@@ -126,7 +126,7 @@ func (f *Cluster) MallocWith(ctx context.Context, size uint64, o client.MallocOp
 	}
 	a := f.NextAddress
 	f.Allocs[a] = make([]byte, size)
-	f.NextAddress = a + message.Addr((size+15)/16*16)
+	f.NextAddress = a + message.Addr((size+15)/16*16) // aligned to 16 bytes, as in the real allocator
 	f.Mu.Unlock()
 	return f.Lookup(ctx, a)
 }
@@ -134,7 +134,7 @@ func (f *Cluster) MallocWith(ctx context.Context, size uint64, o client.MallocOp
 func (f *Cluster) Lookup(ctx context.Context, a message.Addr) (message.Allocation, error) {
 	all, _ := f.Table(ctx, 0, math.MaxInt)
 	for _, x := range all {
-		if uint64(a-x.Address) < x.Size {
+		if uint64(a-x.Address) < x.Size { // if a is below the allocation, the difference wraps around and is too large
 			return x, nil
 		}
 	}
@@ -259,7 +259,7 @@ func (t *Transaction) WriteAt(_ context.Context, p []byte, _ message.Addr) error
 
 func (t *Transaction) Commit(ctx context.Context) (client.Committed, error) {
 	t.f.record(client.AnyVersion, "commit")
-	return client.Committed{}, t.Abort(ctx)
+	return client.Committed{}, t.Abort(ctx) // Abort only marks the transaction as over
 }
 
 func (t *Transaction) Tx(context.Context) (*client.Tx, error) {

@@ -110,7 +110,8 @@ func (f *Cluster) TableSave(_ context.Context, _, key string, _ io.Writer) (clie
 	return client.TableRow{Key: key, Type: 1}, nil
 }
 
-// WatchTable delivers one event of each kind, and then waits. A watch on the table named "dropped" ends with an error instead.
+// WatchTable delivers one event of each kind, and then waits. A watch on the table named "dropped" ends with an error instead, and
+// one on "none" fails at once.
 func (*Cluster) WatchTable(
 	ctx context.Context, table string, _ client.WatchOptions,
 ) iter.Seq2[client.TableEvent, error] {

@@ -7,21 +7,21 @@ import (
 	"dmalloc/message"
 )
 
-// follower fetches the events of one node.
+// follower fetches the events of one node. (The name has nothing to do with a follower in Raft.)
 type follower struct {
 	node        message.NodeID
-	cursor      trace.Cursor
-	clock       trace.Clock
-	host        string
+	cursor      trace.Cursor  // how far its events have been fetched
+	clock       trace.Clock   // estimates how the node's clock differs from the shell's
+	host        string        // the name of the node's machine
 	events      []trace.Event // with the node's times
 	sinceUS     int64         // when the node began to record, by its clock
 	answered    bool          // it has answered at least once
 	live        bool          // it answered the last request
 	interrupted bool          // it has been recording for only part of the command, and not because it restarted
 	missed      uint64        // events that the node dropped before they were fetched
-	refusal     message.Code  // why it will never answer, or Done
+	refusal     message.Code  // the error with which it refuses to record; Done, the zero value, if it has not refused
 
-	direct      Asker // a connection that bypasses the topology; nil if there is none
+	direct      Asker // a connection straight to the node, for a cluster whose topology routes through other nodes; nil if there is none
 	closeDirect func()
 }
 
@@ -44,7 +44,8 @@ func (t *Tracer) poll(ctx context.Context, f *follower) {
 			return
 		}
 
-		// If the node has begun a new recording during the command, events are missing, unless it has just started.
+		// A node stops recording if it is not polled for a while. A new recording during the command therefore means that events are
+		// missing, unless the reason is that the node's process has just started.
 		commandBegun := t.beginUS != 0
 		newRecording := b.SinceUS != f.sinceUS
 		restarted := len(b.Events) > 0 && b.Events[0].Kind == trace.Start
@@ -97,7 +98,8 @@ func (t *Tracer) fetch(ctx context.Context, f *follower) (trace.Batch, error) {
 	return f.cursor.Read(a)
 }
 
-// lane returns the node's events since the command began, on the shell's time axis.
+// lane returns the node's events since the command began, with times that count from that moment on the shell's clock. The clocks
+// are known only within an uncertainty, so it keeps the events that seem to be that much too early.
 func (f *follower) lane(shellHost string, beginUS int64) trace.Lane {
 	sameHost := f.host != "" && f.host == shellHost
 	offset, uncertainty := f.clock.Offset(sameHost)

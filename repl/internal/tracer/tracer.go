@@ -46,14 +46,14 @@ type Tracer struct {
 	cluster   Cluster
 	dial      Dialer
 	directory *message.Directory
-	host      string
-	epoch     time.Time
-	beginUS   int64       // when the command began
-	nodes     []*follower // each belongs to one goroutine during a round
+	host      string      // the name of the shell's machine; nodes on the same one share its clock
+	epoch     time.Time   // the base from which now measures, on the monotonic clock
+	beginUS   int64       // when the command began, in Unix microseconds; 0 during the first round of polls
+	nodes     []*follower // only one goroutine at a time polls each of them
 	stop      func()      // ends the polling, and waits for it
 
-	mu      sync.Mutex // guards the fields below
-	shell   []trace.Event
+	mu      sync.Mutex                  // guards the fields below
+	shell   []trace.Event               // the events of the shell's own client
 	pending map[requestKey][]message.Op // the shell's requests that await replies, oldest first
 	total   int                         // events so far
 }
@@ -71,7 +71,7 @@ func Start(ctx context.Context, c Cluster, dial Dialer) *Tracer {
 	t := &Tracer{cluster: c, dial: dial, epoch: time.Now(), pending: map[requestKey][]message.Op{}}
 	t.host, _ = os.Hostname()
 	t.learnNodes(ctx)
-	t.round(ctx, t.nodes)
+	t.round(ctx, t.nodes) // the first poll makes each node start to record
 	t.beginUS = t.now()
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -120,7 +120,8 @@ func (t *Tracer) round(ctx context.Context, nodes []*follower) {
 	all.Wait()
 }
 
-// Observe records a message or a note of the shell's own client. Any goroutine may call it.
+// Observe records a message or a note of the shell's own client. Any goroutine may call it. It omits routine messages, which are
+// polling and gossip. A reply does not name the operation that it answers, so Observe remembers each request until its reply arrives.
 func (t *Tracer) Observe(x client.Event) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,9 +130,9 @@ func (t *Tracer) Observe(x client.Event) {
 	switch m := x.Message; {
 	case m == nil:
 		e = trace.Event{Kind: trace.Note, Detail: x.Note}
-	case m.Op == message.ALIVE:
+	case m.Op == message.ALIVE: // only a sign of life, not the reply
 		return
-	case m.Op == message.OK || m.Op == message.LEADEROK || m.Op == message.LEADERAGAIN:
+	case m.Op == message.OK || m.Op == message.LEADEROK || m.Op == message.LEADERAGAIN: // a reply
 		key := requestKey{m.Source, m.Company, trace.RequestID(m)}
 		ops := t.pending[key]
 		if len(ops) == 0 {
@@ -146,10 +147,11 @@ func (t *Tracer) Observe(x client.Event) {
 		}
 		e = trace.OfReply(trace.Received, m.Source, trace.Shell, ops[0], m)
 		e.Via = slices.Clone(m.Path)
-	default:
+	default: // a request
 		e = trace.OfRequest(trace.Sent, trace.Shell, m.Target, m)
 		routine := trace.Routine(m.Op)
-		// Replies without an ID are paired by their order, so an anonymous poll must keep its place.
+		// Replies without an ID are paired with requests by their order. A routine request without an ID must therefore be remembered
+		// too, or its reply would be taken for that of another request.
 		keepsPlace := !routine || e.ID == 0
 		if keepsPlace && t.total < maxEvents {
 			key := requestKey{m.Target, m.Company, e.ID}
@@ -168,7 +170,7 @@ func (t *Tracer) Observe(x client.Event) {
 	}
 }
 
-// admit returns how many of n further events the trace has space for.
+// admit counts n further events, and returns how many of them the trace has space for.
 func (t *Tracer) admit(n int) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -180,8 +182,11 @@ func (t *Tracer) admit(n int) int {
 // ElectionTimeout returns the shortest time after which a follower of this cluster suspects its leader.
 func (t *Tracer) ElectionTimeout() time.Duration { return t.directory.Settings.ElectionTimeout() }
 
-// settle polls until the command's effects have ended, or ctx does. The effects of a fault begin only when a timer fires: a heartbeat,
-// or an election timeout, which is randomized up to twice its minimum.
+// settle polls until the command's effects have ended, or ctx does. quiet is how long the cluster may pause between two effects.
+//
+// The effects of a fault begin only when a timer fires: a heartbeat, or an election timeout, which is randomized up to twice its
+// minimum. settle therefore waits three quiet periods for a first effect, and two after each new one. It gives up after three quiet
+// periods plus maxSettle.
 func (t *Tracer) settle(ctx context.Context, quiet time.Duration) trace.Trace {
 	result := t.build()
 	begin := time.Now()
@@ -209,7 +214,7 @@ func (t *Tracer) settle(ctx context.Context, quiet time.Duration) trace.Trace {
 // may pause between two effects.
 func (t *Tracer) Finish(ctx context.Context, quiet time.Duration) trace.Trace {
 	t.stop()
-	t.learnNodes(context.WithoutCancel(ctx))
+	t.learnNodes(context.WithoutCancel(ctx)) // the command may have added a node
 	t.round(context.WithoutCancel(ctx), t.nodes)
 	result := t.settle(ctx, quiet)
 

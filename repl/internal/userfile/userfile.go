@@ -47,7 +47,7 @@ func Read(name, subject string, maxSize int64) ([]byte, error) {
 	}
 	defer f.Close()
 
-	data, err := io.ReadAll(io.LimitReader(f, maxSize+1)) // the file may be growing
+	data, err := io.ReadAll(io.LimitReader(f, maxSize+1)) // one more byte reveals a file that is too large, even if it is growing
 	if err != nil {
 		return nil, Error("read", name, err)
 	}
@@ -104,8 +104,8 @@ func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) 
 		return Error("write", name, err)
 	}
 
-	var writeErr error // already worded for the user
-	options := atomicfile.Options{Remove: os.Remove, NoSync: true}
+	var writeErr error                                             // already worded for the user
+	options := atomicfile.Options{Remove: os.Remove, NoSync: true} // a caller that needs durability syncs the file in write
 	err = atomicfile.Replace(name, f.Name(), f, options, func(io.Writer) error {
 		if keepMode { // undo the umask
 			if err := f.Chmod(mode); err != nil {
@@ -150,7 +150,8 @@ func ReplacePrivate(name string, write func(io.Writer) error) error {
 	})
 }
 
-// createBeside creates a temporary file in the directory of name. The umask applies to mode.
+// createBeside creates a hidden temporary file in the directory of name. The umask applies to mode. The temporary name includes at
+// most 100 characters of the original one, to leave space for its suffix.
 func createBeside(name string, mode os.FileMode) (*os.File, error) {
 	const maxRetries = 100
 	for i := 0; ; i++ {
