@@ -92,7 +92,7 @@ const unlistedTimeout = 300 * time.Millisecond
 func (n *Node) addressOverrides(d *message.Directory) (all []message.Node) {
 	if found := n.peers.discovered.Load(); found != nil {
 		for _, p := range *found {
-			if have := d.Node(p.ID); have == nil || discovery.Compare(p, *have) >= 0 {
+			if have := d.Node(p.ID); have == nil || discovery.Compare(p, *have) >= 0 { // unless d has a later start of that node
 				all = append(all, p)
 			}
 		}
@@ -164,7 +164,7 @@ func (n *Node) topology(d *message.Directory) (int, []message.Edge) {
 // updatePeers passes changes of the node list and of addresses to the transport and the failure detector. With force, it sets the
 // addresses even if they are unchanged, so that a report from the launcher makes the transport redial unreachable nodes at once.
 func (n *Node) updatePeers(force bool) {
-	if n.transport == nil {
+	if n.transport == nil { // the node is still starting
 		return
 	}
 	n.peers.mu.Lock()

@@ -106,16 +106,18 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 
 	assignment := owner.Assignment{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
 	founder := n.recovery.Founder(c)
+	// A replica starts either as a founder of the company's generation, or as a learner that joins an existing Raft group.
 	switch {
-	case record != nil && (record.Removed || record.Started):
+	case record != nil && (record.Removed || record.Started): // it has run here before, and must not be created again
 		return nil
 	case founder != nil && founder.Replica == o.Replica:
 		assignment.Voting = true
 		assignment.Founders = c.Founders
+		// After a recovery, From is the local replica whose state it takes over. After a restore, Image names the snapshot's data.
 		assignment.HasInitialState = founder.From != 0 || c.Image != ""
 		if c.Image != "" {
 			stored, err := n.snapshots.RetainInitialState(c, o.Replica)
-			if !stored {
+			if !stored { // without an error, the snapshot service fetches the data, and then wakes the reconcile loop
 				return err
 			}
 			n.snapshots.AttachInitialState(&assignment)
@@ -164,7 +166,7 @@ func (n *Node) dropUnassigned(d *message.Directory) {
 // It returns false for an ID that d has not assigned yet, because that only shows that d is stale.
 func unlisted(d *message.Directory, k replicaRecord) bool {
 	c := d.Company(k.Company)
-	return c != nil && k.Replica < c.Next && c.Owner(k.Replica) == nil
+	return c != nil && k.Replica < c.Next && c.Owner(k.Replica) == nil // Next is the first replica ID that is not assigned yet
 }
 
 // checkMembership asks the companies in the background whether these replicas are still members, and marks the others as
@@ -188,7 +190,7 @@ func (n *Node) checkMembership(replicas []replicaKey) {
 	})
 }
 
-// answerMember handles MEMBER. It reports whether a replica is in the company's committed membership.
+// answerMember handles MEMBER. It reports whether the replica whose ID is m.Value is in the company's committed membership.
 func answerMember(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {

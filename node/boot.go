@@ -15,7 +15,7 @@ import (
 // announceStart records this start of the node in the directory. It fails the node if its files are an old copy (NODE1).
 func (n *Node) announceStart() {
 	me := n.self()
-	me.Signs = n.receipts.Key().Public()
+	me.Signs = n.receipts.Key().Public() // with which others verify this node's signatures
 	if err := n.checkRecord(); err != nil {
 		n.fail(err)
 		return
@@ -32,9 +32,11 @@ func (n *Node) announceStart() {
 				n.cfg.Log.Warn("the zone has no effect until you run `upgrade`", "zone", me.Zone)
 			}
 			close(n.announced)
-			_ = n.heap.ListKey(n.ctx) // otherwise the first write of a signed register does this, and needs the directory's leader
+			// If registers are signed, add this node's key to the directory's writers now. A failure is harmless: the first write of
+			// a signed register then does it, but needs the directory's leader.
+			_ = n.heap.ListKey(n.ctx)
 			return
-		case message.Corrupt:
+		case message.Corrupt: // the files are an old copy, or this program is too old for the cluster's data format
 			n.fail(err)
 			return
 		case message.NoSuchNode:
@@ -47,7 +49,8 @@ func (n *Node) announceStart() {
 	}
 }
 
-// checkRecord passes the last start of this node that the directory has recorded to Config.CheckLastStart.
+// checkRecord passes the last start of this node that the directory has recorded to Config.CheckLastStart, if that is set. It
+// retries until a linearizable read of the directory succeeds. A node that the directory does not list gets an empty entry.
 func (n *Node) checkRecord() error {
 	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
 		ctx, cancel := wait.Within(n.ctx, 5*time.Second)

@@ -45,7 +45,7 @@ type Config struct {
 	Journal     func() []byte // returns the last lines of Log, for JOURNAL; may be nil
 	AlignTimers bool          // align timers, so that an idle node wakes less often; may delay the start by 100 ms
 	Debug       bool          // serve profiles over HTTP
-	// Progress is as in owner.Config.
+	// Progress receives descriptions of long work of the replicas, such as loading their data. It becomes owner.Config.Progress.
 	Progress func(text string)
 	// SetGCLimits sets the garbage collector's memory limit in bytes, and the percentage by which the Go heap may grow. It may be nil.
 	SetGCLimits func(limit uint64, growth int)

@@ -38,6 +38,8 @@ func answerJournal(n *Node, m *message.Message, reply func(*message.Message)) {
 
 // replyText runs f in a query slot, and replies with its result, truncated to message.MaxData.
 func (n *Node) replyText(m *message.Message, reply func(*message.Message), f func() []byte) {
+	// query would encode a result as JSON. So it gets a function that does nothing, and f runs in the reply function instead,
+	// which is called while the slot is still held.
 	answer := func(a *message.Message) {
 		if a.Status == message.Done {
 			b := f()

@@ -9,7 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// The node caches the newest directory that it knows. It gets one from its own replica of company 0, or from other nodes.
+// The node caches the newest directory that it knows in n.directory. It gets one from its own replica of company 0, or from other
+// nodes, and always installs it with adoptDirectory. The epoch of a directory tells which of two is newer. There are three ways to
+// update the cache:
+//
+//	loadLocalDirectory  copies the state of the local replica, which may lag; it sends no message
+//	refreshDirectory    asks other nodes for their cached copies, which may lag too; it needs no majority
+//	freshDirectory      performs a linearizable read, which includes every committed change; it needs a majority
+//
+// The second half of the file serves DIRECTORY, the request with which clients and other nodes fetch the directory from this node.
 
 // loadLocalDirectory adopts the directory from this node's own replica of company 0, if it has one.
 func (n *Node) loadLocalDirectory() {
@@ -28,20 +36,24 @@ func (n *Node) loadLocalDirectory() {
 }
 
 // adoptDirectory makes d the cached directory, unless d is older. It applies the local overrides to a copy, and notifies the
-// components that depend on the directory.
+// components that depend on the directory. Several goroutines call it, so it starts over if another one has replaced the cached
+// directory in the meantime. It also runs during startup, when some of those components do not exist yet.
 func (n *Node) adoptDirectory(d *message.Directory) {
 	for {
 		old := n.directory.Load()
 		if old != nil && d.Epoch < old.Epoch {
 			return
 		}
-		if n.directorySource.Load() == d && old.Epoch == d.Epoch { // unchanged, as at every tick of an idle node
+
+		// The cached directory is already a copy of this very d, as at every tick of an idle node. Skip the copying.
+		if n.directorySource.Load() == d && old.Epoch == d.Epoch {
 			n.dropOldGenerations(old)
-			n.registers.Learn(old) // an earlier attempt to save them may have failed
+			n.registers.Learn(old) // repeated, because the registers may have failed to save their configuration last time
 			return
 		}
 
-		complete := n.open.Load() // everything that depends on the directory exists
+		// The shortcut above skips most components, so d qualifies for it only if all of them exist and are notified now.
+		complete := n.open.Load()
 		next := n.withOverrides(d, old)
 		n.dropOldGenerations(next) // before any other node can learn that this one has the directory
 		if !n.directory.CompareAndSwap(old, next) {
@@ -120,6 +132,8 @@ func (n *Node) refreshDirectory() {
 	n.refreshDirectoryContext(ctx)
 }
 
+// refreshDirectoryContext is refreshDirectory with the caller's time limit. It asks the nodes that the cached directory does not
+// list, and then those that it lists. If none answers, the cached directory stays as it is.
 func (n *Node) refreshDirectoryContext(ctx context.Context) {
 	n.askUnlistedNodes(ctx)
 	if d, err := n.heap.Directory(ctx); err == nil {
@@ -127,20 +141,23 @@ func (n *Node) refreshDirectoryContext(ctx context.Context) {
 	}
 }
 
-// freshDirectory fetches the current directory. If that fails, it returns the cached one with the error.
+// freshDirectory reads the directory linearizably, and adopts it. If that fails, it returns the cached one with the error.
 func (n *Node) freshDirectory(ctx context.Context) (*message.Directory, error) {
-	if r := n.owners.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil { // saves encoding and decoding the directory
+	// If this node leads the directory, its own replica is current after CatchUp. That saves encoding and decoding the directory.
+	if r := n.owners.Replica(0); r != nil && r.Leads() && r.CatchUp(ctx) == nil {
 		n.loadLocalDirectory()
 		return n.directory.Load(), nil
 	}
-	d, err := n.heap.Decided(ctx)
+
+	d, err := n.heap.Decided(ctx) // the directory as committed by a majority of its owners
 	if err == nil {
 		n.adoptDirectory(d)
 	}
 	return n.directory.Load(), err
 }
 
-// answerDirectory handles DIRECTORY. It replies with the cached directory, or performs a linearizable read on request.
+// answerDirectory handles DIRECTORY. It replies with the cached directory, or performs a linearizable read if m.Value asks for one.
+// m.Epoch is the epoch of the directory that the caller already has, or 0 if it has none.
 func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) {
 	if m.Value == message.DirectoryLinearizable {
 		n.readDirectory(m, reply)
@@ -150,9 +167,10 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 	d := n.directory.Load()
 	a := m.Answer(message.Done, "")
 	a.Epoch = d.Epoch
-	if m.Epoch > d.Epoch { // the caller knows a newer directory
+	if m.Epoch > d.Epoch { // the caller knows a newer directory, so fetch that in the background
 		n.refreshing.Start(n.spawn, n.refreshDirectory)
 	}
+	// A caller that already has this epoch gets a reply without data.
 	if m.Epoch != d.Epoch || m.Epoch == 0 {
 		a.Data = n.encodeDirectory(d)
 	}
@@ -169,7 +187,9 @@ func (n *Node) readDirectory(m *message.Message, reply func(*message.Message)) {
 	}
 
 	r.Read(m, func(a *message.Message) {
-		if a.Status == message.Done { // the replica's state lacks the current addresses and the per-process settings
+		// The replica's answer lacks the current addresses and the per-process settings. Replace it with the cached directory,
+		// which has them, and which is at least as new once the replica's state has been loaded.
+		if a.Status == message.Done {
 			n.loadLocalDirectory()
 			d := n.directory.Load()
 			a.Epoch = d.Epoch

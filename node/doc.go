@@ -5,6 +5,14 @@
 // A company is a shard of the heap, replicated by one Raft group, and its owners are its replicas. Company 0 holds the
 // directory, the cluster's metadata, which assigns replicas to nodes. A node's incarnation increases when it loses its disk.
 //
+// The comments in this package also use these terms:
+//
+//	founder        a first member of a new cluster, or of a new generation of a company
+//	initial state  the data with which a founder starts after a restore or a recovery, until a Raft snapshot replaces it
+//	run            a series of blocks that a company has preallocated for one node, which allocates them by itself
+//	session        a number that identifies one process of a node, and grows with each start
+//	data format    the version of what the cluster logs and stores, which `upgrade` raises (docs/design/formats.md)
+//
 // # The basic commands
 //
 // The shell turns a command into an operation of package message (see repl/doc.go). On the node, requestPaths in paths.go lists the
@@ -43,8 +51,10 @@
 //     has invalid arguments (company.Precheck), or needs a newer data format (package upgrade).
 //  7. Propose of package documents passes it on, unless it could take space that cached documents need.
 //  8. Lessor.Do of package lessor calls Replica.Do. If a lease or a snapshot blocks the request, it waits here and is submitted again.
-//  9. Replica.Do puts the request into a Raft entry, or replies NotLeader. See "The path of a write" in package owner.
-//  10. Once a majority has synced the entry, each owner applies it. See "From a log entry to its result" in package company.
+//  9. Replica.Do puts the request into a Raft entry, or replies NotLeader. See "The path of a write" in
+//     internal/server/company/owner/doc.go.
+//  10. Once a majority has synced the entry, each owner applies it. See "From a log entry to its result" in
+//     internal/core/company/doc.go.
 //  11. The leader's replica calls the reply function with the address. The reply returns through the same steps in
 //     reverse. Handle adds how much space the company has left (package packer), and counts the request. The transport sends the
 //     reply on the connection that carried the request.

@@ -23,6 +23,7 @@ type injectedFaults struct {
 // SetFaults replaces the injected faults of this node's links, disk, clock and replicas. Faults that v does not contain are cleared. Link
 // faults apply only between nodes; the only fault that affects a client's connection is the loss of replies.
 func (n *Node) SetFaults(v faults.View) {
+	// Visit every node ID that may exist, so that the faults of links that v no longer lists are cleared.
 	ids := n.cfg.Settings.Nodes
 	if d := n.directory.Load(); d != nil {
 		ids = max(ids, len(d.Nodes))
@@ -38,7 +39,7 @@ func (n *Node) SetFaults(v faults.View) {
 	}
 
 	if _, slow := n.faults.disk.State(); slow > v.DiskSlow {
-		n.latency.ResetSyncs()
+		n.latency.ResetSyncs() // the disk gets faster, so the measurements of its slow syncs no longer apply
 	}
 	n.faults.disk.Set(v.DiskFull, v.DiskSlow)
 
@@ -49,7 +50,7 @@ func (n *Node) SetFaults(v faults.View) {
 		n.owners.Hold(v.Hold)
 	}
 	if n.registers.IsOpen() {
-		n.registers.Replica().Lie(v.Lie)
+		n.registers.Replica().Lie(v.Lie) // the fault under which a replica of the registers gives false answers
 	}
 }
 

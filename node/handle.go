@@ -16,27 +16,34 @@ import (
 )
 
 // Handle serves a request from this node's own client, or one from the network that handleRemote has authorized. It calls
-// the operation's handler (see paths.go), and completes and counts the reply.
+// the operation's handler (see paths.go), and completes and counts the reply. An operation without a handler goes to route.
 func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
-	begin := time.Since(n.started) // reads one clock; Now would read two
+	begin := time.Since(n.started) // cheaper than time.Now, which reads the wall clock as well as the monotonic one
+
+	// answer receives the handler's reply a. It completes that reply, records statistics, and passes it to the caller.
 	answer := func(a *message.Message) {
-		if fence.MayServeAgain(a) { // spares the client a backoff
+		// The request was refused only because this node did not know its table, and the node has fetched the definition since.
+		// Serving it again here spares the client a backoff. The table is known now, so the second pass is not refused for that.
+		if fence.MayServeAgain(a) {
 			n.Handle(m, reply)
 			return
 		}
 
 		a.Source = n.cfg.ID
 		a.Target = m.Source
-		if m.Flags&message.Traced != 0 {
+		if m.Flags&message.Traced != 0 { // the caller wants to know which nodes the request passed through
 			a.Path = m.Path
 		}
 		if a.Status == message.OutOfMemory && m.Op.Spec().Target == message.ToCompany {
-			n.resources.ExplainRefusal(a)
+			n.resources.ExplainRefusal(a) // if the cause is an owner's full disk, names that owner
 		}
-		n.packer.Answered(m, a)
+		n.packer.Answered(m, a) // counts the company's load, and tells an allocating client how much space is left
 
 		took := time.Since(n.started) - begin
-		if m.Op == message.CHANGE { // waiting for a lock's holder is not latency
+
+		// A CHANGE that acquires a lock may have waited for the lock's holder, which does not count as latency. Package lockqueue
+		// has stored that wait in DelayMS. If it has not, DelayMS is still the client's limit, which may exceed took.
+		if m.Op == message.CHANGE {
 			delayMS := min(m.LockRequest().DelayMS, uint64(took.Milliseconds()))
 			took -= time.Duration(delayMS) * time.Millisecond
 		}
@@ -52,6 +59,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		}
 	}()
 
+	// The caller wants to know that the request has arrived. ALIVE is an extra, early reply, and the real one follows.
 	if m.Flags&message.NeedCallback != 0 {
 		alive := m.Answer(message.Done, "")
 		alive.Op = message.ALIVE
@@ -64,9 +72,10 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
+	// A planned stop waits for the requests for jobs, so they are counted until they are answered.
 	if m.Op == message.JOB || m.Op == message.JOBRUN {
 		counted := n.admitJob(m, answer)
-		if counted == nil {
+		if counted == nil { // the node is stopping, and admitJob has already refused the request
 			return
 		}
 		answer = counted
@@ -84,7 +93,7 @@ func (n *Node) servesWhileOpening(op message.Op) bool {
 	switch op {
 	case message.GOROUTINES, message.JOURNAL, message.TRACE: // they help to diagnose a slow start
 		return true
-	case message.PEER: // it lets the other founders begin their start
+	case message.PEER: // in a new cluster, the other founders need this node's answer to begin their own start
 		return n.founding.Load()
 	}
 	return false
@@ -119,6 +128,7 @@ func (n *Node) whyNoReplica(d *message.Directory, id message.CompanyID) string {
 	if failed := n.recovery.Unstarted(*c); len(failed) > 0 {
 		return fmt.Sprintf("the replica on node %s is not serving: %s", n.cfg.ID, failed[0].State)
 	}
+	// The directory lists this node as a founder of a restored or recovered company, but its replica has not started yet.
 	foundsHere := func(f message.Founder) bool { return f.Node == n.cfg.ID && c.Owner(f.Replica) != nil }
 	if c.Generation > 0 && slices.ContainsFunc(c.Founders, foundsHere) {
 		return fmt.Sprintf("node %s is still loading the restored data of company %s", n.cfg.ID, id)
@@ -128,7 +138,7 @@ func (n *Node) whyNoReplica(d *message.Directory, id message.CompanyID) string {
 
 const queryTimeout = service.QueryTimeout
 
-// query is like runSlow, but encodes the result of f as JSON.
+// query runs f in one of the node's query slots (see runSlow), and replies with the result of f, encoded as JSON.
 func (n *Node) query(
 	m *message.Message,
 	reply func(*message.Message),
@@ -138,7 +148,8 @@ func (n *Node) query(
 	service.Query(host{n}, m, reply, timeout, f)
 }
 
-// runSlow runs f in a new goroutine, for work that may block on SQLite or the disk. It replies Busy if all query slots are in use.
+// runSlow runs f in a new goroutine, and replies with its result. It is for work that may block on SQLite or the disk. Each such
+// goroutine takes one of maxQueries query slots. If all are in use, runSlow replies Busy.
 func (n *Node) runSlow(
 	m *message.Message,
 	reply func(*message.Message),

@@ -17,7 +17,9 @@ import (
 	"dmalloc/message"
 )
 
-// directorySince is web.Config.Directory. A node that has just started still has the cluster's first directory.
+// directorySince returns the directory for package web. It first refreshes a cached one that is known to be stale: the node has
+// just started and still has the cluster's first directory, or the caller has seen a later restore or recovery. generations is
+// the sum of the companies' generations that the caller knows, which grows with each of those.
 func (n *Node) directorySince(generations uint64) *message.Directory {
 	if !n.startRecorded() || n.directory.Load().Generations() < generations {
 		n.refreshDirectory()

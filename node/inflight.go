@@ -25,7 +25,7 @@ type requestID struct {
 
 // handle passes m to do, unless m is a copy of a running request: then it shares that request's reply.
 func (r *inflight) handle(m *message.Message, reply service.Reply, do service.Handler) {
-	if m.Seq == 0 || !m.Repeatable() {
+	if m.Seq == 0 || !m.Repeatable() { // without a request number, a copy cannot be recognized
 		do(m, reply)
 		return
 	}
@@ -35,7 +35,7 @@ func (r *inflight) handle(m *message.Message, reply service.Reply, do service.Ha
 	_, isCopy := r.copies[id]
 	full := len(r.copies) >= maxInflight
 	switch {
-	case isCopy:
+	case isCopy: // replaces the reply function of any earlier copy
 		r.copies[id] = reply
 	case r.copies == nil:
 		r.copies = map[requestID]func(*message.Message){id: nil}
@@ -48,7 +48,7 @@ func (r *inflight) handle(m *message.Message, reply service.Reply, do service.Ha
 	}
 
 	do(m, func(a *message.Message) {
-		if a.Op != message.ALIVE {
+		if a.Op != message.ALIVE { // ALIVE only confirms the arrival, and the final reply follows
 			if replyToCopy := r.finish(id); replyToCopy != nil {
 				replyToCopy(a)
 			}

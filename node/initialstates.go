@@ -23,7 +23,7 @@ func (n *Node) saveInitialStateIfNeeded(c *message.Company, k replicaRecord) boo
 		return true
 	}
 	stillOwner := c.Owner(f.Replica) != nil
-	if !stillOwner || n.identity.find(c.ID, f.Replica) != nil {
+	if !stillOwner || n.identity.find(c.ID, f.Replica) != nil { // the new replica will never start, or has been created already
 		return true
 	}
 

@@ -59,6 +59,7 @@ func (n *Node) downtimes() map[message.NodeID]time.Duration {
 	all := map[message.NodeID]time.Duration{}
 	for _, s := range n.members.View() {
 		if lost[s.Node] {
+			// Take the most cautious of three measures: the failure detector's, the transport's, and this node's own uptime.
 			all[s.Node] = min(time.Since(s.Since), time.Since(n.transport.Heard(s.Node)), time.Since(n.started))
 		}
 	}

@@ -83,6 +83,7 @@ func (n *Node) memoryUse() message.MemoryUse {
 	resident, mapped := platform.Resident()
 	if n.spill != nil { // mapped pages do not count, because the kernel evicts them as needed
 		_, u.Spill = n.spill.Use()
+		// offHeap bytes of the mapped memory are the executable and its libraries, which still count.
 		resident -= mapped - min(mapped, offHeap)
 	}
 	return u.WithLimits(n.memoryLimits()).WithResident(resident)
@@ -142,6 +143,7 @@ const (
 func gcPercentFor(u message.MemoryUse) int {
 	pointerFree := u.InMemory() + u.Cache
 	scanned := u.Tables + garbageAllowance
+	// Allow as much garbage as there is memory to scan, plus the allowance, and express that as a share of the whole live heap.
 	percent := int(100 * (scanned + garbageAllowance) / (scanned + pointerFree))
 	return max(minGCPercent, min(100, percent/gcPercentStep*gcPercentStep))
 }

@@ -78,7 +78,7 @@ type Node struct {
 
 	// The cached directory (directory.go).
 	directory       atomic.Pointer[message.Directory]
-	directorySource atomic.Pointer[message.Directory] // the value from which directory was derived
+	directorySource atomic.Pointer[message.Directory] // what adoptDirectory last copied, so that it can skip the same value
 	directoryJSON   atomic.Pointer[encodedDirectory]
 	refreshing      wait.SingleTask // fetches the directory when a caller has a newer one
 
@@ -111,12 +111,12 @@ type Node struct {
 	// Requests in progress.
 	inflight   inflight      // repeatable requests that are not answered yet
 	querySlots chan struct{} // semaphore for runSlow
-	polled     tasks.Set     // the queries that have no time limit
+	polled     tasks.Set     // the queries that have no time limit, whose clients poll for the result
 	openJobs   atomic.Int64  // requests for jobs that are not answered yet
 
 	// The reconcile loop (reconcile.go).
 	wake   chan struct{}      // wakes it; capacity 1
-	rounds chan chan struct{} // it closes each at the end of its next round
+	rounds chan chan struct{} // awaitRound sends a channel, which the loop closes at the end of the next round
 	memory memoryTuner
 
 	faults injectedFaults
@@ -166,6 +166,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openSpill(); err != nil {
 		return nil, err
 	}
+	// Until it learns a newer one, the node uses the cluster's first directory, which follows from the settings alone.
 	initial := ring.Plan(cfg.Settings, cfg.Hosts)
 	n.directory.Store(initial)
 	n.table = sqlview.New()
@@ -193,7 +194,8 @@ func Start(cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 
-	// After a restart, an early reply to PEER would omit the starts that the log records (FOUNDING3).
+	// Only a founder's first start may answer PEER before the replicas are open. After a restart, such an early reply would omit
+	// the starts that the log records, and a node that has lost its log could pass for a new founder (FOUNDING3).
 	n.founding.Store(n.identity.Boot == 1 && !cfg.Join && !n.addedLater())
 	registers := make(chan error, 1)
 	go func() { registers <- n.openRegisters() }() // its syncs overlap those of the log
@@ -292,6 +294,7 @@ func (n *Node) openFiles() error {
 		return message.Errorf(message.InvalidArgument, "the data directory %s is in use by another process; stop that process first", n.cfg.Dir)
 	}
 
+	// If the data directory is new, the node gets the replicas that the cluster's first directory assigns to it.
 	var replicas []replicaRecord
 	if !n.cfg.Join {
 		for _, c := range ring.Plan(n.cfg.Settings, n.cfg.Hosts).Companies {

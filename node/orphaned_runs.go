@@ -46,6 +46,7 @@ func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Ti
 			continue
 		}
 
+		// Reclaim the unused blocks of all runs of node Final, in its sessions up to this one.
 		m := message.New(message.SETTLE)
 		m.Company = r.ID
 		m.Final = s.node

@@ -22,7 +22,7 @@ import (
 
 // receive is the first stage of a request from the network.
 func (n *Node) receive(_ context.Context, from transport.Peer, m *message.Message, reply service.Reply) {
-	if a := n.rejectLate(m, from.Since); a != nil {
+	if a := n.rejectLate(m, from.Since); a != nil { // it may have been queued while this process was stalled
 		reply(a)
 		return
 	}
@@ -42,7 +42,7 @@ func (n *Node) receive(_ context.Context, from transport.Peer, m *message.Messag
 // requestPaths declares the stages of the requests for the heap and for tables. Handle calls these chains. Each ends in route, which
 // services call as Host.Submit, unless a stage answers from memory.
 func (n *Node) requestPaths(locks *lockqueue.Queue, moves *rebalance.Service) service.Service {
-	// Allocating and freeing. The company's state machine does the work, in package block.
+	// Allocating and freeing. The company's state machine does the work, in internal/core/company/memory.go.
 	allocate := service.Chain(
 		n.names.CompleteName, // if the request has a name, adds it to the directory before the reply
 	).Then(n.route)
@@ -150,7 +150,8 @@ func (n *Node) serveDirectoryLogged(m *message.Message, reply service.Reply) {
 	}
 }
 
-// admit is servingReplica for a request that will be logged.
+// admit returns the local replica that may log m. In addition to the checks of servingReplica, it refuses a request that must not
+// enter the log. If it returns nil, it has taken over replying to m.
 func (n *Node) admit(m *message.Message, reply service.Reply) *owner.Replica {
 	r := n.servingReplica(m, reply)
 	if r == nil {
@@ -168,7 +169,7 @@ func (n *Node) admit(m *message.Message, reply service.Reply) *owner.Replica {
 // servingReplica returns the local replica that may serve m. If there is none, it takes over replying to m and returns nil.
 func (n *Node) servingReplica(m *message.Message, reply service.Reply) *owner.Replica {
 	r := n.owners.Replica(m.Company)
-	if r == nil || m.Company == 0 {
+	if r == nil || m.Company == 0 { // company 0 is the directory, which stores no part of the heap
 		n.redirect(m, reply)
 		return nil
 	}
@@ -178,7 +179,7 @@ func (n *Node) servingReplica(m *message.Message, reply service.Reply) *owner.Re
 		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started, and is waiting for the directory to confirm that it is still an owner of company %s; this requires a majority of the directory's owners", n.cfg.ID, m.Company)))
 		return nil
 	}
-	if n.placement.AwaitsCapacity(r) {
+	if n.placement.AwaitsCapacity(r) { // the company is new, and the reconcile loop has yet to give it a capacity
 		n.wakeReconciler()
 		a := r.NotLeader(m)
 		a.Text = fmt.Sprintf("company %s has just been founded and is not ready yet; nothing was changed; try again", r.ID)

@@ -13,8 +13,9 @@ import (
 // writeBackTimeout limits the search for a replica that has the value which a read-only client wants written back.
 const writeBackTimeout = time.Second
 
-// handleReadOnly is Handle for a client with the role read-only. The transport has refused what needs another role. What
-// remains includes the steps of reads that could change data if the client forged them: see message.Message.Needs.
+// handleReadOnly is Handle for a client with the role read-only. The transport has already refused the requests that need another
+// role (message.Message.Needs). But some reads have steps that write: a register read writes the newest value back (REGPUT), and a
+// read-only transaction is logged. A client could forge those steps to change data, so they are served in a restricted way.
 func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) {
 	switch {
 	case !n.open.Load():
@@ -36,6 +37,7 @@ func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) 
 func (n *Node) confine(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	unknown := func(b message.Block) bool { return d.Company(b.Company) == nil }
+	// In a PREPARE, Value is the transaction's home: the company that coordinates it.
 	unknownHome := m.Op == message.PREPARE && m.Value >= uint64(len(d.Companies))
 	if unknownHome || slices.ContainsFunc(m.Blocks, unknown) { // such a transaction could never be resolved
 		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not know a company of the transaction; nothing was changed", n.cfg.ID)))
@@ -67,8 +69,8 @@ func alias(id message.ClientID) message.ClientID {
 	return message.ClientID(sum[:len(id)])
 }
 
-// writeBack serves the REGPUT of a read-only client. It ignores the client's value, and stores that of a replica whose tag is
-// at least as new.
+// writeBack serves the REGPUT of a read-only client. It ignores the client's value, which may be forged. Instead it asks the
+// register's replicas, and stores the first value whose tag (the version of a register's value) is at least as new as the client's.
 func (n *Node) writeBack(ctx context.Context, m *message.Message) (*message.Message, error) {
 	replicas := n.registers.Nodes(m.Register())
 	replies := make(chan *message.Message, len(replicas))

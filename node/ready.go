@@ -51,7 +51,7 @@ func (n *Node) Ready(ctx context.Context) error {
 // awaitCaughtUp waits until a replica has caught up, or its company is found to have no leader. Each attempt lasts for patience.
 // It fails only if ctx ends.
 func (n *Node) awaitCaughtUp(ctx context.Context, r *owner.Replica, patience time.Duration) error {
-	for !r.Held() {
+	for !r.Held() { // under `raft hold`, a replica makes no progress by itself
 		short, cancel := wait.Within(ctx, patience)
 		err := r.CatchUp(short)
 		cancel()

@@ -35,7 +35,7 @@ func (n *Node) reconcileLoop() {
 	n.adjustMemory()
 
 	for state.tick = 1; ; state.tick++ {
-		round := make(chan struct{})
+		round := make(chan struct{}) // closed when the round ends; replaced by that of awaitRound, if it has asked for the round
 		select {
 		case <-n.ctx.Done():
 			return
@@ -86,9 +86,11 @@ func (n *Node) reconcileNode(state *reconcileState) {
 
 // reconcileReplica is the second part of a round: the work for one local replica. Most of it falls to the company's leader.
 func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
-	sealed := n.ensureSealed(r)
+	sealed := n.ensureSealed(r) // r no longer depends on an initial state, so other replicas may join from it
 	if n.recovery.InCurrentGeneration(r) {
-		n.recovery.Announce(r) // on followers too, because they may have to take over soon
+		// After a restore or a recovery, make sure that all nodes know the new generation. Followers do this too, because they may
+		// have to take over soon.
+		n.recovery.Announce(r)
 	}
 	if !r.Leads() {
 		delete(state.pending, r.ID)
@@ -97,7 +99,7 @@ func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
 		return
 	}
 	if !n.recovery.InCurrentGeneration(r) {
-		n.transfers.ToServingOwner(r)
+		n.transfers.ToServingOwner(r) // this node leads but may not serve, so let another owner lead
 		return
 	}
 
@@ -109,14 +111,14 @@ func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
 		return
 	}
 
-	n.lessor.EndAbandonedFreeze(r, n.snapshots.LastAwaited)
-	n.transfers.ToPreferred(r)
-	n.transfers.FromSlowDisk(r)
+	n.lessor.EndAbandonedFreeze(r, n.snapshots.LastAwaited) // for a snapshot whose client no longer waits
+	n.transfers.ToPreferred(r)                              // moves the leadership of a new or moved company to its first owner
+	n.transfers.FromSlowDisk(r)                             // gives up the leadership if this node's disk is slow
 	n.placement.ReconcileCapacity(r)
 	if r.ID != 0 {
 		state.pending[r.ID] = n.resolveTransactions(r, state.pending[r.ID])
 		state.orphaned[r.ID] = n.settleOrphanedRuns(r, state.orphaned[r.ID])
-		n.names.Sweep(r)
+		n.names.Sweep(r) // finishes the changes of names that were left half done
 		r.CompactValues()
 	}
 }
@@ -143,7 +145,7 @@ func (n *Node) changeInProgress() bool {
 			return true
 		}
 	}
-	if len(n.directory.Load().Registers.Next) > 0 {
+	if len(n.directory.Load().Registers.Next) > 0 { // the registers are moving to a new set of members
 		return true
 	}
 	return n.cfg.Join && !n.addedLater() && len(n.owners.Replicas()) == 0

@@ -116,9 +116,12 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 		}
 
 		c := initial.Company(k.Company)
+		// A replica that has no log yet, and did not join an existing group, is about to found its company.
 		founds := !n.owners.HasLog(k.Company, k.Generation, k.Replica) && !k.Joined
 		if founds && (c == nil || k.Generation > 0) {
-			n.identity.forget(k.Company, k.Replica) // only the directory has the other founders of such a company
+			// The first directory does not list the other founders of this company or generation. Drop the record, and leave the
+			// start to reconcileAssignments, which has the current directory.
+			n.identity.forget(k.Company, k.Replica)
 			continue
 		}
 
@@ -195,7 +198,7 @@ func (n *Node) startReplica(s owner.Assignment) error {
 	}
 	if s.Company != 0 {
 		n.table.Attach(s.Company, pageTableSource{r})
-		n.receipts.Adopt(r) // from an initial state
+		n.receipts.Adopt(r) // takes over the tree of receipts that an initial state may have brought
 	}
 	return n.markStarted(s.Company, s.Replica)
 }

@@ -30,7 +30,7 @@ func sendersOf(m *message.Message) message.Sender {
 		return message.FromNodes
 	case m.Op == message.MAP && m.Value == message.MapExpire:
 		return message.FromNodes
-	case m.Op == message.MAP && m.Value >= message.MapJoin:
+	case m.Op == message.MAP && m.Value >= message.MapJoin: // Value is the step, and those from MapJoin on are for members of a mapping
 		return message.FromJoinersOrNodes // a mapd presents its node's certificate
 	}
 	return m.Op.Spec().From
@@ -44,9 +44,9 @@ func byHolder(m *message.Message) bool {
 	case message.FREE:
 		return m.FreeRequest().Session != 0
 	case message.LEASE:
-		return m.Value != 0
+		return m.Value != 0 // the holder's session
 	case message.RELEASE:
-		return m.Token != 0 || m.Value != 0
+		return m.Token != 0 || m.Value != 0 // one of the holder's leases, or its session
 	}
 	return false
 }
@@ -55,7 +55,7 @@ func byHolder(m *message.Message) bool {
 func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 	s := sendersOf(m)
 	if allows(s, from, n.cfg.Certs != nil) {
-		if byHolder(m) && m.Final != m.Source {
+		if byHolder(m) && m.Final != m.Source { // Final names the holder
 			return fmt.Sprintf("node %s sent %s on behalf of node %s; only the holder of a lease or run may send it", m.Source, m.Op, m.Final)
 		}
 		return ""

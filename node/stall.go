@@ -17,7 +17,7 @@ func (n *Node) rejectLate(m *message.Message, since stall.Moment) *message.Messa
 	n.stats.Refused.Add(1)
 	a := m.Answer(message.Unavailable, fmt.Sprintf("node %s was stalled, and the client may already have given up on this request; nothing was changed; send it again", n.cfg.ID))
 	if m.Op == message.JOB || m.Op == message.JOBRUN {
-		a.Value = message.JobAbandoned
+		a.Value = message.JobAbandoned // tells the client that another node can run the job
 	}
 	return a
 }

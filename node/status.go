@@ -61,7 +61,7 @@ func (n *Node) Status() message.NodeStatus {
 		x := &s.Replicas[i]
 		x.Paused = n.lessor.Paused(x.Company)
 		if x.Leader == nil {
-			x.Lacking = n.fence.Lacking(x.Company)
+			x.Lacking = n.fence.Lacking(x.Company) // the tables whose moved keys this replica may lack
 		} else if *x.Leader == n.cfg.ID {
 			x.Unheard = n.raftState.Unheard(x, n.notAlive)
 			x.Announcing = n.recovery.AnnouncementOverdue(x.Company, x.Replica)
@@ -80,7 +80,7 @@ func answerStatus(n *Node, m *message.Message, reply func(*message.Message)) {
 }
 
 func answerStats(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.registers.Replica().RecordReads(m.ReadCounts())
+	n.registers.Replica().RecordReads(m.ReadCounts()) // the request carries the client's own counts of register reads
 	a := m.Answer(message.Done, "")
 	a.Data = message.JSON(n.stats.Report(n.cfg.ID, n.counters()))
 	reply(a)
@@ -90,7 +90,7 @@ func answerStats(n *Node, m *message.Message, reply func(*message.Message)) {
 func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
 	a.Data = m.Data
-	a.Index = uint64(n.latency.Slack().Milliseconds())
+	a.Index = uint64(n.latency.Slack().Milliseconds()) // how much longer a write may take than in a fast cluster
 	n.latency.Receive(m.Source, m.Data)
 	q := m.PingRequest()
 	if q.AskShutdown { // only a node that is shutting down asks

@@ -57,6 +57,7 @@ func (n *Node) awaitFlushes(ctx context.Context) {
 				return nil
 			}
 
+			// Announcing the shutdown makes the peer flush: see answerTest.
 			m := message.New(message.TEST)
 			message.Set(m, message.PingRequest{AskShutdown: true, Echo: n.session()})
 			if _, err := n.heap.Ask(ctx, peer.ID, m); err != nil {
@@ -104,7 +105,8 @@ func (n *Node) awaitLeaderless(ctx context.Context) {
 	}
 }
 
-// admitJob counts a job's request until it is answered. A stopping node sends new jobs to other nodes, and returns nil.
+// admitJob counts a job's request until it is answered, and returns the reply function that ends the count. A stopping node
+// refuses a new job, so that its client turns to another node. admitJob has then replied, and returns nil.
 func (n *Node) admitJob(m *message.Message, reply func(*message.Message)) func(*message.Message) {
 	n.openJobs.Add(1)
 	answer := func(a *message.Message) {

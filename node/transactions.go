@@ -19,8 +19,10 @@ const (
 )
 
 // resolveTransactions completes or aborts the transactions of a company that have been unfinished for resolveAfter. due holds
-// when each is due, and the result replaces it at the next tick. They take turns, because one may use up the time of a tick: its home
-// may be down, or it may wait for another of them.
+// the time at which each transaction is due, and the caller passes the result as due at the next tick.
+//
+// One transaction can use up the time of a whole tick: its home (the company that coordinates it) may be down, or it may wait for
+// another transaction. So the one that has been due for longest goes first, and an attempt moves it to the end of that order.
 func (n *Node) resolveTransactions(
 	r *owner.Replica,
 	due map[company.PendingKey]time.Time,
@@ -67,6 +69,7 @@ func (n *Node) resolve(ctx context.Context, r *owner.Replica, p company.Pending)
 	case p.State == message.Reserved: // it is undecided here
 		return n.heap.Settle(ctx, r.ID, p.HomeCompany, p.Txn)
 	default: // a freed allocation still has parts in other companies
+		// The first block is the one in this company. multistep.Since makes the command fail if the heap is restored meanwhile.
 		return n.heap.ReleaseParts(multistep.Since(ctx, r.ID, r.Generation), r.ID, p.Address, p.Txn, p.Blocks[1:])
 	}
 }

@@ -15,7 +15,8 @@ func (s *Set) Missing() (out []message.MissingCopies) {
 // maxQuietFailures is how often a fetch may fail before it is reported as failing, after which nobody waits for it.
 const maxQuietFailures = 2
 
-// Fetch tracks the attempts to fetch a missing copy. Error and Lost are those of [message.MissingCopies].
+// Fetch tracks the attempts to fetch a missing copy. A service reports Error and Lost in its [message.MissingCopies]. Error stays
+// empty during the first few failures, unless the copy is lost.
 type Fetch struct {
 	Error    string
 	Lost     bool

@@ -59,6 +59,7 @@ func (s *Service) prune(nodes map[message.NodeID]string) (all bool) {
 	ctx, cancel := wait.Within(s.host.Context(), directoryTimeout)
 	defer cancel()
 	launched, err := s.cfg.Launcher().States(ctx)
+	// Unsupported means that there is no launcher to ask. After any other error, a launcher may exist and manage these nodes.
 	if err != nil && !s.cfg.Standalone && message.CodeOf(err) != message.Unsupported {
 		return false
 	}

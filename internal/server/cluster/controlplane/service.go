@@ -85,6 +85,7 @@ func (s *Service) serve(m *message.Message) *message.Message {
 		if err == nil {
 			return a
 		}
+		// Go on only if there is no launcher to forward to, and the client says (in Length) that it has found none either.
 		if message.CodeOf(err) != message.Unsupported || m.Length != message.WithoutLauncher {
 			return m.Fail(err)
 		}
@@ -107,7 +108,7 @@ func (s *Service) serve(m *message.Message) *message.Message {
 	default:
 		a = m.Fail(err)
 	}
-	a.Value = message.FromLauncher
+	a.Value = message.FromLauncher // this node has answered in the launcher's place
 	return a
 }
 
@@ -129,7 +130,7 @@ func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) 
 	return nil, control.NoLauncher(m)
 }
 
-// decided returns the current directory. It gives up before a shell does, so that the user learns why.
+// decided reads the directory linearizably. It gives up before a shell does, so that the user learns why action has failed.
 func (s *Service) decided(ctx context.Context, action string) (*message.Directory, error) {
 	ctx, cancel := wait.Within(ctx, majorityTimeout)
 	defer cancel()
@@ -143,7 +144,7 @@ func (s *Service) decided(ctx context.Context, action string) (*message.Director
 // remove begins a node's removal, unless it has begun, and reports its progress. The directory's planner does the rest.
 func (s *Service) remove(ctx context.Context, m *message.Message) (message.Removal, error) {
 	id := message.NodeID(min(m.Value, message.MaxNodes))
-	polls := m.Size == message.RemovePoll
+	polls := m.Size == message.RemovePoll // the client only asks for the progress of a removal that it has begun
 	d, err := s.decided(ctx, "remove node "+id.String())
 	if err != nil && polls { // the removal goes on, so the client should go on waiting
 		return message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving, but the directory has no majority", id)}, nil
@@ -161,7 +162,7 @@ func (s *Service) remove(ctx context.Context, m *message.Message) (message.Remov
 	}
 	alive := func(n message.NodeID) bool { return !s.cfg.Down(n) }
 	needs, err := ring.CheckRemoval(d, id, alive, admin.Usage(companies))
-	if needs != nil {
+	if needs != nil { // the data fits only with new shares of the memory, so record what each company needs
 		err = s.host.Heap().Change(ctx, message.NEEDS, needs)
 	}
 	if err != nil {

@@ -92,7 +92,8 @@ func (s *Service) handle(m *message.Message, reply service.Reply) {
 	reply(a)
 }
 
-// merge adds entries to the table, and applies the table if it has changed. seen is as in table.merge.
+// merge adds entries to the table, and applies the table if it has changed. seen says that this node has just reached those nodes
+// at these addresses, so that they also replace entries for the same start.
 func (s *Service) merge(nodes []message.Node, seen bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +132,7 @@ func (s *Service) run() {
 		s.save()
 
 		timer.Reset(pause)
-		if pause == roundBackoff.Max {
+		if pause == roundBackoff.Max { // align the timer with the node's others, so that an idle node wakes less often
 			timer.Reset(coalesce.Until(pause))
 		}
 	}
@@ -167,6 +168,7 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 		}
 	}
 
+	// Exchange tables with each live member that does not know this node's address yet, and with one other member in turn.
 	s.turn++
 	for i, n := range live {
 		if n.ID == s.cfg.Self.ID {

@@ -54,7 +54,7 @@ func (b *Balancer) tick() {
 		b.noteRestarts(d)
 	}
 	leadsDirectory := r != nil && r.Leads()
-	if !leadsDirectory || b.host.Stopping() || d.Settings.Learn {
+	if !leadsDirectory || b.host.Stopping() || d.Settings.Learn { // with Learn, leadership stays where it is
 		b.nodes = 0
 		b.companies = 0
 		b.due.Store(false)
@@ -121,7 +121,7 @@ func (b *Balancer) noteRestarts(d *message.Directory) {
 		b.boots = map[message.NodeID]uint64{}
 	}
 	for _, x := range d.Nodes {
-		if x.Boot > max(1, b.boots[x.ID]) && !b.host.NotAlive(x.ID) {
+		if x.Boot > max(1, b.boots[x.ID]) && !b.host.NotAlive(x.ID) { // boot 1 is a node's first start, and not a restart
 			b.boots[x.ID] = x.Boot
 			b.restarted = time.Now()
 		}

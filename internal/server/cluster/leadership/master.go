@@ -179,6 +179,7 @@ func (m *Master) ReadyToTakeOver(ctx context.Context, c *message.Company, leader
 	if at < 0 || !caughtUp(ctx, m.host.Heap(), c, m.host.ID()) {
 		return false
 	}
+	// Any applied index proves that the leader's replies arrive.
 	return m.host.Heap().Applied(ctx, leader, c.ID, c.Owners[at].Replica) > 0
 }
 

@@ -118,7 +118,8 @@ func lastIf(b bool) int {
 	return 0
 }
 
-// readyToLead is the rule of CanTransferTo, given the target's status.
+// readyToLead reports whether the target replica exists, is within maxLag entries of the leader's applied index, and has applied
+// the membership change configChangeID, so that it knows that it is a voter. A configChangeID of 0 omits the last check.
 func readyToLead(target message.ReplicaStatus, applied, configChangeID uint64) bool {
 	exists := target.Replica != 0
 	caughtUp := target.Applied+maxLag >= applied

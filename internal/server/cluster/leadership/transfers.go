@@ -93,7 +93,7 @@ func (t *Transfers) handleLeader(m *message.Message, reply service.Reply) {
 		t.master.yield(m.Company, term)
 	}
 	cause := election.Transfer
-	if m.Text == election.Rebalance {
+	if m.Text == election.Rebalance { // the request comes from the Balancer; the cause appears in the election history
 		cause = m.Text
 	}
 	t.Start(r, c.Owners[at], cause) // the client checks the outcome, and asks again

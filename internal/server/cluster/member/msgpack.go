@@ -6,6 +6,9 @@ import (
 	"math"
 )
 
+// memberlist encodes each message as a MessagePack map. This file has a strict parser for the subset that it uses, with which
+// validate.go checks the input from other nodes (MEMBER3).
+
 // fields holds the values that validation inspects. For a message's other fields, it checks only type and size.
 type fields struct {
 	node, from, addr, meta, vsn []byte

@@ -25,7 +25,7 @@ func hostport(id message.NodeID) string {
 
 // parseName is the inverse of name. It rejects any other spelling.
 func parseName(s []byte) (message.NodeID, bool) {
-	if len(s) < 2 || len(s) > 9 || s[0] != 'n' {
+	if len(s) < 2 || len(s) > 9 || s[0] != 'n' { // "n" and at most the eight digits of maxID
 		return 0, false
 	}
 	if leadingZero := s[1] == '0' && len(s) > 2; leadingZero {

@@ -241,7 +241,7 @@ func (n *network) receivePacket(from message.NodeID, b []byte) {
 		return
 	}
 
-	n.quietUntil.Store(0)
+	n.quietUntil.Store(0) // another node has begun to gossip, which ends this one's quiet period
 	// memberlist retains slices of a packet until it has processed them, so it gets a copy.
 	select {
 	case n.packets <- &memberlist.Packet{Buf: append([]byte(nil), b...), From: address(from), Timestamp: now}:

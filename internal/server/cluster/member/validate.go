@@ -162,7 +162,7 @@ func readState(b []byte) ([]entry, bool) {
 	for range head.nodes {
 		var f fields
 		f, rest, ok = readFields(rest, stateEntry, 0)
-		if !ok || !f.validNode() || f.state > 2 {
+		if !ok || !f.validNode() || f.state > 2 { // state 3 is memberlist's "left", which our nodes never announce
 			return nil, false
 		}
 		id, _ := parseName(f.node)

@@ -8,7 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// tableRequest is a push-pull message with an empty table. memberlist responds to it with its own table.
+// tableRequest is a push-pull message with an empty table: the MessagePack map {Nodes: 0, UserStateLen: 0, Join: false}.
+// memberlist responds to it with its own table.
 var tableRequest = append([]byte{typePushPull}, "\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2"...)
 
 // watch reads memberlist's table whenever it may have changed. memberlist has no callback for suspicions, so any gossip triggers

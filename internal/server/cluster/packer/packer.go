@@ -56,7 +56,7 @@ func (s *Service) Service() service.Service {
 
 // applied notes the free space here, because a reply that asked for it would have to wait while the next entry is applied.
 func (s *Service) applied(id message.CompanyID, a *company.Applied) {
-	if a.NoWaiter || id == 0 {
+	if a.NoWaiter || id == 0 { // with NoWaiter, this node has no reply to send, and so needs no hint
 		return
 	}
 	r := s.host.Replica(id)
@@ -70,6 +70,7 @@ func (s *Service) applied(id message.CompanyID, a *company.Applied) {
 	})
 }
 
+// learn remembers the directory in which more companies were last put to use. Directory.Widened counts those steps.
 func (s *Service) learn(d *message.Directory) {
 	if known := s.widened.Load(); d.Widened > 0 && (known == nil || known.Widened < d.Widened) {
 		s.widened.Store(d)
@@ -84,9 +85,9 @@ func (s *Service) Answered(m, a *message.Message) {
 	c := &s.companies[a.Company]
 	c.requests.Add(1)
 	if evicted.Allocates(m) {
-		a.Length = c.free.Load()
+		a.Length = c.free.Load() // the largest allocation that still fits
 		if d := s.widened.Load(); d != nil {
-			a.Epoch = d.Epoch
+			a.Epoch = d.Epoch // shows a client with an older directory that more companies are in use
 		}
 	}
 }
@@ -134,6 +135,7 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 		return packing.Load{}
 	}
 
+	// Read the processors' times once in each tick. Cores is 0 in a reading that was not taken, and a load needs two readings.
 	if s.cpu.Cores == 0 {
 		s.cpu = s.readCPU()
 	}
@@ -149,7 +151,8 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 	return l
 }
 
-// widen commits WIDEN. If that fails and the load lasts, a later tick tries again.
+// widen commits WIDEN, which puts one more company of each set of owners to use. If that fails and the load lasts, a later tick
+// tries again.
 func (s *Service) widen(d *message.Directory) {
 	ctx, cancel := wait.Within(s.host.Context(), widenTimeout)
 	defer cancel()

@@ -44,7 +44,7 @@ func (s *Service) planChanges(r *owner.Replica) {
 		if c.Op == message.NONE {
 			return
 		}
-		if c.Op == message.GONE && s.stillNeeded(ctx, c.Node) {
+		if c.Op == message.GONE && s.stillNeeded(ctx, c.Node) { // GONE is the last step of a node's removal
 			return
 		}
 
@@ -74,6 +74,7 @@ func (s *Service) nextChange(d *message.Directory) ring.Change {
 		return ring.Change{}
 	}
 
+	// There seems to be something to do. Plan it again with a recent measurement.
 	beliefs.Used = func() ring.Usage { return s.cfg.Resources.EstimateUsage(usageAgeToAct) }
 	return ring.NextWith(d, beliefs)
 }

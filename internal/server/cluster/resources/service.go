@@ -90,7 +90,7 @@ func (s *Service) tick() {
 		Boot:        recorded.Boot,
 		Memory:      cmp.Or(s.cfg.Memory, d.Memory(recorded.ID)),
 	}
-	unsupported := directory.CanChangeResources(d)
+	unsupported := directory.CanChangeResources(d) // an error if the cluster's data format cannot record a change
 	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
 	if d.Format() >= message.ZonesFormat { // BOOT did not record it if the node started before `upgrade`
 		want.Zone = cmp.Or(s.cfg.Zone, recorded.Zone)
@@ -110,7 +110,8 @@ func (s *Service) tick() {
 	}
 }
 
-// needsLess reports whether this node leads a company that has freed most of the data for which it got its share.
+// needsLess reports whether this node leads a company that has freed most of the data for which it got its share of the memory.
+// c.Need is the usage that the directory last recorded for the company. It counts only if it is at least half of the capacity.
 func (s *Service) needsLess(c message.Company) bool {
 	r := s.host.Replica(c.ID)
 	if c.Need < c.Capacity/2 || c.Need == 0 || r == nil || !r.Leads() {
@@ -191,6 +192,8 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 		used[c.ID] = ring.Occupied(r.Status())
 	}
 
+	// ring.Fit returns neither result if the data fits as it is. It returns needs if the data fits once the directory has recorded
+	// those and changed the companies' shares. Otherwise why says what does not fit.
 	if needs, why := ring.Fit(d, next, used); needs == nil && why == "" {
 		return true
 	}

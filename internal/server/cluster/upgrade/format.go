@@ -13,8 +13,9 @@ import (
 // formatCheckTimeout is how long a node waits for the current directory before it refuses a request because of the format.
 const formatCheckTimeout = time.Second
 
-// formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
-// returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
+// formatFor returns the oldest data format whose programs can all decode and apply m, and a description of the feature that older
+// formats lack. It returns 0 if every format supports m. It also returns 0 for the directory's operations up to format 5, because
+// the directory checks those itself when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
 	format = m.ItemsFormat()
 	switch { // the newest format first

@@ -91,7 +91,8 @@ func neverStarted(x *message.Node) bool {
 	return x != nil && x.Key != 0 && x.Boot == 0 && x.Incarnation == 0
 }
 
-// handleFormat handles FORMAT.
+// handleFormat handles FORMAT. It replies with the newest format that this program supports. If m.Value names a format, it first
+// checks that the cluster could be upgraded to that one, without upgrading it.
 func (s *Service) handleFormat(m *message.Message, reply service.Reply) {
 	a := m.Answer(message.Done, "")
 	a.Value = directory.Latest

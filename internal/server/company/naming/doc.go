@@ -4,6 +4,9 @@
 // A company stores the names of its allocations, each with a tag that it never reuses. The directory has an index of all names, and
 // makes them unique. An entry of the index counts only while its tag is live.
 //
+// A tag is a number. It is pending until the directory has accepted the name, then live, and ends when the name is removed or the
+// allocation is freed. Clusters of data format 5 have no tags, so an entry from that time has tag 0 until it is adopted: given a tag.
+//
 //	new name   company: issue a pending tag ──▶ directory: add the entry ──▶ company: confirm or reject, and store the answer
 //	removal    directory: select the entry ──▶ company: end the tag ──▶ directory: purge the entry
 //	free       company: end the tag ──▶ directory: purge the entry ──▶ company: forget the tag

@@ -72,6 +72,7 @@ func claim(
 			return nil, a.Err()
 		}
 
+		// If the name is taken, the reply lists the entries that hold it. The loop repeats only after it has purged one of them.
 		holders, err := message.ParseNames(a.Data)
 		if err != nil || len(holders) == 0 {
 			return a, err
@@ -130,7 +131,7 @@ func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.
 	a, err := c.Forward(ctx, homeOf(n), m)
 
 	if err == nil && a.Status == message.Done {
-		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // for older clients; after a failure, Sync does it
+		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // older clients ignore tags; after a failure, Sync purges it
 	}
 	return a, err
 }

@@ -142,7 +142,7 @@ func (s *Server) CompleteName(next service.Handler) service.Handler {
 // submitWithName passes a request that may ask for a name to next, and completes the pending tag in its reply.
 func (s *Server) submitWithName(m *message.Message, reply service.Reply, next service.Handler) {
 	var r *owner.Replica
-	if len(m.Data) > 0 {
+	if len(m.Data) > 0 { // Data is the name
 		r = s.leading(m.Company)
 	}
 	if r == nil {
@@ -184,7 +184,7 @@ func (s *Server) submitWithName(m *message.Message, reply service.Reply, next se
 // handleName handles NAME. From format 6 on, the directory's leader passes a client's request on to the allocation's company.
 func (s *Server) handleName(m *message.Message, reply service.Reply) {
 	m.Company = 0
-	fromClient := m.Value <= message.NameRemove
+	fromClient := m.Value <= message.NameRemove // Value is the step, and the later steps are those that nodes send
 	if !fromClient || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) {
 		s.host.Submit(m, reply)
 		return
@@ -320,7 +320,8 @@ func mayFreeNames(d *message.Directory, m *message.Message) bool {
 	return true
 }
 
-// freeWithNames runs next. The names end with their tags in that log entry, so the directory is only tidied afterwards.
+// freeWithNames passes a request that may free named allocations to next. The log entry that frees an allocation also ends the tags
+// of its names, so the directory's entries only need to be purged afterwards. Entries from format 5 have no tags, and are adopted first.
 func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply service.Reply, next service.Handler) {
 	names, possible := s.freedNames(d, m)
 	if len(names) == 0 {

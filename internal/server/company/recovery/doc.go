@@ -1,7 +1,7 @@
 // Package recovery decides when a node's replica may serve after its company has been recovered or restored.
 //
-// Both start a new generation of the company: a new Raft group, whose first members are its founders, and whose initial state is in
-// an initial state. Three things could then go wrong, and the node asks this package about each before it serves a request:
+// Both start a new generation of the company: a new Raft group. Its first members, the founders, start from a saved copy of the data,
+// the initial state. Three things could then go wrong, and the node asks this package about each before it serves a request:
 //
 //	a replica of the old generation serves stale data   [Service.InCurrentGeneration]
 //	a node keeps reading under a lease of the old one   [Service.RejectUnannounced], until [Service.Announce] has reached all nodes

@@ -114,6 +114,7 @@ func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, r
 	}
 
 	s.host.Slow(m, reply, service.QueryTimeout, func(ctx context.Context) (*message.Message, error) {
+		// A canceled restore carries, in Length, the lowest generation that the next restore may start.
 		skip := message.New(message.RESTORE)
 		skip.Value = message.RestoreCancel
 		skip.Length = used + 1

@@ -92,7 +92,8 @@ func (s *Service) tick() {
 	s.reportUse()
 }
 
-// Learn passes a directory to the register replica.
+// Learn passes a directory's keys and its configuration of the registers to the replica. Once a directory records this start of the
+// node, it contains every decision from the time when the node was down, so Learn then confirms that the configuration is current.
 func (s *Service) Learn(d *message.Directory) {
 	s.replica.LearnKeys(d)
 	s.replica.Learn(d.Registers)
@@ -114,6 +115,7 @@ func (s *Service) handle(m *message.Message, reply service.Reply) {
 		return
 	}
 
+	// proceed takes the place of the reply function, so the write goes on whether REGUSE succeeds, fails or finds no query slot.
 	proceed := func(*message.Message) { s.replica.Handle(m, reply) }
 	s.host.Slow(m, proceed, firstWriteDelay, func(ctx context.Context) (*message.Message, error) {
 		return nil, s.host.Heap().Change(ctx, message.REGUSE, nil)

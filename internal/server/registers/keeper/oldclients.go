@@ -15,8 +15,9 @@ import (
 	"dmalloc/message"
 )
 
-// A client from before format 8 ignores the sites of the registers. Package quorum serves its reads and writes. This file has the
-// requests to the directory that depend on its wrong placement.
+// From data format 8 on, the placement of the registers' replicas depends on the sites of the nodes. An older client ignores the
+// sites, and so looks for a register on the wrong nodes. Package quorum serves its reads and writes all the same. This file handles
+// its requests to the directory, which depend on that wrong placement too.
 
 // layoutProbeTimeout is how long a reply waits for a client to say whether it knows sites. It is shorter than the time after which
 // a client gives up on a node.

@@ -27,7 +27,7 @@ func (x access) touches(t *message.Table, sorted []int) bool {
 func (c *catalog) accesses(m *message.Message, yield func(access) bool) {
 	// yieldKey reports whether to go on.
 	yieldKey := func(key []byte, kind uint64) bool {
-		if !slots.Placed(key) {
+		if !slots.Placed(key) { // it belongs to no slot
 			return true
 		}
 		if key[message.TableID] != message.TableKeys {
@@ -41,7 +41,7 @@ func (c *catalog) accesses(m *message.Message, yield func(access) bool) {
 		yieldKey(m.Data, 0)
 
 	case message.BATCH, message.GATHER:
-		if m.Value != uint64(message.CHANGE) && m.Value != uint64(message.GET) {
+		if m.Value != uint64(message.CHANGE) && m.Value != uint64(message.GET) { // Value is the operation of the elements
 			return // its elements are not keys
 		}
 		var x message.Element
@@ -88,7 +88,8 @@ func setsPlacementRecord(x message.Item) bool {
 	return x.Kind == message.SetKey && slots.IsRecord(x.Key)
 }
 
-// covers reports whether a change feed or a snapshot includes a table. Document watches name no tables.
+// covers reports whether a change feed or a snapshot includes a table. A feed lists the IDs of its tables in Data. One that lists
+// none covers all namespaces of documents (the tables with a Pager), or all tables if it is a feed of keys.
 func covers(m *message.Message, id string, t *message.Table) bool {
 	if m.Op == message.SNAP {
 		return m.Value == message.SnapHold

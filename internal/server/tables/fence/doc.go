@@ -5,6 +5,14 @@
 // that the node does not know, the guard fetches the directory first, and the node then serves the request again from the start
 // ([MayServeAgain]).
 //
+// These terms recur:
+//
+//	fence             a number that a restore changes; a request carries the one in the directory with which its client planned it
+//	marker            a special key of a table in a company, which says that the table is dropped or read-only
+//	placement record  a special key of a table in a company, which the moves of its slots update
+//	surplus           the slots that a recovered or restored company may still store, although it has given them away
+//	format N          a version of the cluster's data format (docs/design/formats.md)
+//
 //	FENCE1  A request that was planned before the last restore, or after one that a rollback has undone, is refused with Stale.
 //	FENCE2  A key whose table or type does not exist is refused with Missing.
 //	FENCE3  A company that has been rolled back serves no key that it may have given away, until it has been repaired.

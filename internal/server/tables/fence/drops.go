@@ -11,7 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// handleDrop serves TABLEDROP.
+// handleDrop serves TABLEDROP, which removes a table from the directory. In a data format whose directory cannot check it, the node
+// refuses a drop that began before a restore or a recovery. In a format with a version floor, it adds the highest version that the
+// table's companies have issued to the request, in Length.
 func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
 	var q message.TableDrop
 	d := g.host.Directory()

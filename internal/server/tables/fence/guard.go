@@ -182,7 +182,8 @@ func dropped(r *owner.Replica, id string) (is bool) {
 	return is
 }
 
-// doubts is [slots.Doubts] for a local replica.
+// doubts compares a table's placement record in a local replica with the directory. It returns the slots that the replica may have
+// given away, and the number of those that it may lack. Neither exists if the table is dropped or has never moved.
 func doubts(r *owner.Replica, id string, t *message.Table) (surplus []int, lacking int) {
 	var record *slots.Record
 	gone := false

@@ -17,8 +17,8 @@ import (
 // releaseTimeout is how long a reply waits for a new connection's client to say which release it is.
 const releaseTimeout = 5 * time.Second
 
-// AddKey gives an Attempt to a request of a pre-format-7 client that may have an idempotency key (FENCE5). Such a client sends each step
-// under an ID of its own, and never raises Low.
+// AddKey gives an Attempt to a request of a pre-format-7 client that may have an idempotency key (FENCE5). Such a client does not
+// mark those requests, but it sends each step under a client ID of its own, and never raises Low above 1. That identifies them.
 func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
 	mayBeKeyed := m.Low == 1 && m.Attempt == (message.Attempt{}) && from.Role != transport.RoleNode
 	if !mayBeKeyed || !evicted.AtMostOnce(m.Op) || g.host.Directory().Format() < message.AttemptFormat {
@@ -32,7 +32,8 @@ func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
 	}
 }
 
-// ForClient wraps the reply to a client's request (FENCE4). release is nil if the client was not asked.
+// ForClient wraps the reply to a client's request, and replaces one that an old client would misread with a refusal (FENCE4).
+// release tells whether the client is old, once the client has answered that question. It is nil if the client was not asked.
 func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply service.Reply) service.Reply {
 	if release == nil || isCurrent(release) {
 		return reply

@@ -62,7 +62,7 @@ func New(host service.Host) service.Service {
 	}
 }
 
-// handle serves PIN, in a goroutine of its own.
+// handle serves PIN, in a goroutine of its own. m.Value is the step (open, read or close), and m.Token identifies the view.
 func (s *server) handle(m *message.Message, reply service.Reply) {
 	var r *owner.Replica
 	if m.Value == message.PinOpen {
@@ -172,7 +172,7 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	}
 	s.views[id] = &view{v, time.Now()}
 	a := m.Answer(message.Done, "")
-	a.Value = uint64(s.host.ID())
+	a.Value = uint64(s.host.ID()) // the view exists only on this node, so the client must read it here
 	return a, nil
 }
 

@@ -88,7 +88,9 @@ func mayBeLock(m *message.Message) bool {
 	return smallChange && m.Company == message.LockCompany && bytes.Contains(m.Data, []byte(message.LockTable))
 }
 
-// serve reports whether it has queued or proposed m.
+// serve reports whether it has queued or proposed m. A lock is a key, and a request for it begins with a check of that key's
+// version, which is the holder's token. The last item tells what the request does: it sets the key to acquire the lock, drops the key
+// to release it, or only checks it.
 func (q *Queue) serve(m *message.Message, reply service.Reply, next service.Handler) bool {
 	var few [2]message.Item
 	items, err := message.ParseItemsInto(few[:], m.Data)

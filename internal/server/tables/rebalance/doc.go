@@ -4,6 +4,9 @@
 // for a plan, records the move in the directory and runs it. The directory and the companies hold all state, so after a crash or an
 // election the next leader finds the move and continues it.
 //
+// A review is one such round of measuring, planning and moving. A packed cluster fills the companies that have the same owners one
+// after another (package packing).
+//
 // Every change of a table passes the stage [Service.AwaitSpace]. In a packed cluster, it marks the change as deferrable. If the
 // company then replies that the change does not fit, the stage queues it, and proposes it again as the move frees space.
 //

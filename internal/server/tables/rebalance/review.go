@@ -181,8 +181,8 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 	return true, err
 }
 
-// loads returns how full the other companies are. It leaves out those that have no leader, and those that are changing their
-// owners unless changing is set. complete is then false.
+// loads returns how full the heap's companies are, other than except. It leaves out those that have no leader. Unless changing is
+// set, it also leaves out those whose owners are changing. complete reports that it has left out none.
 func (s *Service) loads(
 	ctx context.Context,
 	d *message.Directory,
@@ -245,7 +245,7 @@ func (s *Service) measure(r *owner.Replica, t *message.Table) []uint64 {
 		if len(rows) < keysPerBatch {
 			break
 		}
-		from = string(rows[len(rows)-1].Key) + "\x00"
+		from = string(rows[len(rows)-1].Key) + "\x00" // the smallest key after the last one
 	}
 	return bytes
 }

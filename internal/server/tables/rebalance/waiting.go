@@ -58,7 +58,7 @@ type queue struct {
 // slots move out of its company, and bulk writes keep pace with such a move. In other clusters, the stage only passes requests on.
 func (s *Service) AwaitSpace(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
-		changesKeys := m.Op != message.BATCH || m.Value == uint64(message.CHANGE)
+		changesKeys := m.Op != message.BATCH || m.Value == uint64(message.CHANGE) // a batch's Value is the operation of its elements
 		if !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany || !changesKeys {
 			next(m, reply)
 			return
@@ -247,7 +247,7 @@ func (s *Service) release(q *queue, pick func(*waiter) bool, f func(*waiter)) {
 // advance proposes the oldest waiters after a batch of a move has committed.
 func (s *Service) advance(q *queue) {
 	q.mu.Lock()
-	q.credit = min(q.credit, 0) + batchCredit
+	q.credit = min(q.credit, 0) + batchCredit // a debt carries over to the next batch, but unused credit does not
 	q.mu.Unlock()
 	s.release(q, func(w *waiter) bool {
 		if q.credit <= 0 {
