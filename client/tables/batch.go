@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// Package batch runs the batches of this file, as a batch.Plan describes. It calls Element to learn the company and the encoding of
+// each element, and sends the elements of a company together. Applied (for puts) or Gathered (for gets) receives their results.
+// Single is the fallback: it performs one element as an ordinary request.
+
 // Put is one element of TablePutBatch.
 type Put struct {
 	Key   string
@@ -72,8 +76,8 @@ func beginBatch(
 	return st, schema, err
 }
 
-// putBatch performs n puts, which prepare encodes by index. It calls setVersion with the new version of a key, or with the one
-// that failed a condition.
+// putBatch performs n puts. prepare encodes the put with a given index. setVersion receives the index of a put and the key's new
+// version or, if the put's condition has failed, the key's actual version.
 func putBatch(
 	ctx context.Context,
 	st *kv.Store,
@@ -119,6 +123,7 @@ func putBatch(
 			x.Version = c.ifVersion
 			return to, nil
 		},
+		// run lists puts that were applied together. Their versions are consecutive.
 		Applied: func(run []int, firstVersion uint64) {
 			for offset, i := range run {
 				setVersion(i, firstVersion+uint64(offset))
@@ -137,13 +142,15 @@ func putBatch(
 		},
 	}
 
+	// prepareAndGroup encodes all puts, and groups their indexes by key, so that the puts of one key keep their order.
 	prepareAndGroup := func() [][]int {
 		anyInvalid := false
 		for i := range changes {
 			changes[i], err = prepare(s, i)
 			anyInvalid = anyInvalid || err != nil
 		}
-		// An element that only a newer schema accepts must still keep its place among the puts of its key.
+		// A put may have failed only because the cached schema is outdated. It needs its stored key to keep its place among the
+		// puts of that key, so encode all puts again if there is a newer schema.
 		if newer := newerSchema(ctx, st, s, anyInvalid); newer != s {
 			s = newer
 			for i := range changes {
@@ -154,6 +161,7 @@ func putBatch(
 	}
 	failed := plan.Run(ctx, st, prepareAndGroup)
 
+	// Report that the whole table is missing only if every put failed with Missing. Otherwise the caller needs the error of each.
 	mayHaveApplied := slices.ContainsFunc(plan.Errors, func(err error) bool { return !isMissing(err) })
 	if mayHaveApplied {
 		return failed
@@ -163,8 +171,8 @@ func putBatch(
 
 func isMissing(err error) bool { return message.CodeOf(err) == message.Missing }
 
-// explainDropped returns the error of a batch, or that of the whole table if it does not exist. A batch that starts with a cached
-// schema finds out only through its elements, whose errors would look like those of missing keys.
+// explainDropped returns the error of a batch, failed, unless the table no longer exists. It then returns the error that says so.
+// A batch that starts with a cached schema notices a dropped table only through its elements, which fail like missing keys.
 func explainDropped(ctx context.Context, st *kv.Store, name string, failed error) error {
 	if failed == nil {
 		return nil
@@ -176,8 +184,8 @@ func explainDropped(ctx context.Context, st *kv.Store, name string, failed error
 	return failed
 }
 
-// newerSchema returns the current schema of a table if suspect is set and s is outdated. Otherwise, and under an idempotency key,
-// which fixes the schema for all attempts, it returns s.
+// newerSchema reads the table's current schema from the cluster if suspect is set, which means that s may be outdated. It returns
+// s otherwise, and if the lookup fails. It also returns s under an idempotency key, because all attempts must use one schema.
 func newerSchema(ctx context.Context, st *kv.Store, s *kv.Schema, suspect bool) *kv.Schema {
 	if !suspect || st.Key() != nil {
 		return s
@@ -268,7 +276,8 @@ func getBatch(
 		// An element for which this returns no company is sent on its own, by Single.
 		Element: func(i int, x *message.Element) (to batch.Target, _ error) {
 			stored, err := encodeKey(s, i)
-			// The newest version of a document may be in a cache, which only single requests read.
+			// Only a namespace has a Pager. The newest version of a document may be in a cache, which only single requests read.
+			// A key that cannot be encoded also goes to Single, which reports the error.
 			if err == nil && s.Pager == nil {
 				to.Company = s.CompanyOf(stored)
 				x.Key = stored

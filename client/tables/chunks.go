@@ -119,7 +119,7 @@ func (tc *TableClient) load(
 	if err := checkFileSize(from); err != nil {
 		return row, err
 	}
-	// Read enough to tell whether the value fits into one message.
+	// Read one byte more than fits into a message. If the value fits, first is all of it. Otherwise the rest is still in from.
 	first, err := io.ReadAll(io.LimitReader(from, message.MaxValue+1))
 	if err != nil {
 		return row, err
@@ -127,7 +127,8 @@ func (tc *TableClient) load(
 
 	st := tc.store
 	if st.Key() != nil && !st.InTx(ctx) {
-		// The caller has not seen the value, so its idempotency key cannot tell two values apart. Add the value's hash.
+		// An aside for retries: the caller has not read the stream, so its idempotency key cannot tell two values apart. Derive
+		// a key that also depends on what was read.
 		sum := sha256.Sum256(first)
 		st = idempotency.Subkey(st, string(sum[:]))
 	}
@@ -177,6 +178,12 @@ func (tc *TableClient) load(
 }
 
 // putChunked uploads a value in chunks, and then stores its manifest. key must be empty or the hash of the value.
+//
+// Two side concerns surround those steps:
+//
+//   - Chunks can be lost during the upload. probes detects that (see tidy.go).
+//   - Under an idempotency key, every attempt uploads its own chunks, without that key. Only the outcome of storing the manifest
+//     is recorded, under a key derived from the value's hash, and a retry returns that outcome.
 func putChunked(
 	ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, ifVersion uint64,
 ) (row TableRow, err error) {
@@ -186,13 +193,14 @@ func putChunked(
 				"store it first, then use its key in the transaction", message.MaxValue)
 	}
 
+	// The upload ID begins with the time, from which TableTidy tells the age of a chunk.
 	var m manifest
 	binary.BigEndian.PutUint64(m.uploadID[:], uint64(time.Now().UnixMilli()))
 	if _, err := rand.Read(m.uploadID[8:]); err != nil {
 		return row, err
 	}
 
-	// On return, delete the chunks unless the key refers to them. TableTidy collects those that this leaves.
+	// On return, delete the chunks unless the key refers to them. Errors are ignored, because TableTidy collects what is left.
 	var stored []byte  // the key, once the whole value is read
 	var chunkErr error // why a chunk could not be stored
 	probes := probes{}
@@ -204,7 +212,7 @@ func putChunked(
 			_ = deleteChunks(cleanup, st, s, &m)
 		case err == nil: // the value may have existed already, with other chunks
 			_ = deleteUnreferencedChunks(ctx, st, s, stored, &m)
-		case idempotency.IsCertain(err): // otherwise the manifest may still be committed
+		case idempotency.IsCertain(err): // the put was refused. After any other error it may still commit, so the chunks stay
 			_ = deleteUnreferencedChunks(cleanup, st, s, stored, &m)
 		}
 	}()
@@ -242,7 +250,8 @@ func putChunked(
 				message.RoughSize(m.size-uint64(n)))
 		}
 		if chunkErr != nil {
-			// Under an idempotency key, a final error is recorded below, unless an earlier attempt has a result.
+			// Without an idempotency key, fail at once. With one, a final refusal must be recorded, or give way to the result
+			// of an earlier attempt. Both happen below, and need the hash of the whole value.
 			willRecord := idempotency.CanPin(st) && idempotency.IsFinal(chunkErr)
 			if !willRecord {
 				return row, chunkErr
@@ -270,7 +279,8 @@ func putChunked(
 		}
 	}
 
-	// Store the manifest, and check before and after that no chunk was lost (see tidy.go).
+	// Store the manifest, and check before and after that no chunk was lost. Under an idempotency key, PinResult records the
+	// outcome. multistep.Interrupted keeps the error of a later step from claiming that nothing was changed.
 	row.Version, err = idempotency.PinResult(ctx, keyed, func() (version uint64, err error) {
 		if chunkErr != nil {
 			return 0, chunkErr
@@ -298,8 +308,9 @@ func putChunked(
 	return row, err
 }
 
-// replaceIncomplete gives a key the chunks of a new upload if its own are incomplete, and returns its version. A recovery or a
-// salvage can lose chunks in one company while their manifest survives in another.
+// replaceIncomplete repairs a value that already existed when the upload m was stored. If the existing manifest lacks some of its
+// chunks, m replaces it. That can happen because a recovery or a salvage can lose chunks in one company while their manifest
+// survives in another. It returns the key's new version, or the argument version if it changes nothing.
 func replaceIncomplete(
 	ctx context.Context,
 	st *kv.Store,
@@ -314,6 +325,7 @@ func replaceIncomplete(
 	}
 	chunked := k.Version != 0 && IsChunked(k.Kind) // the Kind of an absent key is not a type number
 	fromOtherUpload := chunked && !bytes.Equal(k.Data, m.encode())
+	// Generations is 0 in a cluster that was never restored or recovered, and so cannot have lost chunks in this way.
 	if !fromOtherUpload || rpc.CurrentDirectory(ctx, st).Generations() == 0 {
 		return version, nil
 	}
@@ -335,7 +347,8 @@ func replaceIncomplete(
 	return repaired, err
 }
 
-// putManifestIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its chunks.
+// putManifestIf stores a manifest if the key meets the condition ifVersion. Every condition but NoVersion requires that the key
+// exists. Its value then has the same hash as the new one, so nothing is written, and only the condition is checked.
 func putManifestIf(
 	ctx context.Context,
 	st *kv.Store,
@@ -388,7 +401,8 @@ func (tc *TableClient) TableSend(
 	var schema *kv.Schema
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		schema = s
-		if s.KeyCodec.Content { // fail after a restore, because the restored value may have other chunks
+		// A chunked value takes several reads. Make them fail after a restore, because the restored value may have other chunks.
+		if s.KeyCodec.Content {
 			ctx = multistep.Begin(ctx)
 		}
 		k, found, err := getRow(ctx, tc.store, s, key)
@@ -447,8 +461,8 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 	return nil
 }
 
-// deleteUnreferencedChunks deletes the chunks of an upload, unless the key refers to them. It reads the key, because a remembered
-// reply may be about the upload of another attempt.
+// deleteUnreferencedChunks deletes the chunks of the upload m, unless the key stored has m as its manifest. It reads the key instead
+// of trusting the reply to a put: under an idempotency key, that may be the reply to another attempt, which had its own upload.
 func deleteUnreferencedChunks(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
 	k, err := st.ReadKey(ctx, s.CompanyOf(stored), stored)
 	if err != nil {

@@ -19,5 +19,17 @@
 // A content-addressed value that exceeds one message is stored as chunks and a manifest (chunks.go). The manifest is written
 // last, so a reader never sees a partial upload. [Ref] states the invariant of the object cache (A1).
 //
+// The code uses these terms and names:
+//
+//   - s is a table's schema: its definition, with the types parsed. Store.WithTable passes the cached schema to a closure, and
+//     runs the closure again if its failure turns out to be due to an outdated schema.
+//   - A stored key is the table's ID (s.Prefix), one byte for the key space (the user's keys, or chunks), and the encoded key.
+//   - A kind is the number of a value's type in the table's list of types.
+//   - k is the state of a key. Version 0 means that the key does not exist, unless the caller's transaction has set it (Pending).
+//     Putting a nil value deletes a key.
+//   - Under an idempotency key, a request may be attempted several times. Package idempotency can record ("pin") a decision of
+//     one attempt in the directory, so that all attempts act alike.
+//   - multistep.Begin makes the later requests of a call fail with TooOld if a restore or a recovery happens in between.
+//
 // This package encodes keys and values. Package client/internal/kv routes them, and handles conditions, transactions and retries.
 package tables

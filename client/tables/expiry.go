@@ -115,6 +115,7 @@ func expire(ctx context.Context, k kv.Key, ifVersion uint64, ttl time.Duration) 
 		return message.Errorf(message.Conflict,
 			"cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")
 	case kv.AnyVersion:
+		// Even without a condition, the key must exist. Report its absence as Missing, not as a failed condition.
 		err := k.Expire(ctx, kv.ExistingVersion, ttl)
 		if errors.Is(err, kv.ErrAbsent) {
 			return missingStoredKeyError(k.Schema, k.Stored)

@@ -225,14 +225,19 @@ func prepareValue(
 		c.ifVersion = kv.NoVersion
 	}
 
+	// Round up to whole milliseconds. KeepTTL is negative, and is reported as 0.
 	roundedUpTTL := max(ttl, 0) + time.Millisecond - 1
 	row = TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64(roundedUpTTL.Milliseconds())}
 	return c, row, nil
 }
 
-// putContent sets a key that is derived from its value, unless it exists, and returns its version.
+// putContent sets a key that is derived from its value, unless it exists, and returns its version. A conflict is a success,
+// because it means that an equal value is already stored.
+//
+// The loop repeats only under an idempotency key, and only if the key was removed between the conflict and the reading of its
+// version, which is then 0.
 func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind uint64) (uint64, error) {
-	// Each round records its decision under a label of its own.
+	// A label can hold only one recorded decision, so each round uses a longer one.
 	for label := "existing version"; ; label += "+" {
 		version, err := st.Put(ctx, s, stored, value, kind, kv.NoVersion)
 		switch {
@@ -272,7 +277,8 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 			return removeRowIdempotent(ctx, tc.store, s, key, ifVersion)
 		}
 
-		// Read the key, and delete the version that was read, so that its manifest is known.
+		// Read the key, and delete exactly the version that was read, so that the manifest of the deleted value is known. If
+		// the key changes in between, and the caller has set no condition, start again.
 		for {
 			k, row, err := getRow(ctx, tc.store, s, key)
 			if err != nil {
@@ -313,7 +319,8 @@ func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c mess
 		}
 
 		c = s.CompanyOf(stored)
-		// If the table's slots have moved before, the cached schema may be outdated, so ask the cluster.
+		// If the table's slots have moved before, the cached schema may be outdated, so ask the cluster. LocateKey does not work
+		// in a transaction or a snapshot.
 		if s.Moves > 0 && !tc.store.InTx(ctx) && kv.SnapshotOf(ctx) == nil {
 			_, c, err = tc.store.LocateKey(ctx, c, stored)
 		}

@@ -127,6 +127,7 @@ func iterate[T any](
 	readPage func(context.Context, *kv.Schema, kv.Range) ([]T, []byte, error),
 ) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
+		// All pages must come from the same side of any restore.
 		ctx := multistep.Begin(ctx)
 		var tableID string // set once a page has been read
 		var from []byte    // the first key of the next page
@@ -168,6 +169,7 @@ func iterate[T any](
 // listRange is Store.ListRange, but fails for a dropped table instead of returning an empty page.
 func listRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, o kv.ListOptions) (kv.Page, error) {
 	page, err := st.ListRange(ctx, s, r, o)
+	// A partial listing may be empty just because it has skipped a company that is down. Its Err is then not nil.
 	if err == nil && len(page.Rows) == 0 && listing.From(ctx).Err() == nil {
 		err = st.CheckExists(ctx, s)
 	}
@@ -197,12 +199,13 @@ again:
 		rows = make([]TableRow, 0, len(page.Rows))
 		size := 0
 		for _, x := range page.Rows {
-			if IsChunked(x.Kind) && !q.Values { // only the manifest has the size
+			// The size of a chunked value is in its manifest, which a listing without values does not return. Read it separately.
+			if IsChunked(x.Kind) && !q.Values {
 				k, err := st.Get(ctx, s, x.Key) // the key is the value's hash, so every version has the same size
 				if err != nil {
 					return nil, nil, err
 				}
-				if k.Version == 0 { // removed after the page was read
+				if k.Version == 0 { // the key was removed after the page was read, so read the page again
 					continue again
 				}
 				x.Value = k.Data

@@ -206,6 +206,7 @@ func (s *cacheShard[V]) get(key tables.Digest) *cachedObject[V] {
 		return nil
 	}
 	object := e.object.Value()
+	// Mark the object as used. Reading the flag first spares concurrent readers a write to shared memory.
 	if object != nil && !e.referenced.Load() {
 		e.referenced.Store(true)
 	}
@@ -243,6 +244,7 @@ func (s *cacheShard[V]) finishLoad(key tables.Digest, e *cacheEntry[V], object *
 	}
 	e.object = weak.Make(object)
 	e.ready.Store(true)
+	// Once the garbage collector has freed the object, remove its entry.
 	runtime.AddCleanup(object, func(key tables.Digest) { s.removeCollected(key, e) }, key)
 	s.retain(clockSlot[V]{object: object, entry: e}, limit)
 }
@@ -251,6 +253,7 @@ func (s *cacheShard[V]) finishLoad(key tables.Digest, e *cacheEntry[V], object *
 func (s *cacheShard[V]) removeCollected(key tables.Digest, e *cacheEntry[V]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// plantedSuccessor is an injected bug for tests, and false in normal builds.
 	if s.entries[key] == e || plantedSuccessor {
 		delete(s.entries, key)
 	}

@@ -31,7 +31,8 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 
 	ctx = multistep.Begin(ctx)
 	st := tc.store
-	if st.MayRepeat(ctx) { // without a stored result, a repetition would remove newer keys
+	// Under an idempotency key, the cluster must be able to store the result. Otherwise a retry would remove newer keys.
+	if st.MayRepeat(ctx) {
 		if err := rpc.Supports(ctx, st, directory.CanDeduplicate); err != nil {
 			return 0, err
 		}
@@ -54,6 +55,7 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 		if tx := st.Tx(ctx); tx != nil {
 			n, err = tx.RemoveRange(ctx, s, r, func(x message.Row) error { return refuseChunked(s, x) })
 		} else {
+			// RemoveRange calls the hook before it removes each page of keys, and the hook's result afterwards.
 			var hook kv.RemovalHook
 			if s.KeyCodec.Content { // no other table has chunks
 				hook = func(st *kv.Store, rows []message.Row) (func() error, error) {

@@ -12,9 +12,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the garbage collection of chunks (TableTidy), and the check with which an upload protects itself against it.
+//
 // An upload can lose chunks while it runs: to a restore, a recovery, or a TableTidy that considers it abandoned. Each of these
-// changes the version of the upload's first chunk in some company, so the upload checks those versions before and after it stores
-// its manifest.
+// changes the version of the first chunk that the upload has stored in some company. Those chunks are the upload's probes. The
+// upload checks their versions before and after it stores its manifest.
 
 // abandonedUploadAge is the age after which TableTidy deletes chunks that no manifest refers to.
 const abandonedUploadAge = time.Hour
@@ -23,7 +25,8 @@ var errChunksLost = message.Errorf(message.Conflict,
 	"the value was not stored, because a restore, a recovery or TableTidy may have removed parts of it during the upload; "+
 		"send it again")
 
-// probes holds, for each company, the key and the version of the first chunk that an upload has stored there.
+// probes holds, for each company, the first chunk that an upload has stored there. It is kept as a CheckKey item, whose Value is
+// the version that the chunk must still have.
 type probes map[message.CompanyID]message.Item
 
 // put stores a chunk, and records it if it is the first in its company.
@@ -38,6 +41,7 @@ func (p probes) put(ctx context.Context, st *kv.Store, s *kv.Schema, key, data [
 
 // check fails with errChunksLost unless the chunks still have their versions.
 func (p probes) check(ctx context.Context, st *kv.Store, s *kv.Schema) error {
+	// First validate all probes as a transaction validates its reads. Whatever makes that fail, the reads below decide.
 	checks := map[message.CompanyID][]byte{}
 	for c, x := range p {
 		checks[c] = st.AppendRouted(nil, c, &x)
@@ -68,7 +72,7 @@ func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored 
 	if lost == nil {
 		return nil
 	}
-	if lost != errChunksLost {
+	if lost != errChunksLost { // the check itself has failed, so nothing is known about the chunks
 		lost = multistep.Interrupted(lost, "the check was not completed")
 		return message.Errorf(message.CodeOf(lost),
 			"the value was stored, but could not be verified (%.200v); the outcome is unknown", lost)
@@ -97,7 +101,7 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 
 		// Change the version of each upload's first chunk. An upload that is still running then fails its check.
 		for _, chunk := range chunks {
-			index := binary.BigEndian.Uint32(chunk.Key[len(chunk.Key)-4:])
+			index := binary.BigEndian.Uint32(chunk.Key[len(chunk.Key)-4:]) // chunkKey ends with the index
 			if index != 0 {
 				continue
 			}
@@ -106,7 +110,8 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 			}
 		}
 
-		// An upload may have been confirmed before that, so look for manifests again.
+		// An upload may have stored its manifest and passed its last check before the versions changed. Its chunks must stay, so
+		// look for manifests again.
 		chunks, err = unreferenced(ctx, st, s, chunks)
 		if err != nil {
 			return err
@@ -166,7 +171,7 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 		if err != nil {
 			return nil, err
 		}
-		if m, err := parseManifest(k.Data); err == nil {
+		if m, err := parseManifest(k.Data); err == nil { // a key that was removed since the scan has no manifest
 			used[m.uploadID] = true
 		}
 	}

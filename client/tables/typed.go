@@ -193,7 +193,7 @@ func storedKey[K any](s *kv.Schema, key K) ([]byte, error) {
 	return s.StoredKey(kv.SpaceKeys, b)
 }
 
-// columnsOf converts a key to the column values that package tables encodes.
+// columnsOf converts a key to the column values that the schema's KeyCodec encodes.
 func columnsOf(key any) ([]any, error) {
 	switch k := key.(type) { // the common types need no reflection
 	case string:

@@ -62,7 +62,7 @@ func (t *Table[K, V]) ScanRange(ctx context.Context, r TableRange[K]) iter.Seq2[
 
 			left -= len(entries)
 			if left == 0 {
-				page.Next = nil
+				page.Next = nil // the limit is reached, so end the iteration
 			}
 			return entries, page.Next, nil
 		}
@@ -138,6 +138,7 @@ func (t *Table[K, V]) decodeEntry(s *kv.Schema, x message.Row, e *TableEntry[K, 
 // prefixSelector selects the keys that begin with the values of some columns. It also checks that K matches the table's keys.
 func prefixSelector[K any](prefix []any) selector {
 	return func(s *kv.Schema) (kv.Range, error) {
+		// K must be a concrete type, since keys are decoded into it. Encoding its zero value checks it against the key columns.
 		if reflect.TypeFor[K]().Kind() == reflect.Interface {
 			return kv.Range{}, keyTypeError(reflect.TypeFor[K]())
 		}

@@ -70,7 +70,8 @@ type TableEvent struct {
 	encoded []byte // Row as JSON, without the time left
 }
 
-// restartPosition makes a watch begin with WatchReset. A watcher that has cleared its keys cannot use an earlier position.
+// restartPosition is the Position of a WatchReset. It is not a valid position, so a watch that resumes at it begins with WatchReset
+// again. It replaces the earlier position, which a watcher that has just cleared its keys must not use.
 const restartPosition = "0"
 
 // MarshalJSON encodes the event without its kind and position, as HTTP event streams send it. The result must not be modified.
@@ -200,6 +201,7 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 		e.Row.Version = c.Before
 		e.Row.Key, err = w.schema.KeyText([]byte(c.Key))
 	case WatchPut:
+		// The first watcher that takes a change converts it, and the others reuse the result.
 		x.Shared.Decode.Do(func() {
 			stored := message.Row{
 				Key:     []byte(c.Key),
@@ -232,7 +234,7 @@ func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
 
 	kind := e.Change.Kind &^ chunkedFlag
 	_, err = w.schema.TypeOf(kind)
-	for err != nil { // the type is newer than the schema, so reload that until it succeeds
+	for err != nil { // the value's type is newer than w.schema, so reload the schema until it has that type
 		err = w.store.WithTable(ctx, w.schema.Name, func(s *kv.Schema) error {
 			if s.ID != w.schema.ID {
 				return message.Errorf(message.Missing, "the watch has ended because table %s was dropped", s.Name)
@@ -316,7 +318,7 @@ func (t *Table[K, V]) nextEvent(ctx context.Context, w *TableWatch) (e EntryEven
 	c := x.Change
 	e.Kind = kindOf(x)
 	e.Silence = x.Silence
-	if c == nil {
+	if c == nil { // the event is not about a key
 		return e, true, nil
 	}
 	if e.Kind == WatchPut {

@@ -17,7 +17,7 @@ import (
 
 const (
 	// bulkItems is the number of keys in one log entry. Other writers of the company wait while it is applied. Each key
-	// may need a check too, and formats before 8 accept 4096 items.
+	// may need a check too, which doubles the items, and a cluster whose data format is older than 8 accepts only 4096.
 	bulkItems = 2000
 	// bulkBytes limits the size of one batch, unless it is a single key. bulkMemory limits the total size of the batches that are
 	// being filled, of which there is one for each company.
@@ -75,12 +75,13 @@ func (w *bulkWriter) Put(r tablefile.Row) error {
 	item := message.Item{
 		Kind:     message.SetKey,
 		Key:      r.Key,
-		Value:    kind,
+		Value:    kind, // the number of the value's type
 		Data:     r.Value,
 		Deadline: uint64(r.Deadline),
 	}
 
-	// Update the slot map after a redirect. Otherwise every further batch would go through the log twice.
+	// Update the slot map after a redirect. Otherwise every further batch would first go to the wrong company, and so
+	// through two logs.
 	if w.redirected.Load() && w.redirected.Swap(false) {
 		w.routes = withCurrentSlots(w.st, w.routes)
 	}
@@ -134,13 +135,16 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 	})
 }
 
-// countExisting returns how many keys of a batch exist. The company cannot tell that a key is absent if it has moved away, or if a
-// prepared transaction may have created it. The count therefore holds only if the returned checks pass.
+// countExisting returns how many keys of a batch exist, for Imported.Replaced. A company cannot tell that a key is absent if the key
+// has moved away, or if a prepared transaction may have created it. The count therefore holds only if the returned checks pass,
+// each of which requires that such a key does not exist.
 func (w *bulkWriter) countExisting(
 	ctx context.Context,
 	c message.CompanyID,
 	sets []message.Item,
 ) (n int64, checks []message.Item, err error) {
+	// REFRESH returns a row for each key whose version differs, or may differ, from the one in its item. These items have version
+	// 0, so a key that is certainly absent gets no row. A row with version 0 is a key in doubt.
 	m := message.New(message.REFRESH)
 	for i := range sets {
 		m.Data = w.st.AppendRouted(m.Data, c, &message.Item{Kind: message.CheckKey, Key: sets[i].Key})
@@ -159,13 +163,15 @@ func (w *bulkWriter) countExisting(
 	return int64(len(rows) - len(checks)), checks, err
 }
 
-// send applies a batch. It splits one whose keys have moved to several companies.
+// send applies a batch in company c. It calls itself in two cases, each of which takes a change by someone else: a key that was
+// counted as absent exists, or keys have moved, so that the batch must be divided among their new companies.
 func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []message.Item) error {
 	existing, checks, err := w.countExisting(ctx, c, sets)
 	if err != nil {
 		return err
 	}
 
+	// The first check makes the batch fail if the table has been dropped or made read-only.
 	items := slices.Concat([]message.Item{w.schema.MarkerCheck()}, checks, sets)
 	a, failed, err := w.st.ChangeChecked(ctx, c, w.schema, items)
 	if a != nil && (a.Company != c || a.Status == message.Elsewhere) {
@@ -176,13 +182,15 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 	case err == nil:
 		w.written.Add(uint64(len(sets)))
 		w.replaced.Add(existing)
-	case failed != 0: // a check has failed, so count again
+	case failed != 0: // one of the checks of countExisting has failed, so count again
 		return w.send(ctx, a.Company, sets)
 	case code == message.Elsewhere && a != nil:
 		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error {
+			// Keep only the SetKey items, because send adds new checks.
 			sets := slices.DeleteFunc(p.Items, func(x message.Item) bool { return !x.Changes() })
 			return w.send(ctx, p.Company, sets)
 		})
+		// If a.Final names a node, that node's disk is full, which err already explains.
 	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
 		return message.Errorf(message.OutOfMemory,
 			"company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())

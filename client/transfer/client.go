@@ -45,7 +45,8 @@ func fileSchema(s *kv.Schema) tablefile.Schema {
 	return tablefile.Schema{Key: s.KeyCodec, Type: t}
 }
 
-// appendHead encodes what the sorter stores in front of a row's value.
+// appendHead encodes a row's deadline and its place in the file. The sorter knows only keys and values, so these numbers are
+// stored in front of the value.
 func appendHead(b []byte, r tablefile.Row) []byte {
 	b = binary.AppendUvarint(b, uint64(r.Deadline))
 	b = binary.AppendUvarint(b, uint64(r.Line))

@@ -4,7 +4,7 @@
 //
 // Both directions pass their rows through an external sort, so they need temporary disk space and a fixed amount of memory:
 //
-//	export   views of all companies at one instant ──▶ sort ──▶ file
+//	export   read all companies as of one instant ──▶ sort ──▶ file
 //	import   file ──▶ check and encode ──▶ sort ──▶ find duplicates ──▶ batches to all companies
 //
 // The package keeps these invariants:
@@ -14,6 +14,6 @@
 //	TRANSFER2  An import changes nothing, and creates no table, unless the whole file is valid.
 //	TRANSFER3  An import sets each key to what the file says, unconditionally. Repeating it after a failure completes it.
 //
-// The formats are in internal/core/tables/tablefile. Package client/internal/kv reads the views (readall.go), and bulk.go sends
-// the batches.
+// The formats are in internal/core/tables/tablefile. Package client/internal/kv reads the companies (readall.go), and bulk.go sends
+// the batches. Package spool has the external sort and the temporary files, whose disk space a spool.Account limits on a node.
 package transfer

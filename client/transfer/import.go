@@ -149,21 +149,21 @@ type importer struct {
 
 	schema     *kv.Schema         // nil until the table exists
 	definition message.Table      // of the table to create
-	planned    *message.Directory // the directory that schema was taken from
+	planned    *message.Directory // the directory that schema was taken from; it tells which restores preceded the import
 	capacity   uint64             // of the whole heap, in bytes
 
-	sorter    spool.Sorter
-	rows      uint64 // in sorter
-	stored    uint64 // about how much of the heap they will take
-	deadlines bool   // some of them have one
+	sorter    spool.Sorter // holds the encoded rows
+	rows      uint64       // the number of distinct keys in sorter
+	stored    uint64       // about how many bytes of the heap the rows will take
+	deadlines bool         // some row had a deadline in the future when it was checked
 	result    Imported
 }
 
 // recorded is the stored result of an import with an idempotency key. It is valid until the next restore or recovery.
 type recorded struct {
 	Imported
-	Generations uint64 `json:"generations"`
-	Counted     bool   `json:"counted"` // Replaced is known
+	Generations uint64 `json:"generations"` // Directory.Generations at the import; every restore or recovery increases it
+	Counted     bool   `json:"counted"`     // Replaced is known; older versions did not record it
 }
 
 func (r recorded) imported() Imported {
@@ -173,7 +173,9 @@ func (r recorded) imported() Imported {
 	return r.Imported
 }
 
-// runIdempotent is run under an idempotency key. Only a success is recorded, so a retry after a failure writes all rows again.
+// runIdempotent performs an import that has an idempotency key. It returns the recorded result of an earlier attempt if there is
+// one, and otherwise runs the import and records its result. Only a success is recorded, so a retry after a failure writes all
+// rows again.
 func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 	// The result is recorded under the table's name and the file's hash.
 	sum := sha256.New()
@@ -190,6 +192,7 @@ func (im *importer) runIdempotent(r io.Reader) (Imported, error) {
 	defer cancel()
 	result, found, err := idempotency.Recall[recorded](ctx, keyed, idempotency.ResultLabel)
 	if found && err == nil {
+		// An earlier attempt has succeeded. Read the current directory, to see whether a restore or a recovery has followed it.
 		im.planned, err = keyed.Decided(ctx)
 		if err == nil && im.planned.Generations() != result.Generations {
 			return Imported{}, message.Errorf(message.TooOld,
@@ -264,6 +267,7 @@ func (im *importer) run() (Imported, error) {
 		return Imported{}, im.unchanged(err)
 	}
 
+	// Every attempt repeats the writes (TRANSFER3), so they do not use the idempotency key.
 	im.store = idempotency.Unkeyed(im.store)
 	if err := im.prepare(); err != nil {
 		return Imported{}, err
@@ -282,6 +286,7 @@ func (im *importer) run() (Imported, error) {
 // unchangedError is a failure before the first write.
 type unchangedError struct{ error }
 
+// unchanged wraps err so that it says that nothing was imported.
 func (im *importer) unchanged(err error) error {
 	return unchangedError{spoolError(im.sorter.Account, err)}
 }
@@ -303,6 +308,7 @@ func (im *importer) checkWithAnswers() error {
 			return err
 		}
 
+		// An evident answer is one that the rest of the file proves, so the user is not asked.
 		answer := q.Evident
 		if answer == "" {
 			answer, err = im.options.Ask(q)
@@ -320,6 +326,7 @@ func (im *importer) checkWithAnswers() error {
 
 // check reads and validates the whole file, and fills the sorter with the encoded rows.
 func (im *importer) check() error {
+	// Discard what an earlier pass has collected before it ended with a question.
 	im.sorter.Close()
 	im.rows = 0
 	im.stored = 0
@@ -348,6 +355,7 @@ func (im *importer) check() error {
 				"line %d: the keys of a content-addressed table cannot expire; remove the deadline", r.Line)
 		}
 		size += uint64(len(r.Key) + len(r.Value))
+		// A document is stored in another form than its JSON, so the size of its row proves nothing.
 		if size > im.capacity && !schema.Type.IsDocument() {
 			return message.Errorf(message.OutOfMemory,
 				"line %d: the rows up to here exceed the heap's capacity of %s; add nodes, or give them more memory",
@@ -423,11 +431,11 @@ func (im *importer) findDuplicates(file *tablefile.File, key tables.Key) error {
 	text, _ := key.Text(duplicate.Key)
 	position := tablefile.Position(duplicate.Line, duplicate.Column)
 	problem := fmt.Sprintf("%s: the key %s also appears on line %d", position, message.Quote(text), originalLine)
-	if im.schema == nil {
+	if im.schema == nil { // the key was only inferred, so offer others
 		return file.KeyQuestion(problem)
 	}
 	advice := "remove one of the two rows"
-	if im.schema.Pager == nil {
+	if im.schema.Pager == nil { // a table; the key of a namespace cannot be chosen
 		advice = `name the columns that tell the rows apart with the option "key", ` +
 			`in a new table if the key needs more columns, or ` + advice
 	}
@@ -451,6 +459,7 @@ func (im *importer) prepare() error {
 		return nil
 	}
 
+	// The last argument asks for a packed table, which starts in a single company.
 	t, err := im.store.MakeTable(ctx, im.definition, !im.outgrows())
 	if err != nil {
 		return fmt.Errorf("cannot create table %s: %w", im.name, err)

@@ -17,8 +17,9 @@ func (im *importer) outgrows() bool {
 // spread divides an existing table that is in one company among all, so that the rows do not have to move later. It only saves
 // work: if it fails, for example because the client lacks the admin role, the nodes spread the table as it grows.
 func (im *importer) spread() {
-	shares := im.schema.Placement().Companies
-	companies := len(im.store.Directory().Companies) - 1
+	shares := im.schema.Placement().Companies            // one for each company that has slots of the table
+	companies := len(im.store.Directory().Companies) - 1 // company 0 holds the directory, and no keys
+	// Do not move slots while some node serves a client that is too old to follow a move.
 	if len(shares) > 1 || companies == 1 || im.store.ServesOldClient(im.ctx) {
 		return
 	}

@@ -48,11 +48,11 @@ func (o *outcome) err() error {
 func (im *importer) write() error {
 	var w rowWriter
 	var out outcome
-	if im.schema.Pager != nil {
+	if im.schema.Pager != nil { // only a namespace has a pager
 		w = &documentWriter{
 			outcome: &out,
 			im:      im,
-			client:  documents.Derive(im.documents, im.store),
+			client:  documents.Derive(im.documents, im.store), // works through im.store, which has no idempotency key
 			slots:   make(chan struct{}, documentSlots),
 		}
 	} else {
@@ -77,8 +77,11 @@ func (im *importer) write() error {
 			}
 		}
 
+		// Put the table's ID and the key space in front of the key.
 		stored = append(stored[:message.TableID+1], key...)
 		r := sortedRow(stored, value)
+		// Without im.deadlines, check found every deadline in the past, and prepare has not asked whether the cluster supports
+		// expiry. Such rows stay expired even if the clock has been set back since.
 		expired := r.Deadline != 0 && (r.Deadline <= now || !im.deadlines)
 		if expired {
 			im.result.Expired++
@@ -110,7 +113,8 @@ func (im *importer) incomplete(err error) error {
 	cause := strings.NewReplacer("; nothing was changed", "", "; the outcome is unknown", "").Replace(err.Error())
 	code := message.CodeOf(err)
 	atLeast := ""
-	if code != message.OutOfMemory && code != message.Missing && code != message.Forbidden { // batches may have been in flight
+	// With other codes than these definite refusals, a batch may have been applied without an acknowledgment.
+	if code != message.OutOfMemory && code != message.Missing && code != message.Forbidden {
 		atLeast = "at least "
 	}
 	return message.Errorf(code,
