@@ -30,7 +30,7 @@ func (t *Type) Field(name string) *Type { return t.fields[name] }
 
 // ParseFileJSON reads one JSON value as strictly as FromJSON does. Numbers become json.Number.
 func ParseFileJSON(input []byte) (any, error) {
-	// Allow for the row around the value, and for {"$bytes":…} in it. Import enforces the real limit.
+	// Allow two more levels: one for the row around the value, and one for {"$bytes":…} in it. Import enforces the real limit.
 	v, err := decodeNested(input, maxNest+2)
 	if err != nil {
 		return nil, err
@@ -56,7 +56,8 @@ func (t *Type) Export(stored []byte) (any, error) {
 	return t.wrapBytes(t.show(v)), nil
 }
 
-// soleBytesMember returns the name of an object's only member if that is "bytes" after one or more dollar signs.
+// soleBytesMember returns the name of an object's only member if that is "bytes" after one or more dollar signs, and t is the
+// type any. Otherwise it returns "".
 func (t *Type) soleBytesMember(object map[string]any) string {
 	if t.kind != "any" || len(object) != 1 {
 		return ""
@@ -109,7 +110,7 @@ func (t *Type) unwrapBytes(v any) any {
 		}
 		switch name := t.soleBytesMember(v); name {
 		case "": // an ordinary object
-		case bytesMember:
+		case bytesMember: // bytes, unless the member is not base64, in which case the object stays as it is
 			if b, wrong := fitBytes(v[name]); wrong == nil {
 				return b
 			}

@@ -206,6 +206,7 @@ func tooDeep() *mismatch {
 	return mismatchf("lists and objects are nested more than %d deep; flatten the value", maxNest)
 }
 
+// fitList is fit for a list. It converts the elements in place.
 func (t *Type) fitList(list []any, depth int) (any, *mismatch) {
 	if depth == 0 {
 		return nil, tooDeep()
@@ -227,7 +228,8 @@ func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 		return nil, tooDeep()
 	}
 
-	// Count the required fields, so that a long list of small objects does not pay for every field of a wide type.
+	// Count the required fields that are present, and search for a missing one only if the count falls short. Otherwise a long
+	// list of small objects would take time for every field of a wide type.
 	required := 0
 	for name, x := range all {
 		if t.kind == "object" {

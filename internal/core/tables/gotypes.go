@@ -41,8 +41,9 @@ func fromGo(v any, mode cbor.EncMode) (x any, err error) {
 	return x, nil
 }
 
-// fillNils replaces the nil slices and maps in x with empty ones, except where the type gives null a meaning. empty is the same Go
-// value from emptyEncoder, which tells them from nil pointers.
+// fillNils replaces the nil slices and maps in x with empty ones, except where the type gives null a meaning. In x, a nil slice, a
+// nil map and a nil pointer all look alike. empty is the same Go value as converted by emptyEncoder, in which only the pointers
+// are still nil, so the replacement for each nil is at the same place in empty.
 func (t *Type) fillNils(x, empty any) any {
 	switch x := x.(type) {
 	case nil:
@@ -162,7 +163,7 @@ func (t *Type) fitTime(v time.Time) (any, *mismatch) {
 		return nil, mismatchf("the type %s stores a time as whole seconds, and %s has a fraction; "+
 			"call Truncate(time.Second), or use the type text", t.kind, abbreviate(v))
 	}
-	return t.fit(v.Unix(), 0)
+	return t.fit(v.Unix(), 0) // a number needs no depth
 }
 
 // withIntegers replaces the floats of a decoded value that are whole numbers by integers.

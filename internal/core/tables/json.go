@@ -13,8 +13,8 @@ import (
 	"dmalloc/internal/core/text"
 )
 
-// loggedError is an error with two texts. ParseType returns the older one, logged, because the directory stores it as replicated
-// state, which must not change.
+// loggedError is an error with two texts: the embedded one for users, and an older wording, logged. ParseType returns the older
+// one, because the directory stores ParseType's refusals as replicated state, which must not change.
 type loggedError struct {
 	error
 	logged string
@@ -43,7 +43,7 @@ func decodeNested(input []byte, depth int) (any, error) {
 
 	p := parser{input: input}
 	v, err := p.value(depth)
-	if _, located := err.(loggedError); located {
+	if _, located := err.(loggedError); located { // the parser has described the mistake and its position
 		return v, err
 	}
 	if err == nil && p.atEnd() {
@@ -78,7 +78,7 @@ func checkSurrogates(input []byte) error {
 		at += i
 		switch r := unit(at); {
 		case !utf16.IsSurrogate(r):
-			at += 2
+			at += 2 // skip the escaped character too, which may be a backslash
 		case utf16.DecodeRune(r, unit(at+size)) != utf8.RuneError: // a valid pair
 			at += 2 * size
 		default:

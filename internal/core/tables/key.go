@@ -123,6 +123,7 @@ func (k Key) From(s string) ([]byte, error) {
 		parts[last] = wholeBytes(parts[last])
 	}
 	b, err := k.encode(parts)
+	// Without its terminator, the last column sorts before every value that begins with it.
 	if err == nil && k.Columns[last].Type != "int" {
 		b = b[:len(b)-len(terminator)]
 	}
@@ -150,7 +151,7 @@ func (k Key) split(s string) ([]string, error) {
 	if err != nil {
 		return nil, invalid("the key %s starts with [ but is not a valid JSON list: %v", message.Quote(s), err)
 	}
-	all := v.([]any)
+	all := v.([]any) // valid JSON that starts with [ is a list
 	parts := make([]string, len(all))
 	for i, x := range all {
 		switch x := x.(type) {
@@ -232,7 +233,8 @@ func (k Key) checkColumn(column int, kind string) error {
 	return nil
 }
 
-// A text or bytes column ends with terminator, and its zero bytes are escaped, so encoded keys sort like their columns.
+// A text or bytes column ends with terminator, and its zero bytes are escaped. The terminator sorts before every byte that could
+// continue the column, even an escaped zero, so encoded keys sort like their columns.
 var (
 	terminator  = []byte{0, 1}
 	escapedZero = []byte{0, 0xff} // a zero in a text
@@ -330,10 +332,11 @@ func (k Key) String() string {
 	return strings.Join(parts, ",")
 }
 
-// Place returns the company for a key, in a table that was created when the cluster had the given number of companies. It uses
-// rendezvous hashing over all companies except 0, the directory.
+// Place returns the company for a key, in a table that was created when the cluster had the given number of companies, including
+// the directory. It uses rendezvous hashing: each company except 0, the directory, gets a pseudorandom score for the key, and the
+// highest score wins.
 func Place(key []byte, companies int) (at message.CompanyID) {
-	if companies == 2 { // a packed table
+	if companies == 2 { // there is only one company besides the directory, as for a table that starts packed
 		return 1
 	}
 	h := fnv.New64a()

@@ -20,7 +20,9 @@ type decimal struct {
 func parseDecimal(s string) (d decimal) {
 	s, d.negative = strings.CutPrefix(s, "-")
 	if i := strings.IndexAny(s, "eE"); i >= 0 {
-		d.exponent, _ = strconv.ParseInt(s[i+1:], 10, 48) // saturates far beyond any number that can be stored
+		// An exponent that exceeds 48 bits is clamped, so the error is ignored. That is far beyond any number that can be stored,
+		// and leaves space for the addition below.
+		d.exponent, _ = strconv.ParseInt(s[i+1:], 10, 48)
 		s = s[:i]
 	}
 
@@ -72,7 +74,7 @@ func (d decimal) integer() (any, bool) {
 	if d.exponent < 0 || int64(len(d.digits))+d.exponent > maxDigits {
 		return nil, false
 	}
-	s := "0" + d.digits + strings.Repeat("0", int(d.exponent))
+	s := "0" + d.digits + strings.Repeat("0", int(d.exponent)) // the leading 0 is for zero, which has no digits
 	if n, err := strconv.ParseInt(d.sign()+s, 10, 64); err == nil {
 		return n, true
 	}
@@ -128,6 +130,7 @@ func fitNumber(v any) (x any, why string, ok bool) {
 		return int64(f), "", true
 	}
 
+	// A whole number may also be written with a fraction or an exponent, such as 1.0 or 1e3.
 	var n any
 	var isInteger bool
 	if d, ok := decimalOf(v); ok {

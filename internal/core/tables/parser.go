@@ -71,6 +71,7 @@ func (p *parser) value(depth int) (any, error) {
 // text reads the string whose opening quote is next.
 func (p *parser) text() (string, error) {
 	escaped := false
+	// JSON allows no control characters in a string, so one ends the loop with a syntax error.
 	for end := p.at + 1; end < len(p.input) && p.input[end] >= ' '; end++ {
 		switch p.input[end] {
 		case '\\':

@@ -6,8 +6,10 @@ import "dmalloc/message"
 // parsing takes up to 50 times the size of the text. Texts that pass may still be too large, but by a bounded factor. The texts may
 // include a key, and need not be valid JSON.
 func CheckSize[T ~string | ~[]byte](texts ...T) error {
+	// The texts may include a key, so allow generously for its text.
 	const limit = message.MaxValue + 4*message.MaxKey
 
+	// Short texts pass without being scanned.
 	length := 0
 	for _, text := range texts {
 		length += len(text)
@@ -30,7 +32,7 @@ func CheckSize[T ~string | ~[]byte](texts ...T) error {
 // character takes at least half a byte, as in a ref. A null in an optional field is not stored, but counts as a byte to bound the
 // number of such fields.
 func minStoredSize[T ~string | ~[]byte](text T) (size int) {
-	name := 0 // the size of the preceding string, if it is a member name
+	name := 0 // what the preceding string has added to size; it is a member name if a value follows
 	for at := 0; at < len(text); at++ {
 		switch text[at] {
 		case ' ', '\t', '\r', '\n', ':':
@@ -53,9 +55,10 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 					at += len("0000")
 				}
 			}
-			name = 1 + characters/2
+			name = 1 + characters/2 // one byte for the string, and half a byte for each character
 			if len(text)-start >= len(opensBytes) && string(text[start:start+len(opensBytes)]) == opensBytes {
-				name = -1 // the object around bytes, as an export writes it, is not stored
+				// An export writes bytes as {"$bytes":"BASE64"}. That object is not stored, so take back the byte for its brace.
+				name = -1
 			}
 			size += name
 

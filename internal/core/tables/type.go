@@ -51,7 +51,7 @@ func ParseType(text []byte) (*Type, error) {
 	if err != nil { // a syntax error, which cannot be in a log: the entry as a whole is JSON
 		return nil, err
 	}
-	return parseType(v, maxDepth+1)
+	return parseType(v, maxDepth+1) // the innermost scalar takes a level too
 }
 
 // CheckType refuses the JSON of a new type if the directory would store something other than what it says.
@@ -65,12 +65,12 @@ func CheckType(text []byte) error {
 	}
 	t, err := ParseType(text)
 	if err != nil {
-		return refusal.RewordError(err)
+		return refusal.RewordError(err) // replaces the wording that the log fixes with the one for users
 	}
 
 	t.walk(func(t *Type) {
 		for name, f := range t.fields {
-			// Type.JSON would write the name with a single ?, which would then be read as the marker.
+			// Type.JSON writes such a name as it is, so parsing that JSON again would take its ? to mean "optional".
 			if strings.HasSuffix(name, "?") && !f.isComposite() {
 				err = invalid("the field name %s cannot end in ?, which marks a field as optional; rename the field",
 					message.Quote(name))
@@ -172,6 +172,7 @@ func (t *Type) plain() any {
 	case "object":
 		all := map[string]any{}
 		for name, f := range t.fields {
+			// A scalar type carries the ? itself, as in "text?". A list or an object cannot, so its field's name does.
 			if f.optional && f.isComposite() {
 				name += "?"
 			}

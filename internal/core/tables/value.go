@@ -38,6 +38,7 @@ func must[T any](x T, err error) T {
 
 // FromJSON encodes a JSON value, in which bytes are base64 and a ref is 64 hexadecimal digits.
 func (t *Type) FromJSON(text []byte) ([]byte, error) {
+	// The fast path for a simple string is in plain.go.
 	if b := t.plainFromJSON(text); b != nil {
 		return b, nil
 	}
@@ -107,12 +108,14 @@ func (t *Type) Decode(b []byte, v any) error {
 		return err
 	}
 
+	// Bytes are stored unencoded. Wrap them in CBOR, so that the decoder can fill in other Go types than []byte.
 	if t.kind == "bytes" {
 		b = must(encoder.Marshal(b))
 	}
 	err := decoder.Unmarshal(b, v)
 	if err != nil {
-		// v may have an integer where Encode has stored a float.
+		// The type float stores a Go integer as a float, which the decoder refuses to put back into an integer. Try again with
+		// the whole numbers as integers.
 		var generic any
 		if decoder.Unmarshal(b, &generic) == nil {
 			converted := must(encoder.Marshal(withIntegers(generic)))
@@ -174,7 +177,8 @@ func (t *Type) show(v any) any {
 
 var anything = &Type{kind: "any"}
 
-// part returns the type of a list's or map's elements, or of the named field.
+// part returns the type of a list's or map's elements, whatever name is, or else of the named field. Everything inside the type
+// any has the type any.
 func (t *Type) part(name string) *Type {
 	switch {
 	case t.elem != nil:

@@ -77,7 +77,6 @@ type Move struct {
 
 // Next plans the next move out of the company from, which stores parts. others are the companies that can take keys now.
 func (p Policy) Next(from Load, others []Load, parts []Part) (Move, bool) {
-
 	// Prefer the emptiest target and the largest table. Skip the tables that are already moving.
 	others = byFill(others)
 	parts = slices.DeleteFunc(slices.Clone(parts), func(part Part) bool { return part.Table.Move != nil })
@@ -108,6 +107,7 @@ func (p Policy) Uneven(t *message.Table, from Load) bool {
 	if !p.worthSharing(t, from, from.Stored) {
 		return false
 	}
+	// The table may be smaller than from.Stored, so try both numbers of companies that could share it.
 	for _, companies := range slices.Compact([]int{p.InUse, p.sharers(t, from, from.Stored)}) {
 		for to := 1; to <= companies; to++ {
 			if surplus(t, from.Company, message.CompanyID(to), companies) > 0 {
@@ -123,8 +123,9 @@ func (p Policy) worthSharing(t *message.Table, from Load, size uint64) bool {
 	return !t.Legacy && (size >= from.large() || p.Overloaded)
 }
 
-// surplus returns how many slots the share rule would move between two of the first companies. A target that has three
-// quarters of its share gets nothing more, so that small differences cause no moves.
+// surplus returns how many slots the share rule would move from one company to another, if the companies 1 to companies share the
+// table. The result may be negative. A target that has three quarters of its share gets nothing more, so that small differences
+// cause no moves.
 func surplus(t *message.Table, from, to message.CompanyID, companies int) int {
 	fair := t.SlotCount() / companies
 	has := len(t.SlotsOf(to))
@@ -170,6 +171,7 @@ func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 			continue
 		}
 		fits := moved+n <= level(from, to)
+		// Take the first slot in any case, and a further one if it brings the total closer to wanted than it was.
 		closerToWanted := moved == 0 || moved+n/2 <= wanted
 		if fits && closerToWanted {
 			m.Slots = append(m.Slots, slot)
@@ -204,6 +206,7 @@ func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
 				moved += n
 			}
 		}
+		// Skip a target that can take less than half of what it should get. Empty slots are worth moving only to divide requests.
 		halfOfWanted := 2*len(m.Slots) >= wanted
 		if halfOfWanted && (moved > 0 || p.Overloaded) {
 			return m, true

@@ -1,5 +1,9 @@
 // Package balance decides which slots of a table move to another company. It is pure.
 //
+// A company's fill is the fraction of its capacity that it uses, and two companies are level if their fills are equal. A packed
+// cluster keeps its data in as few companies as possible, so a new table starts in one company. The companies that take new data
+// are "in use", and their number grows when a leader is overloaded.
+//
 // [Policy.Next] plans one move out of one company, by the first of four rules that applies:
 //
 //	unblock The company has refused a change for lack of space, in a packed cluster. Slots move to any emptier company, until the
@@ -10,7 +14,7 @@
 //	share   A large table has much less than an equal share of its slots in some company, typically a new one. The company gives
 //	        up the slots that it has beyond its own share. In a packed cluster, only the companies in use share a table until it
 //	        takes a quarter of one company, and small tables are shared too once a leader has been overloaded. Tables that
-//	        predate format 6 are exempt, because a move locks out clients of released versions.
+//	        predate data format 6 (message.Table.Legacy) are exempt, because their clients may be too old to follow a move.
 //
 // The rules keep these invariants:
 //

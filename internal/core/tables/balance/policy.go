@@ -44,6 +44,7 @@ func (p Policy) sharers(t *message.Table, from Load, size uint64) int {
 	if slots == 0 {
 		return p.InUse
 	}
+	// Slots are about equally large, so the part in this company gives an estimate for the whole table.
 	estimatedTotal := size * uint64(t.SlotCount()) / uint64(slots)
 	if Outgrows(estimatedTotal, from.Capacity) {
 		return p.Companies
@@ -51,8 +52,9 @@ func (p Policy) sharers(t *message.Table, from Load, size uint64) int {
 	return p.InUse
 }
 
-// maxSlots returns how many slots of a part one move may take. Writers keep adding keys to the moving slots in the source, and a
-// move of all slots would never catch up with a fast one. If half of the slots stay, it at most doubles in size.
+// maxSlots returns how many slots of a part one move may take. Writers keep adding keys to the moving slots in the source, so a
+// move of all slots might never catch up with a fast writer. In a packed cluster, half of the slots therefore stay. Half of the new
+// keys then need not move.
 func (p Policy) maxSlots(from Load, part Part) int {
 	n := len(part.Table.SlotsOf(from.Company))
 	if !p.Packed || part.total() == 0 {
@@ -64,8 +66,9 @@ func (p Policy) maxSlots(from Load, part Part) int {
 // HasAmpleSpace reports whether a company has enough space to start a packed table.
 func (l Load) HasAmpleSpace() bool { return l.Free() > 0 && l.fill() <= ampleSpaceShare }
 
-// Start returns the company for a new packed table whose first company is not [Load.Roomy]: the first other that is, or else the
-// emptiest if that makes a difference. others must be in ascending order.
+// Start returns the company for a new packed table whose first company lacks ample space ([Load.HasAmpleSpace]). That is the first
+// of the others that has ample space, or else the emptiest one, if it is at least minGap emptier than the first company. It returns
+// false if there is none. others must be in ascending order of their IDs.
 func Start(first Load, others []Load) (message.CompanyID, bool) {
 	if i := slices.IndexFunc(others, Load.HasAmpleSpace); i >= 0 {
 		return others[i].Company, true
@@ -82,7 +85,7 @@ func Start(first Load, others []Load) (message.CompanyID, bool) {
 func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 	for _, to := range others {
 		roomier := to.LargestFree > from.LargestFree+placementMargin
-		// With a disk alarm, all companies refuse changes although they look empty, and no move would help.
+		// When a node's disk is full, all companies refuse changes although they look empty, and no move would help.
 		mayHelp := roomier || from.Full()
 		if to.Free() == 0 || !mayHelp {
 			continue
@@ -96,6 +99,7 @@ func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 			if len(m.Slots) >= limit {
 				continue
 			}
+			// Moving an empty slot frees nothing, but sends the table's future keys in that slot to a company with more space.
 			emptyButWanted := n == 0 && part.Waiting != nil && roomier
 			dataFits := n > 0 && moved+n <= level(from, to)
 			if emptyButWanted || dataFits {
@@ -118,6 +122,7 @@ func (p Policy) divert(from Load, others []Load, part Part) (Move, bool) {
 	if part.Waiting == nil {
 		return Move{}, false
 	}
+	// Count the waiting changes as if the source had stored them.
 	for _, n := range part.Waiting {
 		from.Stored += n
 	}

@@ -40,6 +40,7 @@ func quote(s string) string {
 	return s
 }
 
+// needsQuotes reports whether a reader could trim or split an unquoted cell, or a spreadsheet could find a formula inside it.
 func needsQuotes(s string) bool {
 	first, _ := utf8.DecodeRuneInString(s)
 	if unicode.IsSpace(first) || strings.ContainsAny(s, ",\"\n") {
@@ -48,8 +49,9 @@ func needsQuotes(s string) bool {
 	return strings.ContainsAny(s, ";\t") && innerFormula.MatchString(s)
 }
 
-// LooksLikeFormula reports whether a spreadsheet might run s as a formula. It skips leading spaces, which spreadsheets may trim,
-// and apostrophes, so that a reader can tell an added apostrophe from the user's own.
+// LooksLikeFormula reports whether a spreadsheet might run s as a formula. A lone minus sign and a negative number are harmless.
+// It skips leading spaces, which spreadsheets may trim. It also skips leading apostrophes: the user's own '=x then gets a guard too,
+// so CellText can always remove exactly one apostrophe.
 func LooksLikeFormula(s string) bool {
 	if s == "-" {
 		return false

@@ -14,8 +14,8 @@ import (
 type candidate struct {
 	sample
 	at     int   // the index in rows of the table's first row, which is usually the header
-	others []int // rows above that may be the header instead
-	titled bool  // a line of one cell is directly above, and would fit a table of one column
+	others []int // the indexes of other rows that may be the header instead; if there are any, the user is asked
+	titled bool  // a line of one cell was skipped directly above, so the file may instead be a table of one column
 	fit    Fit
 }
 
@@ -39,12 +39,13 @@ func newCandidate(s sample, o Options) (c candidate, ok bool) {
 	if len(s.rows) == 0 {
 		return c, false
 	}
+	// Skip nothing if the user has named the header's line, or if the file is one of dmalloc's exports.
 	if o.HeaderLine() == 0 && !s.isExport(0) {
 		c.skipComments()
 		c.skipTitles(o)
 	}
 	if c.first().err != nil {
-		return c, true
+		return c, true // with the worst fit; if this candidate is chosen, Guess reports the error
 	}
 
 	// Rate how well the other rows match the first.
@@ -77,6 +78,7 @@ func (c *candidate) skipComments() {
 		return
 	}
 
+	// The table begins at the first row without a #, unless that row is no header and the line above it is equally wide.
 	c.at = next
 	width := c.rows[next].width
 	followsSameWidth := next > 0 && c.rows[next-1].width == width
@@ -141,7 +143,8 @@ func (r sampledRow) isTitle(o Options) bool {
 	return r.cells[0] != "" || r.width > 2
 }
 
-// skipToWiderHeader moves to each row before limit that has more cells than those above it, if it may begin the table.
+// skipToWiderHeader moves to each row before limit that has more cells than those above it, if it may begin the table. That takes
+// two of three signs: a blank line precedes the row, it is within nearRows of the current first row, and it looks like a header.
 func (c *candidate) skipToWiderHeader(limit int) {
 	const nearRows = 3
 	widest := len(c.first().cells)
@@ -189,6 +192,7 @@ func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 		return c, invalid("line %d: the file has no header there, or the header is too far from its beginning; "+
 			"add a line that names the columns", max(o.HeaderLine(), 1))
 	}
+	// An export needs no comparison, unless its rows contradict it. The comma, which exports use, is the first candidate.
 	if len(all) == 1 || (all[0].isExport(0) && all[0].fit > Broken) {
 		return all[0], nil
 	}
@@ -217,7 +221,7 @@ func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 			Problem: fmt.Sprintf("line %d: %s may be a title, or part of a file with one column",
 				title.line, message.Quote(title.text)),
 			Option:  "delimiter",
-			Choices: []Choice{{"tab", "one column"}, c.choice()},
+			Choices: []Choice{{"tab", "one column"}, c.choice()}, // choosing a delimiter that does not split the lines gives one column
 		}
 	}
 	return c, nil
@@ -288,10 +292,11 @@ func excludes(a, b candidate) bool {
 		if aFits || !bFits {
 			return true
 		}
+		// Only b fits. a still wins if b's first row is not clearly a header, and either a fits in part or b may have one column.
 		return b.judge(b.at) != likeHeader && (a.fit == Broken || b.titled)
 
 	case aLine > bLine:
-		// a would skip b's first lines.
+		// a would skip b's first lines. It needs the same evidence, and the result is the opposite of the case above.
 		if !aFits || bFits {
 			return false
 		}
@@ -370,6 +375,7 @@ func (in Start) Guess(o Options) (h Header, err error) {
 	}
 
 	// No other row may be a plausible header.
+	// The rivals are the next row, and the first row that follows a blank line.
 	next := c.at + 1
 	if next < len(c.rows) && c.isShort(c.at) && len(h.Names) == first.width {
 		const problem = "has one cell fewer than the rows, so it may be a header above row names, or a title"
@@ -426,7 +432,8 @@ func (c candidate) dataDoubt() *Doubt {
 	return doubt
 }
 
-// isRivalHeader reports whether row i is below the first row, and may be the header instead of it.
+// isRivalHeader reports whether row i is below the first row, and may be the header instead of it. For that the first row must be a
+// possible title, and row i must look like a header without being a comment or a repetition of the first row.
 func (c candidate) isRivalHeader(i int) bool {
 	if i <= c.at || i >= len(c.rows) {
 		return false
@@ -439,7 +446,8 @@ func (c candidate) isRivalHeader(i int) bool {
 	return c.judge(i) == likeHeader
 }
 
-// isPreamble reports whether the first row is too short to be a header or a row, and the option Comment can skip it alone.
+// isPreamble reports whether the first row is at least two cells narrower than the rows below it, which all have one width, so that
+// it is neither a header nor a row. No other row may begin with its text, because the option Comment must skip only this line.
 func (c candidate) isPreamble() bool {
 	rows := c.below(c.at)
 	prefix := Printable(c.first().text)

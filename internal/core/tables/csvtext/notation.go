@@ -33,15 +33,17 @@ func (n *Notation) Add(written, number string, describe func() string) {
 	_, fraction, hasFraction := strings.Cut(number, ".")
 	switch {
 	case strings.ContainsAny(number, "eE"): // proves nothing
+		// An integer can have points or commas only as separators of thousands.
 	case !hasFraction:
 		if n.Grouped == "" && strings.ContainsAny(written, ".,") {
 			n.Grouped = describe()
 		}
 		n.thousands = n.thousands || zeroGroup.MatchString(written)
+		// A fraction that is written with a comma, as in 1,5 or 1,234.5, is neither a version nor a list of integers.
 	case strings.Contains(written, ","):
 		n.thousands = true
 		n.padded = true
-	default:
+	default: // a fraction with a point, which may be a version
 		n.decimals = cmp.Or(n.decimals, len(fraction))
 		n.varied = n.varied || n.decimals != len(fraction)
 		n.padded = n.padded || number[0] == '-' || len(fraction) > 3

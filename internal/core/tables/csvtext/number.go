@@ -32,7 +32,7 @@ func IsPlainInteger(s string) bool {
 // UsualNotation rewrites full-width digits, and the negative numbers of accountants: (35) and 35-.
 func UsualNotation(s string) string {
 	s = strings.Map(func(r rune) rune {
-		if r >= '＋' && r <= '９' {
+		if r >= '＋' && r <= '９' { // the full-width forms of + , - . / and the digits, in the same order as in ASCII
 			return r - '０' + '0'
 		}
 		return r
@@ -89,6 +89,7 @@ func IsNumeric(s string) bool { return ReadNumber(s, ".") != "" || ReadNumber(s,
 // ShortFloat returns the shortest form of a number that is a 64-bit float printed with more digits than it needs, as %.17g and
 // numpy.savetxt do. It returns any other number unchanged, so a type still refuses one that it would round.
 func ShortFloat(number string) string {
+	// A float keeps any 15 digits, so only a longer number can have needless ones: at least 16, and a point or an exponent.
 	if len(number) < 17 || !strings.ContainsAny(number, ".eE") {
 		return number
 	}
@@ -130,6 +131,7 @@ func ungroup(s string) string {
 		return s
 	}
 	i := strings.IndexAny(s, ".,"+groupMarks)
+	// The first group has one to three digits. The limit on the length only bounds the work for a long cell.
 	validFirstGroup := i >= 1 && i <= 3 && s[0] != '0'
 	if !validFirstGroup || len(s) > 1024 {
 		return ""

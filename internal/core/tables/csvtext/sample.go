@@ -18,7 +18,7 @@ const (
 	sampleLines = 1 << 16
 	// MaxTitleRows is how many rows may precede a header.
 	MaxTitleRows = 100
-	// maxTitleCells is how many cells are skipped without a question. Four can be a table.
+	// maxTitleCells is how many cells above the header are skipped without a question. Four could be a table of two by two.
 	maxTitleCells = 3
 )
 
@@ -134,6 +134,7 @@ func (in Start) samples(o Options) []sample {
 			}
 		}
 		for _, quoting := range quotings {
+			// Assume padding for now, so that a quote after a space opens a cell. sample.header decides it for the file.
 			s := sample{Dialect: Dialect{Delimiter: d, Quoting: quoting, Padded: d != '\t'}}
 			s.split(text, skip, in.Whole, o)
 			// Spaces are too common in text. They separate cells by default only between quotes, as R writes them.
@@ -149,6 +150,7 @@ func (in Start) samples(o Options) []sample {
 // split fills s.rows from text, without its first skip lines. whole says that text is the whole file.
 func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 	scan := Scanner{Dialect: s.Dialect, In: bufio.NewReader(nil), Limit: len(text)}
+	// In the loop, skip is the number of lines of the file that precede the next row.
 	gap := false // the previous row was blank
 	passed := 0  // the lines that were cut from text
 	for range sampleLines {
@@ -243,6 +245,7 @@ func (s sample) hasRowNames(at int, o Options) bool {
 	if !s.isShort(at) {
 		return false
 	}
+	// If the user has named this line as the header, it cannot be a title.
 	if row.line == o.HeaderLine() {
 		return true
 	}

@@ -143,6 +143,7 @@ func (s *Scanner) Split(line []byte) (err error) {
 			return err
 		case s.Quoting != None && bytes.IndexByte(cell, quote) >= 0:
 			c.Bare = true
+			// In a cell such as ` "a, b"`, the delimiter has split what was meant as one quoted cell, and left an odd quote.
 			beginsWithQuote := bytes.TrimLeft(cell, " ")[0] == quote
 			if beginsWithQuote && bytes.Count(cell, []byte{quote})%2 == 1 {
 				return s.cellError(c.Line, "a space precedes the quote that opens the cell")

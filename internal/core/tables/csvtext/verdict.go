@@ -35,8 +35,11 @@ const numberShape = "0"
 
 const maxName = 16 << 10 // a longer name fits into no table's type
 
-// shape returns what a cell has in common with others of its kind, and whether it is a kind of value, such as a number, a date, a
-// code or an address. The shape of a word is the word.
+// shape returns what a cell, which must not be blank, has in common with others of its kind. All numbers have one shape, as do all
+// other cells that begin with a digit (dates and times), all booleans, all addresses, and all cells such as #ff0000. In any other
+// cell each run of digits becomes 0, so a1 and a23 have one shape, and the shape of a word is the word.
+//
+// value is true for the shapes that are typical of data: all but words and those with a #.
 func shape(cell string) (s string, value bool) {
 	cell = strings.TrimSpace(cell)
 	switch {
@@ -113,7 +116,8 @@ func judgeCell(own string, isCode bool, column []string) verdict {
 	for _, below := range column {
 		other, isValue := shape(below)
 		sameShape = sameShape || other == own
-		// A code such as x1 may name a column of numbers, but a1 may just be one of b1 and c1.
+		// Count the cells below that are clearly values. If the cell itself is a code, only those that begin with a digit count:
+		// x1 may name a column of numbers, but a1 above b1 and c1 may be just another row.
 		if isValue && (!isCode || other[0] == '0') {
 			values++
 		} else {
@@ -161,6 +165,7 @@ func numbersAreNames(cells []string, columns []int, rows []sampledRow, named boo
 			aboveYears++
 		}
 	}
+	// Years name their columns, as in a table with one column for each year, if most have no similar years below them.
 	namedByYears := allYears && 2*aboveYears < len(numbers)
 
 	// A single year needs more evidence: other names in the row, or many cells below it of which none is an integer.
@@ -191,6 +196,7 @@ func numbersAreNames(cells []string, columns []int, rows []sampledRow, named boo
 	if cells[0] == "" { // pandas leaves the corner empty
 		return true
 	}
+	// A short run such as 1,2,3 may well be data. It is less likely to be if it begins with 0.
 	nextRowCountsToo := len(rows) > 0 && counts(rows[0].cells, columns)
 	longEnough := len(columns) >= manyColumns || (numbers[0] == 0 && len(columns) > 4)
 	return longEnough && !nextRowCountsToo

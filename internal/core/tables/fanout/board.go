@@ -27,7 +27,7 @@ type Change struct {
 	Kind    uint64 // the number of the value's type
 	Value   []byte
 	Expires int64 // in Unix milliseconds of the local clock; 0 if the key does not expire
-	Partial bool  // the three fields above are unknown, so the key must be read
+	Partial bool  // Kind, Value and Expires are unknown, so the key must be read before it is delivered
 	Size    int   // of the value, also if the change is partial
 
 	Memo any // belongs to the caller
@@ -35,7 +35,8 @@ type Change struct {
 	queues int // the number of queues that hold the change
 }
 
-// Order sorts the states of one key by time, whichever company reported them. A removal follows the version that it removed.
+// Order sorts the states of one key by time, whichever company reported them. Versions are doubled, so that a removal fits between
+// the version that it removed and the next one.
 func (c *Change) Order() uint64 {
 	if c.Version == 0 {
 		return 2*c.Before + 1
@@ -119,7 +120,8 @@ func (b *Board) Heard(tableID string, c *Change) {
 			return
 		}
 		t.marks[c.Key] = mark{order: c.Order(), barriers: t.barriers}
-		if len(t.marks) > maxMarks { // a company has been unreachable for long
+		// Only barriers remove marks, and they cannot end while a company is unreachable. Give up, and read the state again.
+		if len(t.marks) > maxMarks {
 			clear(t.marks)
 			b.Lost(tableID)
 			return
@@ -166,6 +168,7 @@ func (b *Board) BeginBarrier(tableID string) (end func()) {
 		if t.lastMove < n { // no move was heard since this barrier began
 			t.marks = nil
 		}
+		// The feeds have now passed every state that was heard before this barrier began, so nothing older can follow.
 		maps.DeleteFunc(t.marks, func(_ string, m mark) bool { return m.barriers < n })
 	}
 }
@@ -206,7 +209,8 @@ func (b *Board) evict() {
 	}
 }
 
-// charge accounts for a change that enters one of a watcher's queues. A change that several watchers hold is charged once.
+// charge accounts for a change that enters one of a watcher's queues. The watcher is charged its full cost. The board is charged
+// for each queue entry, but only once for the change itself, which the watchers share.
 func (b *Board) charge(w *Watcher, c *Change) {
 	w.bytes += entryCost + c.cost()
 	b.queued += entryCost

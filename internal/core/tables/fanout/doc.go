@@ -5,6 +5,16 @@
 //	feeds ─▶ Board.Heard ─▶ one queue per watcher, with one entry per key ─▶ Board.Next
 //	             Board.Task ─▶ the caller reads ─▶ Board.Synced, Paged, Loaded, Resumed
 //
+// The code uses these terms:
+//
+//   - A feed is the stream of one company's changes, and a cursor is a log index in it. A feed may lag behind the leader.
+//   - A barrier waits until the feeds of a table's companies have reported everything that happened before the barrier began.
+//   - The consumer is the program that takes a watcher's events.
+//   - A position is the text with which a new watcher resumes where another has stopped. It holds the cursors of all feeds.
+//
+// A watcher first waits for a barrier (the phase syncing). It then reads the state page by page (reading) or, if it resumes, gets
+// the changes since its position (replaying). From then on it only passes on changes (following).
+//
 // The package keeps these invariants:
 //
 //	FANOUT1  A watcher that takes its events and runs its tasks reaches the last state of its range.

@@ -20,7 +20,7 @@ func watchID(table string, r Range) string {
 	b = append(b, r.From...)
 	b = append(b, r.Before...)
 	sum := sha256.Sum256(b)
-	return base64.RawURLEncoding.EncodeToString(sum[:6])
+	return base64.RawURLEncoding.EncodeToString(sum[:6]) // 8 characters
 }
 
 func encodeCursors(cursors Cursors) string {

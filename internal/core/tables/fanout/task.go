@@ -24,7 +24,7 @@ type Task struct {
 	From, To Cursors
 
 	watcher *Watcher
-	attempt int
+	attempt int // the watcher's attempt when the task began; see Void
 }
 
 // Task returns the I/O that a watcher needs now, if any. It asks for a page only when the previous one has been delivered, so a
@@ -32,7 +32,7 @@ type Task struct {
 func (b *Board) Task(w *Watcher) (Task, bool) {
 	t := Task{watcher: w, attempt: w.attempt}
 	switch {
-	case w.busy || w.table == nil:
+	case w.busy || w.table == nil: // a task is running, or the watcher has left
 		return t, false
 	case w.partial != nil:
 		t.Kind = Load
@@ -46,7 +46,7 @@ func (b *Board) Task(w *Watcher) (Task, bool) {
 	case w.phase == reading && w.due == 0:
 		t.Kind = Page
 		t.Range = Range{From: w.readUpTo, Before: w.Range.Before}
-		w.early = map[string]*Change{}
+		w.early = map[string]*Change{} // from now on, offer collects the changes of unread keys
 	default:
 		return t, false
 	}
@@ -64,8 +64,9 @@ func (t *Task) finish() bool {
 	return !t.Void()
 }
 
-// Synced completes a Sync. Every later change in the feeds was made after all of them had begun, so no move that separates it from
-// a newer state of its key can have been missed.
+// Synced completes a Sync, and lets the watcher read or replay. The barrier guarantees that every change that the feeds report from
+// now on was made after all of them had begun. If such a change is followed by a move of its key, the board therefore hears of
+// the move, and can keep the key's states in order.
 func (b *Board) Synced(t *Task) {
 	w := t.watcher
 	if !t.finish() {
@@ -76,7 +77,7 @@ func (b *Board) Synced(t *Task) {
 		return
 	}
 	w.phase = replaying
-	w.readUpTo = w.Range.Before
+	w.readUpTo = w.Range.Before // the consumer already has the state, so every change in the range is queued
 }
 
 // Paged completes a Page. rows are all keys of the task's range that precede end.
@@ -104,7 +105,7 @@ func (b *Board) Paged(t *Task, rows []*Change, end string) {
 		switch {
 		case newer && deliverable:
 			states[key] = c
-		case newer && old != nil:
+		case newer && old != nil: // the key was removed after the page was read, and the consumer never had it
 			delete(states, key)
 		}
 	}
@@ -138,7 +139,8 @@ func (b *Board) Loaded(t *Task, c *Change) {
 
 	w.partial = nil
 	w.loaded = c
-	if c != nil && c.Order() > t.Change.Order() { // the read is ahead of the feed
+	// If the read is ahead of the feed, the feed will still report older states of the key. Note what they must exceed.
+	if c != nil && c.Order() > t.Change.Order() {
 		if w.ahead == nil {
 			w.ahead = map[string]uint64{}
 		}

@@ -33,7 +33,7 @@ type Watcher struct {
 	Range Range
 	Wake  func() // called when Next or Task may have something new; it must not call the Board
 
-	table    *table
+	table    *table // nil once the watcher has left
 	id       string // identifies Table and Range in a position
 	phase    phase
 	attempt  int     // grows with each restart, which voids a running task
@@ -41,11 +41,11 @@ type Watcher struct {
 	resume   Cursors // the position to resume at; nil if the state must be read
 	readUpTo string  // the keys before this one have been read, so their changes are queued
 
-	keys  []string           // the queue
+	keys  []string           // the keys that have undelivered changes, in the order of delivery
 	queue map[string]*Change // the newest undelivered state of each element of keys
 	early map[string]*Change // changes of unread keys that arrived while a page was being read
 	bytes int                // in queue and early
-	due   int                // the entries at the front of the queue that precede the next page, or the event Ready
+	due   int                // how many of keys must be delivered before the next page is read, or before the event Ready
 
 	oweReset, oweReady bool // these events have yet to be delivered
 
@@ -57,7 +57,7 @@ type Watcher struct {
 	// if there are too many keys, or if the consumer got them from an earlier watch.
 	known      map[string]uint64
 	knownBytes int
-	comparing  bool // the current reading of the state relies on known
+	comparing  bool // the state is being read again without a Reset, so the differences from known must be delivered
 }
 
 // EventKind is the kind of an Event.
@@ -145,7 +145,8 @@ func (b *Board) discard(w *Watcher) {
 	w.readUpTo = w.Range.From
 }
 
-// restart makes a watcher begin again with a barrier.
+// restart makes a watcher begin again with a barrier. The consumer gets a Reset only if the watcher neither knows which versions the
+// consumer has, nor has a position to resume at.
 func (b *Board) restart(w *Watcher) {
 	b.discard(w)
 	w.comparing = len(w.known) > 0
@@ -164,7 +165,8 @@ func (b *Board) forget(w *Watcher) {
 	w.knownBytes = 0
 }
 
-// offer gives a watcher a change in its range. A change of a key that will be read later is not needed.
+// offer gives a watcher a change in its range. The change is queued if its key has been read, and is kept for Paged if a page is
+// being read. Otherwise it is dropped, because a later page will have the key's state.
 func (b *Board) offer(w *Watcher, c *Change) {
 	switch {
 	case c.Key < w.readUpTo:
@@ -210,7 +212,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		case w.oweReset:
 			w.oweReset = false
 			return Event{Kind: Reset}, true
-		case w.partial != nil, w.phase == replaying:
+		case w.partial != nil, w.phase == replaying: // a task must finish first
 			return Event{}, false
 		case w.loaded != nil:
 			c = w.loaded
@@ -229,7 +231,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 
 		switch {
 		case w.redundant(c): // skip it
-		case c.Partial:
+		case c.Partial: // the next Task reads the value
 			w.partial = c
 		default:
 			b.remember(w, c)
@@ -239,7 +241,8 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 	return Event{}, false
 }
 
-// overtaken reports whether a read has already delivered this state or a newer one.
+// overtaken reports whether a Load has already delivered this state or a newer one. Once the feed has caught up with that Load, it
+// also removes the key from w.ahead.
 func (w *Watcher) overtaken(c *Change) bool {
 	order := w.ahead[c.Key]
 	if c.Order() >= order {
@@ -281,7 +284,7 @@ func (b *Board) remember(w *Watcher, c *Change) {
 	boardTooLarge := b.remembered > b.limit()/2
 	if watcherTooLarge || boardTooLarge {
 		b.forget(w)
-		if w.comparing {
+		if w.comparing { // the differences cannot be found without known, so start again with a Reset
 			b.restart(w)
 		}
 	}

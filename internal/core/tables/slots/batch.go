@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// batch is one transaction of a move, committed in two phases. The source prepares it, and the target is its home, which records
-// the decision:
+// batch is one transaction of a move, committed in two phases. The source prepares it. The target is its home, which means that
+// the target records whether it has committed:
 //
 //	OUTBOUND        source  finds the end of a range that has a batch's worth of keys
 //	PREPARE         source  prepares, which locks the range; writers of its keys wait from here on
@@ -43,13 +43,13 @@ func (mv *Mover) newBatch() *batch {
 	}
 }
 
-// run makes one attempt. done reports that nothing is left to move.
+// run makes one attempt at the batch. done reports that nothing is left to move. After errAgain, the caller calls it again.
 func (b *batch) run() (done bool, err error) {
 	if err := b.load(); err != nil {
 		return false, err
 	}
 	x := b.known.slots[b.move.Slots[0]] // all slots of a move have the same entry
-	if x.move > rank(b.move) {          // SLOTS5
+	if x.move > rank(b.move) {          // a later move, or the cancellation of this one, has reached the records (SLOTS5)
 		return false, b.stale()
 	}
 
@@ -57,15 +57,16 @@ func (b *batch) run() (done bool, err error) {
 	for _, s := range []side{b.source, b.target} {
 		if !s.record.sameShare(b.known, s.id) {
 			err := b.adopt(s, b.known)
-			return false, cmp.Or(err, errAgain)
+			return false, cmp.Or(err, errAgain) // even after a successful repair, the records must be read again
 		}
 	}
 
 	from, limit, left := b.remaining(x)
 	switch {
-	case !left && x.move == rank(b.move):
+	case !left && x.move == rank(b.move): // the records say that this move is complete
 		return true, nil
-	case !left: // a cancellation with nothing to bring back still has to stop the movers of the move
+	case !left:
+		// A cancellation has nothing to bring back. An empty batch still stores its rank, which stops the movers of the move.
 		return false, b.transfer(x, End, End)
 	}
 	before, err := b.plan(x, from, limit)
@@ -75,7 +76,8 @@ func (b *batch) run() (done bool, err error) {
 	return false, b.transfer(x, from, before)
 }
 
-// load reads both companies, and then confirms the move. After a later restore, the target refuses the batch (SLOTS6).
+// load reads the records of both companies, and then checks in the directory that the move is still the current one. If a restore
+// follows that check, the target refuses the batch (SLOTS6).
 func (b *batch) load() (err error) {
 	from, to := b.move.From, b.move.To
 	if b.move.Cancelled {
@@ -111,9 +113,10 @@ func (b *batch) remaining(x entry) (from, limit Position, left bool) {
 	switch {
 	case x.target == 0: // the slots are entirely in one company
 		return "", End, x.owner == b.source.id
-	case b.move.Cancelled && x.owner == b.target.id:
+	case b.move.Cancelled && x.owner == b.target.id: // only the range that the cancelled move had transferred must return
 		return x.from, x.before, true
 	}
+	// The keys up to x.before have already reached the target.
 	return x.before, End, true
 }
 
@@ -142,6 +145,7 @@ func (b *batch) advance(x entry, before Position) entry {
 func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 	m := message.New(message.OUTBOUND)
 	message.Set(m, message.OutboundRequest{MaxKeys: b.maxKeys, MaxBytes: b.maxBytes})
+	// The source tells which keys will leave from a proposed record, so send the one that it will have at the end of the move.
 	final := b.known.with(b.move, b.advance(x, limit))
 	m.Data = b.replace(b.source, final, 0)
 	m.Data = appendRanges(m.Data, b.prefix, from, limit)
@@ -150,7 +154,7 @@ func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case len(a.Data) == 0:
+	case len(a.Data) == 0: // all remaining keys fit into the batch
 		return limit, nil
 	case !Placed(a.Data):
 		return "", message.Errorf(message.Internal, "company %s named an invalid end for a batch of keys", b.source.id)
@@ -172,6 +176,7 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	if a != nil && err != nil {
 		return err // refused, so nothing is locked
 	}
+	// If no reply came, the source may have prepared all the same, so that failure needs Resolve too.
 	if err == nil {
 		err = b.commit(txn, next)
 	}
@@ -181,6 +186,7 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	}
 	b.committed = true
 
+	// The target has committed. Tell the source, and then let the target forget the decision.
 	steps := []struct {
 		op      message.Op
 		company message.CompanyID
@@ -211,15 +217,16 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 
 	m := message.New(message.CHANGE)
 	m.Txn = txn
-	m.Index = b.target.index
-	m.Blocks = []message.Block{{Company: b.source.id}}
+	m.Index = b.target.index                           // aborts the change after a restore or a recovery of the target
+	m.Blocks = []message.Block{{Company: b.source.id}} // the companies that have prepared the transaction
 	// The record's version raises the target's counter above every version that the source has used (SLOTS3).
 	m.Data = b.replace(b.target, next, max(fetched.Newest, b.target.version+1))
+	// A read-only namespace must be read-only in its new company too.
 	if b.source.marker == MarkerReadOnly && b.target.marker == 0 {
 		marker := message.Item{Kind: message.SetKey, Key: MarkerKey(b.prefix), Value: MarkerReadOnly}
 		m.Data = message.AppendItem(m.Data, &marker)
 	}
-	m.Data = append(m.Data, a.Data...)
+	m.Data = append(m.Data, a.Data...) // the keys, which the source has encoded as SetKey items
 	b.keys = fetched.Keys
 	b.bytes = fetched.Bytes
 
@@ -232,7 +239,8 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 	return err
 }
 
-// fetch reads the keys that a transaction has locked.
+// fetch reads the keys that a transaction has locked. While earlier transactions still hold some of them, the source replies
+// Conflict, and fetch asks again, up to b.patience times. It returns errAgain if the batch must start over.
 func (b *batch) fetch(txn message.Txn) (*message.Message, error) {
 	for n := 1; ; n++ {
 		m := message.New(message.OUTBOUND)
@@ -243,7 +251,7 @@ func (b *batch) fetch(txn message.Txn) (*message.Message, error) {
 			b.maxKeys = max(b.maxKeys/2, 1)
 			b.maxBytes = b.maxBytes / 2
 			return nil, errAgain
-		case !errors.Is(err, errAgain) || a.Status == message.Aborted:
+		case !errors.Is(err, errAgain) || a.Status == message.Aborted: // anything but Conflict, including success
 			return a, err
 		case n == b.patience: // the other transaction's client may be dead, and writers should not wait for it too
 			b.patience = min(2*b.patience, 16*firstPatience)

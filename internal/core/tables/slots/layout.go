@@ -32,8 +32,8 @@ const PagerReadOnly = "readonly"
 // HasMarkers reports whether a namespace with this pager, which may be nil, must have MarkerReadOnly in each of its companies.
 func HasMarkers(p *message.Pager) bool { return p.IsCustom() || (p != nil && p.Kind == PagerReadOnly) }
 
-// Returning is the type number of the record that a cancelled move stores. The keys that come with it may exceed the
-// company's capacity and its reserve.
+// Returning is the type number with which the cancellation of a move stores a record. It tells the company to take back the keys
+// that come with the record, even if they exceed its capacity and its reserve. Otherwise the cancellation might never end.
 const Returning = 1
 
 // MarkerKey returns the stored key of a table's marker. prefix is the table's ID in binary.
@@ -96,7 +96,8 @@ func (l Layout) hashed(key []byte) []byte {
 // Base returns the company that stores a key until its slot first moves.
 func (l Layout) Base(key []byte) message.CompanyID { return tables.Place(l.hashed(key), l.Companies) }
 
-// Slot returns the slot of a stored key. Its second hash is unrelated to the first, so a company's slots are equally large.
+// Slot returns the slot of a stored key. A first hash (tables.Place) selects one of the companies that the table started with, and
+// a second one selects one of that company's original slots. The hashes are unrelated, so a company's slots are equally large.
 func (l Layout) Slot(key []byte) int {
 	b := l.hashed(key)
 	perCompany := l.table().SlotsPerCompany()
@@ -108,11 +109,11 @@ func (l Layout) Slot(key []byte) int {
 	return firstSlot + offset
 }
 
-// Position is a stored key without the table's ID. A move handles keys in the order of their positions, which is by suffix first,
-// so that a document and its note are neighbours. The empty position precedes all keys.
+// Position is a stored key without the table's ID: one byte for the key space, and then the suffix. A move handles keys in the order
+// of their positions, which is by suffix first, so that a document and its note are neighbours. The empty position precedes all keys.
 type Position string
 
-// End follows the positions of all keys.
+// End follows the positions of all keys. No key space has the number 0xff.
 const End Position = "\xff"
 
 // PositionOf returns the position of a stored key that is [Placed].
@@ -152,13 +153,14 @@ func (p Position) bound(prefix string, space byte) []byte {
 		return key
 	case p == End:
 		return append([]byte(prefix), space+1)
-	case space < p[0]:
+	case space < p[0]: // in an earlier space, the key with p's suffix is still before p
 		return message.KeyAfter(append(key, p[1:]...))
 	}
 	return append(key, p[1:]...)
 }
 
-// appendRanges appends the MoveKeys items that cover the positions [from, before) of a table.
+// appendRanges appends the MoveKeys items that cover the positions [from, before) of a table, one for each key space. They make a
+// company remove those keys in the range that the new record in the same request gives to other companies.
 func appendRanges(b []byte, prefix string, from, before Position) []byte {
 	for space := byte(firstSpace); space <= lastSpace; space++ {
 		item := message.Item{Kind: message.MoveKeys, Key: from.bound(prefix, space), Last: before.bound(prefix, space)}

@@ -47,7 +47,7 @@ type Mover struct {
 // errAgain means that a step met a concurrent change, and changed nothing.
 var errAgain = errors.New("the step must be repeated")
 
-// side is what a company stored for the table when it was read. A change checks that it is still so.
+// side is what one company stored for the table when the mover read it. A change that the mover sends checks that it is still so.
 type side struct {
 	id            message.CompanyID
 	record        *Record
@@ -115,8 +115,8 @@ func (mv *Mover) RepairIn(c message.CompanyID) error {
 
 // repair makes one attempt at RepairIn.
 func (mv *Mover) repair(only message.CompanyID) error {
-	t, err := mv.confirm()
-	if err != nil || t.Moves == 0 {
+	t, err := mv.confirm()          // without sides, this only reads the table's current definition
+	if err != nil || t.Moves == 0 { // a table that has never moved has nothing to repair
 		return err
 	}
 	if only == 0 {
@@ -135,7 +135,8 @@ func (mv *Mover) repair(only message.CompanyID) error {
 	return mv.reconcile(only, t.Move.From, t.Move.To)
 }
 
-// reconcile reads some companies, and stores the newest entries in the company only, or in all of them if only is 0.
+// reconcile reads the records of some companies, and merges them with the directory's slot map into the newest entry of each slot.
+// It stores the result in the company only, or in all of the companies if only is 0.
 func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyID) (err error) {
 	sides := make([]side, len(companies))
 	for i, c := range companies {
@@ -278,6 +279,7 @@ func (mv *Mover) adopt(s side, r *Record) error {
 	m.Index = s.index
 	m.Data = mv.replace(s, r, 0)
 	if !s.record.sameShare(r, s.id) {
+		// The company's keys change, so make it remove all that r gives to others.
 		m.Data = appendRanges(m.Data, mv.prefix, "", End)
 	}
 	_, err := mv.call(s.id, m)

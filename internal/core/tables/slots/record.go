@@ -22,7 +22,7 @@ type entry struct {
 	from, before Position
 }
 
-// rank orders moves. The cancellation of a move outranks the move.
+// rank orders moves. Each move takes two numbers, so that its cancellation outranks it, and the next move outranks both.
 func rank(m *message.SlotMove) uint64 {
 	if m.Cancelled {
 		return 2*m.ID + 1
@@ -30,7 +30,8 @@ func rank(m *message.SlotMove) uint64 {
 	return 2 * m.ID
 }
 
-// lastBatch is the batch number of the entries that derive from the directory, which knows only the moves that have ended.
+// lastBatch is the batch number of the entries that derive from the directory. The directory knows only the moves that have ended,
+// so its entries must be newer than those of any batch of these moves.
 const lastBatch = math.MaxUint32
 
 // compare orders entries by age. Entries of the same age differ only after a recovery, and any fixed order then converges.
@@ -45,7 +46,7 @@ func (x entry) compare(y entry) int {
 	)
 }
 
-// route is x without its age.
+// route returns x without its age (move and batch), so that entries can be compared by where they send keys.
 func (x entry) route() entry {
 	x.move, x.batch = 0, 0
 	return x
@@ -147,6 +148,7 @@ func Doubts(r *Record, t *message.Table, c message.CompanyID) (surplus []int, la
 	}
 	for slot, newest := range recordOf(t).merge(r).slots {
 		own := r.slots[slot]
+		// The directory does not know how far a running move has come, so each of its slots may be in doubt both ways.
 		moving := t.Move.Involves(c) && t.Move.Has(slot)
 		if own.isStoredIn(c) && (moving || !newest.isStoredIn(c)) {
 			surplus = append(surplus, slot)
@@ -204,7 +206,7 @@ func Parse(b []byte) (*Record, error) {
 		Companies: int(in.number(message.MaxCompany + 1)),
 		Namespace: in.text(message.MaxNameLen),
 	}
-	if l.Companies < 2 {
+	if l.Companies < 2 { // the directory and at least one other
 		return nil, errRecord
 	}
 

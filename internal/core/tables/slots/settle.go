@@ -9,7 +9,8 @@ type Settled struct {
 	records map[message.CompanyID]*Record
 }
 
-// Settle takes the newest entry of each slot, as a repair does. records has those of the companies; prefix is the table's binary ID.
+// Settle determines the placement of table t by taking the newest entry of each slot, as a repair does. records has the record of
+// each company that has one. prefix is the table's ID in binary.
 //
 // If the companies know of a move that t does not, Settle updates t, because later moves must outrank their entries (SLOTS5). A
 // move that t cannot describe ends there, and its slots stay with their owner.
@@ -22,7 +23,7 @@ func Settle(t *message.Table, prefix string, records map[message.CompanyID]*Reco
 		}
 	}
 
-	directoryRank := 2*t.Moves + 1
+	directoryRank := 2*t.Moves + 1 // the highest rank that a move which has ended can have
 	if t.Move != nil {
 		directoryRank = rank(t.Move)
 	}
@@ -39,7 +40,7 @@ func Settle(t *message.Table, prefix string, records map[message.CompanyID]*Reco
 		span := max(t.Reach(), s.newest.span) // before t changes
 		t.Slots = owners
 		t.Move = nil
-		t.Moves = newestRank / 2
+		t.Moves = newestRank / 2 // the ID of the move with that rank
 		t.Span = span
 		t.Legacy = false
 		s.newest = recordOf(t)
@@ -70,8 +71,9 @@ func (s *Settled) Lacks(c message.CompanyID) bool {
 	return false
 }
 
-// Rescuer returns the company that must take over a key that company c stores, or 0 if the key stays or its owner has a later
-// state of it. Without that, removing the key from c would lose the last copy.
+// Rescuer is for a key that company c stores. If the placement gives the key to another company, whose record shows that it has
+// missed the key's arrival, Rescuer returns that company. The key must be copied there, or removing it from c would lose the last
+// copy. Rescuer returns 0 if the key stays in c, or if its owner has a later state of it.
 func (s *Settled) Rescuer(c message.CompanyID, key []byte) message.CompanyID {
 	if !Placed(key) {
 		return 0

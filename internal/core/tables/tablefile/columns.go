@@ -115,8 +115,9 @@ func uniqueNames(names []string) []string {
 	return unique
 }
 
-// namesFor gives a header the names that Infer would, where the table or the key has them. The file that has created a table can
-// therefore be imported again.
+// namesFor returns the names of a header, some of them changed as Infer changes them (see uniqueNames). A name is changed if the new
+// one is among columns or in the option key, unless it is the first occurrence of a column's own name. The file that has created a
+// table can therefore be imported again, even if it has unnamed or repeated columns.
 func namesFor(names []string, columns []column, key []string) []string {
 	known := map[string]bool{}
 	for _, c := range columns {
@@ -166,11 +167,12 @@ func findName(header []string, name string) int {
 	return -1
 }
 
-// layout assigns the cells of a file's rows to a table's columns.
+// layout assigns the cells of a file's rows to a table's columns. Here a column always belongs to the table, and a cell to the file.
+// The columns are in the order of columnsOf, so the first belongs to the key and the last is the deadline.
 type layout struct {
 	columns []column
 	at      []int  // for each column, the index of its cell, or -1
-	used    []bool // for each cell of the header
+	used    []bool // for each cell of the header, whether a column has it
 	matches int    // columns that were found by name
 	notes   []string
 }
@@ -196,6 +198,7 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 	// A short header that the user has pointed to counts as a match, whatever its names.
 	if l.matches == 0 && isTrustedShortHeader(header, o) {
 		l.matches = len(header)
+		// The first of two cells is the key. matchRest then gives the second to the value.
 		if len(header) == 2 && l.columns[last-1].role == wholeValue && l.mayBeKey(0, s, key) {
 			l.assign(0, 0)
 		}
@@ -265,7 +268,8 @@ func (l *layout) assign(column, cell int) {
 	l.used[cell] = true
 }
 
-// matchBy assigns the free cells whose spelling fits exactly one free column. It leaves out the columns to skip.
+// matchBy compares names after normalizing them with spell. It assigns each unused cell to the column of the same name, if exactly
+// one column without a cell has that name. It leaves out each column i for which skip[i] is set.
 func (l *layout) matchBy(spell func(string) string, header []string, skip []bool) {
 	free := map[string][]int{} // the columns without a cell, by their spelling
 	for i := range l.columns {
@@ -293,7 +297,8 @@ func (l *layout) unknown(header []string) (cells []int) {
 	return cells
 }
 
-// mayBeKey reports whether an unknown cell would be the key if it were the only one.
+// mayBeKey reports whether the cell at, whose name matches no column, can serve as the key. It must be the first cell, and the table's
+// key must be a single unnamed column that neither the option key nor another cell has taken.
 func (l *layout) mayBeKey(at int, s Schema, key []string) bool {
 	keyIsOpen := key == nil && l.at[0] < 0
 	keyIsUnnamed := len(s.Key.Columns) == 1 && s.Key.Columns[0].Name == ""
@@ -333,8 +338,9 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 		Position(line, unknown[0]+1), subject, l.names(), them, advice)
 }
 
-// matchRest assigns the only unknown cell to a column that has no name in the table: the first cell to the key, or else any cell
-// to the value.
+// matchRest handles a header in which all cells but one have found their columns. The key and a whole value need not have names of
+// their own in the table, so the remaining cell becomes the key if mayBeKey allows that, and otherwise the value.
+// It may modify header.
 func (l *layout) matchRest(header []string, s Schema, key []string) {
 	// pandas and R write their index as a first column without a name.
 	if l.matches > 0 && header[0] == "" && l.mayBeKey(0, s, key) && l.unknown(header) == nil {

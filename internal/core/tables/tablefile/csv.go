@@ -24,12 +24,12 @@ func appendHeader(b []byte, columns []column) []byte {
 		b = append(b, cell...)
 		b = append(b, ',')
 	}
-	return append(b[:len(b)-1], '\n')
+	return append(b[:len(b)-1], '\n') // in place of the last comma
 }
 
 // appendRecord appends a row as a line of CSV.
 func appendRecord(b []byte, s Schema, columns []column, r Row) ([]byte, error) {
-	key := []any{r.Key}
+	key := []any{r.Key} // a content key is a single column of bytes
 	value, err := s.Type.Export(r.Value)
 	if err == nil && !s.Key.Content {
 		key, err = s.Key.Decode(r.Key)
@@ -97,6 +97,7 @@ func appendValueCell(b []byte, c column, v any) ([]byte, error) {
 		if c.typ.Kind() != "any" {
 			return append(b, csvtext.TextCell(v, !c.optional)...), nil
 		}
+		// Under the type any, text that would be read back as JSON or as a missing value needs JSON's quotes.
 		if !csvtext.IsBlank(v) && !isJSONCell(v) {
 			return append(b, csvtext.TextCell(v, false)...), nil
 		}
@@ -171,7 +172,7 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 	}
 
 	notes := slices.Concat(f.notes, l.notes)
-	if h.Line == 0 && f.header == nil {
+	if h.Line == 0 && f.header == nil { // the file has no header, and the table existed before
 		notes = append(notes, "read the cells in the order "+Argument(strings.Join(h.Names, ",")))
 	}
 	if note := f.options.provenMarks.note; note != "" {
@@ -227,7 +228,7 @@ func (r *csvReader) reading() Reading {
 	return x
 }
 
-// row converts the current record.
+// row converts the current record. It visits the table's columns in order: those of the key, those of the value, and the deadline.
 func (r *csvReader) row() (row Row, err error) {
 	row.Line = r.Start
 	row.Column = r.at[0] + 1
@@ -244,7 +245,7 @@ func (r *csvReader) row() (row Row, err error) {
 	clear(r.fields)
 	var value any = r.fields
 	for i, c := range r.columns {
-		at := r.at[i]
+		at := r.at[i] // the index of the column's cell, or -1 if the file has none
 		cell := r.cell(r.at[i])
 		if at >= len(r.Cells) && !c.optional {
 			return row, invalid("%s: the row ends before this column; add the missing cells", r.where(at))
@@ -277,11 +278,12 @@ func (r *csvReader) row() (row Row, err error) {
 			}
 		case c.keyType == "content":
 			row.Key, err = r.schema.Key.Parse(strings.TrimSpace(cell))
-		default:
+		default: // a column of an ordinary key
 			v, err = r.keyPart(c, cell, at)
 			r.key = append(r.key, v)
 		}
 
+		// If an invalid cell looks like NA or NULL, suggest the option that makes it a missing value.
 		if err != nil && c.optional && c.role != keyPart && csvtext.IsUsualNull(cell) {
 			markers := append(slices.Clone(r.options.Null), strings.TrimSpace(cell))
 			err = invalid("%s is not a value of this column's type; set the option \"null\" to %s if it means a missing value",
@@ -291,6 +293,7 @@ func (r *csvReader) row() (row Row, err error) {
 			return row, fmt.Errorf("%s: %w", r.where(at), err)
 		}
 
+		// A cell may be both a part of the key and a field, but is counted only once.
 		countedAsKey := c.role == field && slices.Contains(r.at[:len(r.key)], at)
 		if at >= 0 && !countedAsKey {
 			r.count(c, at, v, null)
@@ -332,7 +335,8 @@ func (r *csvReader) meansNull(c column, at int) bool {
 	return !quotedText
 }
 
-// count records a cell whose value v differs from what the file has (TABLEFILE5).
+// count records a cell for the Report if its value v differs from what the file has (TABLEFILE5). null says that the cell is a
+// marker for a missing value.
 func (r *csvReader) count(c column, at int, v any, null bool) {
 	cell := r.cell(at)
 	reason := "notation of a number"
@@ -459,7 +463,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 		if b, ok := booleans[strings.ToLower(trimmed)]; ok {
 			return b, nil
 		}
-		return trimmed, nil
+		return trimmed, nil // Import refuses it, with the usual message
 	case kind == "ref" || kind == "null":
 		return trimmed, nil
 	case kind == "any" && !isJSONCell(text):
@@ -468,6 +472,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 		return trimmed == "TRUE", nil
 	}
 
+	// What remains is written as JSON: a list, a map, an object, or a value of the type any.
 	v, err := parseJSON([]byte(trimmed))
 	if err != nil {
 		problem, _ := splitPosition(err)

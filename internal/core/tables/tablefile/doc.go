@@ -9,6 +9,9 @@
 //	input.go ──▶ header.go ──▶ quoting.go ──▶ infer.go, evidence.go ──▶ records.go, csv.go
 //	encoding     header        quotes         types and key            rows
 //
+// A pass is one reading of the file from its beginning, and an import takes several. An export is a file that a Writer wrote. Such a
+// file is recognized by its header, because it must be read back without any question.
+//
 //	TABLEFILE1  Reading what a Writer wrote gives the same keys, stored values and deadlines, and asks no question.
 //	TABLEFILE2  No cell that a Writer wrote acts as a formula in a spreadsheet, and no output contains a terminal control character.
 //	TABLEFILE3  A reading is used only if it explains every line, and no other plausible reading does. Otherwise the pass ends with

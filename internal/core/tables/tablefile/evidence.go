@@ -14,22 +14,22 @@ import (
 
 // evidence is what the cells of one column have in common. Infer chooses the column's type from it.
 type evidence struct {
-	cells, empties, nulls   int  // cells counts those that are neither empty nor null
-	emptyTexts              int  // the empty cells that are not missing values if the column is text
-	plainInts, ints, floats int  // cells that fit each type; plainInts are written as a program prints them
-	bools, deadlines        int  // cells that are true or false, or a time as an export writes it
-	hasTime                 bool // some cell is a time with its zone
-	numbers                 *numbers
-	notation                csvtext.Notation
-	unlikeExport            bool   // some fraction is not quoted as an export of text would quote it
-	quotedZeroEnded         bool   // some cell is like "3.10", with the quotes
-	bareValue               bool   // some number, date or boolean has no quotes
-	firstComma              string // describes a cell that stays text, but would be a number with a decimal comma
-	doubt                   string // describes a cell that may be a number, but also something that a number would not keep
+	cells, empties, nulls   int              // cells counts those that are neither empty nor null
+	emptyTexts              int              // the empty cells that are not missing values if the column is text
+	plainInts, ints, floats int              // cells that fit each type; plainInts are written as a program prints them
+	bools, deadlines        int              // cells that are true or false, or a time as an export writes it
+	hasTime                 bool             // some cell is a time with its zone
+	numbers                 *numbers         // reads the column's numbers, and tracks their decimal mark
+	notation                csvtext.Notation // finds the cells that would lose information as numbers
+	unlikeExport            bool             // some number is not quoted as in an export of text, which quotes exactly those like 3.10
+	quotedZeroEnded         bool             // some cell is like "3.10", with the quotes
+	bareValue               bool             // some number, date or boolean has no quotes
+	firstComma              string           // describes a cell that stays text, but would be a number with a decimal comma
+	doubt                   string           // describes a cell that may be a number, but also something that a number would not keep
 
 	words      int      // cells that do not even look like numbers
-	markers    []string // the different words that usually mean a missing value
-	otherWords bool     // some word does not
+	markers    []string // the different words that usually mean a missing value, such as NA
+	otherWords bool     // some word is not such a marker
 
 	// These describe the first cell that is a word, looks like JSON, is empty, or is too long for a key.
 	firstWord, firstJSON, firstEmpty, firstLong string
@@ -114,6 +114,7 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		if _, err := floatType.Import(json.Number(csvtext.ShortFloat(n))); err == nil {
 			e.floats++
 		}
+		// "0" is the placeholder that read returns for an ambiguous number, whose notation cannot be judged yet.
 		if n != "0" || e.numbers.commaFile { // otherwise a question about the decimal mark comes first
 			e.notation.Add(s, n, describe)
 		}
@@ -158,7 +159,7 @@ func (e *evidence) addWord(word string, describe func() string) {
 // kind returns the type that fits all cells of the column.
 func (e *evidence) kind() string {
 	switch {
-	case e.cells == 0 || e.doubt != "":
+	case e.cells == 0 || e.doubt != "": // text, which can hold anything
 	case e.cells == e.bools:
 		return "bool"
 	case e.cells == e.ints:

@@ -8,8 +8,9 @@ import (
 	"dmalloc/internal/core/tables"
 )
 
-// parseJSON is [tables.ParseFileJSON] with a fast path. That function reads token by token to find duplicate members, which took
-// two thirds of the time of an import. The fast path handles valid input and leaves every error to it.
+// parseJSON is [tables.ParseFileJSON] with a fast path, because parsing dominates the time of an import. The fast path builds the
+// value from input that is known to be valid JSON. It leaves to ParseFileJSON whatever that function might refuse: duplicate
+// members, unpaired surrogates and deep nesting.
 func parseJSON(input []byte) (any, error) {
 	if json.Valid(input) && utf8.Valid(input) {
 		b := builder{rest: string(input)}
@@ -21,7 +22,7 @@ func parseJSON(input []byte) (any, error) {
 	return tables.ParseFileJSON(input)
 }
 
-// fastDepth is well within the limit of nesting.
+// fastDepth is the nesting at which the fast path gives up. It is well within the limit that ParseFileJSON enforces.
 const fastDepth = 32
 
 // builder builds the value of JSON text that is known to be valid.

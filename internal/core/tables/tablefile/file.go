@@ -23,7 +23,7 @@ const (
 // MaxRow is the size limit of one row of a file, in bytes. The largest value can grow to about half of it as text.
 const MaxRow = 16 << 20
 
-// keyLimit is the size limit of an encoded key.
+// keyLimit is the size limit of an encoded key. A stored key also has the table's ID and one byte for the key space.
 const keyLimit = message.MaxKey - message.TableID - 1
 
 // Schema is the key type and the value type of a table.
@@ -112,6 +112,7 @@ func NewWriter(w io.Writer, format string, s Schema, deadlines bool) (*Writer, e
 	}
 
 	x.columns = columnsOf(s)
+	// The last column is that of the deadlines. Leave it out unless it is needed.
 	if !deadlines && !lastFieldLooksLikeDeadline(x.columns) {
 		x.columns = x.columns[:len(x.columns)-1]
 	}

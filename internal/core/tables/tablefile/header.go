@@ -18,7 +18,8 @@ func (in *input) start() csvtext.Start { return csvtext.Start{Text: in.sample, W
 var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t| ] *'[^'\n]*')* *\r?\n`)
 
 // locate finds the header with find, and settles the quoting. named says that the header names the columns of an existing table.
-// Such a file is read as CSV, with a note, unless something speaks against that.
+// If quotes or backslashes are ambiguous in such a file, it is read as ordinary CSV and the report gets a note. For any other file,
+// the user is asked.
 func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (csvtext.Header, error) {
 	o := f.options
 	if o.Quote == "" && singleQuotedLine.Match(f.start.sample) {
@@ -107,6 +108,7 @@ func (in *input) findHeader(s Schema, o Options) (csvtext.Header, error) {
 	if o.Header == "" && firstLine > 0 {
 		explicit := o
 		explicit.Header = strconv.Itoa(firstLine)
+		// With the option Header set, this call cannot recurse again.
 		if _, err := in.findHeader(s, explicit); err == nil {
 			return h, &Question{
 				Problem: fmt.Sprintf("line %d: no cell names a column of the table, so the line may be a row or a header", firstLine),
@@ -152,6 +154,7 @@ func (in *input) positionalHeader(s Schema, o Options) (csvtext.Header, error) {
 	}
 
 	columns := columnsOf(s)
+	// All names are empty so far. namesFor fills in column1, column2 and so on only where the table has such columns.
 	h.Names = namesFor(h.Names, columns, nil)
 	tableHasNumberedColumns := len(csvtext.TrimBlankEnd(h.Names)) > 0
 	if tableHasNumberedColumns {

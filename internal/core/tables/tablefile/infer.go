@@ -46,7 +46,7 @@ func (f *File) inferJSONLines() (Definition, error) {
 		names = []string{keyName}
 	}
 	types := slices.Repeat([]string{"int"}, len(names))
-	flat := true       // every object has a member that an export cannot have
+	flat := true       // every object has a member that an export cannot have, so each object as a whole is a value
 	var keyless string // describes the first line that lacks a member of the key
 	err := f.eachLine("inferring the types", new(counts), func(line []byte, number int) error {
 		object, err := parseObject(line, number)
@@ -69,7 +69,7 @@ func (f *File) inferJSONLines() (Definition, error) {
 	case keyless != "":
 		return d, f.KeyQuestion(keyless)
 	case flat:
-		o.Key = names
+		o.Key = names // naming the key makes Read treat the objects as flat
 	}
 	d.Keys = keyType(names, types)
 	return d, nil
@@ -111,7 +111,7 @@ func (f *File) inferCSV() (d Definition, err error) {
 	if err != nil {
 		return d, err
 	}
-	written := x.Names
+	written := x.Names // the names as the file has them
 	o := &f.options
 	x.Names = uniqueNames(written)
 	x.numbers = newNumbers(*o, x.Header)
@@ -144,6 +144,8 @@ func (f *File) inferCSV() (d Definition, err error) {
 	if err := x.findSpecial(*o, written); err != nil {
 		return d, err
 	}
+	// Tell the user about a column that is called expires but was not taken for deadlines. Then fix the option, so that Read
+	// decides the same.
 	expiresColumn := findName(x.Names, deadlineName)
 	noDeadlines := o.Expires == "" && x.deadline < 0
 	if noDeadlines && expiresColumn >= 0 && x.holdsValues(expiresColumn) {
@@ -278,6 +280,7 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 	for i := range x.columns {
 		e := &x.columns[i]
 		if o.Decimal == "" && e.isNumber() {
+			// These are signs that the file's writer regarded a cell such as 3.10 as text.
 			quotedAsText := leavesValuesBare && e.quotedZeroEnded
 			quotedAsInExport := x.Delimiter == ',' && !x.Quoted && !e.unlikeExport
 			e.doubt = e.notation.Doubt(e.plainInts > 0 || quotedAsText || quotedAsInExport)
@@ -289,7 +292,8 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 		}
 	}
 
-	// Between commas, and without any decimal mark, "1,234" is not worth a question: text keeps it, whatever it means.
+	// In a comma-separated file that has no decimal point, "1,234" is not worth a question. The column becomes text, which keeps
+	// the cell whatever it means.
 	if x.Delimiter == ',' && !x.numbers.shows(Point) {
 		for i := range x.columns {
 			if e := &x.columns[i]; e.numbers.open != nil {

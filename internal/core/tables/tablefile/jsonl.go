@@ -21,6 +21,13 @@ import (
 	"dmalloc/message"
 )
 
+// A line of JSON Lines holds a row of a table in one of two forms, and all lines of a file must have the same form:
+//
+//	wrapped   {"key":"alice","value":{"balance":100}}   as a Writer writes it, optionally with "expires"
+//	flat      {"name":"alice","balance":100}            the object is the value, and some of its members hold the key
+//
+// A line of a namespace is a document.
+
 // appendJSONLine appends a row, or a document, as a line of JSON Lines.
 func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 	if s.Type.IsDocument() {
@@ -145,9 +152,8 @@ func memberColumn(line []byte, name string) int {
 	return 1
 }
 
-// isWrapped reports whether an object has the form that a Writer produces, {"key":…,"value":…}. Otherwise it is flat: it is a
-// value, with its key among its members. An unknown member alone does not make it flat, because the type any would accept the
-// misread row.
+// isWrapped reports whether an object has the wrapped form, and not the flat one. An object with a value and an unknown member
+// counts as wrapped, and is then refused. If it counted as flat, the type any would silently accept a mistyped row.
 func (r *jsonReader) isWrapped(object map[string]any) bool {
 	has := func(name string) bool {
 		_, ok := object[name]
@@ -160,7 +166,8 @@ func (r *jsonReader) isWrapped(object map[string]any) bool {
 	case !has(keyName) && r.key != nil && has(r.key[0]): // the key is under the table's name for it
 		return false
 	case !has(valueName):
-		// Treat a row of a listing without values as wrapped, which fails. Otherwise its metadata would replace the value.
+		// An HTTP listing without values has rows with only a key and metadata. Treat such a row as wrapped, so that it is
+		// refused for its missing value. As a flat object, its metadata would replace the key's value.
 		if typeHasFields || !isListed(object) {
 			return false
 		}
@@ -476,10 +483,11 @@ func (r *jsonReader) document() (row Row, err error) {
 	if d.ID == "" {
 		return row, invalid(`line %d: the member "_id" is missing; add the document's ID`, r.number)
 	}
-	if _, _, err := document.SplitName("namespace/" + d.ID); err != nil {
+	if _, _, err := document.SplitName("namespace/" + d.ID); err != nil { // validates the ID; the namespace does not matter
 		return row, r.errorAt("_id", err)
 	}
 
+	// A put gives IDs to the entries that lack one (Sign). Do the same on a copy, so that the checks see the real size.
 	ids := 0
 	fakeID := func() string { // as long as real IDs
 		ids++

@@ -25,7 +25,8 @@ const (
 
 var (
 	errEnough = errors.New("enough rows have been read")
-	keyLike   = regexp.MustCompile(`(?i)(^|[^a-z])(id|key|code|uuid)$|(?-i:[a-z]I[dD])$`)
+	// keyLike matches a name whose last word is id, key, code or uuid, such as user_id or userId.
+	keyLike = regexp.MustCompile(`(?i)(^|[^a-z])(id|key|code|uuid)$|(?-i:[a-z]I[dD])$`)
 )
 
 // keySearch looks for columns whose cells tell all rows apart.
@@ -53,7 +54,7 @@ func (f *File) KeyQuestion(problem string) error {
 	q := &Question{Problem: problem, Option: "key", Choices: []Choice{{RowNumber, "row numbers"}}}
 	switch key := s.find(f.options.Key); {
 	case key == "":
-	case err != nil:
+	case err != nil: // errEnough: the search has not seen all rows
 		q.Choices = append(q.Choices, Choice{key, fmt.Sprintf("a key that is unique in the first %d rows", s.rows)})
 	default:
 		q.Choices = slices.Insert(q.Choices, 0, Choice{key, "a key that is unique in this file"})
@@ -93,6 +94,7 @@ func (f *File) eachCells(each func(names []string, cell func(int) string) error)
 
 // add records the cells of a row. It returns errEnough once the search has reached its limit.
 func (s *keySearch) add(names []string, cell func(int) string) error {
+	// The first row creates the columns. For later rows, this range is empty.
 	for _, name := range names[len(s.columns):min(len(names), searchColumns)] {
 		// The option has no way to write a name with a comma or a control character.
 		isUnwritable := func(r rune) bool { return r == ',' || !strconv.IsPrint(r) }
@@ -147,7 +149,7 @@ func (s *keySearch) find(failed []string) string {
 		for _, c := range key {
 			names = append(names, c.name)
 			for i, h := range c.hashes {
-				sums[i] = sums[i]*0x9e3779b97f4a7c15 + h
+				sums[i] = sums[i]*0x9e3779b97f4a7c15 + h // a large odd multiplier makes the order of the cells count
 			}
 		}
 		slices.Sort(sums)

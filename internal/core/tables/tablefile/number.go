@@ -10,6 +10,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file decides whether the decimal mark of each CSV column is a point or a comma. Some numbers prove it, because they are
+// valid with only one mark: 3.4 or 1.234,5. Others are ambiguous: 1,234 or 1.234.
+//
+// A pass collects that evidence in numbers.read, and uses a placeholder for an ambiguous number. fileNumbers.end then fails the
+// pass with a Question. If the evidence settles it, the question carries its own answer (Evident), and the caller reads the file
+// again without asking the user.
+
 // The decimal marks.
 const (
 	Point = "point"
@@ -47,7 +54,7 @@ type numbers struct {
 	ambiguous      separators // those in the numbers that were valid with both
 	firstAmbiguous string     // describes the first of those
 
-	open    *Question // the first ambiguous number that was not assumed
+	open    *Question // about the first ambiguous number that was replaced by a placeholder
 	assumed *Question // the first number that was read with a point because that is the convention of comma-separated files
 }
 
@@ -96,7 +103,7 @@ func (all fileNumbers) decided() string {
 }
 
 // read returns a number in JSON's notation, or "" if s is not a number. For an ambiguous number it may return a placeholder, and
-// fileNumbers.end then fails.
+// fileNumbers.end then fails. fractional is false if the table requires an integer, and where returns the cell's position.
 func (n *numbers) read(s string, fractional bool, where func() string) string {
 	switch {
 	case csvtext.IsPlainInteger(s):
@@ -110,7 +117,7 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 	withPoint := csvtext.ReadNumber(s, ".")
 	withComma := csvtext.ReadNumber(s, ",")
 	switch {
-	case withPoint == withComma:
+	case withPoint == withComma: // the mark makes no difference, or s is not a number at all
 		return withPoint
 	case withComma == "":
 		n.point = true
@@ -129,6 +136,8 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 	n.ambiguous |= separatorsOf(s)
 	n.integers = !fractional
 
+	// A comma-separated file conventionally has decimal points, so 1.234 is read that way. Its question is kept in assumed, and
+	// is asked only if the file turns out to have decimal commas too.
 	question := &n.open
 	result := "0" // a placeholder
 	if n.commaFile && fractional && strings.Contains(s, ".") {
@@ -146,7 +155,8 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 	return result
 }
 
-// end returns a Question if the file has to be read again with known decimal marks. One evident answer settles all columns.
+// end is called after a pass. It returns a Question if the file has to be read again with known decimal marks. If the user must
+// choose the mark of some column, that is the question. Otherwise its evident answer carries the marks of all columns.
 func (all fileNumbers) end() (evident error) {
 	marks := provenMarks{byColumn: map[int]string{}}
 	anyComma := all.mayHaveDecimalComma()

@@ -14,11 +14,14 @@ import (
 	"dmalloc/message"
 )
 
+// Files with tabs or pipes between their cells are often written without quoting, or with backslash escapes. Their beginning
+// need not show which, so the functions here read the whole file to decide.
+
 // dumpEscape matches the escapes that a path does not contain: \N, and \\ except at the beginning of a cell.
 var dumpEscape = regexp.MustCompile(`(^|[\t|])\\N|[^\t|"]\\\\`)
 
-// checkEscapes returns a Question about a file that has backslashes, if they are all escapes of PostgreSQL's and MySQL's text
-// format. named is as for locate.
+// checkEscapes returns a Question about a file that has backslashes, if they are all valid escapes of PostgreSQL's and MySQL's text
+// format. If the header names the columns of an existing table (named), and no escape is typical of a dump, it only adds a note.
 func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 	h.Quoting = csvtext.Escapes
 	r, err := f.records(h, "checking the backslashes")
@@ -71,11 +74,14 @@ type quoteSurvey struct {
 	escaped   bool   // a quoted cell on one line contains a quote or the delimiter, which shows a writer that quotes
 	multiline bool   // a quoted cell contains a line end, so it may have swallowed rows
 	bare      bool   // an unquoted cell contains a quote, which shows a writer that does not
-	// A writer that quotes does so for either whole columns, or like Excel the cells that contain a comma.
+	// A writer that quotes usually follows one of two rules: it quotes whole columns (byColumn), or like Excel exactly the cells
+	// that contain a comma (byComma). These say whether the file follows each rule.
 	byColumn, byComma bool
 }
 
-// chooseQuoting reads the whole file with and without quoting, and returns the value of the option Quote that explains it.
+// chooseQuoting reads the whole file with and without quoting, and returns the value of the option Quote that explains it. If both
+// do, it returns a Question. If they fit equally well and the header names the columns of an existing table (named), it chooses
+// double quotes instead, and adds a note.
 func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
 	with, err := f.survey(h, csvtext.DoubleQuotes)
 	noQuotedCells := with.fit > csvtext.Broken && with.first == "" // so both give the same rows

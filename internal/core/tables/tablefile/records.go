@@ -21,7 +21,7 @@ type records struct {
 	header  csvtext.Header
 	options Options
 	hashRow string // the place of the first row that looks like a comment
-	begin   []byte // the first bytes of the current row, as they are written
+	begin   []byte // the first bytes of the current row, as they are written, for the advice in an error
 }
 
 // records starts a pass over a CSV file, and skips to its first row.
@@ -56,6 +56,7 @@ func (r *records) each(f func() error) error {
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
+		// If NextLine has failed, line is empty, and the error is handled after Split below.
 		if r.options.Comment != None && r.IsMarkup(line) {
 			r.skip("border or end mark", r.Line, line)
 			continue
@@ -109,13 +110,13 @@ func (r *records) isComment(line []byte) (bool, error) {
 	cells := 1 + bytes.Count(line, []byte{r.Delimiter})
 	width := len(r.header.Names)
 	switch {
-	case cells == 1 && width > 1:
+	case cells == 1 && width > 1: // too few cells for a row
 		return true, nil
-	case !csvtext.SpacedHash.Match(line):
+	case !csvtext.SpacedHash.Match(line): // a cell such as #ff0000
 		return false, nil
 	case cells != width && !bytes.Contains(line, []byte{r.Delimiter, '"'}): // a quoted cell would make the count unreliable
 		return true, nil
-	case r.header.Export:
+	case r.header.Export: // an export has no comments, so take the line as a row, and mention it in the report
 		if r.hashRow == "" {
 			r.hashRow = Position(r.Line, 0)
 		}
