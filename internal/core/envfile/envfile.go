@@ -62,7 +62,7 @@ func space(r rune) bool { return r != '\n' && unicode.IsSpace(r) }
 func assignment(s string) (name, value, rest, reason string) {
 	name, rest, found := strings.Cut(s, "=")
 	name = strings.TrimFunc(name, space)
-	name = strings.TrimPrefix(name, "export ")
+	name = strings.TrimPrefix(name, "export ") // as in a file that a shell can source
 	name = strings.TrimFunc(name, space)
 	if !found || name == "" || strings.ContainsFunc(name, unicode.IsSpace) {
 		return "", "", "", "expected NAME=value, or a comment that starts with #"
@@ -83,12 +83,12 @@ func quoted(quote byte, s string) (value, rest, reason string) {
 	var b strings.Builder
 	for i := 0; i < len(s); i++ {
 		switch c := s[i]; {
-		case c == quote:
+		case c == quote: // text after the closing quote continues the value
 			tail, rest, reason := unquoted(s[i+1:])
 			return b.String() + tail, rest, reason
 		case c == '\\' && quote == '"' && i+1 < len(s) && strings.IndexByte(escapable, s[i+1]) >= 0:
 			i++
-			if s[i] != '\n' {
+			if s[i] != '\n' { // an escaped line end only joins the lines
 				b.WriteByte(s[i])
 			}
 		default:
@@ -110,7 +110,7 @@ func unquoted(s string) (value, rest, reason string) {
 			return "", "", "a comment cannot follow a value; move it to a line of its own, or enclose the value in quotes"
 		case c == '\\' && i+1 < len(s):
 			i++
-			if s[i] != '\n' {
+			if s[i] != '\n' { // an escaped line end only joins the lines
 				b.WriteByte(s[i])
 			}
 		default:

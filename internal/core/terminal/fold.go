@@ -29,7 +29,7 @@ func Fold(text string, width int) string {
 			if w := Width(piece); i > 0 && used+w > width {
 				b.WriteString(lineBreak)
 				piece = piece[len(gap):]
-				used = len(lineBreak) - 1
+				used = len(lineBreak) - 1 // the indentation, without the newline
 			}
 			b.WriteString(piece)
 			used += Width(piece)
@@ -44,6 +44,7 @@ func breakableWords(line string) (out []string) {
 	from := 0
 	for i := 0; i < len(line); i++ {
 		c := line[i]
+		// A quote opens only at the beginning of a word or a value.
 		opensQuote := c == '"' && (i == 0 || strings.IndexByte(" (=", line[i-1]) >= 0)
 		switch {
 		case c == '`' || opensQuote: // skip to the closing one

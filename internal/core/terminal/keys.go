@@ -40,8 +40,8 @@ type Event struct {
 
 // The escape codes of bracketed paste mode.
 const (
-	AskForMarks = "\x1b[?2004h"
-	NoMarks     = "\x1b[?2004l"
+	AskForMarks = "\x1b[?2004h" // turns the mode on
+	NoMarks     = "\x1b[?2004l" // turns it off
 	pasteBegins = "\x1b[200~"
 	pasteEnds   = "\x1b[201~"
 )
@@ -87,7 +87,7 @@ func (k *Keys) Timeout() time.Duration {
 		return keyTimeout
 	case k.pasting || len(k.buf) == 0:
 		return 0 // a paste ends only with its closing code
-	case k.buf[0] == tab:
+	case k.buf[0] == tab: // see whether pasted text follows the tab
 		return burstTimeout
 	}
 	return keyTimeout
@@ -127,7 +127,7 @@ func (k *Keys) Next() (Event, bool) {
 			if e, ok := k.pasted(); ok {
 				return e, true
 			}
-			if k.pasting {
+			if k.pasting { // still inside the paste; otherwise a discarded paste has just ended
 				return Event{}, false
 			}
 		}
@@ -194,6 +194,7 @@ func (k *Keys) text() (Event, bool) {
 	n := 0
 	for n < len(k.buf) {
 		c := k.buf[n]
+		// A run of tabs belongs to the text only if more text follows it.
 		if c == tab {
 			end := n
 			for end < len(k.buf) && k.buf[end] == tab {
@@ -225,13 +226,15 @@ func (k *Keys) text() (Event, bool) {
 	return e, true
 }
 
-// pasted consumes input up to the end of a bracketed paste.
+// pasted consumes input up to the end of a bracketed paste. It returns the text once the paste is complete. A Ctrl-C inside the
+// paste is returned at once, and the paste is discarded: that is the user's way out if the closing code never comes.
 func (k *Keys) pasted() (Event, bool) {
 	end := bytes.Index(k.buf, []byte(pasteEnds))
 	part := k.buf
 	if end >= 0 {
 		part = k.buf[:end]
 	} else {
+		// Leave in the buffer what may be the beginning of the closing code.
 		part = part[:len(part)-partialPasteEnd(part)]
 	}
 
@@ -335,12 +338,13 @@ func parseControlSequence(p []byte) (params string, final byte, n int) {
 // keyForSequence returns the key for a control sequence. kind is the byte after ESC. The digits after a ';' encode the modifiers
 // Shift, Alt and Ctrl.
 func keyForSequence(kind byte, params string, final byte) Key {
-	const shift, ctrl = "2", "5" // values of the modifier
-	if strings.HasPrefix(params, "[") {
+	const shift, ctrl = "2", "5"        // values of the modifier
+	if strings.HasPrefix(params, "[") { // a function key of the Linux console
 		return Unknown
 	}
 
 	number, modifier, _ := strings.Cut(params, ";")
+	// In ESC [ 3 ~ the number selects the key. Where the final letter selects it, a number other than 1 is the modifier.
 	numberIsKey := strings.IndexByte("~^$@", final) >= 0 // rxvt uses the last three for modifiers
 	if !numberIsKey && modifier == "" && number != "1" {
 		modifier = number // ESC [ 5 D and ESC O 5 D

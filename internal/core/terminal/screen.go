@@ -26,7 +26,7 @@ type Screen struct {
 const (
 	defaultWidth  = 80
 	defaultHeight = 24
-	invalid       = 0xdc00 // a surrogate, which valid text never contains
+	invalid       = 0xdc00 // the rune for the invalid byte b is invalid+b: a surrogate, which valid text never contains
 )
 
 // Byte returns the rune that represents a byte of invalid UTF-8.
@@ -78,7 +78,7 @@ func (s *Screen) Leave(l Line, end string) []byte {
 func (s *Screen) Erase() []byte {
 	up := cursorUp(s.row)
 	s.row = 0
-	return []byte("\r" + up + "\x1b[J")
+	return []byte("\r" + up + "\x1b[J") // ESC [ J erases to the end of the screen
 }
 
 // Resize records a new screen size. Terminals rewrap their rows, which moves the cursor.
@@ -158,10 +158,11 @@ func (s *Screen) arrange(l Line, cursor bool) layout {
 	return out
 }
 
-// draw renders the rows around the cursor that fit on the screen.
+// draw renders the rows around the cursor that fit on the screen. If cursor is false, this is the last rendering of the line, so
+// it neither shows hints nor positions the cursor.
 func (s *Screen) draw(l Line, cursor bool) []byte {
 	width := s.width()
-	if Width(l.Prompt) >= width {
+	if Width(l.Prompt) >= width { // the layout assumes that the prompt fits into the first row
 		l.Prompt = "> "
 	}
 
@@ -177,6 +178,7 @@ func (s *Screen) draw(l Line, cursor bool) []byte {
 		if r+1 < len(rows.from) {
 			to = rows.from[r+1]
 		}
+		// arrange adds an empty row for a cursor that follows a full row.
 		onlyForCursor := r > first && rows.from[r] == len(l.Text) && l.Text[len(l.Text)-1] != '\n'
 		if onlyForCursor {
 			b = append(b, " \r"...) // a terminal wraps a full row only when the next character is printed
@@ -232,8 +234,10 @@ func (s *Screen) printRow(b []byte, l Line, r, from, to int, more bool) []byte {
 		i = end
 	}
 
+	// The next row begins with an escaped character, such as ^A or \x80, that did not fit into this one. Fill this row with spaces,
+	// or the terminal would break that character in two.
 	if more && to < len(l.Text) && col < width && !isPrintable(l.Text[to]) {
-		b = append(b, strings.Repeat(" ", width-col)...) // a terminal would break ^A or \x80 in two
+		b = append(b, strings.Repeat(" ", width-col)...)
 	}
 	return b
 }

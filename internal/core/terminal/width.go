@@ -27,6 +27,7 @@ func joins(before, r rune) bool {
 	return r == joiner || isSkinTone || isCombining(r)
 }
 
+// isCombining reports whether r is a mark, such as an accent, that is drawn on the preceding character. None is below U+0300.
 func isCombining(r rune) bool { return r >= 0x300 && unicode.In(r, unicode.Mn, unicode.Me) }
 
 // After returns the end of the character that starts at i, including the runes that join it.
@@ -55,7 +56,8 @@ func Inside(text []rune, i int) bool {
 // isPrintable reports whether a character that starts with r can be sent to the terminal unescaped.
 func isPrintable(r rune) bool { return unicode.IsPrint(r) && !isCombining(r) }
 
-// measure returns the end of the character at i, and its width when it is printed at column col.
+// measure returns the end of the character at i, and its width when it is printed at column col of a row of width columns. Only the
+// width of a tab depends on these.
 func measure(text []rune, i, col, width int) (end, columns int) {
 	r := text[i]
 	end = After(text, i)
@@ -69,6 +71,7 @@ func measure(text []rune, i, col, width int) (end, columns int) {
 	case !isPrintable(r):
 		return i + 1, len(escaped(r))
 	}
+	// A character of several runes is as wide as the first of them that has a width.
 	for _, r := range text[i:end] {
 		if w := runewidth.RuneWidth(r); w > 0 {
 			return end, w
@@ -92,7 +95,7 @@ func show(b []byte, character []rune, columns int) []byte {
 func escaped(r rune) string {
 	switch {
 	case r < ' ':
-		return "^" + string(r+'@')
+		return "^" + string(r+'@') // caret notation: 1 is ^A
 	case r == erase:
 		return "^?"
 	case r >= invalid && r <= invalid+0xff:

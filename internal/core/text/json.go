@@ -47,6 +47,7 @@ func CheckJSON(b []byte) error {
 		if escape := firstInvalidEscape(b, at); escape >= 0 {
 			return ErrorAt(b, escape, `invalid JSON: invalid escape sequence; write a backslash as \\`)
 		}
+		// Move back to the first byte of the character.
 		for !utf8.RuneStart(b[at]) {
 			at--
 		}
@@ -82,7 +83,7 @@ func firstInvalidEscape(b []byte, end int) int {
 		if !isCodeUnit && strings.IndexByte(`"\/bfnrt`, rest[0]) < 0 {
 			return at
 		}
-		at++
+		at++ // skip the escaped character, which may be a backslash
 	}
 	return -1
 }
@@ -116,6 +117,7 @@ func UnmarshalJSON(b []byte, v any) error {
 		if wrong.Field != "" {
 			subject = message.Quote(wrong.Field)
 		}
+		// Offset counts the bytes that were read, so the last of them is at Offset-1.
 		return ErrorAt(b, int(wrong.Offset)-1, fmt.Sprintf("%s cannot be a JSON %s", subject, wrong.Value))
 	}
 	return err

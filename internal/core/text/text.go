@@ -45,7 +45,8 @@ func detect(b []byte, last bool) (encoding, int) {
 	}
 
 	// UTF-16 without a BOM is recognizable because text starts with ASCII characters, whose other byte is 0. A single such pair
-	// may be a stray zero byte.
+	// may be a stray zero byte, so it takes two, unless the text is too short for that. The zero comes first in big-endian text
+	// (at is 0), and second in little-endian text.
 	short := len(b) < 4
 	for at, means := range []encoding{bigEndian, littleEndian} {
 		pairs := asciiPairs(b, at)
@@ -99,7 +100,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		return 0, nil
 	}
 	for len(r.out) == 0 && r.err == nil {
-		if r.encoding == plain {
+		if r.encoding == plain { // the buffered beginning has been returned, and the rest needs no conversion
 			return r.from.Read(p)
 		}
 		r.fill()
@@ -146,7 +147,7 @@ func (r *reader) decode() {
 		c := r.unit(0)
 		size := 2
 		if utf16.IsSurrogate(c) {
-			if len(r.raw) < 4 && r.err == nil {
+			if len(r.raw) < 4 && r.err == nil { // wait for the other half of the pair
 				return
 			}
 			if len(r.raw) >= 4 {
