@@ -102,7 +102,7 @@ func (f *benchFlags) run(cmd *cobra.Command, args []string) error {
 		return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth, compare or scale", workload)
 	}
 
-	// Two benchmarks need more nodes than the default.
+	// Two benchmarks need more nodes than the default. In leases, one node writes while rig.Readers others hold read leases.
 	if workload == "leases" && f.up.nodes == 0 {
 		f.up.nodes = 1 + rig.Readers
 	}
@@ -140,6 +140,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		return nil, err
 	}
 	if f.address != "" {
+		// This connection only finds a message address that works, and the credentials that the benchmark's clients will need.
 		c, at, err := connectAny(ctx, f.address, opts)
 		if err != nil {
 			return nil, connectExit(err, f.up.certs)
@@ -152,7 +153,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 	cfg := rig.Config{
 		Mix:      mix,
 		Size:     uint64(f.size),
-		Sizes:    []uint64{16, 4096},
+		Sizes:    []uint64{16, 4096}, // of the values in the registers benchmark, unless --size is given
 		Clients:  f.clients,
 		Conns:    f.conns,
 		Warmup:   f.warmup,
@@ -172,10 +173,10 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		cfg.Sizes = []uint64{cfg.Size}
 	}
 
-	var started rig.Cluster
+	var started rig.Cluster // stays nil with --connect; otherwise the session stops it when it closes
 	if f.address == "" {
 		f.up.nodes = cmp.Or(f.up.nodes, 3)
-		c, err := f.up.config("")
+		c, err := f.up.config("") // without a topology file
 		if err != nil {
 			return nil, err
 		}

@@ -30,7 +30,8 @@ func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
 	if s.Memory > 0 {
 		cfg.Memory = max(launcher.DefaultMemory, s.Memory)
 	}
-	c, err := startCluster(ctx, cfg, true)
+	const quiet = true
+	c, err := startCluster(ctx, cfg, quiet)
 	if err != nil {
 		return nil, err
 	}
@@ -49,11 +50,13 @@ func (m benchCluster) Processes() map[message.NodeID]int {
 	return all
 }
 
+// AddNode adds a node on a host that the launcher chooses, and reports no progress.
 func (m benchCluster) AddNode(ctx context.Context) (message.NodeID, error) {
 	n, err := m.Launcher.AddNode(ctx, "", nil)
 	return n.ID, err
 }
 
+// RemoveNode moves a node's replicas to other nodes and removes it. It reports no progress.
 func (m benchCluster) RemoveNode(ctx context.Context, id message.NodeID) error {
 	_, err := m.Launcher.RemoveNode(ctx, id, nil)
 	return err

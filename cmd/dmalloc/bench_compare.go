@@ -22,6 +22,9 @@ import (
 	"dmalloc/repl"
 )
 
+// `bench compare` measures dmalloc against other systems, which it calls peers. A row is one line of its report: one workload,
+// run on dmalloc and on one peer. A round measures each row once.
+
 const maxMeasurement = 20 * time.Second // limit of --for; a lease lasts slightly longer
 
 // compareFlags are the flags of `bench compare`.
@@ -99,6 +102,7 @@ The rows of "--peers network" compare table puts and gets with etcd's, with TLS 
 	return cmd
 }
 
+// allRows returns every row that can be selected, with the sizes and delays that the flags give.
 func (f *compareFlags) allRows() []compare.Row {
 	return append(compare.Rows(uint64(f.size), uint64(f.snapSize)), compare.NetworkRows(f.roundTrips, f.sync)...)
 }
@@ -185,7 +189,7 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 		r.Outcomes = compare.Plan(rows)
 		return f.print(&r, out)
 	}
-	if busy := r.Machine.Busy(); busy != "" && !f.quiet {
+	if busy := r.Machine.Busy(); busy != "" && !f.quiet { // a warning that other programs will distort the results
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
 
@@ -225,10 +229,11 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// writePages writes a report as Markdown. The manual splits it into two pages; any other file gets both parts. The chart of NAME.md goes
-// into NAME-summary.svg.
+// writePages writes a report as Markdown. A report has two parts: the main page, and the details, which are the micro-benchmarks.
+// In dmalloc's manual, which writePages recognizes by the names of the files, each part has a file of its own. Any other file gets
+// both parts. The chart of NAME.md goes into NAME-summary.svg.
 func writePages(file string, r *compare.Report) error {
-	var chart string
+	var chart string // the name of the chart's file, to which the page refers; "" if there is none
 	var chartErr error
 	stem, markdown := strings.CutSuffix(file, ".md")
 	if svg := r.Chart(); markdown && svg != nil {
@@ -286,6 +291,7 @@ func (f *compareFlags) printProgress(o *compare.Outcome, round int) {
 		return
 	}
 
+	// Us and Them have a sample for each round so far, of dmalloc and of the peer.
 	us := o.Us[len(o.Us)-1]
 	them := o.Them[len(o.Them)-1]
 	fmt.Fprintf(os.Stderr, "round %d  %-22s  dmalloc %.6g, peer %.6g %s: %.3g\n",

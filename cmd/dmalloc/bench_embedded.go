@@ -44,6 +44,7 @@ func startEmbeddedNode(ctx context.Context, parent string) (_ *client.Heap, end 
 		return nil, nil, err
 	}
 
+	// No launcher fills in the defaults here, so every setting is spelled out.
 	s := message.Settings{
 		Version:          launcher.DataVersion,
 		Nodes:            1,
@@ -56,8 +57,8 @@ func startEmbeddedNode(ctx context.Context, parent string) (_ *client.Heap, end 
 		Heartbeat:        launcher.DefaultHeartbeat,
 		LogShards:        launcher.DefaultLogShards,
 		Executors:        launcher.DefaultExecutors,
-		Cluster:          "00000000000000b1",
-		Packed:           true,
+		Cluster:          "00000000000000b1", // the cluster's ID
+		Packed:           true,               // companies are filled one after another
 	}
 	s.Companies = ring.Companies(s.Nodes, s.Memory)
 

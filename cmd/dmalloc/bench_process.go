@@ -18,9 +18,9 @@ import (
 	"dmalloc/internal/server/company/owner/raw"
 )
 
-// The commands in this file are hidden. Benchmarks run them as child processes.
+// The commands in this file are hidden. Benchmarks and drills run them as child processes.
 
-// benchClientCommand runs one measurement.
+// benchClientCommand runs one measurement. It reads what to measure from standard input, as JSON.
 func benchClientCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "client",
@@ -87,7 +87,8 @@ func rawNodeCommand() *cobra.Command {
 	}
 }
 
-// tidyCommand deletes a comparison's temporary files after the comparison has exited.
+// tidyCommand deletes a comparison's temporary files after the comparison has exited, even if it was killed. It learns of the exit
+// from the end of its standard input.
 func tidyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "tidy DIR",

@@ -22,10 +22,13 @@ import (
 	"dmalloc/repl"
 )
 
+// `bench scale` runs sweeps, which its help calls rows. A sweep varies one parameter, such as the number of clients or of nodes,
+// and a point is one value of that parameter.
+
 // scaleFlags are the flags of `bench scale`.
 type scaleFlags struct {
 	rows     []string
-	maxNodes int
+	maxValue int // --most: points with a greater value are skipped
 	keys     uint64
 	heap     uint64
 	rounds   int
@@ -71,7 +74,7 @@ A heap needs about 6 times its size in memory and 16 times on disk, in $TMPDIR.`
 
 	fl := cmd.Flags()
 	fl.StringSliceVar(&f.rows, "rows", nil, "measure only these rows: "+strings.Join(scale.Names(), ", "))
-	fl.IntVar(&f.maxNodes, "most", math.MaxInt, "skip points whose value is greater than this")
+	fl.IntVar(&f.maxValue, "most", math.MaxInt, "skip points whose value is greater than this")
 	fl.Uint64Var(&f.keys, "keys", 0, "measure operations on a table with this many keys of 100 bytes")
 	fl.Var((*size)(&f.heap), "heap", "measure operations on a heap of this size")
 	fl.IntVar(&f.rounds, "rounds", 3, "number of times to measure each point")
@@ -116,7 +119,7 @@ func (f *scaleFlags) check() ([]scale.Sweep, error) {
 		}
 	}
 
-	sweeps, err := scale.Select(scale.Sweeps(), f.rows, f.maxNodes)
+	sweeps, err := scale.Select(scale.Sweeps(), f.rows, f.maxValue)
 	if err != nil {
 		return nil, exit{exitUsage, err}
 	}
@@ -156,7 +159,7 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	}
 
 	s := &rig.Scaling{Warmup: f.warmup, Length: f.length, Start: startBenchCluster}
-	s.Program, err = rig.This()
+	s.Program, err = rig.This() // this executable, which the benchmark runs again for its client processes
 	if err != nil {
 		return exit{exitFailed, err}
 	}

@@ -36,7 +36,7 @@ func (f *scaleFlags) datasets() (all []scale.Dataset, err error) {
 	return all, nil
 }
 
-// runSizes measures operations on large data sets.
+// runSizes implements `bench scale` with --keys or --heap. It measures operations such as a restart or a backup on large data sets.
 func (f *scaleFlags) runSizes(ctx context.Context, out io.Writer) error {
 	datasets, err := f.datasets()
 	if err != nil {
@@ -54,6 +54,7 @@ func (f *scaleFlags) runSizes(ctx context.Context, out io.Writer) error {
 			fmt.Fprintf(os.Stderr, "%s: %s took %.1f s\n", d, c.Step, c.Seconds)
 		}
 	}
+	// Here --for is not the length of a measurement, but how long the nodes must be quiet before the next step begins.
 	s := rig.Sizing{Start: startBenchCluster, Quiet: f.length, Progress: printProgress}
 	s.Program, err = rig.This()
 	if err != nil {
@@ -79,7 +80,7 @@ func (f *scaleFlags) runSizes(ctx context.Context, out io.Writer) error {
 	} else {
 		err = r.Table(out)
 	}
-	if err == nil && f.write != "" && ctx.Err() == nil {
+	if err == nil && f.write != "" && ctx.Err() == nil { // an interrupted run does not replace the page
 		err = repl.ReplaceFile(filepath.Join(f.write, scale.SizePageFile), r.Page)
 	}
 	if err == nil && len(failed) > 0 {

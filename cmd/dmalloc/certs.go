@@ -80,7 +80,7 @@ func (f *certsFlags) run(cmd *cobra.Command, dir string) error {
 
 	var err error
 	switch {
-	case f.show:
+	case f.show: // nothing changes, and the certificates are only listed below
 	case f.renew:
 		err = certs.Renew(dir, f.hosts, f.nodes) // 0 keeps the current number
 	default:
@@ -145,6 +145,7 @@ func clientOptions(dir string, role certs.Role) (client.Options, error) {
 
 	c, err := certs.Load(dir, role)
 	if err != nil {
+		// Tell the user whether the directory came from the flag or from the environment.
 		source := "--certs"
 		if variable := variableOf("certs"); dir == os.Getenv(variable) {
 			source = variable

@@ -18,6 +18,9 @@ import (
 	"dmalloc/message"
 )
 
+// A client connects to a node's message address. Users often give the node's HTTP address instead, so the functions in this file
+// accept both: they ask an HTTP server for the message address of its node, and then connect to that.
+
 const (
 	lookupTimeout = 2 * time.Second // time limit for asking a node over HTTP for its message address
 	maxLookupSize = 4 << 20         // limit of the reply, in bytes
@@ -36,6 +39,7 @@ func connectAny(ctx context.Context, list string, opts client.Options) (c *clien
 		return nil, "", err
 	}
 
+	// seeds.First closes the connections that lose the race, so its results must be io.Closers.
 	type found struct {
 		io.Closer
 		conn *client.Conn
@@ -50,7 +54,8 @@ func connectAny(ctx context.Context, list string, opts client.Options) (c *clien
 		return first.conn, first.at, err
 	}
 
-	// Dial again with the whole list, so that the client can fall back on it later.
+	// Dial again with the whole list, so that the client can fall back on the other nodes later. The node that has answered comes
+	// first. URLs are left out, because the client itself accepts only message addresses.
 	all := []string{first.at}
 	for _, address := range addresses {
 		if !strings.Contains(address, "://") && len(all) < message.MaxNodes {
@@ -81,7 +86,7 @@ func connectOne(ctx context.Context, address string, opts client.Options) (c *cl
 
 	address = withDefaultPort(address)
 	c, dialErr := client.DialWith(ctx, address, opts)
-	if dialErr == nil || needsToken(dialErr) {
+	if dialErr == nil || needsToken(dialErr) { // a refused token shows that the address is right
 		return c, address, dialErr
 	}
 
@@ -98,7 +103,7 @@ func connectOne(ctx context.Context, address string, opts client.Options) (c *cl
 			err = message.Errorf(message.InvalidArgument, "%v; this node's message port is %s", err, port)
 		}
 		return nil, "", err
-	case err != nil:
+	case err != nil: // it does not work as an HTTP address either, so the first error is the relevant one
 		return nil, "", dialErr
 	}
 
@@ -128,7 +133,8 @@ func connectByURL(ctx context.Context, address string, opts client.Options) (c *
 const forwardHint = "behind a port forward or a load balancer, forward a node's message port and connect to that"
 
 // dialAdvertised connects to the message address at, which the HTTP server at host has named. Behind a port forward, that address
-// may lead nowhere, or to a cluster on the caller's own machine.
+// may lead nowhere, or to a different cluster on the caller's own machine. dialAdvertised therefore checks that the HTTP server
+// and the node that answers belong to the same cluster.
 func dialAdvertised(ctx context.Context, scheme, host, at string, opts client.Options) (*client.Conn, error) {
 	// Ask the HTTP server for the ID of its cluster, while connecting.
 	var wanted struct{ Cluster string }
@@ -160,7 +166,10 @@ func dialAdvertised(ctx context.Context, scheme, host, at string, opts client.Op
 	return c, nil
 }
 
-// messageAddressOf asks a node over HTTP for its message address, or for that of a live node with the same HTTP port.
+// messageAddressOf asks the HTTP server at host, which is a HOST:PORT, for the message address of its node.
+//
+// The server lists all nodes, and the one whose HTTP address is host is the answer. If the user has written the host differently,
+// for example as a name, none matches exactly. Any node with the same HTTP port will then do, preferably a live one.
 func messageAddressOf(ctx context.Context, scheme, host string, opts client.Options) (at string, err error) {
 	var reply struct{ Nodes []client.Node }
 	if err := lookUp(ctx, scheme, host, "/v1/nodes", opts, &reply); err != nil {
@@ -188,7 +197,8 @@ func messageAddressOf(ctx context.Context, scheme, host string, opts client.Opti
 	return at, nil
 }
 
-// lookUp decodes a node's response to a GET request. It leaves reply empty if the server has no such route.
+// lookUp sends a GET request to a node, and decodes the JSON response into reply. If the server answers with a status that is not
+// handled below, such as 404, or with something other than JSON, lookUp leaves reply empty and returns no error.
 func lookUp(ctx context.Context, scheme, host, path string, opts client.Options, reply any) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

@@ -20,6 +20,10 @@ import (
 	"dmalloc/message"
 )
 
+// With --detach, `dmalloc up` runs as two processes. The user's process calls detach, which starts the same command again in the
+// background and waits. The background process is the launcher. Once the cluster is ready, it reports that from presence.serve,
+// and the user's process exits.
+
 // checkDetach refuses the flags that contradict --detach.
 func (f *upFlags) checkDetach(cmd *cobra.Command) error {
 	if f.data == "" {
@@ -36,6 +40,7 @@ func (f *upFlags) checkDetach(cmd *cobra.Command) error {
 
 // detach starts the launcher as a background process, and waits until its cluster is ready.
 func detach(s *sessionFlags) error {
+	// The background process receives the argument as Child.Note, and uses it to choose between the default ports and free ones.
 	report, err := background.Start(strconv.FormatBool(s.interactive()))
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.Exited() {
 		return exit{status: failed.ExitCode()} // it has printed its error
@@ -51,9 +56,9 @@ func detach(s *sessionFlags) error {
 
 // presence records the launcher of a persistent cluster in its data directory, so that other commands can find it.
 type presence struct {
-	child *background.Child // nil in the foreground
-	claim *background.Claim // nil without a data directory
-	log   *slog.Logger      // nil in the foreground
+	child *background.Child // the link to the user's process, which waits in detach; nil in the foreground
+	claim *background.Claim // marks this process as the launcher of the data directory; nil without a data directory
+	log   *slog.Logger      // writes the launcher's log file; nil in the foreground
 }
 
 // open claims the data directory once the launcher has opened it (launcher.Config.Opened). In the background, it also opens the log.
@@ -87,7 +92,8 @@ func (p *presence) close(err error) {
 	}
 }
 
-// publish keeps the addresses in the data directory current, until withdraw is called.
+// publish records the nodes' addresses in the data directory, for `dmalloc shell --data`, and keeps them current until withdraw is
+// called. The record also says where the certificates and the token file are.
 func (p *presence) publish(c *runningCluster, certs, tokenFile string) (withdraw func()) {
 	if p.claim == nil {
 		return func() {}
@@ -99,7 +105,7 @@ func (p *presence) publish(c *runningCluster, certs, tokenFile string) (withdraw
 		TokenFile: reusablePath(tokenFile),
 	}
 	c.launcher.OnPeers(func(nodes []message.Node) {
-		c.conn.SetPeers(nodes)
+		c.conn.SetPeers(nodes) // this callback replaces the one from runningCluster.launch, so it must do that one's work too
 		r := common
 		for _, n := range nodes {
 			if n.Address != "" {
@@ -158,7 +164,7 @@ func (p *presence) serve(ctx context.Context, c *runningCluster, f *upFlags) err
 
 // logEvents copies the cluster's events to the launcher's log, until ctx ends.
 func (p *presence) logEvents(ctx context.Context, c *runningCluster) {
-	var last uint64
+	var last uint64 // the number of the last event seen; Chronicle returns the launcher's events after it
 	for {
 		events, err := c.launcher.Chronicle(ctx, last, eventsWait)
 		if err != nil { // only because ctx has ended
@@ -169,7 +175,7 @@ func (p *presence) logEvents(ctx context.Context, c *runningCluster) {
 		for _, h := range events {
 			last = h.Number
 			if h.What == message.ClusterUp || h.What == message.NodeDied {
-				continue // logged already
+				continue // serve has logged the start, and the launcher reports a node's death as a notice
 			}
 			details := []any{"what", h.What}
 			if h.Node != nil {
@@ -191,7 +197,7 @@ func shellWord(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// applyListen parses --listen HOST[:PORT].
+// applyListen parses --listen HOST[:PORT] into cfg. An empty host, as in :7000, means all interfaces.
 func (f *upFlags) applyListen(cfg *launcher.Config) error {
 	if f.listen == "" {
 		return nil

@@ -73,7 +73,7 @@ func readDocument(name string) ([]byte, error) {
 		defer f.Close()
 	}
 
-	b, err := io.ReadAll(io.LimitReader(f, documents.MaxDocumentText+1))
+	b, err := io.ReadAll(io.LimitReader(f, documents.MaxDocumentText+1)) // the extra byte reveals a file that is too long
 	if err == nil && len(b) > documents.MaxDocumentText {
 		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file",
 			name, message.SizeText(documents.MaxDocumentText))

@@ -105,6 +105,8 @@ func (f *doctorFlags) facts(ctx context.Context, nodesGiven bool) (facts doctor.
 		return facts, usage("--agent is empty; specify a remote shell, such as ssh")
 	}
 
+	// Without -n, the number of nodes on this machine comes from the cluster in --data, or else from --hostfile, or else from
+	// the cluster at --connect.
 	if f.hostfile != "" {
 		all, err := launcher.ReadHostfile(f.hostfile)
 		if err != nil {
@@ -131,6 +133,7 @@ func (f *doctorFlags) facts(ctx context.Context, nodesGiven bool) (facts doctor.
 	}
 
 	facts.Ports = f.ports(facts.Nodes)
+	// The clock's drift has to be measured over some time, so the disk is measured meanwhile.
 	facts.Clock = doctor.MeasureClock(func() { facts.Disk = doctor.MeasureDisk(f.data) })
 	facts.SnapshotStores = inspectSnapshotStores(ctx, f.data)
 	facts.Limits = doctor.MeasureLimits()
@@ -169,7 +172,7 @@ func (f *doctorFlags) ports(nodes int) (all []doctor.Port) {
 	return all
 }
 
-// slotsHere returns the number of slots that a hostfile assigns to this machine.
+// slotsHere returns how many nodes a hostfile allows on this machine. A hostfile's slot is room for one node.
 func slotsHere(hosts []launcher.Host) (slots int) {
 	for _, h := range hosts {
 		if h.Local() {
@@ -182,7 +185,7 @@ func slotsHere(hosts []launcher.Host) (slots int) {
 // checkHosts tests each remote host by running `true` on it through the remote shell.
 func checkHosts(ctx context.Context, agent string, hosts []launcher.Host) []doctor.Host {
 	out := make([]doctor.Host, len(hosts))
-	slots := make(chan struct{}, maxParallelHosts)
+	slots := make(chan struct{}, maxParallelHosts) // a semaphore, unrelated to the slots of a hostfile
 	var tasks sync.WaitGroup
 	for i, h := range hosts {
 		out[i].Name = h.Name
@@ -208,7 +211,7 @@ func runAgent(ctx context.Context, agent, host string) error {
 	words := append(strings.Fields(agent), launcher.Login(host), "true")
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // an agent without a terminal cannot ask for a password
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = time.Second                          // do not wait long for a child of the agent that keeps standard error open
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 
@@ -226,7 +229,8 @@ func runAgent(ctx context.Context, agent, host string) error {
 	return fmt.Errorf("%s: %w", words[0], err)
 }
 
-// askCluster queries the status of a running cluster.
+// askCluster queries the status of a running cluster. dir has the certificates, if any are needed. A failure is one of the
+// doctor's findings, so it is recorded in the result.
 func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	connecting, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

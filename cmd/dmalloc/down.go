@@ -70,7 +70,8 @@ func stopCluster(ctx context.Context, dir string) (outcome string, err error) {
 	return "the cluster in " + dir + " is not running", nil
 }
 
-// checkStopped returns an error unless a directory without a launcher's claim holds a stopped cluster.
+// checkStopped examines a data directory in which no launcher has announced itself. It returns nil if the directory holds a stopped
+// cluster, and an error if it holds no cluster, or if some other process uses it.
 func checkStopped(dir string) error {
 	if _, found, err := launcher.StoredSettings(dir); !found && err == nil {
 		return exit{exitNoCluster, fmt.Errorf("%s contains no cluster; specify the directory that was given to `dmalloc up --data`", dir)}

@@ -20,9 +20,10 @@ import (
 	"dmalloc/repl/drills"
 )
 
-// dialer returns a function that creates more clients of heap's cluster, each with its own connections.
+// dialer returns a function that creates more clients of heap's cluster, each with its own connections. The function's argument
+// node is the node through which the new client enters the cluster. message.NoNode selects the same one that heap uses.
 func dialer(heap *client.Heap, opts client.Options) repl.Dialer {
-	opts.Spread = true // a drill must cross companies
+	opts.Spread = true // allocate in all companies, instead of filling one after another, so that a drill exercises all of them
 	return func(ctx context.Context, node message.NodeID) (drill.Heap, func(), error) {
 		d, err := heap.Directory(ctx)
 		if err != nil {
@@ -36,7 +37,7 @@ func dialer(heap *client.Heap, opts client.Options) repl.Dialer {
 		if node == message.NoNode {
 			node = heap.Home()
 		}
-		c, err := client.Connect(d, node, nil, nil, opts)
+		c, err := client.Connect(d, node, nil, nil, opts) // without the functions that ask the launcher for node states and faults
 		if err != nil {
 			return nil, nil, err
 		}
@@ -81,6 +82,7 @@ later.`,
 	}
 
 	f.up.add(cmd)
+	// Each option of the shell's drill command becomes a flag. Its description has the form "PLACEHOLDER: what it does".
 	for _, o := range drills.DrillOptions() {
 		placeholder, does, _ := strings.Cut(o.Does, ": ")
 		f.options[o.Name] = cmd.Flags().String(o.Name, "", does)
@@ -117,7 +119,7 @@ func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 
 	f.up.given(cmd)
 	f.setClusterDefaults()
-	cfg, err := f.up.config(strings.Join(args, ""))
+	cfg, err := f.up.config(strings.Join(args, "")) // args is empty, or has only DOTFILE
 	if errors.As(err, new(topologyError)) {
 		return exit{exitUsage, suggestDash(cmd, args, err)}
 	}

@@ -21,7 +21,8 @@ import (
 	"dmalloc/repl"
 )
 
-// drillSetup gives the shell's drills access to HTTP, and the user's program.
+// drillSetup returns what the shell's drill command needs from this process: how to reach the nodes over HTTP, and how to start the
+// user's program, if there is one.
 func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
 	access := &drill.HTTPAccess{}
 	scheme := "http"
@@ -30,8 +31,10 @@ func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
 		scheme = "https"
 	}
 	if f.tokenFile != "" {
-		access.Token, _ = web.UnscopedToken(f.tokenFile) // without one, the drill reports that it could not use HTTP
+		// The drill needs a token with full access. Without one, it reports that it could not use HTTP.
+		access.Token, _ = web.UnscopedToken(f.tokenFile)
 	}
+	// The drill counts its HTTP requests by route. Only the routes that can change data are listed.
 	for _, op := range web.Operations() {
 		if op.Method != http.MethodGet {
 			access.Routes = append(access.Routes, op.Method+" "+op.Path)
@@ -73,7 +76,7 @@ func httpNodes(nodes []client.Node, scheme string) (out []drill.HTTPNode) {
 		ip, _ := netip.ParseAddr(host)
 		loopback := ip.IsLoopback() || host == "localhost"
 		switch {
-		case host == "" || ip.IsUnspecified():
+		case host == "" || ip.IsUnspecified(): // it listens on all interfaces, so the host of its message address works
 			host = nodeHost
 		case loopback && !isThisMachine(nodeHost):
 			continue

@@ -21,7 +21,7 @@ const (
 // reportFailovers reports the new leaders after each node crash, as the shell does after `kill`. The launcher has already reported the crash
 // itself. It returns when ctx ends.
 func reportFailovers(ctx context.Context, launcher *launcher.Launcher, heap *client.Heap, say func(string)) {
-	last := uint64(0)
+	last := uint64(0) // the number of the last event seen; Chronicle returns the launcher's events after it
 	for ctx.Err() == nil {
 		events, err := launcher.Chronicle(ctx, last, eventsWait)
 		if err != nil {
@@ -38,6 +38,7 @@ func reportFailovers(ctx context.Context, launcher *launcher.Launcher, heap *cli
 				continue
 			}
 
+			// Wait until the companies that the node led have new leaders.
 			short, cancel := context.WithTimeout(ctx, commandTimeout(heap))
 			failover := heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS))
 			text := describeFailover(failover)

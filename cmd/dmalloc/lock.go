@@ -21,6 +21,10 @@ import (
 	"dmalloc/message"
 )
 
+// `dmalloc lock` must stop its command before the lock expires, even if dmalloc itself is paused or killed. So the command runs
+// under a watchdog: a separate process that stops it at a deadline. The client renews the lock in the background, and supervise
+// moves the deadline to follow each renewal.
+
 const (
 	exitLockLost = 4
 	exitSignal   = 128 // plus the signal's number, as in shells
@@ -106,11 +110,11 @@ func (f *lockFlags) check(cmd *cobra.Command, args []string) error {
 	case limited && f.noWait:
 		return usage("--wait cannot be combined with --no-wait; use one of them")
 	}
-	if f.noWait || (limited && f.Wait == 0) {
+	if f.noWait || (limited && f.Wait == 0) { // to the client, a Wait of 0 would mean no limit
 		f.Wait = client.NoWait
 	}
 
-	if err := f.Check(args[0]); err != nil {
+	if err := f.Check(args[0]); err != nil { // LockOptions.Check, for the options and the lock's name
 		return exit{exitUsage, err}
 	}
 	return f.where.check(cmd, defaultAddress)
@@ -164,6 +168,7 @@ func (f *lockFlags) acquire(
 ) (lock *client.Lock, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// With --wait or --no-wait, also limit the time for the cluster's answer. client.NoWait is negative, and counts as 0 here.
 	if f.Wait != 0 {
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, max(f.Wait, 0)+f.timeout)
@@ -171,7 +176,7 @@ func (f *lockFlags) acquire(
 	}
 
 	o := f.LockOptions
-	if term.IsTerminal(int(os.Stderr.Fd())) { // cron would mail the note
+	if term.IsTerminal(int(os.Stderr.Fd())) { // say that we are waiting only on a terminal, because cron mails all output
 		o.Waiting = func(held client.LockInfo) { tell("dmalloc: %v; waiting", &client.LockHeldError{Info: held}) }
 	}
 
@@ -189,7 +194,7 @@ func (f *lockFlags) acquire(
 	}
 
 	switch message.CodeOf(err) {
-	case message.Done:
+	case message.Done: // the code of a nil error
 		return lock, nil
 	case message.Unavailable:
 		return nil, exit{exitNoCluster, err}
@@ -223,11 +228,12 @@ func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan o
 			p.Forward(s.(syscall.Signal))
 		case <-tick.C:
 			p.SetDeadline(deadline())
-		case <-lost: // before its time, if it was released by force or the heap was restored
+		case <-lost:
+			// The lock can be lost before it expires, if it was released by force or the heap was restored. Stop the command now.
 			tick.Stop()
 			now := boottime.Exact()
 			p.SetDeadline(watchdog.Deadline{Term: now, Kill: now + min(f.TTL/5, time.Second)})
-			lost = nil
+			lost = nil // a closed channel would be selected again and again
 		case <-p.Lingering():
 			tell("dmalloc: %s has ended; holding lock %s until the processes that it started have ended too",
 				message.Quote(argv[0]), message.Quote(lock.Name()))
@@ -241,7 +247,7 @@ func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan o
 func commandExit(p *watchdog.Process, lock *client.Lock, command string) error {
 	out, err := p.Wait()
 	switch {
-	case err != nil:
+	case err != nil: // the watchdog itself has died, so the command was killed
 		return exit{exitLockLost, fmt.Errorf("killed %s: %w", message.Quote(command), err)}
 	case out.StartError != "":
 		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %s", message.Quote(command), out.StartError)}

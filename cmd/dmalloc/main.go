@@ -1,5 +1,17 @@
 // Command dmalloc runs, inspects and tests a heap that is replicated across a cluster. Each subcommand has its own file, which turns flags
 // into a configuration, calls other packages to do the work, and maps errors to an exit status.
+//
+// The subcommands share these conventions:
+//
+//   - A subcommand fails by returning an error of type exit, which has the exit status. The function usage makes one for a
+//     mistake on the command line.
+//   - tell prints a message for the user to standard error. Standard output is for results.
+//   - startCluster (up.go) starts a cluster, and makes this process its launcher. attach (shell.go) and the type target
+//     (target.go) connect to a cluster that is already running.
+//   - A node has two addresses. Its message address is for dmalloc's own protocol, which nodes and Go clients speak. Its HTTP
+//     address is for the web page and the HTTP API.
+//   - A persistent cluster has a data directory that the user named with --data. Any other cluster is temporary.
+//   - client.Heap is the client's API for the whole cluster. Its method Directory returns the cluster's metadata.
 package main
 
 import (
@@ -27,7 +39,8 @@ const (
 	exitUnavailable = 4 // `dmalloc status`: some data is not
 )
 
-// exit is an error that carries an exit status through cobra.
+// exit is an error that carries an exit status through cobra. The function run prints err, and returns status. If err is nil,
+// nothing is printed, which suits a command that has already reported its result.
 type exit struct {
 	status int
 	err    error
@@ -122,7 +135,8 @@ func groups() []group {
 	}
 }
 
-// Every library has been initialized by now.
+// Package initguard may have left the working directory to protect the initialization of Dragonboat. Package main is
+// initialized after every library, so it is now safe to return there.
 func init() { initguard.RestoreWorkingDirectory() }
 
 func main() { os.Exit(run(os.Args[1:])) }
@@ -164,7 +178,8 @@ func (s *size) Set(text string) error {
 	return err
 }
 
-// replaceAfter is the value of --replace-after: the milliseconds that a node may be down before it is replaced. Negative means never.
+// replaceAfter is the value of --replace-after: the milliseconds that a node may be down before it is replaced. Negative means never,
+// and zero means that the flag was not given.
 type replaceAfter int
 
 func (p *replaceAfter) String() string {

@@ -61,7 +61,12 @@ func pageDate() (string, error) {
 	return now.UTC().Format(time.DateOnly), nil
 }
 
-// roff is the text of a man page.
+// roff is the text of a man page, in the markup language of that name. It uses these requests:
+//
+//	.TH       the title              .PP       a paragraph                     .RS .RE   start and end indentation
+//	.SH .SS   section, subsection    .TP .IP   a list entry, a bullet point    .nf .fi   start and end preformatted text
+//
+// \fB and \fR start and end bold text. \& prints nothing, and keeps a dot at the start of a line from beginning a request.
 type roff struct{ strings.Builder }
 
 // roffEscaper escapes text so that roff does not interpret it.
@@ -74,7 +79,7 @@ func (r *roff) title(name string, section int, date string) {
 
 func (r *roff) section(name string) { fmt.Fprintf(r, ".SH %s\n", name) }
 
-// line writes a line of filled text. Text in backticks becomes bold.
+// line writes a line of filled text, which man joins with its neighbors and wraps. Text in backticks becomes bold.
 func (r *roff) line(text string) {
 	parts := strings.Split(strings.TrimSpace(text), "`")
 	for i, part := range parts {
@@ -82,7 +87,7 @@ func (r *roff) line(text string) {
 		if i == 0 && strings.HasPrefix(part, ".") {
 			part = `\&` + part
 		}
-		inBackticks := i%2 == 1 && i < len(parts)-1
+		inBackticks := i%2 == 1 && i < len(parts)-1 // the last part has no closing backtick
 		if inBackticks {
 			part = `\fB` + part + `\fR`
 		}
@@ -214,7 +219,7 @@ func (r *roff) option(f *pflag.Flag) {
 	if f.Hidden {
 		return
 	}
-	value, does := pflag.UnquoteUsage(f)
+	value, does := pflag.UnquoteUsage(f) // value is the placeholder for the flag's argument, or "" if it takes none
 	name := "--" + f.Name
 	if f.Shorthand != "" {
 		name = "-" + f.Shorthand + ", " + name

@@ -13,6 +13,12 @@ import (
 	"dmalloc/repl"
 )
 
+// The launcher runs the monkey, and this file supplies its plans (launcher.Config.FaultPlanner). It has the drill's planner write
+// a script, and converts the script's steps to the launcher's faults.
+//
+// A script refers to nodes as victims. A victim is a numbered placeholder, such as "victim 5, the leader of company 2", which is
+// resolved to a node only when the fault is injected.
+
 const (
 	monkeyRound    = 40                     // length of one plan, in mean intervals between faults
 	minMonkeyFault = 500 * time.Millisecond // minimum duration of a fault
@@ -27,8 +33,8 @@ func monkeyDefaults() []drill.Kind {
 // monkeyKinds returns the faults that are safe to inject while the cluster is in use.
 func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow) }
 
-// planMonkeyFaults plans the monkey's faults with the drill's planner, so the same seed gives the same faults. They last half as long as in
-// a drill, because the cluster is in use.
+// planMonkeyFaults plans one round of the monkey's faults, for the cluster that the report r describes. The same seed and round give
+// the same faults. They last half as long as in a drill, because the cluster is in use.
 func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]launcher.PlannedFault, error) {
 	kinds, err := parseMonkeyKinds(q.Faults)
 	if err != nil {
@@ -37,7 +43,7 @@ func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]la
 
 	every := time.Duration(q.EveryMS) * time.Millisecond
 	plan := drill.Plan{
-		Seed:      q.Seed + uint64(round)<<32,
+		Seed:      q.Seed + uint64(round)<<32, // a different seed for each round
 		Length:    monkeyRound * every,
 		Nodes:     len(r.Nodes),
 		Replicas:  r.Cluster.Replicas,
@@ -45,6 +51,8 @@ func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]la
 		Kinds:     kinds,
 		Pace:      every,
 	}
+	// The plan must respect the registers too, which may have fewer replicas than a company. Minority is then the number of nodes
+	// that may be down at once.
 	plan.Replicas, plan.Liars = drill.Tolerance(plan.Replicas, r.Cluster.RegisterReplicas, r.Cluster.Signed)
 	if plan.Minority() == 0 && slices.ContainsFunc(kinds, takesNodeAway) {
 		return nil, message.Errorf(message.InvalidArgument,
@@ -115,7 +123,7 @@ func monkeyList() string {
 // checkFaultKinds rejects unknown fault kinds. Its error suggests only the kinds that the monkey supports.
 func checkFaultKinds(list string) error {
 	for word := range strings.SplitSeq(list, ",") {
-		name, _, _ := strings.Cut(strings.TrimSpace(word), ":")
+		name, _, _ := strings.Cut(strings.TrimSpace(word), ":") // a weight may follow, as in kill:3
 		if slices.Contains(drill.Kinds(), drill.Kind(name)) {
 			continue
 		}
@@ -129,8 +137,10 @@ func checkFaultKinds(list string) error {
 	return nil
 }
 
-// plannedFault converts a drill command to a fault. The caller sets its start time and duration.
+// plannedFault converts a drill command to a fault. The caller sets its start time and duration. at is the user's choice between
+// leaders and followers, or "" to follow the command. companies is their number, without the directory.
 func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFault {
+	// The target is the first node that the command names. A partition lists its nodes in groups, one for each side.
 	var target drill.NodeRef
 	if len(c.Groups) > 0 {
 		target = c.Groups[0][0]
@@ -138,16 +148,19 @@ func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFau
 		target = c.Nodes[0]
 	}
 
+	// The victim's number serves as an arbitrary choice among equivalent nodes. c.Rest means that the fault separates the target
+	// from all other nodes.
 	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
 	switch target.Role {
 	case drill.Leader:
 		p.At = message.MonkeyLeaders
-	case drill.Backup:
+	case drill.Backup: // a follower
 		p.At = message.MonkeyBackups
 	}
 	if at != "" {
 		p.At = at
 	}
+	// If the command names no company, or the directory, choose one of the others by the victim's number.
 	if p.Company == 0 && companies > 0 {
 		p.Company = message.CompanyID(1 + target.Victim%companies)
 	}
@@ -161,7 +174,8 @@ func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFau
 	return p
 }
 
-// faultDuration returns the duration of the first step's fault.
+// faultDuration returns the duration of the first step's fault. Either its command states the duration, or a later step ends the
+// fault for the same victim.
 func faultDuration(steps []drill.Step) (d time.Duration) {
 	c := steps[0].Command
 	if c.For > 0 {

@@ -24,6 +24,9 @@ import (
 	"dmalloc/message"
 )
 
+// `dmalloc node` runs in one of two modes. A standalone node has --peers or --join, and takes its settings from flags, the
+// environment and a configuration file. A launched node was started by `dmalloc up`, and gets its configuration as JSON.
+
 // nodeFlags are the flags of `dmalloc node`.
 type nodeFlags struct {
 	settingsFlags
@@ -36,8 +39,8 @@ type nodeFlags struct {
 	insecure, debug, drills       bool
 	logLevel, logFormat           choice
 
-	sources *nodeConfig
-	stderr  io.Writer // the original standard error, before process captures it for a JSON log
+	sources *nodeConfig // fills in flags from the environment and the configuration file, and knows where each value came from
+	stderr  io.Writer   // the original standard error, before the method process captures it for a JSON log
 }
 
 // choice is a flag that takes one of a few words, in any case.
@@ -134,6 +137,7 @@ func (f *nodeFlags) run(cmd *cobra.Command) error {
 		return f.runStandalone(cmd.Context())
 	}
 
+	// Neither flag has a value. Unless a launcher has started this node, that is a mistake.
 	for _, name := range []string{"join", "peers"} {
 		if cmd.Flags().Changed(name) {
 			return usage("--%s is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)", name)
@@ -156,7 +160,8 @@ func (f *nodeFlags) logOptions(level slog.Level) daemon.LogOptions {
 	return daemon.LogOptions{Level: level, JSON: f.logFormat.value == "json", Launched: f.sources.launched}
 }
 
-// process opens the log.
+// process opens the log, and returns the daemon.Process that will run the node. level applies unless --log-level is set. With a
+// JSON log, whatever else is written to standard error is captured and logged, so that every line is JSON.
 func (f *nodeFlags) process(level slog.Level) daemon.Process {
 	o := f.logOptions(level)
 	p := daemon.NewProcess(version(), f.stderr, o)
@@ -180,7 +185,8 @@ func (f *nodeFlags) tokenFiles() []string {
 	return files
 }
 
-// refuse reports a mistake on the command line, as JSON if that is the log's format.
+// refuse reports a mistake on the command line, as JSON if that is the log's format. Cobra finds such mistakes before run is
+// called, so refuse has to load the environment and the configuration file itself.
 func (f *nodeFlags) refuse(cmd *cobra.Command, err error) error {
 	if err == nil {
 		return nil
@@ -193,7 +199,8 @@ func (f *nodeFlags) refuse(cmd *cobra.Command, err error) error {
 	return f.report(usage("%v; see %s --help", err, cmd.CommandPath()))
 }
 
-// report completes the error that ends a node. If the log is JSON, it logs the error, so that main prints nothing.
+// report completes the error that ends a node, by adding where the flags that it names were set. If the log is JSON, report also
+// logs the error and removes its text, so that main prints nothing.
 func (f *nodeFlags) report(err error) error {
 	e, ok := errors.AsType[exit](err)
 	if !ok || e.err == nil {
@@ -290,6 +297,7 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 
 	p := f.process(slog.LevelInfo)
 	f.sources.warn(p.Log)
+	// Tell systemd about the node's state, if it runs the node. The shutdown is announced as soon as a signal arrives.
 	manager := daemon.NewNotifier(os.Getenv("NOTIFY_SOCKET"), p.Log)
 	cfg.Status = manager.Status
 	defer manager.Stopping()
@@ -297,7 +305,7 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	defer cancelNotice()
 
 	err = p.Standalone(ctx, cfg)
-	if err == nil {
+	if err == nil { // a node stops without an error only after a signal, or when it has been removed
 		reason := "it was removed from the cluster"
 		if ctx.Err() != nil {
 			reason = context.Cause(ctx).Error()
@@ -312,11 +320,13 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 
 // runLaunched runs a node that a launcher has started and configures.
 func (f *nodeFlags) runLaunched(ctx context.Context) error {
+	// Check the flags on a throwaway configuration, so that a mistake is reported before the wait for standard input.
 	var cfg launcher.NodeConfig
-	if _, err := f.apply(&cfg); err != nil { // before it waits for standard input
+	if _, err := f.apply(&cfg); err != nil {
 		return err
 	}
 
+	// The configuration is the file of --config, or else the first line of standard input. Further lines have the peers' addresses.
 	lines := bufio.NewReaderSize(os.Stdin, 1<<20)
 	first := f.sources.json
 	from := f.config
@@ -347,8 +357,8 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 
 // nodeExit maps a node's error to its exit status.
 func nodeExit(err error, certs string) error {
-	_, failed := errors.AsType[daemon.Failure](err)
-	_, exposed := errors.AsType[*launcher.ExposureError](err)
+	_, failed := errors.AsType[daemon.Failure](err)           // the configuration was valid, but the node could not run
+	_, exposed := errors.AsType[*launcher.ExposureError](err) // the configuration would open the node to the network unprotected
 	switch {
 	case err == nil:
 		return nil

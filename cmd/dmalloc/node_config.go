@@ -37,13 +37,13 @@ func variableOf(flag string) string {
 // settings, so a new flag needs no code here.
 type nodeConfig struct {
 	flags *pflag.FlagSet
-	named map[string]*pflag.Flag // by variable
-	env   map[string]string
+	named map[string]*pflag.Flag // the flags, by the name of their variable, such as DMALLOC_LOG_LEVEL
+	env   map[string]string      // the whole environment
 
 	launched bool              // a launcher's JSON configures the node
 	json     []byte            // that JSON if it is in a file; nil if it is on standard input
 	file     string            // the path of the configuration file
-	values   map[string]string // by variable
+	values   map[string]string // by variable: its value in the file, or in the environment, which load lets override it
 	origins  map[string]string // by variable: where its value comes from, unless that is the command line
 }
 
@@ -80,9 +80,9 @@ func (c *nodeConfig) load() (err error) {
 	}
 	c.file = config.Value.String()
 	switch c.file {
-	case "-":
+	case "-": // a launcher's JSON is on standard input
 		c.launched = true
-	case "":
+	case "": // there is no file, so only --peers or --join makes the node standalone
 		c.launched = !c.isSet("peers") && !c.isSet("join")
 	default:
 		err = c.readFile()
@@ -92,7 +92,8 @@ func (c *nodeConfig) load() (err error) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(c.named)) {
-		// If both agree, the file is the origin: the systemd unit also loads it into the environment.
+		// The environment overrides the file. If both have the same value, the file counts as the origin, because the systemd
+		// unit also loads the file into the environment.
 		if value := c.env[name]; value != "" && value != c.values[name] {
 			c.values[name] = value
 			c.origins[name] = "the environment"
@@ -159,6 +160,7 @@ func (c *nodeConfig) readFile() error {
 		err = usage("%s: %v", c.file, err)
 	}
 
+	// Take the entries even after a syntax error, because one of them may set the log format.
 	var first error
 	for _, e := range entries {
 		first = cmp.Or(first, c.take(e))
@@ -182,11 +184,12 @@ func readAtMost(path string, limit int64) (b []byte, err error) {
 	return b, err
 }
 
-// take records one line of the file.
+// take records one line of the file, or returns a usage error for it. Lines that are meant only for systemd, which reads the same
+// file, are skipped. One of those is OPTIONS, which the systemd unit appends to the node's command line.
 func (c *nodeConfig) take(e envfile.Entry) error {
 	name := e.Name
 	at := fmt.Sprintf("%s:%d", c.file, e.Line)
-	_, inherited := c.env[name]
+	_, inherited := c.env[name] // the variable is in the environment too, as it is when systemd has loaded the file
 	switch {
 	case name == "JOIN": // the node.conf of earlier packages, in which the last line wins
 		name = variableOf("join")
@@ -214,6 +217,7 @@ func (c *nodeConfig) take(e envfile.Entry) error {
 
 // suggest returns the setting that an unknown name probably stands for, or "".
 func (c *nodeConfig) suggest(name string) string {
+	// bare reduces --log-level, log_level and DMALLOC_LOG_LEVEL alike to LOG_LEVEL.
 	bare := func(name string) string {
 		// variableOf adds one prefix, and the name may already have had one.
 		variable := variableOf(strings.TrimLeft(name, "-"))
@@ -252,7 +256,7 @@ var flagPattern = regexp.MustCompile(`--[a-z][a-z-]*`)
 func (c *nodeConfig) locate(err error) error {
 	var notes []string
 	for _, flag := range flagPattern.FindAllString(err.Error(), -1) {
-		name := variableOf(flag[2:])
+		name := variableOf(flag[2:]) // without the two dashes
 		origin := c.origins[name]
 		note := fmt.Sprintf("%s is %s in %s", flag, name, origin)
 		if origin != "" && !slices.Contains(notes, note) {

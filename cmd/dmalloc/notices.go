@@ -33,7 +33,7 @@ func (n *notices) print(text string) {
 func tell(format string, args ...any) {
 	text := repl.Escape(fmt.Sprintf(format, args...)) + "\n"
 	if width := columns(os.Stderr); width > 0 {
-		text = "\r\x1b[K" + tty.Fold(text, width)
+		text = "\r\x1b[K" + tty.Fold(text, width) // go to the start of the line, and erase it
 	}
 	fmt.Fprint(os.Stderr, text)
 }

@@ -22,6 +22,7 @@ func (n number) Set(text string) error {
 		return errors.New("expected an integer, such as 5")
 	}
 
+	// Pass the number on in plain decimal. The wrapped flag stores it, and checks that it fits its type.
 	decimal := strconv.FormatUint(value, 10)
 	if negative {
 		decimal = "-" + decimal
@@ -41,7 +42,7 @@ type nodeList []int
 func (l *nodeList) Type() string { return "ids" }
 
 func (l *nodeList) String() string {
-	return strings.ReplaceAll(strings.Trim(fmt.Sprint(*l), "[]"), " ", ",")
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(*l), "[]"), " ", ",") // [0 2] becomes 0,2
 }
 
 func (l *nodeList) Set(text string) error {

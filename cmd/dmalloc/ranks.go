@@ -14,6 +14,9 @@ import (
 	"dmalloc/message"
 )
 
+// `dmalloc run -n` starts a supervisor for each rank, on the host of the rank's node. A supervisor is this program again, run with
+// superviseFlag. runRanks is the side of the user's process, and superviseRank the side of a supervisor.
+
 // superviseFlag is the hidden flag of `dmalloc run` that makes it the supervisor of one rank.
 const superviseFlag = "supervise-rank"
 
@@ -81,6 +84,7 @@ func (f runFlags) liveNodes(ctx context.Context) (id string, nodes []client.Node
 		return "", nil, exit{exitNoCluster, fmt.Errorf("list the cluster's nodes: %w", err)}
 	}
 
+	// Leave out nodes that are being drained, and those that most other nodes' failure detectors consider dead.
 	nodes = slices.DeleteFunc(nodes, func(n client.Node) bool {
 		return n.State != "alive" || n.Leaving || n.Detector == "dead"
 	})
@@ -106,16 +110,17 @@ func (f runFlags) chosen(live []client.Node) (nodes []client.Node, err error) {
 	return nodes, nil
 }
 
-// localCluster returns the addresses of a few nodes of the only cluster on this machine.
+// localCluster returns the addresses of a few nodes of the only cluster on this machine. It asks the mapd of a local node for them.
 func localCluster(ctx context.Context) (string, error) {
-	socket, err := ctlsock.Find("", message.NoNode)
+	socket, err := ctlsock.Find("", message.NoNode) // the control socket of any node, of any cluster
 	if err != nil {
 		return "", err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
-	r, err := ctlsock.Report(ctx, socket, true, 0)
+	const startMapd, noPage = true, 0
+	r, err := ctlsock.Report(ctx, socket, startMapd, noPage)
 	if err == nil && len(r.Nodes) == 0 {
 		err = errors.New("-n needs the address of a node, which an older node does not report; upgrade and restart the node")
 	}
@@ -131,11 +136,14 @@ func superviseRank(ctx context.Context) error {
 	return nil
 }
 
-// resolveRank attaches a rank to its node exactly as `dmalloc run --node` would.
+// resolveRank runs in a rank's supervisor. It finds the rank's program and builds its environment, exactly as `dmalloc run --node`
+// would.
 func resolveRank(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failure) {
-	if s.Threads && s.Rank > 0 { // the library replaces this program with that of rank 0
+	// With --threads, only rank 0 runs the user's program. The others start a shell as a placeholder, which the preloaded library
+	// replaces with the program of rank 0. The script runs only if the library was not loaded, and then reports that.
+	if s.Threads && s.Rank > 0 {
 		const script = ": runs the threads of rank %d; echo 'dmalloc: /bin/sh did not load the library for --threads' >&2; exit 126"
-		s.Args = append([]string{"/bin/sh", "-c", fmt.Sprintf(script, s.Rank)}, s.Args...) // for ps
+		s.Args = append([]string{"/bin/sh", "-c", fmt.Sprintf(script, s.Rank)}, s.Args...) // the original arguments remain for ps to show
 	}
 
 	f := runFlags{
@@ -160,8 +168,10 @@ func resolveRank(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failu
 	return p, &ranks.Failure{Status: status, Text: err.Error()}
 }
 
-// reachableNode returns a rank's node, or another on the same host if programs cannot reach it, as with the packaged service.
+// reachableNode returns the node that will serve a rank. That is normally s.Node. But this user may have no access to that node's
+// control socket, as when the node runs as the packaged service. The rank then takes another node on the same host.
 func reachableNode(s ranks.Spec) message.NodeID {
+	// s.Others has all nodes on this host, including s.Node, or none if the user chose the nodes. Keep the reachable ones.
 	others := slices.DeleteFunc(s.Others, func(n message.NodeID) bool {
 		_, err := ctlsock.Find(s.Cluster, n)
 		return err != nil

@@ -24,6 +24,10 @@ import (
 	"dmalloc/message"
 )
 
+// `dmalloc run` starts a program with dmalloc's C library preloaded (LD_PRELOAD). The library replaces malloc, and talks to the
+// mapd of a node on this machine through that node's control socket, a Unix socket. Environment variables give the library the
+// socket's path and its options.
+
 // Exit statuses for a program that cannot be started, as in Unix shells.
 const (
 	exitCannotRun = 126
@@ -38,8 +42,8 @@ const (
 // runFlags are the flags of `dmalloc run`.
 type runFlags struct {
 	connect, certs string
-	nodes          nodeList
-	node           int // the one of them that serves the program, or -1
+	nodes          nodeList // --node
+	node           int      // the node that serves this program, or -1 for the default
 	keep           size
 	shm            bool
 	cluster        string // the cluster's ID, if it is known without --connect
@@ -108,7 +112,7 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 	}
 
 	fl := cmd.Flags()
-	fl.SetInterspersed(false)
+	fl.SetInterspersed(false) // flags after the program's name belong to the program
 	fl.Var(&f.keep, "keep", "the most memory that each process's heap may use on this machine (at least 1MiB); the rest moves to other nodes")
 	fl.BoolVar(&f.shm, "shm", false, "make shm_open names cluster-wide")
 	fl.Var(&f.nodes, "node", "the local node that serves the program (default: the --connect node, or the lowest-numbered one); with -n, the nodes for the ranks, separated by commas (default: all)")
@@ -150,8 +154,8 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 	}
 
 	options := f.options()
-	ignores := preload.Ignores(program)
-	// A Go program ignores the preloaded library, but can use package mem if no option needs the library.
+	ignores := preload.Ignores(program) // why the program would not load the library; nil if it would
+	// Refuse such a program. The exception is a Go program, which can use package mem instead, if no option needs the library.
 	needsLibrary := options != "" || f.threads
 	if ignores != nil && (ignores != preload.ErrGo || needsLibrary) {
 		return p, usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), ignores)
@@ -207,11 +211,13 @@ func addThreadsVariables(ctx context.Context, set map[string]string) error {
 	set["LD_PRELOAD"] = preloadList(library)
 	set["LD_USE_LOAD_BIAS"] = "1" // before glibc 2.36, the loader would ignore the library's fixed address
 
-	// With rseq, the kernel would write to shared pages at each context switch. A stack that is not cached must be cleared for reuse.
+	// The first setting turns off restartable sequences (rseq), with which the kernel would write to shared pages at each context
+	// switch. The second lets glibc cache 128 MiB of thread stacks, because a stack that is not cached must be cleared for reuse.
 	const tunables = ":glibc.pthread.rseq=0:glibc.pthread.stack_cache_size=0x8000000"
 	set["GLIBC_TUNABLES"] = strings.TrimPrefix(os.Getenv("GLIBC_TUNABLES")+tunables, ":")
 
-	set["OMP_WAIT_POLICY"] = cmp.Or(os.Getenv("OMP_WAIT_POLICY"), "passive") // a thread that spins keeps a page from its writer
+	// Make OpenMP's idle threads sleep. A thread that spins on a variable keeps its page from the thread that wants to write it.
+	set["OMP_WAIT_POLICY"] = cmp.Or(os.Getenv("OMP_WAIT_POLICY"), "passive")
 	return err
 }
 
@@ -240,6 +246,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 			return "", exit{exitNoCluster, err}
 		}
 		f.cluster = d.Settings.Cluster
+		// Without --node, prefer the node that --connect has reached, if it runs on this machine.
 		if path, err := ctlsock.Find(f.cluster, c.Home()); err == nil && f.node < 0 {
 			return path, nil
 		}
@@ -256,12 +263,14 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 	return path, nil
 }
 
-// checkMapd starts the node's mapd, and rejects options that this machine does not support. Falling back to local memory would let one name refer
-// to two different shared memory regions.
+// checkMapd starts the node's mapd. If --keep, --shm or --threads is set, it also checks that this machine allows userfaultfd, which
+// they need. Without it the program must not start: if it fell back to local memory, one name could refer to two different shared
+// memory regions.
 func (f runFlags) checkMapd(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
-	if _, err := ctlsock.Report(ctx, socket, true, 0); err != nil {
+	const startMapd, noPage = true, 0
+	if _, err := ctlsock.Report(ctx, socket, startMapd, noPage); err != nil {
 		return fmt.Errorf("start the node's mapd: %w", err)
 	}
 
@@ -311,7 +320,8 @@ func preloadCommand() *cobra.Command {
 	return cmd
 }
 
-// mapdCommand runs mapd, the daemon that serves the page faults of a node's programs.
+// mapdCommand runs mapd, the daemon that serves the page faults of a node's programs. mapd is two processes: a supervisor
+// (mapd.Keep), and a worker (mapd.Work), which the supervisor starts and replaces after a crash.
 func mapdCommand() *cobra.Command {
 	var worker bool
 	cmd := &cobra.Command{

@@ -58,7 +58,8 @@ written to standard output.`,
 // isBelow reports whether the directory inner is outer or inside it.
 func isBelow(inner, outer string) bool {
 	want, err := os.Stat(outer)
-	inner, _ = filepath.Abs(inner) // writing the file reports a directory that cannot be found
+	// These errors are ignored: if the directory cannot be found, writing the file into it fails later.
+	inner, _ = filepath.Abs(inner)
 	inner, _ = filepath.EvalSymlinks(inner)
 	if err != nil {
 		return false

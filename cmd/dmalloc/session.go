@@ -21,7 +21,8 @@ import (
 	_ "dmalloc/repl/features" // registers the shell's commands
 )
 
-// sessionFlags are the shell's flags, which `up` and `shell` share.
+// sessionFlags are the flags of a session, which is one run of the shell, whether interactive or scripted. `up` and `shell`
+// register all of them. `drill`, `status` and `top` set only the fields that they need.
 type sessionFlags struct {
 	commands []string
 	script   string
@@ -32,7 +33,7 @@ type sessionFlags struct {
 	color    string
 	graphs   graphFiles
 
-	timeoutFlag  *pflag.Flag    // nil in a command that has none
+	timeoutFlag  *pflag.Flag    // shows whether --timeout was given; nil unless the method add has registered it
 	opts         client.Options // for additional clients
 	tokenFile    string         // of the cluster, if this process started it with one
 	drillCommand []string       // the user's program, which a drill runs
@@ -82,14 +83,14 @@ func (f *sessionFlags) interactive() bool {
 // eofPending reports whether an end-of-file is pending on a terminal. The kernel discards a Ctrl-D typed during startup when the shell switches
 // to raw mode, and the shell would then wait forever.
 func eofPending(terminal *os.File) bool {
-	if ready, _ := platform.Readable(0, int(terminal.Fd())); ready < 0 {
+	if ready, _ := platform.Readable(0, int(terminal.Fd())); ready < 0 { // without waiting; -1 means that there is nothing to read
 		return false
 	}
 	waiting, err := platform.Unread(terminal.Fd())
 	return err == nil && waiting == 0 // readable with no data means end-of-file
 }
 
-// run runs the shell, and keeps the --graph files up to date meanwhile.
+// run runs the shell, and keeps the --graph files up to date meanwhile. control is nil if the cluster has no launcher.
 func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control client.Launcher) error {
 	if f.interactive() && eofPending(os.Stdin) {
 		return nil
@@ -108,6 +109,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 		if f.output != "json" {
 			draw = admin.WithLayoutCheck(draw, launcherNotices.print)
 		}
+		// The time limit applies only to the first drawing. KeepCurrent then redraws the file in the background.
 		first, cancel := context.WithTimeout(ctx, f.timeout)
 		stop, err := admin.KeepCurrent(first, draw, heap.WatchGraph, g.file, g.view, reportError)
 		cancel()
@@ -175,7 +177,7 @@ func (d *graphFiles) Set(text string) error {
 	if g.file == "" {
 		return errors.New("missing file name, as in --graph cluster=cluster.dot")
 	}
-	if err := (*path)(&g.file).Set(g.file); err != nil {
+	if err := (*path)(&g.file).Set(g.file); err != nil { // expands a leading ~
 		return err
 	}
 	*d = append(*d, g)

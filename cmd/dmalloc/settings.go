@@ -51,7 +51,8 @@ func (f *settingsFlags) given(cmd *cobra.Command) {
 	f.memoryGiven = changed("memory")
 }
 
-// apply validates the flags and puts them into cfg.
+// apply validates the flags and puts them into cfg. A setting that the user has not given stays zero or nil there, which means the
+// value in the data directory, or else the default.
 func (f *settingsFlags) apply(cfg *launcher.Config) error {
 	cfg.Replicas = f.replicas
 	cfg.Companies = f.companies
@@ -83,7 +84,7 @@ func (f *settingsFlags) apply(cfg *launcher.Config) error {
 		if _, err := message.ParseAcks(f.acks); err != nil {
 			return usage("invalid --acks %s: expected majority or all", f.acks)
 		}
-		if message.AcksDefault.All(f.acks) && f.runs > 0 {
+		if message.AcksDefault.All(f.acks) && f.runs > 0 { // the first term is true for --acks all
 			return usage("--acks all cannot be combined with --runs %d: a node allocates preallocated blocks without waiting for the other owners", f.runs)
 		}
 	}

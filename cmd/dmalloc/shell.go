@@ -28,6 +28,7 @@ With --data, the shell uses the addresses, certificates and token file of the la
 				return err
 			}
 
+			// If the user names no cluster, an interactive shell tries the default address, and a script looks for the user's own cluster.
 			fallback := ""
 			if f.interactive() {
 				fallback = defaultAddress
@@ -66,7 +67,8 @@ func attach(
 	return attachAs(ctx, address, dir, opts, timeout)
 }
 
-// attachAs is attach with the credentials already loaded.
+// attachAs connects to a cluster with credentials that are already loaded into opts. dir serves only to word an error. It returns the
+// connection, the launcher or nil, and the options for further connections.
 func attachAs(
 	ctx context.Context,
 	address, dir string,
@@ -86,7 +88,8 @@ func attachAs(
 	return c, c.Control, c.Options(), nil
 }
 
-// connectExit maps a connection error to an exit status, and adds a hint if the cluster requires certificates.
+// connectExit maps a connection error to an exit status, and adds a hint if the cluster requires certificates. dir is the value of
+// --certs.
 func connectExit(err error, dir string) error {
 	needsCertificates := dir == "" && message.CodeOf(err) == message.Forbidden && !needsToken(err)
 	if needsCertificates {

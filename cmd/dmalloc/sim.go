@@ -14,6 +14,8 @@ import (
 	"dmalloc/internal/lab/sim"
 )
 
+// A history is one simulated run of a cluster, which its seed determines. Its story is the list of its events, as text.
+
 // replayCommand returns the command line that replays one history and prints its events.
 func replayCommand(c sim.Config) string {
 	s := fmt.Sprintf("dmalloc sim --story --seed %d", c.Seed)
@@ -122,7 +124,7 @@ func (f *simFlags) run(cmd *cobra.Command) error {
 		Clients: f.clients,
 		Ops:     f.ops,
 		Without: faults,
-		Tell:    f.story,
+		Tell:    f.story, // record the story
 	}
 
 	debug.SetGCPercent(800) // a history's memory is short-lived; collecting it costs a third of the time

@@ -12,7 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// runLiars implements `sim --liars`.
+// runLiars implements `sim --liars`, which simulates signed registers with replicas that lie (Byzantine faults). Here --without
+// names a rule of the protocol to turn off. With --story it prints one history, and otherwise a summary of --count histories.
 func (f *simFlags) runLiars(ctx context.Context) (err error) {
 	cfg := liars.Config{Seed: f.from, Tell: f.story}
 	replayOption := ""

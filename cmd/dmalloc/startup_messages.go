@@ -24,6 +24,7 @@ func startupWarnings(
 	hosts []launcher.Host,
 ) (all []string) {
 	if r, err := heap.Status(ctx); err == nil {
+		// The verdict is worth a warning only if some node does not answer.
 		if r.State != health.Healthy && r.Cluster.Answering < r.Cluster.Nodes {
 			all = append(all, r.Verdict)
 		}
@@ -35,7 +36,8 @@ func startupWarnings(
 	return all
 }
 
-// hostLossWarning returns a warning if the hostfile lists several hosts, but the first one took all nodes. `status` cannot know that.
+// hostLossWarning returns a warning if the hostfile lists several hosts, but the first one took all nodes, so that losing it would
+// lose every replica. `status` cannot give this warning, because it does not see the hostfile.
 func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 	machine := func(host string) string {
 		if (launcher.Host{Name: host}).Local() {
@@ -50,7 +52,7 @@ func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 		return machine(h.Name) != machine(hosts[0].Name)
 	})
 	othersUsed := slices.ContainsFunc(nodes, func(n message.Node) bool { return machine(n.Host) != first })
-	if !othersListed || othersUsed || ring.CompanyFactor(d) < 2 {
+	if !othersListed || othersUsed || ring.CompanyFactor(d) < 2 { // with one replica per company, there is nothing to spread
 		return ""
 	}
 	return fmt.Sprintf("all replicas are on %s, because it has enough slots for every node; reduce its slots in the hostfile, or start more nodes with -n", first)

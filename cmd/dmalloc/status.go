@@ -84,6 +84,7 @@ func reportStatus(ctx context.Context, where *target, f *sessionFlags, waitLimit
 			continue
 		}
 
+		// Print the report by running the shell's own status command on it.
 		defer c.Close()
 		shellStatus := repl.Run(ctx, repl.Options{
 			Heap:     examined{c.Heap, report},
@@ -110,6 +111,7 @@ func examine(ctx context.Context, where *target, timeout time.Duration) (*client
 	if err != nil {
 		return nil, health.Report{}, err
 	}
+	// Check a list that the user has typed. The addresses in a data directory are checked by attach.
 	if addresses, _ := seeds.Split(where.address); where.data == "" && len(addresses) > 1 {
 		if err := requireOneCluster(ctx, addresses, opts); err != nil {
 			_ = c.Close()
@@ -129,8 +131,9 @@ func examine(ctx context.Context, where *target, timeout time.Duration) (*client
 func requireOneCluster(ctx context.Context, addresses []string, opts client.Options) error {
 	ctx, cancel := context.WithTimeout(ctx, identifyTime)
 	defer cancel()
+	// Ask all addresses in parallel for their cluster's ID. Errors are ignored, because the report covers nodes that do not answer.
 	clusters := make([]string, len(addresses))
-	_ = wait.Each(addresses, func(address string) error { // the report covers nodes that do not answer
+	_ = wait.Each(addresses, func(address string) error {
 		c, _, err := connectOne(ctx, address, opts)
 		if err != nil {
 			return err
@@ -159,8 +162,8 @@ type examined struct {
 
 func (e examined) Status(context.Context) (health.Report, error) { return e.report, nil }
 
-// statusOf returns the exit status for a report. With settled, a node that is catching up counts as degraded, because a
-// rolling restart must not stop the next node yet.
+// statusOf returns the exit status for a report. settled is set with --wait. A node that is catching up then counts as degraded,
+// because a rolling restart must not stop the next node yet.
 func statusOf(r health.Report, settled bool) int {
 	catchingUp := func(n health.Node) bool { return n.CatchingUp }
 	switch {

@@ -100,7 +100,9 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 		return nil, nil, client.Options{}, err
 	}
 
-	dir := r.Certs // the launcher knows better than DMALLOC_CERTS, which may be meant for another cluster
+	// Use the launcher's certificates unless --certs was given, because DMALLOC_CERTS may be meant for another cluster. A
+	// standalone node does not record its certificates, so there DMALLOC_CERTS applies too.
+	dir := r.Certs
 	if t.ownCerts || standalone {
 		dir = cmp.Or(t.certs, dir)
 	}
@@ -108,7 +110,8 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 	if err != nil {
 		return nil, nil, opts, err
 	}
-	if _, token, err := readTokens(r.TokenFile); err == nil { // without one, a local node still admits its own Unix user
+	// An unreadable token file is not an error: a local node admits its own Unix user without a token.
+	if _, token, err := readTokens(r.TokenFile); err == nil {
 		opts.Token = cmp.Or(opts.Token, token)
 		t.tokenFile = r.TokenFile
 	}
@@ -120,7 +123,8 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 	return c, control, opts, err
 }
 
-// expectCluster closes c unless it leads to the cluster with this ID. Another cluster may have taken the address of a node that is down.
+// expectCluster checks that c leads to the cluster with this ID, because another cluster may have taken the address of a node that
+// is down. Otherwise it closes c and returns an error, in which name describes the expected cluster.
 func expectCluster(ctx context.Context, c *client.Conn, id, name string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

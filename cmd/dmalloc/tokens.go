@@ -14,6 +14,9 @@ import (
 	"dmalloc/internal/transport/auth"
 )
 
+// A token here is a secret that a caller presents to a node. The cluster's token file lists the valid ones. A token may be limited to
+// a role, such as read-only, or to scopes, such as one namespace of documents. A token without such limits has full access.
+
 // tokenVariable holds the caller's token. It is not a flag, because every user can see a command line.
 const tokenVariable = "DMALLOC_TOKEN"
 
@@ -36,7 +39,8 @@ func needsToken(err error) bool {
 	return ok
 }
 
-// readTokens reads the file of --token-file. full is its first token with full access, or "" if it has none.
+// readTokens reads the file of --token-file. tokens is what a node needs to check the tokens of its callers. full is the file's first
+// token with full access, or "" if it has none.
 func readTokens(path string) (tokens [][]byte, full string, err error) {
 	tokens, err = web.ReadTokens(path)
 	if err == nil {

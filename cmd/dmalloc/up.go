@@ -126,7 +126,7 @@ By default every node has a direct link to every other. DOTFILE defines a differ
 					return detach(&s)
 				}
 			}
-			err := f.run(cmd.Context(), strings.Join(args, ""), &s, &p)
+			err := f.run(cmd.Context(), strings.Join(args, ""), &s, &p) // args is empty, or has only DOTFILE
 			p.close(err)
 			return err
 		},
@@ -150,12 +150,12 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	cfg.Opened = p.open
 	cfg.Restart = f.detach
 	cfg.Restoring = f.restore != ""
-	cfg.DefaultPorts = s.interactive() // scripts may run concurrently
+	cfg.DefaultPorts = s.interactive() // scripts get free ports instead, because several may run at once
 	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
 	if f.detach {
 		cfg.DefaultPorts = p.child.Note == "true" // whether the caller of --detach is interactive
 		signals = append(signals, syscall.SIGINT)
-		s.commands = []string{""} // standard input carries no commands, so --restore may use it
+		s.commands = []string{""} // no shell will run; this only tells openRestore that standard input is free for --restore -
 	}
 
 	snapshot, err := f.openRestore(s)
@@ -296,7 +296,7 @@ func (f *upFlags) readHosts(cfg *launcher.Config) (err error) {
 			cfg.Nodes = min(slots, launcher.LearnNodes)
 		}
 	}
-	_, err = launcher.Assign(cfg.Hosts, cfg.Nodes)
+	_, err = launcher.Assign(cfg.Hosts, cfg.Nodes) // fails if the hosts have too few slots
 	return err
 }
 
@@ -307,6 +307,7 @@ func (e topologyError) Unwrap() error { return e.error }
 
 // readTopology reads the topology from a DOT file. The file also sets the number of nodes, unless -n or the data directory does.
 func (f *upFlags) readTopology(cfg *launcher.Config, dot string) error {
+	// `dmalloc up 5` is a likely mistake for `dmalloc up -n 5`.
 	if count, err := strconv.ParseUint(dot, 10, 64); err == nil {
 		if _, err := os.Stat(dot); errors.Is(err, os.ErrNotExist) {
 			return message.Errorf(message.InvalidArgument,
@@ -328,6 +329,7 @@ func (f *upFlags) readTopology(cfg *launcher.Config, dot string) error {
 		return err
 	}
 
+	// Nothing else gives the number of nodes, so it follows from the highest node ID in the file. B is an edge's higher end.
 	if n == 0 {
 		cfg.Nodes = 1
 		for _, e := range edges {
@@ -386,10 +388,12 @@ type runningCluster struct {
 	reporter     sync.WaitGroup
 }
 
-// startCluster starts the nodes, shows progress, and returns when every company has a leader or cannot elect one.
+// startCluster starts the nodes, shows progress, and returns when every company has a leader or cannot elect one. A company without
+// a leader is an error in a new cluster. In an existing one it is only reported, so that the user can repair it in the shell.
 func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runningCluster, err error) {
 	begin := time.Now()
-	_, existed, _ := launcher.StoredSettings(cfg.Data) // the launcher reports any error
+	// existed is false for a new cluster. If the settings cannot be read, the launcher reports that.
+	_, existed, _ := launcher.StoredSettings(cfg.Data)
 	show := newProgress(os.Stderr, quiet)
 	defer show.done()
 	c := &runningCluster{}
@@ -417,7 +421,7 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 		if !existed { // a new cluster has nothing to repair
 			return nil, fmt.Errorf("timed out after one minute: %s", leaderless)
 		}
-		directoryDown := c.leaderlessOwners(ctx) != nil
+		directoryDown := c.leaderlessOwners(ctx) != nil // the directory itself has no leader
 		cfg.Notice(leaderless + "; " + repairAdvice(directoryDown, cfg.Data))
 	}
 
@@ -425,6 +429,7 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 	c.stopReporter = stop
 	c.reporter.Go(func() { reportFailovers(reporting, c.launcher, c.heap, cfg.Notice) }) // ends in Close
 
+	// An existing cluster keeps its numbers of replicas. Warn if the flags ask for others.
 	if cfg.Replicas != 0 || cfg.RegisterReplicas != 0 {
 		if text := cfg.IgnoredReplicas(currentDirectory(ctx, c.heap)); text != "" {
 			cfg.Notice(text)
@@ -461,18 +466,19 @@ func (c *runningCluster) launch(ctx context.Context, cfg *launcher.Config) error
 	}
 	c.control.Serve(c.launcher)
 
+	// The launcher's own client calls the launcher directly for its events (Chronicle), the nodes' states and the injected faults.
 	asLauncher := opts
 	asLauncher.Launcher = true
 	asLauncher.Chronicle = c.launcher.Chronicle
 	d := c.launcher.Directory()
-	home := entryNode(c.launcher.Directory()).ID
+	home := entryNode(c.launcher.Directory()).ID // the node through which the client enters the cluster
 	c.conn, err = client.Connect(d, home, c.launcher.Nodes, c.launcher.Faults, asLauncher)
 	if err != nil {
 		return err
 	}
 	c.heap = c.conn.Heap
 	c.sharedHeap.Store(c.heap)
-	c.launcher.OnPeers(c.conn.SetPeers)
+	c.launcher.OnPeers(c.conn.SetPeers) // tell the client whenever a node's address changes
 	return nil
 }
 
@@ -492,13 +498,15 @@ func warnOfExpiry(opts client.Options, cfg *launcher.Config) {
 
 // setCallbacks gives the launcher the functions through which it uses the cluster. It may call some before the client exists.
 func (c *runningCluster) setCallbacks(cfg *launcher.Config) {
+	// Retire records in the directory that a node has lost its disk, and returns as a new incarnation.
 	cfg.Retire = func(ctx context.Context, id message.NodeID, incarnation uint64) error {
 		return c.heap.Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: incarnation})
 	}
 	cfg.LeaderlessOwners = c.leaderlessOwners
 	cfg.FaultPlanner = planMonkeyFaults
 
-	// These two must not return a nil pointer, which would make an interface that is not nil.
+	// The launcher adds and removes nodes through Registry, and its monkey observes the cluster through Witness. Both are the
+	// client. Until that exists, they must return a plain nil, because a nil pointer would make an interface that is not nil.
 	cfg.Registry = func() launcher.Registry {
 		if h := c.sharedHeap.Load(); h != nil {
 			return h
@@ -536,7 +544,8 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 		scheme = "https"
 	}
 	http := fmt.Sprintf("HTTP at %s://%s; ", scheme, entryNode(d).HTTP)
-	if interactive := cfg.DefaultPorts && !cfg.Restart; interactive { // the shell's banner has the URL on a line of its own
+	// up sets DefaultPorts if it is interactive, and Restart with --detach. An interactive shell's banner shows the URL instead.
+	if interactive := cfg.DefaultPorts && !cfg.Restart; interactive {
 		http = ""
 	}
 	tell("%s, %s of %s with %s%s, up in %.1f s; %s%s",
@@ -561,7 +570,8 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 	}
 }
 
-// entryNode returns the first node that has started. A node that lost its files has no address.
+// entryNode returns the node through which clients enter the cluster: the first one that has an address. A node that lost its files
+// has none. If no node has an address, entryNode returns the first node.
 func entryNode(d *message.Directory) message.Node {
 	nodes := d.Present()
 	started := slices.IndexFunc(nodes, func(n message.Node) bool { return n.Address != "" })
@@ -635,6 +645,7 @@ func (p *progress) say(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.tty && !p.over && text != p.last {
+		// Erase the line first. The text must not wrap, or the next call could not erase it.
 		fmt.Fprintf(p.w, "\r\033[K%s", tty.Clip(text, p.width-1))
 		p.last = text
 	}

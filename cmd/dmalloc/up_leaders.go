@@ -18,7 +18,8 @@ import (
 const leadersWait = time.Minute
 
 // waitForLeaders waits until every company has a leader, except those that cannot elect one because too many of their
-// owners are dead. It returns a description of the companies without a leader, or "" if there are none.
+// owners are dead, or until leadersWait has passed. It returns a description of the companies without a leader, or "" if there
+// are none. The only error is that ctx was canceled.
 func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.Launcher, show *progress) (string, error) {
 	limited, cancel := context.WithTimeout(ctx, leadersWait)
 	defer cancel()
@@ -52,12 +53,13 @@ func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.L
 	}
 }
 
-// waitForDirectoryOwners waits until the directory of a new cluster has all its owners, so that the first `status` is healthy. It
-// is founded on at most five nodes, and with --learn then grows to all of them.
+// waitForDirectoryOwners waits until the directory of a new cluster has all its owners, so that the first `status` is healthy. The
+// directory starts on at most five nodes, and with --learn it then grows to all of them.
 func waitForDirectoryOwners(ctx context.Context, heap *client.Heap, d *message.Directory, show *progress) {
 	ctx, cancel := context.WithTimeout(ctx, leadersWait)
 	defer cancel()
 
+	// Count the owners that company 0 still lacks, taking every node to be alive.
 	everyNode := func(message.NodeID) bool { return true }
 	for client.Lacking(d, 0, everyNode) > 0 {
 		if !wait.Sleep(ctx, 20*time.Millisecond) {
@@ -113,7 +115,7 @@ func (c *runningCluster) leaderlessOwners(ctx context.Context) []message.NodeID 
 	ctx, cancel := context.WithTimeout(ctx, statusWait)
 	defer cancel()
 	companies, err := heap.Companies(ctx)
-	if err != nil || len(companies) == 0 || companies[0].Leader != nil {
+	if err != nil || len(companies) == 0 || companies[0].Leader != nil { // the first company is the directory
 		return nil
 	}
 	return companies[0].Owners

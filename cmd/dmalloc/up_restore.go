@@ -38,6 +38,7 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 		return file, err
 	}
 
+	// Read the header to validate it, and rewind. Standard input was returned unchecked above, because a pipe cannot be rewound.
 	_, err = image.NewFileReader(file)
 	if err == nil {
 		_, err = file.Seek(0, io.SeekStart)
@@ -49,7 +50,7 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 	return file, nil
 }
 
-// restore loads a snapshot file into a new cluster and restores the heap from it.
+// restore loads a snapshot file into a new cluster and restores the heap from it. It does nothing if file is nil.
 func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool) error {
 	if file == nil {
 		return nil
@@ -65,7 +66,7 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 		err = c.restoreInitial(wait.WithProgress(ctx, report), loaded.ID)
 	}
 	if err == nil {
-		err = c.launcher.Restored()
+		err = c.launcher.Restored() // until this is recorded, a later start refuses the half-restored files
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -76,6 +77,7 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 
 	show.done()
 	if !quiet {
+		// loaded.Size covers only allocations. TotalSize also covers tables and registers, and is nil if there are none or it is unknown.
 		size := cmp.Or(snapshots.TotalSize(ctx, c.heap.KeptSnapshots, loaded.Snapshot, loaded.TableCount), &loaded.Size)
 		taken := time.UnixMilli(loaded.TakenMS).Format(time.DateTime)
 		allocations := plural.Count(loaded.Allocations, "allocation")
@@ -83,19 +85,23 @@ func (c *runningCluster) restore(ctx context.Context, file *os.File, quiet bool)
 		tell("restored snapshot %.8s (taken %s, %s%s, %s) in %.1f s",
 			loaded.ID, taken, allocations, others, message.RoughSize(*size), time.Since(begin).Seconds())
 	}
-	tell("%s", snapcmd.SnapshotExcludes(loaded.Registers)) // also with --quiet: this is not progress
+	// Say what a snapshot does not contain. This is not progress, so --quiet does not suppress it.
+	tell("%s", snapcmd.SnapshotExcludes(loaded.Registers))
 	return nil
 }
 
-// restoreInitial restores a snapshot into a new cluster. It removes the undo snapshot of the empty heap, so that `last`
-// is the restored snapshot. It keeps the undo snapshot if a client has already stored something.
+// restoreInitial restores a snapshot into a new cluster.
+//
+// Every restore first takes an undo snapshot of the heap that it replaces. Here that heap is empty, so restoreInitial removes the
+// undo snapshot, and the name `last` then refers to the restored one. It keeps the undo snapshot if a client has already stored
+// something.
 func (c *runningCluster) restoreInitial(ctx context.Context, id string) error {
 	r, err := c.heap.Restore(ctx, id)
 	if err != nil {
 		return err
 	}
 
-	before, err := c.heap.Past(ctx, r.Undo.ID)
+	before, err := c.heap.Past(ctx, r.Undo.ID) // opens the undo snapshot for reading
 	if err == nil {
 		wasEmpty := r.Undo.Allocations == 0 && r.Undo.Registers == 0 && len(before.Record.Tables) == 0
 		if wasEmpty {
@@ -124,7 +130,7 @@ func (c *runningCluster) dropFromDisks(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, dropWait)
 	defer cancel()
 	for ctx.Err() == nil {
-		if _, err := c.heap.Past(ctx, id); err != nil {
+		if _, err := c.heap.Past(ctx, id); err != nil { // the snapshot can no longer be opened
 			break
 		}
 		time.Sleep(dropPoll)

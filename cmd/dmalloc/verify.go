@@ -34,8 +34,8 @@ type snapshotResult struct {
 	TotalSize   *uint64    `json:"total_size,omitempty"` // as in snapshots.Status
 	Companies   int        `json:"companies"`
 	Registers   uint64     `json:"registers"`
-	Pieces      int        `json:"pieces"`
-	Bytes       uint64     `json:"bytes"`
+	Pieces      int        `json:"pieces"` // the number of chunks in the file
+	Bytes       uint64     `json:"bytes"`  // the size of the file, whereas Size is that of the allocations
 	Error       *jsonError `json:"error,omitempty"`
 
 	Tables     []tableSummary `json:"tables,omitempty"`
@@ -102,7 +102,7 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 			result, text, err := verifyFile(f, name, keys, data)
 			var e exit
 			switch {
-			case errors.As(err, &e):
+			case errors.As(err, &e): // a usage error, not a verdict on the file
 				return err
 			case output == "json":
 				fmt.Printf("%s\n", message.JSON(result))
@@ -128,7 +128,7 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 // is a usage error.
 func verifyFile(f io.Reader, name, keys, data string) (result any, text string, err error) {
 	r := bufio.NewReader(f)
-	begin, _ := r.Peek(128)
+	begin, _ := r.Peek(128) // a shorter file yields what it has
 	if isReceipt(begin) {
 		p, shown, err := verifyReceipt(r, name, keys, data)
 		if err != nil {
@@ -138,6 +138,7 @@ func verifyFile(f io.Reader, name, keys, data string) (result any, text string, 
 		return p, p.text(shown), nil
 	}
 
+	// --data does not apply to evidence. With that flag, evidence gets the usage error below.
 	if isEvidence(r) && data == "" {
 		c, err := verifyEvidence(r, name, keys)
 		if err != nil {
@@ -179,7 +180,7 @@ func openSnapshotFile(name string) (*os.File, error) {
 // verifySnapshot reads a whole snapshot file, which checks every chunk, and summarizes it.
 func verifySnapshot(r io.Reader, name string) (snapshotResult, error) {
 	v := snapshotResult{File: name}
-	var census past.Census
+	var census past.Census // counts the keys of each table while the chunks pass by
 	f, err := past.ReadFile(r, nil, census.Take)
 	if err != nil {
 		v.Error = newJSONError(err)
@@ -199,6 +200,8 @@ func verifySnapshot(r io.Reader, name string) (snapshotResult, error) {
 		v.Since = f.Base.String()
 	}
 
+	// keys has the number of keys in each table, and values is their size in bytes. keys is nil if the file does not show them,
+	// because it is incremental or in an old format.
 	keys, values := census.Keys(f)
 	if f.Record.Registers != nil {
 		values += f.Record.Registers.Size
@@ -208,17 +211,17 @@ func verifySnapshot(r io.Reader, name string) (snapshotResult, error) {
 	}
 
 	for _, t := range f.Record.Tables {
-		if slices.Contains(census.Dropped, t.ID) {
+		if slices.Contains(census.Dropped, t.ID) { // the table was being dropped when the snapshot was taken
 			continue
 		}
 		s := tableSummary{Name: t.Name}
 		if keys != nil {
 			s.Count = new(keys[t.ID])
 		}
-		if t.Pager == nil {
+		if t.Pager == nil { // only a namespace has a pager, so this is an ordinary table
 			s.Key = t.Key
 			if len(t.Types) > 0 {
-				s.Type = t.Types[len(t.Types)-1]
+				s.Type = t.Types[len(t.Types)-1] // the newest value type
 			}
 			v.Tables = append(v.Tables, s)
 		} else {

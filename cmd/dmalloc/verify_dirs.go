@@ -18,6 +18,9 @@ import (
 	snapcmd "dmalloc/repl/snapshots"
 )
 
+// This file implements `dmalloc snap`, which works on the data directories of a stopped cluster. Nodes store a snapshot as a tree of
+// chunks. An image.Name is the hash of a chunk, and the name of a snapshot is that of its root chunk.
+
 // snapCommand reads the snapshots of a stopped cluster, which may be unable to start again.
 func snapCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -90,7 +93,7 @@ func snapListCommand() *cobra.Command {
 			for _, name := range stores.Snapshots() {
 				r := stores.Record(name)
 				note := printableNote(r.Note) + andTables(message.CountTables(r.Tables))
-				note = strings.TrimPrefix(note, ", ")
+				note = strings.TrimPrefix(note, ", ") // andTables starts with a comma, which is out of place after an empty note
 				taken := time.UnixMilli(r.TakenMS).Format(time.DateTime)
 				fmt.Fprintf(w, "%.8s\t%s\t%d\t%d\t%s\n", name, taken, len(r.Companies), r.RegisterCount(), note)
 			}
@@ -103,7 +106,7 @@ func snapListCommand() *cobra.Command {
 
 // printableNote quotes a note that contains special characters, so that it cannot control the terminal.
 func printableNote(note string) string {
-	if q := message.Quote(note); len(q) != len(note)+2 {
+	if q := message.Quote(note); len(q) != len(note)+2 { // quoting has done more than add the two quotation marks
 		return q
 	}
 	return note
@@ -133,7 +136,7 @@ func snapSaveCommand() *cobra.Command {
 			if err != nil {
 				return exit{exitFailed, err}
 			}
-			tell("%s", snapcmd.SnapshotExcludes(stores.Record(name).RegisterCount()))
+			tell("%s", snapcmd.SnapshotExcludes(stores.Record(name).RegisterCount())) // what a snapshot does not contain
 			return nil
 		},
 	}
@@ -169,6 +172,8 @@ func exportSnapshot(stores *snapshots.Offline, name image.Name, since, file stri
 		if err != nil {
 			return err
 		}
+		// Copy the chunks of each part (a company, or the registers), so that an error can name the part. The copy of the
+		// snapshot's root then adds only the chunks that are still missing.
 		for company, part := range heap.Parts() {
 			if err := image.Copy(out, stores, part); err != nil {
 				return fmt.Errorf("%s: %w", past.PartName(company), err)

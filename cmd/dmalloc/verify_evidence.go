@@ -31,11 +31,13 @@ const maxEvidenceSize = 64 << 10
 // isEvidence reports whether a file starts like evidence, in any supported text encoding.
 func isEvidence(r *bufio.Reader) bool {
 	begin, _ := r.Peek(r.Size())
-	decoded, err := text.Decode(begin[:len(begin)&^1]) // UTF-16 needs an even length
+	decoded, err := text.Decode(begin[:len(begin)&^1]) // round the length down to an even number, which UTF-16 needs
 	return err == nil && signed.IsEvidence(decoded)
 }
 
-// verifyEvidence verifies a proof that a replica of signed registers has misbehaved.
+// verifyEvidence verifies evidence: a proof that a replica of signed registers has lied, made of statements that it has signed.
+// In it, Member.Node is the accused node, and Answer.By is the public key that signed. The evidence alone does not show that the
+// key is that node's, so keyFile, if it is set, is checked for that.
 func verifyEvidence(r io.Reader, name, keyFile string) (c evidenceResult, err error) {
 	c.File = name
 	b, err := io.ReadAll(io.LimitReader(r, maxEvidenceSize))
@@ -70,6 +72,7 @@ func checkSignerKey(e *signed.Evidence, file string) error {
 	if err != nil {
 		return err
 	}
+	// A line of the key file starts with the name of the key and a plus sign.
 	name := translog.NodeName(e.Cluster, e.Member.Node) + "+"
 	isSigner := func(line string) bool {
 		key, err := translog.PublicOf(line)

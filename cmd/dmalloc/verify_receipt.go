@@ -15,6 +15,9 @@ import (
 	"dmalloc/message"
 )
 
+// Each company records its changes in an append-only log, which is a Merkle tree with one leaf for each operation. Nodes sign the
+// tree's size and root hash. A receipt has one leaf, such a signed root, and the hashes that prove that the leaf is in the tree.
+
 // receiptResult is the JSON result of verifying a receipt.
 type receiptResult struct {
 	File        string                 `json:"file"`
@@ -44,9 +47,10 @@ type receiptResult struct {
 	Error       *jsonError             `json:"error,omitempty"`
 }
 
-// isReceipt distinguishes a receipt, in any supported text encoding, from a snapshot by its first bytes.
+// isReceipt distinguishes a receipt, in any supported text encoding, from a snapshot by its first bytes. A receipt starts with the
+// name of its format, which is specified at c2sp.org.
 func isReceipt(begin []byte) bool {
-	line, err := text.Decode(begin[:len(begin)&^1]) // UTF-16 needs an even length
+	line, err := text.Decode(begin[:len(begin)&^1]) // round the length down to an even number, which UTF-16 needs
 	return err == nil && strings.HasPrefix(strings.TrimSpace(string(line)), "c2sp.org/")
 }
 
@@ -72,7 +76,7 @@ func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult
 	if err != nil {
 		return p, nil, err
 	}
-	shown, err := proof.Check(keys)
+	shown, err := proof.Check(keys) // what the proof shows, now that its signatures and hashes are verified
 	if err != nil {
 		return p, nil, err
 	}
@@ -115,7 +119,7 @@ func (p *receiptResult) fill(r *translog.Receipt) {
 	p.Listed = r.Listed
 	p.Seen = r.Seen
 
-	if l := r.Leaf; l != nil {
+	if l := r.Leaf; l != nil { // nil if the receipt is for the start of a generation, and not for an operation
 		p.Operation = l.Op.String()
 		p.Address = l.Address.String()
 		p.Size = l.Size
@@ -128,8 +132,10 @@ func (p *receiptResult) fill(r *translog.Receipt) {
 	}
 }
 
-// matchWrittenData returns which part of a file the receipt's operation wrote, and how many bytes of the file the receipt does not cover. A file
-// larger than 1 MiB is written in several operations.
+// matchWrittenData returns which part of a file the receipt's operation wrote, and how many bytes of the file the receipt does not cover.
+//
+// A file larger than message.MaxData (1 MiB) is written in several operations, and the receipt covers only one of them. The receipt
+// has the SHA-256 of that operation's data (Leaf.Data), so this function looks for the hash at each multiple of MaxData.
 func matchWrittenData(r *translog.Receipt, file string) (part string, unproved int64, err error) {
 	if r.Leaf == nil || r.Leaf.Op != message.WRITE {
 		return "", 0, message.Errorf(message.InvalidArgument, "--data requires a receipt for a write, but this receipt is for: %s", r)

@@ -15,6 +15,10 @@ import (
 )
 
 // witnessCommand audits a cluster's receipt logs on behalf of people who do not operate the cluster.
+//
+// Each company has an append-only log of its operations. A checkpoint is the size and root hash of that log, signed by nodes. A
+// witness remembers the last checkpoint of each company, checks that the next one only appends to it, and then adds its own
+// signature (cosigns it). A fork is a pair of checkpoints that cannot both belong to one log.
 func witnessCommand() *cobra.Command {
 	var w witnessRunner
 	var address, dir, keys, name string
@@ -50,7 +54,7 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(launcher.DefaultPort))
 			}
 
-			unlock, err := w.open(keys)
+			unlock, err := w.open(keys) // loads the state file
 			if err != nil {
 				return err
 			}
@@ -61,10 +65,11 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 			}
 			defer c.Close()
 			w.heap = c.Heap
-			if err := w.begin(cmd.Context(), name); err != nil {
+			if err := w.begin(cmd.Context(), name); err != nil { // creates the state file on the first run
 				return err
 			}
 
+			// Check every company once, and then the files of --compare.
 			good := w.round(cmd.Context())
 			for _, file := range compare {
 				if !w.compare(cmd.Context(), file) {

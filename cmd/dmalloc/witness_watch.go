@@ -18,7 +18,9 @@ import (
 	"dmalloc/message"
 )
 
-// receiptLogs is the part of client.Heap that a witness uses.
+// receiptLogs is the part of client.Heap that a witness uses. Checkpoint returns the signed size and root hash of a company's log.
+// Leaf returns one entry of the log, with the proof that it is in the tree of the given size. Continues returns the proof that
+// the tree of the given size extends the one of size old.
 type receiptLogs interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Keys(ctx context.Context) ([]byte, error)
@@ -165,18 +167,20 @@ func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) b
 		result.Before = last.Size
 	}
 
+	// Look fetches the newest checkpoint, verifies that it extends the last one, and cosigns it.
 	signed, err := w.witness.Look(c, chainSource{ctx, w.heap}, time.Now())
 	if message.CodeOf(err) == message.Missing && last == nil {
-		return true // it has no receipts
+		return true // the company has no receipts yet
 	}
 	if err != nil {
 		return w.reportFailure(result, err)
 	}
 	if last != nil && *last == signed.Checkpoint {
-		return true
+		return true // nothing has changed, so there is nothing to save or print
 	}
 
-	if err := w.save(); err != nil { // before anybody sees the signature
+	// Save the state before anybody sees the signature. A witness that forgot a checkpoint could later sign a conflicting one.
+	if err := w.save(); err != nil {
 		return w.reportFailure(result, err)
 	}
 	now, text := w.witness.Last(c)
@@ -226,8 +230,8 @@ func (w *witnessRunner) print(s checkpointResult) {
 	fmt.Println(s.text())
 }
 
-// reportFailure reports why a checkpoint was not signed. For a fork, it prints both signed checkpoints and saves them in a file, as evidence
-// that cannot be repudiated.
+// reportFailure reports why a check failed, and returns false, which the caller passes on as its own result. A fork is reported with
+// both signed checkpoints, as evidence that cannot be repudiated. Unless the output is JSON, they are also saved in a file.
 func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
 	s.Error = newJSONError(err)
 	var f *translog.Fork

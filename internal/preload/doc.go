@@ -1,6 +1,9 @@
 // Package preload embeds the C library that `dmalloc run` loads into programs, and installs it in the user's cache. The library is
-// plain C, so no second runtime starts in a program. Its sources are in the directory c. A module is a C file and, if other modules
-// use it, a header of the same name. These are the modules, from the lowest layer to the highest:
+// plain C, so no second runtime starts in a program. The Go code only builds and installs the library, and checks whether a program
+// would load it. The rest of this comment is a map of the C code.
+//
+// The library's sources are in the directory c. A module is a C file and, if other modules use it, a header of the same name. These
+// are the modules, from the lowest layer to the highest:
 //
 //	base         error reporting and raw system calls
 //	options      the environment variable DMALLOC
@@ -86,7 +89,7 @@
 //
 // Invariants:
 //
-//	PRELOAD1  The file is named by a hash of the sources, so a program never loads the library of another version by accident.
+//	PRELOAD1  A library's file is named by a hash of its sources, so a program never loads another version by accident.
 //	PRELOAD2  The library is the one that build.sh compiled into this program. If there is none, it is compiled on first use.
 //	PRELOAD3  While no page of its heap is on another node, a program survives the exit of mapd.
 //	PRELOAD4  A module uses only those listed before it; a test reads the list. Calls to libc do not count, although the

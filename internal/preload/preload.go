@@ -18,6 +18,8 @@ import (
 	"strings"
 )
 
+// files has the sources of both libraries, and in lib the compiled libraries, if build.sh was run before this program was built.
+//
 //go:embed c threads all:lib
 var files embed.FS
 
@@ -31,7 +33,8 @@ var Header string
 //go:embed examples
 var Examples embed.FS
 
-// A library is built in the last of its directories, with the files named flags in all of them. build.sh does the same.
+// A library is a list of source directories. The C files of the last one are compiled, and may include files from the others. Each
+// directory has a file named flags with options for the compiler. build.sh builds the libraries in the same way.
 type library []string
 
 var (
@@ -39,11 +42,11 @@ var (
 	threadsLibrary = library{"c", "threads"}
 )
 
-// fileName is as build.sh makes it: PRELOAD1.
+// fileName returns the name of the compiled library, which is a hash of its sources (PRELOAD1). build.sh must compute the same name.
 func (l library) fileName() string {
 	sum := sha256.New()
 	for _, dir := range l {
-		names, _ := fs.Glob(files, dir+"/*") // the pattern is good
+		names, _ := fs.Glob(files, dir+"/*") // it fails only for a malformed pattern
 		for _, name := range names {
 			text, _ := files.ReadFile(name)
 			sum.Write(text)
@@ -61,7 +64,7 @@ func (l library) compile(ctx context.Context, root, output string, options ...st
 	}
 	var args []string
 	for _, name := range l {
-		args = append(args, "@../"+name+"/flags")
+		args = append(args, "@../"+name+"/flags") // @FILE makes the compiler read options from FILE
 	}
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) == ".c" {
@@ -71,10 +74,10 @@ func (l library) compile(ctx context.Context, root, output string, options ...st
 	return compile(ctx, dir, slices.Concat(args, options, []string{"-shared", "-o", output, "-ldl"})...)
 }
 
-// Library is the path of the library in the user's cache. It puts it there if it is missing (PRELOAD2).
+// Library returns the path of the library in the user's cache directory. It installs the library there if it is missing (PRELOAD2).
 func Library(ctx context.Context) (string, error) { return mainLibrary.install(ctx) }
 
-// ThreadsLibrary is like Library, for the library of `dmalloc run --threads`.
+// ThreadsLibrary returns the path of the library for `dmalloc run --threads`, and installs that library if it is missing.
 func ThreadsLibrary(ctx context.Context) (string, error) {
 	if runtime.GOARCH != "amd64" {
 		return "", errors.New("--threads requires x86-64")
@@ -82,6 +85,7 @@ func ThreadsLibrary(ctx context.Context) (string, error) {
 	return threadsLibrary.install(ctx)
 }
 
+// install returns the library's path in the user's cache directory, after putting it there if necessary.
 func (l library) install(ctx context.Context) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err == nil && strings.ContainsAny(cache, " :") {
@@ -89,8 +93,11 @@ func (l library) install(ctx context.Context) (string, error) {
 	}
 	path := filepath.Join(cache, "dmalloc", l.fileName())
 	if s, missing := os.Stat(path); err == nil && missing == nil && s.Size() > 0 {
-		return path, nil
+		return path, nil // it is installed already
 	}
+
+	// Prepare the library in a temporary directory next to its final path. Renaming it into place then ensures that no program
+	// loads an incomplete file.
 	var work string
 	if err == nil {
 		err = os.MkdirAll(filepath.Dir(path), 0o755)
@@ -102,11 +109,12 @@ func (l library) install(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("cannot cache the preload library: %w; set XDG_CACHE_HOME to another directory", err)
 	}
 	defer os.RemoveAll(work)
+
 	made := filepath.Join(work, "lib", l.fileName())
 	if err := os.CopyFS(work, files); err != nil {
 		return "", fmt.Errorf("unpack the preload library: %w", err)
 	}
-	if _, err := os.Stat(made); err != nil {
+	if _, err := os.Stat(made); err != nil { // no compiled library was embedded, so compile it now
 		if err := l.compile(ctx, work, made); err != nil {
 			return "", err
 		}
@@ -128,22 +136,25 @@ func compile(ctx context.Context, dir string, args ...string) error {
 	return nil
 }
 
-// ErrGo is a Go program, which has a heap of its own and reaches shared memory with package mem.
+// ErrGo is the result of Ignores for a Go program, which has a heap of its own and reaches shared memory with package mem.
 var ErrGo = errors.New("it is a Go program, which uses neither malloc nor shm_open; use package dmalloc/client/mem for shared memory")
 
-// Ignores says why a program would not take the library, nil if it would or is a script.
+// Ignores returns the reason why the program at path would not work with the preloaded library, or nil if it would. It also returns
+// nil for a file that is not an ELF executable, such as a script, because it cannot judge those.
 func Ignores(path string) error {
 	f, err := elf.Open(path)
 	if err != nil {
 		return nil
 	}
 	defer f.Close()
-	var loader []byte
+
+	var loader []byte // the path of the program's dynamic loader; nil if it is statically linked
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP {
 			loader, _ = io.ReadAll(io.LimitReader(p.Open(), 4096)) // the kernel will refuse a broken file
 		}
 	}
+
 	switch s, err := os.Stat(path); {
 	case f.Section(".go.buildinfo") != nil:
 		return ErrGo
@@ -154,7 +165,8 @@ func Ignores(path string) error {
 	case err == nil && s.Mode()&(os.ModeSetuid|os.ModeSetgid) != 0:
 		return errors.New("it is setuid or setgid, so it ignores LD_PRELOAD; put it before `dmalloc run`, as in sudo dmalloc run")
 	}
-	symbols, _ := f.DynamicSymbols() // none are as good as no such symbol
+
+	symbols, _ := f.DynamicSymbols() // a program without dynamic symbols does not have this one either
 	if slices.ContainsFunc(symbols, func(s elf.Symbol) bool { return s.Name == "__tsan_init" }) {
 		return errors.New("it was built with ThreadSanitizer, which needs its own malloc and addresses; run that build without dmalloc")
 	}

@@ -60,10 +60,10 @@ const LeaveTime = 30 * time.Second
 // Activator implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
 // cluster without programs pays nothing for it.
 type Activator struct {
-	path     string   // of the control socket
-	lock     *os.File // its lock file (CTLSOCK2)
-	alias    alias
-	listener *os.File
+	path     string        // of the control socket
+	lock     *os.File      // its lock file (CTLSOCK2)
+	alias    alias         // the second socket (CTLSOCK7); its listener is in config
+	listener *os.File      // the control socket; mapd accepts its connections, and the Activator only watches for them
 	changed  chan struct{} // capacity 1; the Config has changed
 	dialed   chan struct{} // capacity 1; a connection may be pending
 	quit     chan struct{}
@@ -109,11 +109,13 @@ func Listen(b Config) (*Activator, error) {
 	}
 
 	p.config.Socket = p.path
-	_ = os.Remove(linkPath(p.path)) // the path may have been an alias before
+	_ = os.Remove(linkPath(p.path)) // if the path was an alias before, its link to a main socket is now wrong
 	p.watch(p.listener)
 	p.restoreAlias()
 	p.running.Go(p.maintain)
 
+	// An adopted mapd is already running. Mark it as running and control it until it exits. Only then can the Activator begin to
+	// start a new mapd on demand.
 	var adopted *process
 	if orphan != nil {
 		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
@@ -129,8 +131,11 @@ func Listen(b Config) (*Activator, error) {
 	return p, nil
 }
 
-// findOrphan adopts the node's mapd, if there is one, together with its socket.
+// findOrphan looks for a mapd that the node's previous process has left running, and adopts it. name is the socket's file name. It
+// returns the connection on which that mapd reads Configs, and mapd's output, and sets p.path, p.lock and p.listener. If there
+// is no such mapd, it returns nil, and those fields must be set anew.
 func (p *Activator) findOrphan(name string) (orphan *Conn, output *os.File) {
+	// A socket may be an alias. Its main socket is then tried first.
 	var paths []string
 	for _, dir := range searchDirs() {
 		path := filepath.Join(dir, name)
@@ -139,11 +144,11 @@ func (p *Activator) findOrphan(name string) (orphan *Conn, output *os.File) {
 
 	for _, path := range slices.Compact(paths) {
 		p.path = path
-		if _, err := os.Lstat(adoptionPath(p.path)); err != nil {
+		if _, err := os.Lstat(adoptionPath(p.path)); err != nil { // no mapd offers itself for adoption here
 			continue
 		}
 		p.lock, _ = claim(p.path)
-		if p.lock == nil {
+		if p.lock == nil { // for example, because another Activator is listening here
 			continue
 		}
 
@@ -166,7 +171,9 @@ func (p *Activator) create(name string) (err error) {
 		if err = p.createAt(filepath.Join(dir, name)); err == nil {
 			return nil
 		}
-		if errors.Is(err, unix.EAGAIN) { // a copy of this node is running, and only XDG_RUNTIME_DIR can tell the two apart
+		// If the lock is taken, a copy of this node is running. Programs search all of these directories, so they could not tell
+		// the two apart. Only a different XDG_RUNTIME_DIR can.
+		if errors.Is(err, unix.EAGAIN) {
 			break
 		}
 	}
@@ -206,7 +213,8 @@ func claim(path string) (*os.File, error) {
 	return lock, nil
 }
 
-// listen replaces the socket at path atomically, because programs may be reaching an adopted mapd through it.
+// listen creates a listening socket at path. It binds a temporary name and renames that, so that the path never lacks a socket:
+// programs may be using the old one to reach an adopted mapd.
 func listen(path string) (*os.File, error) {
 	next := strings.TrimSuffix(path, ".sock") + ".next"
 	_ = os.Remove(next) // left by an Activator that was killed
@@ -217,7 +225,7 @@ func listen(path string) (*os.File, error) {
 	}
 	err = errors.Join(
 		unix.Bind(fd, &unix.SockaddrUnix{Name: next}),
-		os.Chmod(next, 0o666),
+		os.Chmod(next, 0o666), // the directory restricts access, not the socket (CTLSOCK1)
 		unix.Listen(fd, unix.SOMAXCONN),
 		os.Rename(next, path),
 	)
@@ -232,6 +240,8 @@ func listen(path string) (*os.File, error) {
 func (p *Activator) watch(listener *os.File) {
 	raw, _ := listener.SyscallConn() // fails only for a nil file
 	p.running.Go(func() {
+		// Go's poller calls the function once at the start, and then for each new connection. The function accepts nothing, because
+		// that is for mapd to do, and returns false to keep waiting.
 		_ = raw.Read(func(uintptr) bool {
 			wait.Signal(p.dialed)
 			return false
@@ -311,7 +321,7 @@ func Socket(fd int) (*Conn, error) {
 	return &Conn{UnixConn: c.(*net.UnixConn)}, nil
 }
 
-// Self returns a command that runs the current executable, even if its file has been replaced.
+// Self returns a command that runs the current executable with these arguments, even if its file has been replaced.
 func Self(args ...string) *exec.Cmd {
 	self, _ := platform.Executable() // without a path, Start fails
 	cmd := exec.Command(self, args...)
@@ -330,7 +340,7 @@ func (p *Activator) runMapd() error {
 	cmd := Self("mapd")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the worker inherits it; waking a second thread costs more than a fault
 	cmd.Stdout = stdout
-	cmd.ExtraFiles = []*os.File{p.listener, output}
+	cmd.ExtraFiles = []*os.File{p.listener, output} // listenerFD and outputFD, which mapd passes on to a node that adopts it
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, err := Start(cmd)
 	_ = stdout.Close()
@@ -344,13 +354,14 @@ func (p *Activator) runMapd() error {
 		go func() { _ = cmd.Wait() }() // ends with mapd
 		return nil
 	}
-	if !ended {
+	if !ended { // mapd has not stopped in time, so kill its process group, which has both of its processes
 		_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // it has not been reaped, so the process group ID cannot have been reused
 	}
 	return cmd.Wait()
 }
 
-// follow records a mapd as the latest one, and reads its output in the background. It takes ownership of the file.
+// follow records a mapd as the latest one, and reads its output in the background. The first line is mapd's answer to Config.Leave,
+// and the end of the output shows that mapd has exited. follow takes ownership of the file.
 func (p *Activator) follow(output *os.File) *process {
 	m := &process{answered: make(chan struct{}), ended: make(chan struct{})}
 	go func() { // ends when both of mapd's processes have exited
@@ -367,8 +378,9 @@ func (p *Activator) follow(output *os.File) *process {
 	return m
 }
 
-// control sends every change of the Config to mapd, until it exits or the Activator is closed. It then closes in. ended means
-// that mapd has exited, and detached that it is meant to keep running.
+// control sends every change of the Config to mapd, until mapd exits or the Activator is closed. It then closes in, which tells mapd
+// to stop, unless Config.Outlive is set. ended means that mapd has exited, and detached that it is meant to keep running. If both
+// are false, mapd should have stopped, but has not done so within LeaveTime.
 func (p *Activator) control(m *process, in *ConfigWriter) (ended, detached bool) {
 	defer in.Close()
 
@@ -383,7 +395,7 @@ func (p *Activator) control(m *process, in *ConfigWriter) (ended, detached bool)
 		select {
 		case <-p.changed:
 		case <-p.quit:
-			quit = true
+			quit = true // send the Config once more, because closing the Activator has set Outlive in it
 		case <-m.ended:
 			return true, false
 		}
@@ -420,7 +432,8 @@ func (p *Activator) Leave() {
 	p.leave(ctx, false)
 }
 
-// leave reports whether mapd has left before ctx ended.
+// leave sets Config.Leave and Config.Outlive, and waits for mapd's answer. It returns true if mapd no longer needs the cluster, or if
+// none has run. It returns false if mapd must keep running, or if ctx ends first.
 func (p *Activator) leave(ctx context.Context, outlive bool) bool {
 	var m *process
 	p.Update(func(b *Config) {
@@ -456,7 +469,7 @@ func (p *Activator) HandOver(ctx context.Context) (stopped bool) {
 // Close stops mapd and removes the socket. Only the first call of Close or Detach has an effect.
 func (p *Activator) Close() { p.close(false) }
 
-// Detach is like Close, but leaves mapd running, as a crash of this process would (CTLSOCK5).
+// Detach closes the Activator, but leaves mapd running with its socket, as a crash of this process would (CTLSOCK5).
 func (p *Activator) Detach() { p.close(true) }
 
 func (p *Activator) close(outlive bool) {
@@ -469,7 +482,7 @@ func (p *Activator) close(outlive bool) {
 		close(p.quit)
 		p.running.Wait()
 
-		if !outlive || p.latest == nil {
+		if !outlive || p.latest == nil { // no mapd remains that would need the sockets
 			p.alias.remove()
 			removeFiles(p.path)
 		}

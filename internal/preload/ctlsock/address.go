@@ -19,12 +19,13 @@ func (p *Activator) SetAddress(address string) {
 	}
 }
 
-// Clusters returns the clusters among which Find chooses, by ID, with the addresses of their local nodes in the order of node IDs.
+// Clusters returns the clusters that have a node of this user on this machine, by ID. They are the ones among which Find chooses. Each
+// comes with the message addresses of its local nodes, in the order of node IDs.
 // Nodes of earlier releases publish no address.
 func Clusters() map[string][]string {
 	all := map[string][]string{}
 	for cluster, nodes := range listening("") {
-		all[cluster] = nil
+		all[cluster] = nil // list the cluster even if none of its nodes has published an address
 		slices.Sort(nodes)
 		for _, node := range slices.Compact(nodes) {
 			path := addressPath(Path(cluster, node))

@@ -11,9 +11,15 @@ import (
 	"time"
 )
 
-// A mapd that may outlive its node listens on an adoption socket next to each control socket. Once the node has exited, it accepts
-// a connection there, sends the descriptors of that control socket and of its output, and reads its configuration from the
-// connection. A node adopts it through the alias if the node has a new private /tmp, or is of an earlier release.
+// This file lets a restarted node adopt the mapd that its previous process has left running (CTLSOCK5). The function adopt is the
+// node's side, and the rest runs in mapd's supervisor.
+//
+// A mapd that may outlive its node listens on an adoption socket next to each control socket. Once the node has exited, mapd accepts
+// a connection there, and sends two messages: one with the descriptor of that control socket, and one with the descriptor of its own
+// output. From then on, it reads its configuration from the connection.
+//
+// A node normally uses the adoption socket next to the main socket. It uses the one next to the alias if it cannot see the main
+// socket, because it has a new private /tmp or is of an earlier release.
 
 // The descriptors that mapd inherits from its Activator.
 const (
@@ -46,7 +52,7 @@ func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 
 	listener = os.NewFile(uintptr(first.FDs[0]), path)
 	output = os.NewFile(uintptr(second.FDs[0]), "mapd")
-	takesAlias = first.Args[0] == 1
+	takesAlias = first.Args[0] == 1 // as adopter.greet sets it
 	return c, listener, output, takesAlias
 }
 
@@ -54,10 +60,11 @@ func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 type adopter struct {
 	*Conn
 	path  string   // of the control socket
-	alias *os.File // its listener, or nil for the main socket
+	alias *os.File // the alias's listener if path is the alias, and nil if it is the main socket
 }
 
-// offer listens for the adopters of a control socket. It returns nil if it cannot.
+// offer opens the adoption socket next to the control socket at path, and sends each node that connects to adopters. alias is the
+// alias's listener if path is the alias, and otherwise nil. offer returns nil if it cannot listen.
 func offer(path string, alias *os.File, adopters chan<- adopter) *net.UnixListener {
 	_ = os.Remove(adoptionPath(path)) // left by a mapd that has exited
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: adoptionPath(path)})
@@ -89,8 +96,9 @@ func (a adopter) greet() error {
 	return errors.Join(a.Send(first), a.Send(Message{FDs: []int{outputFD}}))
 }
 
-// Configs returns the configurations for mapd's supervisor, from the Activator that started it and from those that adopt it. In
-// between, it repeats the last one with Orphan set. The channel is closed when mapd must stop.
+// Configs returns the configurations for mapd's supervisor, from the Activator that started it and from those that adopt it. When a
+// node exits and mapd is to outlive it, Configs repeats that node's last configuration with Orphan set. The channel is closed when
+// mapd must stop.
 func Configs() <-chan Config {
 	all := make(chan Config)
 	go func() { // ends with the process
@@ -129,10 +137,11 @@ func (r *configRelay) run() {
 func (r *configRelay) forward(configs <-chan Config) {
 	for next := range configs {
 		next.Socket = cmp.Or(next.Socket, r.last.Socket)   // a node of an earlier release omits it
-		if next.Alias == "" || next.AliasListener == nil { // running programs may still use the previous one
+		if next.Alias == "" || next.AliasListener == nil { // keep the previous alias, because running programs may still use it
 			next.Alias = r.last.Alias
 			next.AliasListener = r.last.AliasListener
 		}
+		// If the alias has been replaced, its adoption socket must be opened anew below.
 		if next.AliasListener != r.last.AliasListener && r.atAlias != nil {
 			_ = r.atAlias.Close()
 			r.atAlias = nil

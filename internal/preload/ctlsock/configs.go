@@ -19,7 +19,8 @@ type ConfigWriter struct {
 	sent *os.File // the latest AliasListener
 }
 
-// Start starts a process that calls ReadConfigs or Configs.
+// Start starts a process with a Unix socket as its standard input, and returns the writer for that socket. The process must call
+// ReadConfigs or Configs.
 func Start(cmd *exec.Cmd) (*ConfigWriter, error) {
 	pair, err := socketPair()
 	if err != nil {
@@ -46,6 +47,7 @@ func (w *ConfigWriter) Send(b Config) error {
 	if err != nil {
 		return err
 	}
+	// A descriptor cannot be encoded as JSON, so it travels beside the line, and only when it has changed.
 	var fds []int
 	if b.AliasListener != w.sent {
 		w.sent = b.AliasListener
@@ -64,7 +66,7 @@ type configReader struct {
 }
 
 func (r *configReader) Read(b []byte) (int, error) {
-	control := make([]byte, unix.CmsgSpace(4))
+	control := make([]byte, unix.CmsgSpace(4)) // room for one descriptor
 	n, controls, _, _, err := r.conn.ReadMsgUnix(b, control)
 	if err != nil {
 		return 0, err

@@ -26,8 +26,9 @@ func runtimeDir() string {
 	return ""
 }
 
-// inService reports whether XDG_RUNTIME_DIR belongs to a systemd service rather than to a login. A service uses only that
-// directory: no logout removes it, whereas a private /tmp is replaced at every restart.
+// inService reports whether XDG_RUNTIME_DIR belongs to a systemd service rather than to a login. systemd names a service's own
+// directory in RUNTIME_DIRECTORY. A service uses only that directory: no logout removes it, whereas a private /tmp is replaced at
+// every restart.
 func inService() bool {
 	return runtimeDir() != "" && os.Getenv("XDG_RUNTIME_DIR") == os.Getenv("RUNTIME_DIRECTORY")
 }
@@ -39,7 +40,8 @@ func lastingDirs() []string {
 	}
 	dirs := []string{filepath.Join(root, "tmp", ".dmalloc."+strconv.Itoa(os.Getuid()))}
 
-	// Another user can take the name in /tmp, but not one in the home directory. Several hosts may share that directory.
+	// The home directory is the fallback, because another user can take the name in /tmp first. Several hosts may share a home
+	// directory, so the name there includes the host's.
 	var s unix.Stat_t
 	home := os.Getenv("HOME")
 	ownsHome := filepath.IsAbs(home) && unix.Stat(home, &s) == nil && int(s.Uid) == os.Getuid()

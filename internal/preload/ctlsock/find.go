@@ -37,7 +37,7 @@ func socketName(cluster string, node message.NodeID) string {
 // mapd, or else a path that nobody can create.
 func Path(cluster string, node message.NodeID) string {
 	name := socketName(cluster, node)
-	fallback := filepath.Join(os.DevNull, name)
+	fallback := filepath.Join(os.DevNull, name) // /dev/null is not a directory, so no other user can put a socket here
 	for _, dir := range searchDirs() {
 		path := filepath.Join(dir, name)
 		if lockHeld(path, listeningLockOffset) {
@@ -58,7 +58,9 @@ func preferMain(path string) string {
 	return path
 }
 
-// inherited returns the socket to use for the value of SocketEnv, which a process with a different /tmp may have set.
+// inherited returns the socket to use, given the path in SocketEnv. The process that set the variable may have had a different /tmp,
+// so that the path leads nowhere here. If this process can see an alias that links to the path, inherited returns the alias,
+// unless the main socket is reachable after all. Otherwise it returns the path unchanged.
 func inherited(path string) string {
 	alias := filepath.Join(runtimeDir(), filepath.Base(path))
 	target, _ := os.Readlink(linkPath(alias))
@@ -86,6 +88,8 @@ func listening(cluster string) map[string][]message.NodeID {
 		anyCluster := cluster == "" && len(nodes) == 0
 		entries, _ := os.ReadDir(dir) // a logout may have just removed it
 		for _, e := range entries {
+			// A socket is named CLUSTER-NODE.sock. For any other file, nodeText is not a number. A cluster that was selected in an
+			// earlier directory may have further nodes in this one.
 			id, nodeText, _ := strings.Cut(strings.TrimSuffix(e.Name(), ".sock"), "-")
 			wanted := anyCluster || id == cluster || nodes[id] != nil
 			n, err := strconv.ParseUint(nodeText, 10, 16)
@@ -112,6 +116,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 
 	localNodes := listening(cluster)
 	ids := slices.Sorted(maps.Keys(localNodes))
+	// If nothing was found because the best directory is not private, report that as the cause.
 	if err := checkPrivate(lastingDirs()[0]); len(ids) == 0 && message.CodeOf(err) == message.Forbidden {
 		return "", fmt.Errorf("no node was found on this machine: %w", err)
 	}

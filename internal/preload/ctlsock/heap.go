@@ -15,7 +15,8 @@ import (
 // token and maximum size of each arena, or has "!" and the reason why there is no heap.
 const HeapEnv = "DMALLOC_HEAP"
 
-// Heap is the heap of a job. It is freed when Release has been called or this process has exited, and no program maps it.
+// Heap is the shared heap of the ranks of a parallel program. It is freed once no program maps it, and this process has let go of it
+// by calling Release or by exiting.
 type Heap struct {
 	Value     string // for HeapEnv
 	Protected bool   // every node protects it from other programs; an older mapd or data format cannot guarantee that
@@ -34,7 +35,7 @@ func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 	if err := create(0); err != nil {
 		return Heap{}, err
 	}
-	companies := min(arenas[0].Args[5], message.MaxCompany)
+	companies := min(arenas[0].Args[5], message.MaxCompany) // the last result of NewArena
 	var others sync.WaitGroup
 	for i := uint64(1); i < companies; i++ {
 		others.Go(func() { _ = create(i) }) // the heap does without a company that is full or down
@@ -43,7 +44,7 @@ func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 
 	var words []string
 	for _, a := range arenas {
-		if len(a.FDs) > 0 {
+		if len(a.FDs) > 0 { // the arena was created; holding its descriptor keeps it from being freed
 			address, token := a.Args[0], a.Args[1]
 			maxSize := a.Args[4]
 			words = append(words, fmt.Sprintf("%x:%x:%x", address, token, maxSize))
@@ -54,5 +55,6 @@ func NewHeap(ctx context.Context, path string, flags uint64) (Heap, error) {
 			arenas[i].Close()
 		}
 	}
+	// mapd confirms the flag Protected with one byte of data.
 	return Heap{Value: strings.Join(words, ","), Protected: len(arenas[0].Data) > 0, Release: release}, nil
 }

@@ -10,6 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file protects a node's sockets from two things that would delete them: programs that clean up old files in /tmp, and a
+// logout, which removes XDG_RUNTIME_DIR with the alias in it.
+
 const (
 	maintainInterval = 10 * time.Second
 	maxFileAge       = time.Hour // cleaners of /tmp usually allow days
@@ -72,7 +75,9 @@ func mainPath(path string) string {
 	return path
 }
 
-// restoreAlias creates the alias unless its name is in use. That fails between a logout and the next login.
+// restoreAlias creates the alias, at the start and again after a logout has removed it. It does nothing if the node has no separate
+// alias, or if an Activator, which is usually this one, already listens there. Between a logout and the next login, XDG_RUNTIME_DIR
+// does not exist. restoreAlias then fails silently, and maintain calls it again later.
 func (p *Activator) restoreAlias() {
 	a := &p.alias
 	if a.path == "" || a.path == p.path || lockHeld(a.path, listeningLockOffset) {

@@ -18,6 +18,17 @@ import (
 	"dmalloc/message"
 )
 
+// The comments on the operations list a request's arguments in the order of Message.Args. They use these terms:
+//
+//	memory    a shared memory (a region): an allocation that programs map, identified by its address in the heap
+//	token     a number that identifies one mapping of that allocation, and is never reused
+//	claim     a number for a program's reference to a memory, which Open returns
+//	the log   the Raft log of the company that stores the memory
+//	object    a memory that has a POSIX name, from shm_open
+//	board     the table of the threads that use locks, which a node's programs share with mapd
+//	owner ID  identifies a thread that uses a lock, across the whole cluster
+//	session   a random number that identifies one run of mapd's supervisor
+
 // The operations. Those from Watch to Accept start with four arguments, shown as "…": the address of a shared memory, a
 // claim, an offset and a size. The C library uses the same numbers, so only append to the list.
 const (
@@ -83,12 +94,12 @@ const (
 	MaxPinTime = time.Second
 	// WaitUnit is the number of bytes for which Waited has one sum. It is the unit of the heap of dm_malloc.
 	WaitUnit = 64 << 10
-	headSize = 56
+	headSize = 56 // bytes of a message's header: the operation, the length of the data, and six arguments
 )
 
 // Message is a message on the control socket: a request or a reply.
 type Message struct {
-	Op   uint32
+	Op   uint32 // the operation of a request; in a reply, the message.Code, which is 0 for success
 	Args [6]uint64
 	Data []byte
 	FDs  []int // at most one; the receiver closes it
@@ -123,7 +134,7 @@ func (e WithErrno) Unwrap() error { return e.Err }
 func Refusal(err error) Message {
 	code := message.CodeOf(err)
 	var chosen WithErrno
-	errors.As(err, &chosen)
+	errors.As(err, &chosen) // if err is no WithErrno, chosen.Errno stays 0, and the code decides
 	errno := cmp.Or(chosen.Errno, errnos[code], unix.EIO)
 	return Message{Op: uint32(code), Args: [6]uint64{uint64(errno)}, Data: []byte(err.Error())}
 }
@@ -168,8 +179,10 @@ func (c *Conn) write(b []byte, fds []int) error {
 
 // Receive reads a message. Its Data is valid until the next call.
 func (c *Conn) Receive() (l Message, err error) {
+	// A descriptor arrives with the first bytes of its message, and only ReadMsgUnix can receive it. That call may return less
+	// than the whole header, so the rest is read afterwards.
 	head := make([]byte, headSize)
-	control := make([]byte, unix.CmsgSpace(4))
+	control := make([]byte, unix.CmsgSpace(4)) // room for one descriptor
 	n, controls, _, _, err := c.ReadMsgUnix(head, control)
 	if err != nil {
 		return l, err
@@ -186,7 +199,7 @@ func (c *Conn) Receive() (l Message, err error) {
 	}
 	l.Op = binary.LittleEndian.Uint32(head)
 	for i := range l.Args {
-		l.Args[i] = binary.LittleEndian.Uint64(head[8+8*i:])
+		l.Args[i] = binary.LittleEndian.Uint64(head[8+8*i:]) // after the operation and the length
 	}
 
 	size := int(binary.LittleEndian.Uint32(head[4:]))
@@ -214,7 +227,7 @@ func Rights(control []byte) (fds []int) {
 // ErrBroken means that the connection closed before the reply arrived.
 var ErrBroken = errors.New("mapd closed the connection")
 
-// Ask sends a request and waits for the reply.
+// Ask sends a request and waits for the reply. It returns a refusal as an error. If ctx ends first, it closes the connection.
 func (c *Conn) Ask(ctx context.Context, q Message) (a Message, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
@@ -257,7 +270,8 @@ func Begin(ctx context.Context, path string, q Message) (*Conn, Message, error) 
 	}
 }
 
-// Call is like Begin, but closes the connection after the reply.
+// Call connects to the socket at path, sends one request, and closes the connection after the reply. It retries if the connection
+// breaks.
 func Call(ctx context.Context, path string, q Message) (Message, error) {
 	c, a, err := Begin(ctx, path, q)
 	if err == nil {
@@ -271,14 +285,14 @@ func DeviceOf(ctx context.Context, path string) func() (int, error) {
 	return func() (int, error) {
 		a, err := Call(ctx, path, Message{Op: Device})
 		if err != nil || len(a.FDs) == 0 {
-			return -1, cmp.Or(err, error(unix.EMFILE))
+			return -1, cmp.Or(err, error(unix.EMFILE)) // the kernel drops a descriptor for which this process has no room
 		}
 		return a.FDs[0], nil
 	}
 }
 
 // Report returns the state of a mapd. If mapd is not running, Report starts it if start is set, and otherwise returns an
-// empty report.
+// empty report. page is the address of a page that the report should describe too, or 0.
 func Report(ctx context.Context, path string, start bool, page message.Addr) (r message.MapdReport, err error) {
 	if start && !platform.Native {
 		return r, ErrPlatform

@@ -7,7 +7,7 @@ func Lock(fd int, at uint64, kind int16) error {
 	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_SETLK, &unix.Flock_t{Type: kind, Start: int64(at), Len: 1})
 }
 
-// Locked reports whether a byte is locked through another open file description.
+// Locked reports whether a byte is locked through another open file description. If the query fails, the byte counts as locked.
 func Locked(fd int, at uint64) bool {
 	l := unix.Flock_t{Type: unix.F_WRLCK, Start: int64(at), Len: 1}
 	return unix.FcntlFlock(uintptr(fd), unix.F_OFD_GETLK, &l) != nil || l.Type != unix.F_UNLCK

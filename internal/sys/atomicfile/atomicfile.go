@@ -23,15 +23,16 @@ type Options struct {
 	KeepOpen bool                        // leave the file open after a success
 }
 
-// Replace calls write to fill f, which the caller has created under the name temp, and renames it to path. It closes f, and returns
-// the first error as it is. After an error from SyncDir, path has been replaced, but perhaps not durably.
+// Replace calls write to fill f, which the caller has created under the name temp, and renames it to path. It closes f, unless it
+// succeeds and o.KeepOpen is set. It returns the first error as it is. After an error from SyncDir, path has been replaced, but
+// perhaps not durably.
 func Replace(path, temp string, f File, o Options, write func(io.Writer) error) (err error) {
 	if o.Rename == nil {
 		o.Rename = os.Rename
 	}
 	var closed, renamed bool
 	defer func() { // deferred, because write may panic
-		keepOpen := renamed && err == nil
+		keepOpen := renamed && err == nil // this matters only with o.KeepOpen; otherwise a success has closed f already
 		if !closed && !keepOpen {
 			_ = f.Close()
 		}

@@ -17,7 +17,7 @@ const (
 // Exact returns the machine's uptime, including the time for which it was suspended.
 func Exact() time.Duration { return platform.Uptime() }
 
-// anchor holds simultaneous readings of the boot, wall and monotonic clocks.
+// anchor holds simultaneous readings of the boot, wall and monotonic clocks. Clock.Now adds the time since then to boot.
 type anchor struct {
 	boot time.Duration
 	wall int64     // nanoseconds
@@ -28,7 +28,7 @@ type anchor struct {
 type Clock struct {
 	Source Source
 
-	last atomic.Pointer[anchor]
+	last atomic.Pointer[anchor] // nil until the first reading
 }
 
 // Source replaces the machine's uptime, which tests in virtual time need. A nil Source reads the real uptime.

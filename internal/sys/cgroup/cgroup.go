@@ -41,8 +41,9 @@ func Memory(root fs.FS, pid uint64) (all []Group) {
 	return all
 }
 
-// groups yields the directories of a process's group and its ancestors that may have the controller, and whether they are of
-// version 1.
+// groups yields the directories of a process's control group and of its ancestors, whose limits apply too. With each, it yields
+// whether the group is of version 1. controller is the resource of interest, "memory" or "cpu". Version 1 has a separate hierarchy for
+// each controller, and version 2 has one for all.
 func groups(root fs.FS, pid uint64, controller string) iter.Seq2[string, bool] {
 	return func(yield func(string, bool) bool) {
 		for line := range strings.Lines(read(root, fmt.Sprintf("proc/%d/cgroup", pid))) {
@@ -68,7 +69,8 @@ func groups(root fs.FS, pid uint64, controller string) iter.Seq2[string, bool] {
 	}
 }
 
-// Number returns the number after a word that begins a line in a file of /proc or /sys, or 0.
+// Number returns the number after a word that begins a line in a file of /proc or /sys, or 0 if there is none. With an empty word, it
+// reads the first line. A unit kB after the number is dropped, not converted.
 func Number(root fs.FS, name, word string) float64 {
 	_, rest, _ := strings.Cut("\n"+read(root, name), "\n"+word)
 	line, _, _ := strings.Cut(rest, "\n")

@@ -13,10 +13,10 @@ const clockTick = 10 * time.Millisecond
 // CPU is a reading of the processors that this process may run on. Its times are cumulative. It is zero on other systems than Linux.
 type CPU struct {
 	Cores float64       // in the process's affinity mask
-	Own   time.Duration // used by the process
-	Idle  time.Duration // of those cores together
-	Quota float64       // cores that the tightest group allows; 0 without a limit
-	Group time.Duration // used by that group
+	Own   time.Duration // CPU time that the process has used
+	Idle  time.Duration // time for which those cores were idle, added up
+	Quota float64       // cores that the control group with the tightest limit allows; 0 without a limit
+	Group time.Duration // CPU time that this control group has used
 }
 
 // Limit returns how many cores the process can use at most.
@@ -43,10 +43,11 @@ func ReadCPU(root fs.FS, pid uint64) (c CPU) {
 	stat := read(root, process+"/stat")
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // skip the name, which may contain spaces
 	if len(fields) > 12 {
-		user, system := integer(fields[11]), integer(fields[12])
+		user, system := integer(fields[11]), integer(fields[12]) // utime and stime, fields 14 and 15 in proc(5)
 		c.Own = time.Duration(user+system) * clockTick
 	}
 
+	// Count the cores that the process may run on, and add up their idle time.
 	_, mask, _ := strings.Cut(read(root, process+"/status"), "Cpus_allowed_list:")
 	mask, _, _ = strings.Cut(mask, "\n")
 	for line := range strings.Lines(read(root, "proc/stat")) {
@@ -55,16 +56,18 @@ func ReadCPU(root fs.FS, pid uint64) (c CPU) {
 			continue
 		}
 		id, isCPU := strings.CutPrefix(fields[0], "cpu")
-		if isCPU && id != "" && listed(mask, integer(id)) {
+		if isCPU && id != "" && listed(mask, integer(id)) { // the line "cpu" without a number is the total
 			idle, ioWait := integer(fields[4]), integer(fields[5])
 			c.Cores++
 			c.Idle += time.Duration(idle+ioWait) * clockTick // a core that waits for I/O is idle too
 		}
 	}
 
+	// Find the tightest limit. A group may use quota microseconds of CPU time in each period. Without a limit, the quota is "max"
+	// in version 2 and -1 in version 1, and neither gives a positive number of cores.
 	for dir, v1 := range groups(root, pid, "cpu") {
 		quota, period, _ := strings.Cut(read(root, dir+"/cpu.max"), " ")
-		used := Number(root, dir+"/cpu.stat", "usage_usec") * 1000
+		used := Number(root, dir+"/cpu.stat", "usage_usec") * 1000 // in nanoseconds
 		if v1 {
 			quota = read(root, dir+"/cpu.cfs_quota_us")
 			period = read(root, dir+"/cpu.cfs_period_us")
@@ -86,7 +89,7 @@ func ReadCPU(root fs.FS, pid uint64) (c CPU) {
 func listed(list string, id int64) bool {
 	for part := range strings.SplitSeq(list, ",") {
 		first, last, _ := strings.Cut(part, "-")
-		if integer(first) <= id && id <= max(integer(first), integer(last)) {
+		if integer(first) <= id && id <= max(integer(first), integer(last)) { // for a single number, last is empty and reads as 0
 			return true
 		}
 	}

@@ -9,7 +9,7 @@ const Beat = 100 * time.Millisecond
 // virtual clock.
 var started = time.Now()
 
-// Time is time.Now for measuring intervals. It reads one clock instead of two.
+// Time is a cheaper time.Now for measuring intervals. time.Now reads the wall clock and the monotonic clock, and Time only the latter.
 func Time() time.Time { return started.Add(time.Since(started)) }
 
 // Now returns the time since 1970. It reads the wall clock once at process start, and then advances monotonically.
@@ -18,5 +18,6 @@ func Now() time.Duration { return time.Duration(started.UnixNano()) + time.Since
 // Until returns the time until the next multiple of period.
 func Until(period time.Duration) time.Duration { return Next(Now(), period) }
 
-// Next returns the time from now until the next multiple of period.
+// Next returns the time from now until the next multiple of period, which is a whole period if now is a multiple itself. The second
+// remainder makes the result correct for a negative now.
 func Next(now, period time.Duration) time.Duration { return period - (now%period+period)%period }

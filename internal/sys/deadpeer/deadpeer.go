@@ -21,6 +21,7 @@ func Watch(c net.Conn) (stop func()) {
 		return func() {}
 	}
 
+	// Keepalive probes cover an idle connection. They start after half of maxSilence, and use up the other half.
 	const idle, interval = maxSilence / 2, time.Second
 	// A system that lacks an option notices a dead peer later, which is no reason to refuse the connection.
 	_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{

@@ -33,7 +33,7 @@ func limitRetransmission(c *net.TCPConn, raw syscall.RawConn) (stop func()) {
 		mu.Lock()
 		defer mu.Unlock()
 		if timer != nil {
-			timer.Reset(aligned(maxSilence - silence(info)))
+			timer.Reset(aligned(maxSilence - silence(info))) // the earliest time at which the peer could count as dead
 		}
 	}
 
@@ -67,13 +67,14 @@ func dead(i *unix.TCPInfo) bool {
 	if silence(i) < maxSilence {
 		return false
 	}
-	if i.Probes >= 2 {
+	if i.Probes >= 2 { // keepalive or window probes that have not been answered
 		return true
 	}
 
-	// A peer that has dropped data for lack of space is asked with retransmissions instead of probes. So with a closed window, a
-	// retransmission counts only if it came well after the peer's last packet, and has had time for an answer. Before Linux 5.4,
-	// Snd_wnd is always 0.
+	// Otherwise the peer is dead if it ignores retransmissions. While it has room for data (its window is open), any retransmission
+	// counts. But a live peer that has dropped data for lack of space is also asked with retransmissions, instead of probes, and at
+	// growing intervals. So with a closed window, a retransmission counts only if it was sent more than a second after the peer's last
+	// packet, and has gone unanswered for a second. Before Linux 5.4, Snd_wnd is always 0, so this stricter rule always applies.
 	windowOpen := i.Snd_wnd > 0
 	sinceSent := time.Duration(i.Last_data_sent) * time.Millisecond
 	ignored := sinceSent >= time.Second && sinceSent+time.Second < silence(i)

@@ -19,7 +19,7 @@ func (p *Problem) String() string { return p.Cause + "; " + p.Advice }
 
 var layoutAttribute = regexp.MustCompile(`[;\t]layout=(\w+);`)
 
-// LayoutOf returns the layout that a graph from package dotgen uses.
+// LayoutOf returns the layout engine that a graph from package dotgen names in its attributes, or Graphviz's default, dot.
 func LayoutOf(graph string) string {
 	if m := layoutAttribute.FindStringSubmatch(graph); m != nil {
 		return m[1]

@@ -10,7 +10,8 @@ var (
 	original = -1 // a descriptor of that directory; -1 if the user may not search it
 )
 
-// init leaves the working directory if it may contain one of Dragonboat's settings files.
+// init leaves the working directory if it may contain one of Dragonboat's settings files. That includes the case in which the
+// check itself fails, for example for lack of permission.
 func init() {
 	for _, name := range []string{"dragonboat-hard-settings.json", "dragonboat-soft-settings.json"} {
 		_, err := os.Stat(name)

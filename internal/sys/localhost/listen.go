@@ -43,7 +43,7 @@ func checkUnserved(address string) error {
 
 	c, err := net.DialTimeout("tcp", to.String(), probeTimeout)
 	if err != nil {
-		return nil
+		return nil // nobody answers, so the address is free
 	}
 	_ = c.Close()
 	return fmt.Errorf("%w%s", syscall.EADDRINUSE, PortHint(address))

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxRawBytes limits the work of one system call that bypasses the scheduler.
+// maxRawBytes limits the work of one raw system call. Such a call bypasses Go's scheduler, which cannot preempt it or run other
+// goroutines in its place, so it must be short.
 const maxRawBytes = 1 << 20
 
 func must(action string, err error) {
@@ -23,7 +24,7 @@ type File int
 // New creates a file that cannot grow.
 func New(name string, size int) (File, error) { return NewSealed(name, size, unix.F_SEAL_GROW) }
 
-// NewSealed creates a file with the given seals, which may be none.
+// NewSealed creates a file with the given seals, which may be none. A seal (F_SEAL_*) permanently forbids one kind of change.
 func NewSealed(name string, size, seals int) (File, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -71,7 +72,8 @@ func (f File) Read(b []byte, at int) []byte {
 // Write writes b at an offset.
 func (f File) Write(b []byte, at int) { whole("write pages", unix.SYS_PWRITE64, f, b, at) }
 
-// whole repeats a read or write until it is complete. Memory files do not block, so it bypasses the scheduler, as package nonblock does.
+// whole repeats a read or write until it is complete. number is the system call, and action describes it for a panic. Memory files do
+// not block, so whole makes raw system calls, which save the cost of notifying Go's scheduler.
 func whole(action string, number uintptr, f File, b []byte, at int) {
 	for len(b) > 0 {
 		size := min(len(b), maxRawBytes)
@@ -92,7 +94,7 @@ func whole(action string, number uintptr, f File, b []byte, at int) {
 // Punch releases the memory of a range, which then reads as zeros.
 func (f File) Punch(at, size int) {
 	const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
-	if size > maxRawBytes {
+	if size > maxRawBytes { // too much work for a raw system call
 		must("discard pages", unix.Fallocate(int(f), mode, int64(at), int64(size)))
 		return
 	}

@@ -6,7 +6,8 @@ import (
 	"unsafe"
 )
 
-// File is a descriptor in Go's poller, with the deadlines of its owner. One Read and one Write may run at a time.
+// File reads and writes a stream with raw system calls. When a call would block, File waits in Go's network poller as usual, so the
+// deadlines of the original stream still apply. One Read and one Write may run at a time.
 type File struct {
 	raw     syscall.RawConn
 	in, out call
@@ -18,10 +19,10 @@ type call struct {
 	b      []byte
 	n      uintptr
 	errno  syscall.Errno
-	try    func(fd uintptr) bool // made once, so that a call does not allocate
+	try    func(fd uintptr) bool // the method once, stored here because making a method value for each call would allocate
 }
 
-// once makes the system call, and returns false if it would block.
+// once makes the system call, and repeats it only if a signal interrupts it. It returns false if the call would block.
 func (c *call) once(fd uintptr) (done bool) {
 	for c.errno = syscall.EINTR; c.errno == syscall.EINTR; {
 		data := unsafe.SliceData(c.b)

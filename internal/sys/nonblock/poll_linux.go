@@ -13,7 +13,7 @@ const (
 	// PollTime is how long a Poller polls after the last call of Expect.
 	PollTime = 60 * time.Microsecond
 
-	slowYield = time.Millisecond // shows that another process needs the CPU
+	slowYield = time.Millisecond // a yield that takes longer shows that another process needs the CPU
 	backoff   = 20               // after a slow yield, polling stops for this many times its length
 )
 
@@ -34,7 +34,7 @@ func (p *Poller) Expect() bool {
 	if p.begin == nil || now.Before(p.backoffUntil) {
 		return false
 	}
-	if p.until.IsZero() {
+	if p.until.IsZero() { // Run is not polling, so wake it
 		p.begin <- struct{}{}
 	}
 	p.until = now.Add(PollTime)
@@ -60,7 +60,9 @@ func (p *Poller) Run(turn func(last bool)) error {
 
 	for err == nil {
 		<-begin
-		// Waiting for a descriptor that has just become ready sends the scheduler through the network poller without a sleep.
+		// This is the polling loop. raw.Read calls the function again whenever it has returned false and the eventfd has been
+		// signaled, and the function signals the eventfd itself. So each round takes the scheduler through Go's network poller,
+		// where it finds the other goroutines' events, but never lets it sleep there.
 		err = raw.Read(func(fd uintptr) (last bool) {
 			last = !p.yield()
 			turn(last)
@@ -80,7 +82,9 @@ func (p *Poller) yield() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if took := now.Sub(began); took > slowYield { // a sleeping process would have preempted the other one
+	// If another process has kept the CPU, polling does harm: had this process slept, its event would have preempted the other
+	// one. So stop now, and do not poll for a while.
+	if took := now.Sub(began); took > slowYield {
 		p.until = now
 		p.backoffUntil = now.Add(min(backoff*took, time.Second))
 	}

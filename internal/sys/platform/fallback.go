@@ -52,9 +52,12 @@ func Readable(timeout time.Duration, fds ...int) (int, error) {
 	return slices.IndexFunc(fds, set.IsSet), nil
 }
 
-// PeerClosed reports whether a TCP connection is known to have been closed. Unread data hides that.
+// PeerClosed reports whether a TCP connection is known to have been closed. It peeks at the next byte, so it cannot see the end of
+// the stream while there is unread data.
 func PeerClosed(fd uintptr) bool {
 	n, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
+	// Recvfrom also decodes the sender's address, which a TCP socket does not report. It may then return EAFNOSUPPORT although
+	// the call itself has succeeded.
 	atEOF := n == 0 && (err == nil || err == unix.EAFNOSUPPORT)
 	return atEOF || err == unix.ECONNRESET
 }
@@ -127,7 +130,7 @@ func Stopped(pid int) (bool, error) {
 		return false, fmt.Errorf("run ps: %w", err)
 	}
 	state := strings.TrimSpace(string(out))
-	return state == "" || state[0] == 'T' || state[0] == 'Z', nil
+	return state == "" || state[0] == 'T' || state[0] == 'Z', nil // gone, stopped, or exited but not yet reaped
 }
 
 // ProcessorTime always fails: POSIX reports it only for children that have exited.

@@ -32,7 +32,7 @@ func Readable(timeout time.Duration, fds ...int) (int, error) { return pollReada
 
 // PeerClosed reports whether a TCP connection is known to have been closed.
 func PeerClosed(fd uintptr) bool {
-	const established = 1
+	const established = 1 // TCP_ESTABLISHED
 	info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 	return err == nil && info.State != established
 }
@@ -132,7 +132,7 @@ func MemoryFileSystem(path string) string {
 // Resident returns this process's resident memory, and how much of it is mapped files. Both are 0 if they are unknown.
 func Resident() (all, mapped uint64) {
 	b, _ := os.ReadFile("/proc/self/statm")
-	var size uint64
+	var size uint64 // the first number is the virtual size, which is not needed; all three count pages
 	if _, err := fmt.Sscan(string(b), &size, &all, &mapped); err != nil {
 		return 0, 0
 	}
@@ -157,6 +157,8 @@ func ChildAttr() *syscall.SysProcAttr {
 
 // Stopped reports whether a stop signal has reached every thread of a child, or the child no longer exists.
 func Stopped(pid int) (bool, error) {
+	// Ask whether the child has stopped, without waiting (WNOHANG) and without consuming the event (WNOWAIT). If it has not
+	// stopped, Signo stays 0.
 	var info unix.Siginfo
 	err := uninterrupted(func() error {
 		return unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOHANG|unix.WNOWAIT, nil)
@@ -170,7 +172,9 @@ func Stopped(pid int) (bool, error) {
 // ProcessorTime returns the CPU time that a process has used.
 func ProcessorTime(pid int) (time.Duration, error) {
 	var used unix.Timespec
-	err := unix.ClockGettime(int32(^pid<<3|2), &used) // the clock that clock_getcpuclockid(3) returns
+	// The ID of the clock is computed as clock_getcpuclockid(3) does: the complement of the process ID, followed by three bits for
+	// the kind of clock. Kind 2 is the scheduler's exact count.
+	err := unix.ClockGettime(int32(^pid<<3|2), &used)
 	return time.Duration(used.Nano()), err
 }
 
@@ -186,7 +190,7 @@ func ProcessUsage(pid int) (u Usage, err error) {
 
 	u.CPU, err = ProcessorTime(pid)
 	ioErr := scan("io", "rchar: %d\nwchar: %d", &u.Read, &u.Written)
-	memoryErr := scan("statm", "%d %d", new(uint64), &u.Resident)
+	memoryErr := scan("statm", "%d %d", new(uint64), &u.Resident) // the virtual size, which is skipped, and the resident pages
 	err = errors.Join(err, ioErr, memoryErr)
 	u.Resident *= uint64(os.Getpagesize())
 	return u, err

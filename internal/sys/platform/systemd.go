@@ -16,10 +16,13 @@ const privateMount = `\S*/systemd-private-` + // PrivateTmp=yes: a directory bel
 	`|(/tmp /tmp|/var-tmp /var/tmp) .* - tmpfs ` + // PrivateTmp=disconnected: two directories of a new tmpfs
 	`|/ /tmp .* - tmpfs .*mode=700` // the same, in a unit that has no /var/tmp
 
-// InPrivateTmp reports whether a directory, which need not exist yet, is one that systemd deletes when this service stops.
+// InPrivateTmp reports whether a directory, which need not exist yet, is one that systemd deletes when this service stops. With the
+// setting PrivateTmp, systemd mounts such directories over /tmp and /var/tmp.
 func InPrivateTmp(dir string) bool {
 	f, err := os.Open(dir + "/.") // the suffix keeps a FIFO from blocking
 	if err != nil {
+		// The directory cannot be opened, so judge by where it would be created: at the target if it is a dangling link, and otherwise
+		// in its parent. The walk through the parents ends at the root, which is its own parent.
 		target, _ := os.Readlink(dir)
 		if filepath.IsAbs(target) && errors.Is(err, fs.ErrNotExist) { // the link's target may exist only outside the service
 			return !strings.Contains(target, "..") && InPrivateTmp(target) // filepath.Dir could turn ".." into a loop
@@ -45,7 +48,8 @@ func ExplainSandbox(dir string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EROFS):
 		return fmt.Errorf(advice, err, dir, "")
-	case errors.Is(err, fs.ErrPermission) && os.Getenv("INVOCATION_ID") != "": // ProtectHome=yes overrides ReadWritePaths
+	case errors.Is(err, fs.ErrPermission) && os.Getenv("INVOCATION_ID") != "":
+		// systemd sets INVOCATION_ID for its services. ProtectHome=yes overrides ReadWritePaths, so it needs advice of its own.
 		return fmt.Errorf(advice, err, dir, " and, for a home directory, ProtectHome=read-only")
 	}
 	return err

@@ -61,7 +61,7 @@ func pollReadable(timeout time.Duration, fds []int) (int, error) {
 
 	ms := -1
 	if timeout >= 0 {
-		ms = int((timeout + time.Millisecond - 1) / time.Millisecond)
+		ms = int((timeout + time.Millisecond - 1) / time.Millisecond) // rounded up, so that a short timeout still waits
 	}
 	if _, err := unix.Poll(set, ms); err != nil {
 		return -1, err

@@ -20,16 +20,16 @@ type Budget struct {
 
 	mu     sync.Mutex // guards the fields below
 	used   int64      // on disk
-	memory int
+	memory int        // bytes that the files keep in memory
 }
 
 // NewBudget returns a budget for files in dir, and removes those that a crash has left there. limit returns how many bytes the files
 // may take in total. It is called before each write, with what they take now, so it can follow the free space.
 func NewBudget(dir string, limit func(used int64) int64) *Budget {
-	entries, _ := os.ReadDir(dir) // the first file reports a directory that cannot be used
+	entries, _ := os.ReadDir(dir) // if the directory cannot be used, creating the first file will report that
 	for _, e := range entries {
 		if left, _ := filepath.Match(pattern, e.Name()); left {
-			_ = os.Remove(filepath.Join(dir, e.Name())) // it is empty, because a file loses its name before the first write
+			_ = os.Remove(filepath.Join(dir, e.Name())) // a failure wastes no space: a file is unlinked before its first write, so this one is empty
 		}
 	}
 	return &Budget{dir: dir, limit: limit}
@@ -64,7 +64,8 @@ type FullError struct {
 
 func (e *FullError) Error() string { return "the temporary files exceed their budget" }
 
-// Check returns the error that writing n more bytes would have now.
+// Check returns the error that writing n more bytes would have now. It reserves nothing. An amount that a File can keep in memory
+// always passes.
 func (a *Account) Check(n int64) error {
 	if a == nil || n <= fileMemory {
 		return nil
@@ -75,7 +76,7 @@ func (a *Account) Check(n int64) error {
 }
 
 func (a *Account) checkLocked(n int64) error {
-	limit := max(a.budget.limit(a.budget.used), 0)
+	limit := max(a.budget.limit(a.budget.used), 0) // a negative limit means that there is no space
 	if a.budget.used+n > limit {
 		return &FullError{Limit: limit, Busy: a.used+n <= limit}
 	}

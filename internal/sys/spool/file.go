@@ -16,9 +16,9 @@ const fileMemory = 1 << 20
 type File struct {
 	Account *Account // set it before the first write
 
-	memory  []byte
-	file    *os.File
-	named   bool // the file could not be removed while open, so Close removes it
+	memory  []byte   // the contents, until they move to file
+	file    *os.File // nil while the contents are in memory
+	named   bool     // the file could not be removed while open, so Close removes it
 	size    int64
 	charged int64 // the disk space taken from Account; more than size after a failed write
 }
@@ -32,6 +32,7 @@ func (f *File) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 
+	// The bytes go to disk. If this is the first such write, those in memory move there too, and need space as well.
 	more := int64(len(f.memory) + len(p))
 	if err := f.Account.take(more); err != nil {
 		return 0, err

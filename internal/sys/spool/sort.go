@@ -10,6 +10,10 @@ import (
 	"slices"
 )
 
+// A Sorter collects pairs in memory. Whenever it has enough, it sorts them and appends them to its file. Each such sorted sequence
+// is called a run. Each then merges all runs. In the file, a pair is the lengths of its key and its value as varints, followed by
+// the key and the value.
+
 const (
 	// runMemory is how much a Sorter collects before it writes a sorted run.
 	runMemory = 8 << 20
@@ -30,10 +34,10 @@ type record struct {
 type Sorter struct {
 	Account *Account // set it before the first Add
 
-	buffer  []byte
-	records []record
+	buffer  []byte   // the keys and values that are not in a run yet
+	records []record // one for each pair in buffer
 	file    File
-	ends    []int64 // of the runs in file
+	ends    []int64 // the offset in file at which each run ends
 	memory  int     // replaces runMemory in tests
 }
 
@@ -62,7 +66,7 @@ func (s *Sorter) Flush() error {
 		if c := bytes.Compare(s.buffer[a.at:a.at+a.key], s.buffer[b.at:b.at+b.key]); c != 0 {
 			return c
 		}
-		return cmp.Compare(a.at, b.at)
+		return cmp.Compare(a.at, b.at) // equal keys keep the order in which they were added
 	})
 
 	s.file.Account = s.Account
@@ -134,7 +138,7 @@ func (s *Sorter) Close() {
 
 // cursor is the next pair of a run. Its value is still unread, so that large values take memory only one at a time.
 type cursor struct {
-	run       int
+	run       int // the index of the run; among equal keys, the earlier run comes first
 	in        *bufio.Reader
 	key       []byte
 	valueSize int
@@ -152,7 +156,7 @@ func (c *cursor) advance() error {
 		c.valueSize = int(valueSize)
 		_, err = io.ReadFull(c.in, c.key)
 	}
-	if err == io.EOF {
+	if err == io.EOF { // in the middle of a pair
 		return io.ErrUnexpectedEOF
 	}
 	return err

@@ -17,7 +17,8 @@ func WithCaller(ctx context.Context, waiting func() bool) (context.Context, cont
 	return WithCallerCancel(ctx, cancel, waiting), cancel
 }
 
-// WithCallerCancel is like WithCaller, but uses an existing function that cancels ctx.
+// WithCallerCancel returns a context for work on behalf of a remote caller, as WithCaller does, where ctx can already be canceled.
+// cancel must be the function that cancels it.
 func WithCallerCancel(ctx context.Context, cancel context.CancelFunc, waiting func() bool) context.Context {
 	return context.WithValue(ctx, callerKey{}, caller{waiting, cancel})
 }

@@ -28,7 +28,7 @@ type Watch struct {
 	lastAlive   atomic.Int64 // the last time at which the process is known to have run
 	stallEnd    atomic.Int64 // when the last stall ended
 	stallLength atomic.Int64 // how long it lasted
-	used        atomic.Bool  // Now has been called since the last tick
+	used        atomic.Bool  // Now has been called since the last tick, so the process is busy with requests
 }
 
 // New returns a Watch. The clock must never go backward, and must keep running while the machine is suspended.
@@ -43,7 +43,7 @@ func (w *Watch) Now() Moment {
 	if w == nil {
 		return 0
 	}
-	if !w.used.Load() {
+	if !w.used.Load() { // a load is cheaper than a store to a variable that all goroutines share
 		w.used.Store(true)
 	}
 	return Moment(w.observe())
@@ -58,7 +58,8 @@ func (w *Watch) StalledSince(since Moment) bool {
 	return w.stallEnd.Load() > int64(since)
 }
 
-// observe returns the current time, and records a stall if one has just ended.
+// observe returns the current time, and records a stall if one has just ended. After recording one it reads the clock again, in case
+// the process has stalled once more in the meantime.
 func (w *Watch) observe() int64 {
 	for {
 		seen := w.lastAlive.Load() // before reading the clock, so that a stall between the two is detected
@@ -82,7 +83,7 @@ func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slep
 	var reported int64  // the end of the last stall that was reported
 	for {
 		now := w.observe()
-		slept := time.Duration(now-last)-time.Since(awake) > Threshold/2
+		slept := time.Duration(now-last)-time.Since(awake) > Threshold/2 // the two clocks disagree, so there was a suspend
 		last = now
 		awake = time.Now()
 		if end := w.stallEnd.Load(); end != reported {
@@ -91,6 +92,7 @@ func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slep
 		}
 		storeMax(&w.lastAlive, now)
 
+		// coalesce.Until aligns the next tick with the machine's other timers, so that they share a wake-up.
 		busy := w.used.Swap(false)
 		if busy {
 			beat.Reset(coalesce.Until(busyInterval))

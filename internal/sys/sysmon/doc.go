@@ -10,7 +10,8 @@
 // are in long system calls at once, other goroutines wait for up to twice the slack. For that reason the package does nothing
 // with a single CPU, or with GOMAXPROCS=1 in the environment.
 //
-// A thread can set only its own slack, which the threads that it creates inherit. So the linker wraps pthread_create, and the
-// wrapper takes the first thread that the runtime creates to be the monitor. Without cgo, and on other systems, the package is
-// empty.
+// A thread can set only its own slack, which the threads that it creates inherit. So the linker wraps pthread_create. The wrapper
+// gives the calling thread the slack that the new thread should have, creates the thread, and restores the caller's slack. It takes
+// the first thread that the runtime creates to be the monitor. All later threads get the process's original slack, even those that
+// the monitor creates. Without cgo, and on other systems, the package is empty.
 package sysmon

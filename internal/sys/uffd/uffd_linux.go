@@ -46,7 +46,8 @@ const (
 // FD is a userfaultfd. It handles faults in the address space of the process that created it.
 type FD int
 
-// ioctl never waits for I/O, so it bypasses the scheduler for the reason that package nonblock gives.
+// ioctl makes a request whose argument is a C struct of 64-bit fields. For most requests, those are the start and size of a range,
+// and a mode. No request waits for I/O, so ioctl makes a raw system call, which saves the cost of notifying Go's scheduler.
 func (u FD) ioctl(request uintptr, args [4]uint64) error {
 	if _, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(u), request, uintptr(unsafe.Pointer(&args))); errno != 0 {
 		return errno
@@ -116,13 +117,15 @@ func (u FD) Protect(start, size uint64) error {
 		half := size / pageSize / 2 * pageSize
 		return errors.Join(u.Protect(start, half), u.Protect(start+half, size-half))
 	}
-	if err == unix.ENOENT || err == unix.ESRCH {
+	if err == unix.ENOENT || err == unix.ESRCH { // the page is not mapped, or the process has exited
 		return nil
 	}
 	return err
 }
 
-// Allow maps the first page of a range, and as many of the others as it can map cheaply (UFFD2).
+// Allow gives the program access to pages that are in the file, for reading or also for writing, and wakes the threads that wait for
+// them (UFFD2). It maps the first page of the range, and as many of the others as it can map cheaply. Any other page faults again
+// when it is accessed.
 func (u FD) Allow(start, size uint64, write bool) {
 	mode := uint64(continueAsRead)
 	if write {
@@ -132,14 +135,14 @@ func (u FD) Allow(start, size uint64, write bool) {
 	err := u.ioctl(iocContinue, [4]uint64{start, size, mode})
 	switch {
 	case err == nil:
-	case err == unix.ENOENT && size > pageSize: // the program has split the mapping
+	case err == unix.ENOENT && size > pageSize: // the program has split the mapping, so try again with the first half
 		half := size / pageSize / 2 * pageSize
 		u.Allow(start, half, write)
 	case err == unix.EEXIST && write: // the page is mapped, so only remove its write protection, which wakes the threads too
 		if u.ioctl(iocWriteProtect, [4]uint64{start, size}) != nil {
 			u.Wake(start, size)
 		}
-	default:
+	default: // let the threads repeat their accesses, which fault again if they still have to
 		u.Wake(start, size)
 	}
 }
@@ -147,6 +150,7 @@ func (u FD) Allow(start, size uint64, write bool) {
 // Copy fills missing pages with data, and wakes the threads that wait for them. It returns how many bytes it has filled, or the
 // error of the first page.
 func (u FD) Copy(start uint64, data []byte) (int, error) {
+	// This is struct uffdio_copy. The kernel sets done to the number of bytes that it has copied, or to a negative errno.
 	args := struct {
 		to         uint64
 		from       *byte
@@ -162,8 +166,10 @@ func (u FD) Copy(start uint64, data []byte) (int, error) {
 
 // Poison makes every access to a page raise SIGBUS, until Allow is called for it.
 func (u FD) Poison(start uint64) {
+	// Remove the page's write protection first, because its marker would prevent poisoning. The mode leaves out the bit for
+	// protection, and does not wake the threads yet.
 	const dontWake = 2
-	_ = u.ioctl(iocWriteProtect, [4]uint64{start, pageSize, dontWake}) // a write-protection marker would prevent poisoning
+	_ = u.ioctl(iocWriteProtect, [4]uint64{start, pageSize, dontWake})
 	if u.ioctl(iocPoison, [4]uint64{start, pageSize}) != nil {
 		u.Wake(start, pageSize)
 	}

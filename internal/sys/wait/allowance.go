@@ -16,12 +16,12 @@ func WithAllowance(ctx context.Context, allowance func() time.Duration) context.
 // Extend adds the context's allowance, if it has one, to a timeout that was chosen for a fast cluster.
 func Extend(ctx context.Context, timeout time.Duration) time.Duration {
 	if allowance, _ := ctx.Value(allowanceKey{}).(func() time.Duration); allowance != nil {
-		return max(timeout, timeout+allowance()) // the sum overflows if the timeout stands for no limit
+		return max(timeout, timeout+allowance()) // max guards against overflow, because a huge timeout may stand for no limit
 	}
 	return timeout
 }
 
-// Within is context.WithTimeout for work that waits for other nodes. It extends the timeout.
+// Within is context.WithTimeout for work that waits for other nodes. It adds the context's allowance to the timeout.
 func Within(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, Extend(ctx, timeout))
 }

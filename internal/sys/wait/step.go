@@ -20,8 +20,9 @@ func WithStepTimeout(ctx context.Context, timeout time.Duration) context.Context
 	return context.WithValue(ctx, stepKey{}, stepLimit{timeout, deadline})
 }
 
-// Step returns the context for one step, such as a request with its retries. It returns ctx itself if that has no step timeout, or
-// if a caller has set a deadline since, because that caller knows better how long its part may take.
+// Step returns the context for one step, such as a request with its retries. It returns ctx itself if that has no step timeout. It
+// also does so if the deadline of ctx has changed since WithStepTimeout, because whoever set the new deadline knows better how long
+// that part of the work may take.
 func Step(ctx context.Context) (context.Context, context.CancelFunc) {
 	if limit, _ := ctx.Value(stepKey{}).(stepLimit); limit.timeout > 0 {
 		if deadline, _ := ctx.Deadline(); deadline.Equal(limit.deadline) {

@@ -23,7 +23,7 @@ type family struct {
 	command int  // the ID of the process whose exit status is reported
 	ended   bool // that process has been reaped
 	status  syscall.WaitStatus
-	asked   map[int]bool // the processes that terminate has signaled
+	asked   map[int]bool // the processes that terminate has signaled; nil until terminate is first called
 }
 
 // reap collects the children that have ended, and reports whether any are left.
@@ -33,7 +33,7 @@ func (f *family) reap() (left bool) {
 		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
-		case pid <= 0:
+		case pid <= 0: // 0 means that the remaining children are still running, and an error that there are none
 			return err == nil
 		case pid == f.command && !f.ended:
 			f.ended = true
@@ -98,7 +98,7 @@ func processTreeFromPS() map[int][]int {
 	out, _ := ps.Output() // without it, nothing can be signalled
 	for line := range strings.Lines(string(out)) {
 		var pid, parent int
-		if _, err := fmt.Sscan(line, &pid, &parent); err == nil && pid != ps.Process.Pid {
+		if _, err := fmt.Sscan(line, &pid, &parent); err == nil && pid != ps.Process.Pid { // ps lists itself too
 			children[parent] = append(children[parent], pid)
 		}
 	}

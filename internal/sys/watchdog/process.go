@@ -68,6 +68,7 @@ func Start(argv, env []string, d Deadline) (*Process, error) {
 	syscall.CloseOnExec(fds[0])
 	socket := os.NewFile(uintptr(fds[0]), "watchdog")
 
+	// The watchdog is this program again. Serve describes the arguments.
 	args := []string{Verb, "--", strconv.Itoa(fds[1]), strconv.Itoa(syscall.Getpgrp())}
 	cmd := exec.Command(self, append(args, argv...)...)
 	cmd.Args[0] = os.Args[0]
@@ -91,6 +92,7 @@ func Start(argv, env []string, d Deadline) (*Process, error) {
 // supervise reads the watchdog's reports until it exits, and then closes p.done.
 func (p *Process) supervise(watchdog *exec.Cmd, socket *os.File) {
 	defer close(p.done)
+	// The watchdog sends at most one report with Lingering, and then the outcome.
 	var r report
 	in := json.NewDecoder(socket)
 	err := in.Decode(&r)

@@ -37,7 +37,8 @@ func Serve(args []string) error {
 	syscall.CloseOnExec(fd)
 	socket := os.NewFile(uintptr(fd), "caller")
 
-	signal.Notify(make(chan os.Signal, 1), Signals()...) // a service manager signals every process; the caller decides what follows
+	// Catch and discard the usual signals. A service manager sends them to every process, and only the caller decides what follows.
+	signal.Notify(make(chan os.Signal, 1), Signals()...)
 	exited := make(chan os.Signal, 1)
 	signal.Notify(exited, syscall.SIGCHLD)
 	orders := make(chan order)
@@ -48,7 +49,7 @@ func Serve(args []string) error {
 	switch first := <-orders; {
 	case first.Deadline == nil: // the caller has died
 		return nil
-	case boottime.Exact() >= first.Deadline.Term:
+	case boottime.Exact() >= first.Deadline.Term: // it is too late to start the command
 		out.Expired = true
 	default:
 		pid, err := launch(args[2:], group)
@@ -83,7 +84,7 @@ func launch(argv []string, group int) (pid int, err error) {
 	if err := platform.AdoptOrphans(); err != nil {
 		return 0, fmt.Errorf("become a subreaper: %w", err)
 	}
-	runtime.LockOSThread() // the parent-death signal is tied to the thread that forks
+	runtime.LockOSThread() // on Linux, the kernel kills the command when the thread that started it ends, so this thread must stay
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdin = os.Stdin
 	cmd.Stdout = os.Stdout
@@ -91,7 +92,7 @@ func launch(argv []string, group int) (pid int, err error) {
 	cmd.SysProcAttr = platform.ChildAttr()
 	cmd.SysProcAttr.Pgid = group
 	switch err := cmd.Start(); {
-	case errors.Is(err, syscall.ENOEXEC) && argv[0] != "/bin/sh": // a script without #!
+	case errors.Is(err, syscall.ENOEXEC) && argv[0] != "/bin/sh": // a script without #!, which a shell can run
 		return launch(append([]string{"/bin/sh", cmd.Path}, argv[1:]...), group)
 	case err != nil:
 		return 0, err
@@ -99,17 +100,25 @@ func launch(argv []string, group int) (pid int, err error) {
 	return cmd.Process.Pid, nil
 }
 
-// watch returns when the command has ended by itself, or when it and its descendants have ended. A command that ends by itself may
-// leave daemons behind on purpose. One that a signal kills has no chance to stop its children, so they get SIGTERM. One that handles
-// an interrupt may or may not have signaled them, so they get SIGTERM only after orphanGrace, or at the next interrupt. Only the
-// deadline limits the time that they may then take.
+// watch enforces the deadline d and carries out the caller's orders until the command is over. exited receives SIGCHLD. watch calls
+// lingering if descendants outlive the command by lingerAfter.
+//
+// What happens to the descendants depends on how the command ends:
+//
+//   - It ends by itself. watch returns at once, because the command may have left daemons behind on purpose.
+//   - A signal kills it. It had no chance to stop its children, so they get SIGTERM.
+//   - It handles an interrupt, and exits. It may or may not have signaled its children, so they get SIGTERM only after orphanGrace,
+//     or at the next interrupt.
+//   - The deadline passes. The command and its descendants get SIGTERM at d.Term, and SIGKILL at d.Kill.
+//
+// In all cases but the first, watch waits for the descendants to end, and only the deadline limits that wait.
 func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, lingering func()) (out Outcome) {
 	var (
 		interrupted bool // the caller was asked to end
 		stopping    bool // the deadline for SIGTERM has passed
 		childExited bool // since the last iteration, so there may be new orphans
 	)
-	lastAlive := boottime.Exact() // of the command
+	lastAlive := boottime.Exact() // when the command was last seen running
 	for {
 		childrenLeft := f.reap()
 		now := boottime.Exact()
@@ -130,6 +139,7 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 			out.Expired = true
 			f.terminate(descendants())
 		case f.ended && f.asked == nil && (f.status.Signaled() || now-lastAlive >= orphanGrace):
+			// The command is gone, and its descendants have not had SIGTERM yet.
 			f.terminate(descendants())
 		case f.ended && f.asked != nil && childExited:
 			// A process that was forked just before its parent got SIGTERM has not had the signal yet.
@@ -153,10 +163,10 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 		case <-time.After(min(next-now, clockCheck)):
 		case o, alive := <-orders:
 			switch {
-			case !alive:
+			case !alive: // the caller has died
 				f.kill()
 				return out
-			case o.Deadline != nil && stopping:
+			case o.Deadline != nil && stopping: // SIGTERM cannot be taken back, so the deadline can only come closer
 				d.Kill = min(d.Kill, o.Deadline.Kill)
 			case o.Deadline != nil:
 				d = *o.Deadline

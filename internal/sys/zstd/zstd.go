@@ -46,7 +46,7 @@ func NewWriterLevel(w io.Writer, level int) *zstd.Encoder {
 		w,
 		zstd.WithEncoderLevel(zstd.EncoderLevelFromZstd(level)),
 		zstd.WithEncoderConcurrency(1),
-		zstd.WithZeroFrames(true),
+		zstd.WithZeroFrames(true), // write a frame even for empty input
 	)
 	if err != nil {
 		panic(err) // these options are valid for every level
