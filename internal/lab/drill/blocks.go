@@ -16,14 +16,16 @@ import (
 const maxBlockRequests = 16
 
 // blockSet holds the allocations of the probes or the filler. It retries each request under one idempotency key until it is
-// answered, so it neither leaks a block nor frees an address that someone else has been given since. One goroutine uses it.
+// answered. So a retried malloc does not leak a block, and a retried free does not free an address that another client has been
+// given since. One goroutine uses it.
 type blockSet struct {
 	heap    *client.Heap
 	timeout time.Duration // of one attempt
 	held    []message.Addr
 }
 
-// take allocates a block of each size for which there is space. A malloc's idempotency key decides which company serves it.
+// take allocates a block of each size, and skips the sizes for which there is no space. The caller cannot choose the company of a
+// block, because that depends on the malloc's random idempotency key.
 func (b *blockSet) take(ctx context.Context, sizes []uint64) error {
 	got := make([]message.Addr, len(sizes))
 	err := b.each(ctx, len(sizes), func(ctx context.Context, h *client.Heap, i int) error {

@@ -29,7 +29,8 @@ type Heap interface {
 // errRecorderFull refuses a call that could not be recorded.
 var errRecorderFull = message.Errorf(message.Busy, "the recorder is full")
 
-// unanswered returns err, unless that is an answer, such as "already free", which the history judges.
+// unanswered returns err if the call got no answer. It returns nil for an error that is itself an answer, such as "already free",
+// because the check of the history decides whether that answer is correct.
 func unanswered(err error) error {
 	if history.Classify(err) == history.Answered {
 		return nil
@@ -68,7 +69,7 @@ func (c *caller) call(ctx context.Context, o history.Op, do func(ctx context.Con
 func (c *caller) op(t *target, do history.Action) history.Op {
 	o := history.Op{Key: t.key, Do: do, Addr: t.addr, Size: uint64(t.width()), Mapped: t.mapped}
 	if c.cachesWrites && t.shape != register {
-		o.Back = true
+		o.Back = true // the call is subject to write-back, which registers do not have
 		o.Holder = c.home
 	}
 	return o
@@ -150,7 +151,7 @@ func (c *caller) add(ctx context.Context, t *target) error {
 	})
 }
 
-// malloc allocates a block with a new cell.
+// malloc allocates a block, and returns a new cell of shape s in it. number becomes the ID of the cell's key.
 func (c *caller) malloc(ctx context.Context, s shape, number, size uint64) (t *target, err error) {
 	op := history.Op{Key: history.Key{Space: history.Table}, Do: history.Malloc, Size: size}
 	err = c.call(ctx, op, func(ctx context.Context, o *history.Op) error {
@@ -158,7 +159,7 @@ func (c *caller) malloc(ctx context.Context, s shape, number, size uint64) (t *t
 		if err == nil {
 			o.Addr = a.Address
 			t = newCell(s, number, a)
-			if a.Size != size {
+			if a.Size != size { // the checker rejects any result for which Torn is set
 				o.Torn = fmt.Sprintf("%s with %d bytes", a.Address, a.Size)
 			}
 		}

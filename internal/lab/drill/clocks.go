@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// The workloads check that keys and locks expire at their deadlines. They have to allow for clock skew, the difference between
+// the nodes' clocks. This file tells them how much skew the injected clock faults can cause.
+
 const (
 	// clockTolerance covers hosts whose clocks differ without a fault.
 	clockTolerance = 100 * time.Millisecond
@@ -12,8 +15,8 @@ const (
 	skewLinger = 2 * time.Second
 )
 
-// standingSkew returns how far clocks may differ throughout a drill, given the faults that were active before it. One node may set
-// a deadline and another judge it, so all offsets add up, whatever their signs.
+// standingSkew returns how far clocks may differ throughout a drill, given the commands of the faults that were active before it.
+// One node may set a deadline and another node check it, so all offsets add up, whatever their signs.
 func standingSkew(active []string) time.Duration {
 	sum := clockTolerance
 	for _, line := range active {
@@ -27,7 +30,7 @@ func standingSkew(active []string) time.Duration {
 // skewAnnouncer tells the workloads about the clock faults of the script (DRILL94).
 type skewAnnouncer struct {
 	Faults
-	maySkew func(by time.Duration) (end func())
+	maySkew func(by time.Duration) (end func()) // makes the workloads allow this much more skew until end is called
 }
 
 // Do announces a clock fault before it runs the command, because even a command that fails may have taken effect. A fault without

@@ -63,7 +63,7 @@ type Config struct {
 	IDs       []message.NodeID // node IDs in ascending order; nil means 0 to Nodes-1
 	Next      message.NodeID   // the ID of the next node to join; 0 means the highest ID plus 1
 	Replicas  int
-	Liars     int // see Plan
+	Liars     int // how many replicas of a signed register may lie or be out; 0 if registers are not signed
 	Companies int // not counting the directory
 	// ReplaceAfter is how long a node may be dead before its replicas are reassigned; 0 means never.
 	ReplaceAfter time.Duration
@@ -117,7 +117,7 @@ func (c Config) WithDefaults() (Config, error) {
 
 	if c.Kinds == nil {
 		c.Kinds = DefaultKinds()
-		if c.plan().Minority() < 1 {
+		if c.plan().Minority() < 1 { // no node may be out, so most of the default kinds are impossible
 			c.Kinds = []Kind{Majority}
 		}
 	}
@@ -146,6 +146,7 @@ const (
 	maxDefaultCalls = 8_000_000
 )
 
+// plan returns the parameters for generating this drill's script.
 func (c Config) plan() Plan {
 	return Plan{
 		Seed:         c.Seed,
@@ -166,7 +167,7 @@ func (c Config) timetable(now time.Duration) *timetable {
 	return &timetable{begin: now, margin: c.plan().pace(rows).margin, began: map[int]stepTime{}}
 }
 
-// countFaults counts the faults of a script by kind.
+// countFaults counts the faults of a script by kind. A kill that lasts longer than replaceAfter counts as Replace.
 func countFaults(steps []Step, replaceAfter time.Duration) map[string]int {
 	all := map[string]int{}
 	for i, s := range steps {

@@ -119,11 +119,12 @@ const (
 // syntax describes the arguments of a verb.
 type syntax struct {
 	verb     string
-	kind     Kind // of the fault that it starts, without options
+	kind     Kind // the kind of fault that the verb starts if it has no options; "" if the verb only ends faults
 	operands []operand
 	timed    bool // takes --for
 }
 
+// syntaxes lists the verbs that a script may use. The columns are verb, kind, operands and timed.
 func syntaxes() []syntax {
 	return []syntax{
 		{"kill", Kill, []operand{nodeOperand}, true},
@@ -203,6 +204,7 @@ func withSign(d time.Duration) string {
 	return "+" + d.String()
 }
 
+// groups formats c.Groups in the syntax that parseGroups reads.
 func (c Command) groups() string {
 	groups := make([]string, len(c.Groups))
 	for i, g := range c.Groups {

@@ -12,7 +12,20 @@
 //	                              ▼
 //	  history.Check: linearizability of each key, and checks of the whole run ──▶ Result: verdict, report, HTML timeline
 //
-// The script (schedule.go, state.go, script.go). A node is "out" while it is down, paused or cut off.
+// Terms:
+//
+//   - A script is a list of steps, each a pause and a shell command. A plan is a script that was generated from a seed.
+//   - A victim is a placeholder for a node in a plan, such as "the leader of company 2". The player, which runs the steps,
+//     replaces it with a node ID when the fault is injected.
+//   - A node is out while it is down, paused or cut off.
+//   - To heal is to end all active faults.
+//   - A worker is one of the main clients. A target, or key, is what it operates on: a register, or a cell, which is a few bytes
+//     of an allocation. Hot targets are shared by all workers; a private target is written by only one.
+//   - The load is everything that runs besides the workers: package workload, the probes, the filler and the slot moves.
+//   - A finding is a violation that a check has found. A stamp is a reading of the recorder's clock. Package history
+//     defines both.
+//
+// The script (schedule.go, state.go, script.go)
 //
 //	DRILL1  A seed always generates the same steps, on every machine.
 //	DRILL2  At most a minority of a company's replicas is out at once, except with kind "majority" or a power failure of all

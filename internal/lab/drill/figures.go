@@ -14,26 +14,26 @@ import (
 // KeyFigures say what the workloads did with locks and tables. They count only requests that were answered.
 type KeyFigures struct {
 	Locks      int `json:"locks"`      // acquisitions
-	Increments int `json:"increments"` // writes under a lock, of ever larger numbers
+	Increments int `json:"increments"` // writes made under a lock, each of a larger number than the last
 	Renewals   int `json:"renewals"`
-	Frozen     int `json:"frozen"` // holders that waited past their deadline
+	Frozen     int `json:"frozen"` // lock holders that deliberately waited until their lock had expired
 	Fenced     int `json:"fenced"` // requests that were refused because the lock was lost
 
 	Expiring  int `json:"expiring"`  // puts with a short TTL
-	Expired   int `json:"expired"`   // of them, found gone by a read or a condition
-	Rewritten int `json:"rewritten"` // of them, replaced at about their deadline
+	Expired   int `json:"expired"`   // such keys that a read or a condition found to have expired
+	Rewritten int `json:"rewritten"` // such keys that were replaced at about their deadline
 
-	Transactions int `json:"transactions"` // that changed several keys
+	Transactions int `json:"transactions"` // transactions that changed several keys
 	Listings     int `json:"listings"`
 	Counts       int `json:"counts"`
 	Exports      int `json:"exports"`
 	Imports      int `json:"imports"`
 
-	Events  int `json:"events"`  // that the watchers received
-	Resumes int `json:"resumes"` // of a watch, at a random node
+	Events  int `json:"events"`  // events that the watchers received
+	Resumes int `json:"resumes"` // times that a watch was resumed at a random node
 
-	Moves int `json:"moves"` // of slots
-	Slots int `json:"slots"` // in those moves
+	Moves int `json:"moves"` // moves of table slots between companies
+	Slots int `json:"slots"` // total number of slots in those moves
 }
 
 // String describes the figures for people.
@@ -55,14 +55,14 @@ type HTTPFigures struct {
 	Skipped     string         `json:"skipped,omitempty"` // why HTTP was not used
 	Requests    int            `json:"requests"`          // attempts, without the probes
 	Unanswered  int            `json:"unanswered"`        // attempts that failed, timed out or were abandoned
-	Changes     int            `json:"changes"`           // distinct keyed requests
+	Changes     int            `json:"changes"`           // distinct requests with an idempotency key
 	OutOfMemory int            `json:"out_of_memory"`     // changes that were refused for lack of space
 	Repeats     Repeats        `json:"repeats"`
 	Listings    int            `json:"listings"` // of tables, during and after transactions
 	Watches     int            `json:"watches"`  // connections to a table's event stream that reached its current state
 	Filled      int            `json:"filled"`   // how often the filler took all the free space that it found
-	Probes      int            `json:"probes"`   // that succeeded
-	Rounds      map[string]int `json:"rounds"`   // answered requests that are typical of each feature
+	Probes      int            `json:"probes"`   // probes that succeeded
+	Rounds      map[string]int `json:"rounds"`   // by feature, the answered requests that are typical of it; see typicalRoutes
 	Routes      map[string]int `json:"routes"`   // answered requests, by route, without GET
 }
 
@@ -97,7 +97,7 @@ func (f *HTTPFigures) String() string {
 	return strings.Join(lines, "\n  ")
 }
 
-// tally adds up entries of workload.Result.Tally over all workloads.
+// tally adds up the named counters of all workloads. The workloads choose these names when they fill workload.Result.Tally.
 func (l *load) tally(names ...string) (n int) {
 	for _, x := range l.report {
 		for _, name := range names {
@@ -149,6 +149,7 @@ func (l *load) keyFigures() *KeyFigures {
 	}
 }
 
+// httpFigures combines the counts of the HTTP transport (l.traffic) with those of the workloads, the probes and the filler.
 func (l *load) httpFigures() *HTTPFigures {
 	if l.noHTTP != nil {
 		return &HTTPFigures{Skipped: l.noHTTP.Error(), Filled: l.filler.filled}

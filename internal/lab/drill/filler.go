@@ -17,8 +17,9 @@ const (
 	slackPasses     = 3               // passes of blockSet.fill for the slack
 )
 
-// filler keeps the heap nearly full, and makes it completely full every few seconds. It never writes to its blocks, so they take
-// address space and quota but no memory.
+// filler keeps the heap nearly full, and makes it completely full every few seconds. It holds most of the free space in base. The
+// small remainder is called the slack, which the filler takes and releases in each cycle. It never writes to its blocks, so they
+// take address space and quota but no memory.
 type filler struct {
 	companies int
 	base      blockSet // all of the heap but the slack
@@ -31,7 +32,7 @@ type filler struct {
 func (f *filler) prepare(ctx context.Context) error {
 	return cmp.Or(
 		f.base.release(ctx),
-		f.slack.take(ctx, slices.Repeat([]uint64{slackPerCompany / 2}, 2*f.companies)),
+		f.slack.take(ctx, slices.Repeat([]uint64{slackPerCompany / 2}, 2*f.companies)), // two blocks per company, on average
 		f.base.fill(ctx, basePasses),
 		f.slack.release(ctx))
 }
@@ -58,7 +59,7 @@ func (b *blockSet) fill(ctx context.Context, passes int) error {
 		companies, _ := within(ctx, b.timeout, b.heap.Companies) // the next pass fills companies that are unreachable now
 		var sizes, halves []uint64
 		for _, c := range companies {
-			if c.Room >= smallestFill {
+			if c.Room >= smallestFill { // Room is the largest allocation that fits into the company
 				sizes = append(sizes, c.Room)
 				halves = append(halves, c.Room/2)
 			}

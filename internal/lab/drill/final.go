@@ -24,7 +24,8 @@ func (r *run) finalCheck(ctx context.Context) {
 	var blocks []message.Allocation // allocations that the clients may still hold
 	for _, w := range r.workers {
 		targets = append(targets, w.private...)
-		if !r.evidence.Shared { // the user's program may have been given the same address and size since
+		// Skip these if the user's program shares the heap: it may have been given the same address and size since.
+		if !r.evidence.Shared {
 			blocks = append(blocks, w.maybeFreed...)
 		}
 	}
@@ -128,21 +129,22 @@ func (r *run) freeAll(ctx context.Context, c *caller, blocks []message.Allocatio
 			r.report(history.Stuck, "cannot free %s after healing: %v", a.Address, err)
 			return
 		}
-		if i%8 == 0 {
+		if i%8 == 0 { // repeat every eighth free; the history records and checks the answer
 			_ = c.free(ctx, a)
 		}
 	}
 }
 
 // checkLeaks frees the allocations that unanswered mallocs left behind. It waits until all of the run's allocations are gone, or
-// until the cluster is idle. It records the final table in the evidence, where history.Check looks for leaks.
+// until the cluster is idle. It records the final table in the evidence, where history.Check looks for leaks. held lists the
+// allocations that the clients had before the final frees.
 func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent]bool) {
 	preexisting := map[message.Addr]bool{}
 	for _, a := range r.evidence.Before {
 		preexisting[a.Address] = true
 	}
 	acked, unansweredSizes := r.rec.Mallocs()
-	shared := r.evidence.Shared
+	shared := r.evidence.Shared // the user's program used the heap too
 
 	// freeOrphans returns how many of the run's allocations are in the table, and frees those of unanswered mallocs.
 	freeOrphans := func(table []message.Allocation) (left int) {
@@ -171,11 +173,11 @@ func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent
 			companies, used, err = readUsage(ctx, r.cluster.View, r.cfg.Timeout)
 			if err == nil {
 				if onlyArenasChanged(r.evidence, companies) {
-					used = r.evidence.UsedBefore
+					used = r.evidence.UsedBefore // the difference is not a leak, so hide it from history.Check
 				}
 				r.evidence.End = table
 				r.evidence.UsedEnd = used
-				r.evidence.Tables = true
+				r.evidence.Tables = true // all three tables have now been read
 				if left == 0 && (shared || used == r.evidence.UsedBefore) {
 					return
 				}
@@ -240,8 +242,9 @@ func storedBytes(companies []client.Company) (inBlocks, inTables uint64) {
 	return inBlocks, inTables
 }
 
-// onlyArenasChanged reports whether a change in the used bytes can be explained without a leak. Compaction can resize the arenas
-// that hold table values at any time. Also, the user's keys may have expired, and the workloads' last locks may not have expired yet.
+// onlyArenasChanged reports whether a change in the used bytes can be explained without a leak. Table values are stored in blocks
+// called arenas, which compaction can resize at any time. Also, the user's keys may have expired, and the workloads' last locks
+// may not have expired yet. So the bytes in allocations must be the same as before, but those in tables may differ a little.
 func onlyArenasChanged(e *history.Evidence, companies []client.Company) bool {
 	const arena = 64 << 10
 	inBlocks, inTables := storedBytes(companies)

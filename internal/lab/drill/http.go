@@ -94,7 +94,8 @@ func (h *httpAPI) urls() (all []string) {
 	return all
 }
 
-// RoundTrip adds the token. A node that rejects it counts as unreachable, because one that joined by itself may have other tokens.
+// RoundTrip sends a request with the token. If the node rejects the token, RoundTrip returns an error, as if the node were
+// unreachable. That is not a failure of the cluster: a node that joined by itself may have been given other tokens.
 func (h *httpAPI) RoundTrip(q *http.Request) (*http.Response, error) {
 	if h.access.Token != "" {
 		q = q.Clone(q.Context())

@@ -17,18 +17,20 @@ const (
 	idlePolls = 40
 )
 
-// idleDetector tells the leak check when to stop waiting. It can only make a drill fail sooner, because the check tests for
-// success first. It is correct if all pending work has a visible effect within idleDuration:
+// idleDetector tells checkLeaks when to stop waiting for the remaining allocations to disappear: once the cluster has not changed
+// for idleDuration. It can only make a drill fail sooner, because checkLeaks tests for success first. The detector is correct if
+// all pending work has a visible effect within idleDuration, which holds for these reasons:
 //
 //   - No client has a call in flight: all have stopped, and each call has returned or timed out.
 //   - A node rejects a request or appends it to the log within 3 s, and a healthy company with a stable leader applies its
 //     log within a few round trips.
-//   - A company's leader finishes allocations that a coordinator left reserved or freeing. Twice a second it looks for those
-//     older than 2 s, and it gives each attempt a second, so each gets several attempts. A success changes the used bytes,
-//     which restarts the timer for the others.
+//   - A company's leader finishes the allocations that an interrupted transaction left in the state reserved or freeing. Twice a
+//     second it looks for those older than 2 s, and it gives each attempt a second, so each gets several attempts. A success
+//     changes the used bytes, which restarts the detector's timer.
 //   - checkLeaks itself frees the allocations of unanswered mallocs at each poll.
 //
-// A new leader restarts those 2 s, and a returning owner may bring new state, so both restart the timer. So does a failed poll.
+// A new leader starts to count those 2 s again, and a returning owner may bring new state. So both restart the detector's timer,
+// as does a failed poll.
 type idleDetector struct {
 	seen  string    // the fingerprint of the last poll
 	begin time.Time // when that fingerprint first appeared

@@ -61,9 +61,9 @@ func (c *caller) writeBack(ctx context.Context, t *target, release bool) {
 	}
 }
 
-// heldLease is the lease that a client took last. The client prefers that key to the others.
+// heldLease is the lease that a client took last. While it lasts, the client uses the leased cell more often than the others.
 type heldLease struct {
-	slot  int
+	slot  int // the cell's index in keyPool.slots
 	cell  *target
 	until time.Time
 }
@@ -87,7 +87,7 @@ func (w *worker) randomLease() (mode string, length time.Duration) {
 // toggleLease releases the client's lease, or takes one on a hot cell if it has none.
 func (w *worker) toggleLease(ctx context.Context) {
 	if w.held.cell != nil {
-		w.writeBack(ctx, w.held.cell, true)
+		w.writeBack(ctx, w.held.cell, true) // true: by releasing the lease
 		w.held = heldLease{}
 		return
 	}
@@ -107,7 +107,7 @@ func (w *worker) toggleLease(ctx context.Context) {
 
 	mode, length := w.randomLease()
 	granted := w.lease(ctx, t, mode, length)
-	keys.done(i, t, readOnly, false)
+	keys.done(i, t, readOnly, false) // false: a lease request is not a write with an unknown outcome
 	if granted > 0 {
 		w.held = heldLease{slot: i, cell: t, until: time.Now().Add(granted)}
 	}

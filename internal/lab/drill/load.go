@@ -19,10 +19,11 @@ import (
 )
 
 const (
-	// loadSlowdown is how much less often a workload sends requests than one of the main clients. Workloads do not wait for
-	// replies, so a higher rate would crowd those out on a busy machine.
+	// loadSlowdown is how many times less often a workload sends requests than one of the main clients. Workloads do not wait for
+	// replies, so at a higher rate they would crowd out the main clients on a busy machine.
 	loadSlowdown = 40
-	// maxLoadRate keeps the keyed requests of longestDelay well below the number that a company remembers.
+	// maxLoadRate limits a workload's requests per second. A request may be repeated after longestDelay, and by then its company
+	// must not have received so many other idempotency keys that it has forgotten this one.
 	maxLoadRate = 10
 	// loadRegisters is how far after Config.Registers the workloads' registers begin.
 	loadRegisters = 1 << 39
@@ -61,7 +62,7 @@ func (r *run) startLoad(ctx context.Context) error {
 		return err
 	}
 
-	blocks := blockSet{heap: heap, timeout: r.cfg.Timeout}
+	blocks := blockSet{heap: heap, timeout: r.cfg.Timeout} // empty; each user below gets its own copy
 	l := &load{
 		cfg:    r.cfg,
 		heap:   heap,
@@ -92,7 +93,7 @@ func (r *run) startLoad(ctx context.Context) error {
 		}
 	}
 
-	var dialErr error
+	var dialErr error // cfg.Dial cannot return an error, so it keeps the first one here and returns the existing client
 	cfg.Dial = func() *client.Heap {
 		h, err := r.dialClient(ctx)
 		dialErr = cmp.Or(dialErr, err)
@@ -115,7 +116,7 @@ func (r *run) startLoad(ctx context.Context) error {
 func (l *load) workloadConfig() workload.Config {
 	only := slices.DeleteFunc(workload.Names(), func(name string) bool {
 		switch name {
-		case "live documents": // they guarantee nothing while any leader may be deposed
+		case "live documents": // they may lose changes whenever a leader is deposed, which can happen at any time in a drill
 			return true
 		case "preallocation": // its unanswered requests may leak
 			return true
@@ -139,7 +140,7 @@ func (l *load) workloadConfig() workload.Config {
 
 // dialClient connects a client for the rest of the run, each time to the next node. It returns nil if the client lacks the full API.
 func (r *run) dialClient(ctx context.Context) (*client.Heap, error) {
-	node := r.cfg.IDs[len(r.closers)%len(r.cfg.IDs)]
+	node := r.cfg.IDs[len(r.closers)%len(r.cfg.IDs)] // each connection adds a closer, so this cycles through the nodes
 	heap, err := r.dial(ctx, node)
 	h, _ := heap.(*client.Heap)
 	return h, err
@@ -174,8 +175,9 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 		wg.Go(func() { l.moveSlots(ctx, stop) })
 	}
 
-	// A busy machine can depose a leader or end a lease at any time, so the last window stays open. Only history before the open
-	// window can be settled.
+	// MayLoseLeader opens a window: a period in which the workloads excuse the losses that a deposed leader or an ended lease can
+	// cause. A busy machine can cause those at any time, so one window is always open. But Settle can check and discard only the
+	// history before the open window, so each round replaces the window with a new one.
 	endWindow := l.set.MayLoseLeader()
 	for sleepUnlessStopped(ctx, stop, settleEvery) {
 		endNextWindow := l.set.MayLoseLeader()
@@ -197,7 +199,7 @@ func (l *load) finish(ctx context.Context) (found []history.Finding) {
 		found = append(found, history.Finding{Check: history.Stuck, Text: text})
 	}
 
-	l.report = l.set.Finish(context.WithoutCancel(ctx), 0)
+	l.report = l.set.Finish(context.WithoutCancel(ctx), 0) // 0: no idle time before the last repeats
 	for _, x := range l.report {
 		for _, f := range x.Check() {
 			f.Check = releasedCheck(x.Name, f)

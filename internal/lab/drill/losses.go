@@ -11,6 +11,9 @@ import (
 	"dmalloc/message"
 )
 
+// Under write-back, the node that holds a lease acknowledges writes from its cache, and may lose them before they reach the log.
+// The checker excuses such a loss only within a history.Window. This file finds those windows by polling each node.
+
 // LossReport is a node's report on the writes that it cached as a lease holder.
 type LossReport struct {
 	Session uint64 // increases with every start of its process
@@ -67,8 +70,8 @@ func (r *run) monitorLosses(ctx context.Context) (finish func() []history.Window
 	}
 }
 
-// pollLosses polls a node until stop is closed. Then it polls a member once more, with retries because a healed cluster may be slow.
-// It keeps only the first and last of each run of equal samples.
+// pollLosses polls a node until stop is closed. If the node is still a member, it then polls once more, with retries because a
+// healed cluster may be slow. Of consecutive equal samples, it keeps only the first and the last.
 func (r *run) pollLosses(ctx context.Context, stop <-chan struct{}, n message.NodeID) (all []lossSample) {
 	poll := func() (heard bool) {
 		ctx, cancel := context.WithTimeout(ctx, lossPollTimeout)
@@ -114,9 +117,10 @@ func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.W
 
 		died := s.Session != before.Session
 		if died {
-			// This window excuses a loss only if a command stopped the node.
+			// The checker excuses a loss in this window only if a command stopped the node. The restart is certain only if
+			// before is a real sample.
 			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0})
-			before.Lost = 0
+			before.Lost = 0 // a new process counts from 0
 		}
 		if s.Lost > before.Lost {
 			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered})

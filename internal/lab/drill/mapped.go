@@ -85,6 +85,7 @@ func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 	}
 	r.mapped = c
 
+	// The programs that use locks need `map accept`, which older data formats lack.
 	if r.cfg.Format >= message.AcceptedFormat {
 		c.locks, err = lockdrill.Start(ctx, r.cluster.Programs.Locks, r.cfg.IDs, r.cfg.Mapped+1, r.cfg.Seed)
 		if err != nil {
@@ -111,7 +112,8 @@ func (c *mappedWorkload) startPrograms(ctx context.Context) error {
 	for i := 0; len(c.programs) < r.cfg.Mapped; i++ {
 		node := r.cfg.IDs[i%len(r.cfg.IDs)]
 		p, err := r.cluster.Programs.Start(ctx, node, c.block.Address)
-		if message.CodeOf(err) == message.NoSuchNode && i < len(r.cfg.IDs)*r.cfg.Mapped {
+		attemptsLeft := i < len(r.cfg.IDs)*r.cfg.Mapped // enough for all programs, even if only one node runs on this machine
+		if message.CodeOf(err) == message.NoSuchNode && attemptsLeft {
 			continue // the node runs on another machine
 		}
 		if err != nil {
@@ -226,7 +228,8 @@ type mappedHeap struct {
 
 func (t mappedHeap) do(ctx context.Context, o probe.Command) (uint64, error) {
 	r, err := t.program.Do(ctx, o)
-	if message.CodeOf(err) == message.Lost { // an instruction that raises SIGBUS has no effect
+	// The code Lost means that the instruction raised SIGBUS, and so had no effect. Busy tells the history exactly that.
+	if message.CodeOf(err) == message.Lost {
 		err = message.Errorf(message.Busy, "%v", err)
 	}
 	return r.Value, err

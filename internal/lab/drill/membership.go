@@ -16,8 +16,9 @@ const ownerWaitTimeout = 30 * time.Second
 // changesMembership reports whether the command adds or removes a node. A plan cannot predict how long that takes.
 func (c Command) changesMembership() bool { return c.Verb == "node add" || c.Verb == "node remove" }
 
-// awaitOwners delays a fault until it would take out no more owners than allowed (DRILL2, DRILL3). When owners change, a company is
-// one short until the replacement has caught up. After a timeout, only a fault that destroys files is refused.
+// awaitOwners delays a fault until it would take out no more owners than allowed (DRILL2, DRILL3). The delay is needed because a
+// company whose owners change has one owner too few until the new one has caught up. If the wait times out, awaitOwners returns
+// an error only for a fault that destroys files, and any other fault goes ahead. later holds the steps that follow c.
 func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error {
 	if !p.ownersChange || !c.takesOut() {
 		return nil
@@ -27,6 +28,8 @@ func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error
 	err := retryFor(ctx, ownerWaitTimeout, func() error {
 		companies, err := within(ctx, viewTimeout, p.cluster.View.Companies)
 		out := len(p.state.Out(p.now()))
+		// A company is not ready if it lacks more owners than the script has taken out. Before files are destroyed, no change of
+		// owners may be in progress either.
 		notReady := func(c client.Company) bool {
 			return c.Missing > out || (damages && len(c.Moves) > 0)
 		}

@@ -2,6 +2,9 @@ package drill
 
 import "time"
 
+// This file times the faults of a plan. While the plan is generated, pace scales the gaps between faults and their durations to
+// match Plan.Pace. While the plan is played, timetable decides when each step runs if the machine is slower than planned.
+
 const (
 	meanGap           = 852500 * time.Microsecond // the mean of planner.gap
 	meanFaultTime     = 1800 * time.Millisecond   // the mean of the fault durations that Steps draws
@@ -44,7 +47,9 @@ func (p Plan) pace(rows []kindSpec) pace {
 	}
 	c.duration = min(c.gap, maxDurationFactor)
 	if outages > 0 {
-		// Each outage must fit into its share of the time, together with its margin and its revive.
+		// Limit the durations so that outages do not have to wait for each other. One outage starts every
+		// Pace*len(rows)/outages on average, and Minority of them may overlap, which gives the time available for each. That
+		// time must also cover the margin and, for some kinds, the revive.
 		available := float64(p.Pace) * float64(max(1, p.Minority())) * float64(len(rows)) / float64(outages)
 		overhead := float64(c.margin) + float64(c.revive)*float64(revives)/float64(outages)
 		c.duration = min(c.duration, (0.85*available-overhead)/float64(meanFaultTime)) // leave slack, because durations vary
@@ -81,9 +86,9 @@ type stepTime struct{ planned, done time.Duration }
 // later ones, with two exceptions: every fault lasts as long as planned, and no fault starts before those that were planned to end
 // earlier have ended (DRILL2, DRILL3).
 type timetable struct {
-	begin  time.Duration
-	at     time.Duration // the current step's planned time, relative to begin
-	margin time.Duration
+	begin  time.Duration    // when the plan began, on the run's clock; the player adds the time spent on membership changes
+	at     time.Duration    // the current step's planned time, relative to begin
+	margin time.Duration    // between the end of a fault and a step that depends on it
 	began  map[int]stepTime // when each victim's fault began
 	ends   []stepTime       // when the most recent faults ended, or will end
 }
@@ -98,7 +103,7 @@ func (t *timetable) due(s Step) time.Duration {
 	if start, ok := t.began[c.victim()]; ok && c.ends() {
 		return max(due, start.done+t.at-start.planned)
 	}
-	if c.Kind() == "" {
+	if c.Kind() == "" { // the step starts no fault
 		return due
 	}
 
@@ -111,7 +116,7 @@ func (t *timetable) due(s Step) time.Duration {
 	return due
 }
 
-// done records when a step finished.
+// done records that the current step, whose command is c, finished at now.
 func (t *timetable) done(c Command, now time.Duration) {
 	if c.ends() || c.blocks() {
 		t.note(stepTime{t.at, now})

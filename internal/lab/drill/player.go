@@ -33,13 +33,13 @@ type player struct {
 	victims         map[int]message.NodeID  // the node that was chosen for each victim number
 	failed          map[message.NodeID]bool // nodes whose fault could not be injected, so there is nothing to end
 	done            []Done
-	steps           []Step            // the commands that were actually run
-	restartFailures []history.Finding // nodes that did not start after a power failure
-	last            time.Duration     // when the previous command returned
-	times           *timetable        // nil when playing a given script rather than a plan
-	ownersChange    bool              // faults that take nodes out first wait in awaitOwners
-	onMembership    func([]message.NodeID)
-	locks           *lockdrill.Workload // nil if no program uses locks
+	steps           []Step                 // the commands that were actually run
+	restartFailures []history.Finding      // nodes that did not start after a power failure
+	last            time.Duration          // when the previous command returned
+	times           *timetable             // nil when playing a given script rather than a plan
+	ownersChange    bool                   // owners may change during the run, so faults that take nodes out wait in awaitOwners
+	onMembership    func([]message.NodeID) // receives the new members after a node was added or removed; may be nil
+	locks           *lockdrill.Workload    // nil if no program uses locks
 }
 
 const (
@@ -49,13 +49,14 @@ const (
 
 // play runs the steps until they are finished or ctx ends. A plan, but not a given script, also stops after limit.
 func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
+	isPlan := p.times != nil
 	p.last = p.now()
 	for i, s := range steps {
 		// A script's pauses are kept in full even after a slow command, so that a fault with --for has expired before the next
 		// starts.
 		pause := s.After
 		c := s.Command
-		if p.times != nil {
+		if isPlan {
 			due := p.times.due(s)
 			c = p.resolve(ctx, c) // before the pause, because finding the leader is slow on a busy machine
 			pause = due - p.now()
@@ -63,10 +64,10 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 		if !wait.Sleep(ctx, pause) {
 			return
 		}
-		if p.times != nil && p.now()-p.times.begin > limit {
+		if isPlan && p.now()-p.times.begin > limit {
 			return
 		}
-		if c.Verb == "" {
+		if c.Verb == "" { // the step only waits
 			continue
 		}
 
@@ -82,7 +83,7 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 			}
 		}
 
-		if p.times != nil {
+		if isPlan {
 			p.times.begin += waited // membership changes do not use up the time of a plan
 			p.times.done(s.Command, p.now())
 		}
@@ -92,10 +93,11 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 // do runs one command. If a revived node rejects its files, do revives it again with --wipe.
 func (p *player) do(ctx context.Context, c Command) {
 	if c.ends() && p.failed[c.Nodes[0].Node] {
-		return
+		return // the fault was never injected
 	}
 
-	// Before a long outage, move a lock to the affected nodes, so that another node has to take it over.
+	// Before an outage in which programs may lose their locks, have a program on the affected nodes keep a lock, so that another
+	// node has to take it over.
 	out := p.state.outOf(c)
 	mayLoseLocks := c.Machine || c.For > lockTakeover
 	if p.locks != nil && out != nil && mayLoseLocks {
@@ -107,7 +109,9 @@ func (p *player) do(ctx context.Context, c Command) {
 	switch {
 	case err == nil:
 	case c.Verb == "revive" && message.CodeOf(err) == message.AlreadyAlive:
-		err = nil // a full disk did not stop the node, or this replays the case below
+		// Either a full disk did not stop the node, or this is the second of the two revives that the case below recorded in a
+		// script that is now being replayed.
+		err = nil
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
 		if p.state.onlyLostPower(c.Nodes[0].Node) {
 			text := fmt.Sprintf("after a power failure, %v", err)
@@ -140,10 +144,11 @@ func (p *player) do(ctx context.Context, c Command) {
 // blocks reports whether the command returns only when its effect is over.
 func (c Command) blocks() bool { return c.changesMembership() || c.Verb == "kill all" }
 
-// afterBlackout updates the state after a power failure of all nodes, and revives those that did not restart.
+// afterBlackout updates the state after a power failure of all nodes. err is the result of that command. If it failed, it is
+// unknown which nodes restarted, so afterBlackout revives every node that no other fault keeps out.
 func (p *player) afterBlackout(ctx context.Context, err error) {
 	for _, n := range p.state.nodes {
-		p.state.end(n, "pause") // it has a new process
+		p.state.end(n, "pause") // a paused node now has a new process, which runs
 		if err != nil && !slices.Contains(p.state.Out(p.now()), n) {
 			p.state.Do(p.now(), Command{Verb: "kill", Nodes: []NodeRef{nodeRef(n)}, Power: true})
 			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Nodes: []NodeRef{nodeRef(n)}})
@@ -209,8 +214,9 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 	return c
 }
 
-// choose resolves a victim, by its role if the cluster reports roles and otherwise by its number. It avoids nodes that the same
-// command names, and nodes that are out unless no others are left.
+// choose resolves a victim to a node. It goes by the victim's role if it can, and otherwise uses the victim's number as an index
+// into the members. It avoids the nodes in taken, which the same command already names, and those in out unless no
+// others are left.
 func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.NodeID) message.NodeID {
 	free := func(n message.NodeID) bool {
 		return p.state.has(n) && !slices.Contains(out, n) && !slices.Contains(taken, n)

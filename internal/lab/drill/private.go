@@ -27,7 +27,7 @@ const (
 func (w *worker) usePrivate(ctx context.Context) {
 	t := w.private[w.rng.IntN(len(w.private))]
 	now := time.Now()
-	roll := w.rng.IntN(20)
+	roll := w.rng.IntN(20) // of 20 steps, 1 takes a new lease, 1 releases, 4 sync, 2 read and 12 write
 
 	switch {
 	case now.After(t.leased) || roll == 0: // take a new lease
@@ -39,10 +39,10 @@ func (w *worker) usePrivate(ctx context.Context) {
 		w.writeBack(ctx, t, true)
 	case roll < 6: // sync
 		w.writeBack(ctx, t, false)
-	case roll < 8 || t.unknown >= maxOpenWrites:
+	case roll < 8 || t.unknown >= maxOpenWrites: // more writes with an unknown outcome would slow down the checker
 		_ = w.read(ctx, t)
 	default:
-		err := w.write(ctx, t, false)
+		err := w.write(ctx, t, false) // false: not a large value
 		if history.Classify(err) == history.Unknown {
 			t.unknown++ // no lock: only this client writes it
 		}

@@ -12,6 +12,9 @@ import (
 	"dmalloc/message"
 )
 
+// A probe is a small write over HTTP that shows whether a company makes progress. The probes record the periods in which a
+// company accepted no write, and progress.go checks those periods against the faults.
+
 const (
 	probesPerSecond  = 60 // the limit for all probes together
 	minProbeInterval = 200 * time.Millisecond
@@ -55,7 +58,7 @@ func (t *probeTarget) end(now time.Time) {
 	t.waiting = time.Time{}
 }
 
-// probes write to every company through every node, so both sides of any cut have clients (DRILL92).
+// probes write to every company through every node, so that both sides of any network partition have clients (DRILL92).
 type probes struct {
 	api       *httpAPI
 	blocks    blockSet
@@ -63,7 +66,8 @@ type probes struct {
 	succeeded atomic.Int64
 }
 
-// place allocates words until it has one in each company that has space.
+// place allocates words until it has one in each company that has space. A malloc cannot choose its company, so that can take
+// several passes. Surplus words stay in p.blocks until the end of the drill.
 func (p *probes) place(ctx context.Context, companies int) error {
 	const maxPasses = 16
 	for pass := 0; pass < maxPasses && len(p.targets) < companies; pass++ {

@@ -28,7 +28,8 @@ func (p *Progress) String() string {
 // period is a time interval, relative to the start of the run.
 type period struct{ from, to time.Duration }
 
-// tolerates is how many nodes may be impaired while every company is still sure to have a connected majority.
+// tolerates returns how many nodes may be impaired (out, slow or losing messages) while every company is still sure to have a
+// connected majority.
 func (c Config) tolerates() int {
 	if c.AcksAll || c.Relayed {
 		return 0
@@ -41,7 +42,8 @@ func (c Config) tolerates() int {
 func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	done = slices.DeleteFunc(slices.Clone(done), func(d Done) bool { return d.Err != nil })
 
-	// The player is sequential, so a command has returned when the next one begins.
+	// takesEffect returns when command i counts as having taken effect. A command that ends a fault counts only once it has
+	// returned. The player is sequential, so that is certain when the next command begins.
 	takesEffect := func(i int) time.Duration {
 		if verb := done[i].Command.Verb; verb != "revive" && verb != "resume" && verb != "heal" {
 			return done[i].At
@@ -61,13 +63,15 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	instants = slices.DeleteFunc(instants, func(t time.Duration) bool { return t > end })
 	instants = slices.Compact(instants)
 
+	// Replay the commands, and keep each interval between two instants in which few enough nodes were impaired.
 	var periods []period
 	var lasting []Done // commands that have begun, and whose Until has not come
 	state := newState(c.IDs, c.Next)
 	next := 0 // the first command that has not taken effect
 	for i, now := range instants[:len(instants)-1] {
 		for ; next < len(done) && takesEffect(next) <= now; next++ {
-			if d := done[next]; d.Command.Verb != "kill all" { // it lasts until it returns, regardless of --for
+			// A power failure of all nodes lasts until its command returns, whatever its --for says, so only lasting tracks it.
+			if d := done[next]; d.Command.Verb != "kill all" {
 				state.Do(d.At, d.Command)
 			}
 			lasting = append(lasting, done[next])

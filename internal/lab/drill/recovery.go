@@ -10,6 +10,7 @@ import (
 )
 
 // slowRecoveries reports each group of calls (a company, the registers or malloc) that did not work within limit after the heal.
+// h.Back has each group's recovery time, and h.Never lists the groups that did not recover.
 func slowRecoveries(h *history.History, limit time.Duration) []history.Finding {
 	var out []history.Finding
 	for _, name := range slices.Sorted(maps.Keys(h.Back)) {

@@ -20,7 +20,8 @@ const (
 )
 
 // check verifies every snapshot of the run, restores one, undoes the restore, and removes the snapshots. By now the clients have
-// stopped, all faults are healed, and the run has freed its keys.
+// stopped, all faults are healed, and the run has freed its keys. The snapshots contain the counters (s.words) that
+// snapshotWorkload incremented in a fixed order during the faults, and their values show whether a snapshot is consistent.
 func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.HealTimeout)
 	defer cancel()
@@ -172,7 +173,7 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []strin
 		return nil, false
 	}
 
-	there, err := s.store.Restore(ctx, id)
+	there, err := s.store.Restore(ctx, id) // there.Undo is a snapshot of the heap just before this restore
 	if err != nil {
 		s.report(history.Stuck, "cannot restore snapshot %.8s after healing: %v; "+
 			"run `snap ls` to look for a snapshot of the heap from before the restore", id, err)
@@ -183,6 +184,7 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []strin
 		s.report(history.Restoring, "after restoring snapshot %.8s, %s", id, wrong)
 	}
 
+	// The undo snapshot must match what the heap contained before.
 	undo, words, err := s.read(ctx, there.Undo.ID)
 	if err == nil && !slices.Equal(words, before) {
 		err = fmt.Errorf("it contains %s, but before the restore the heap contained %s", s.text(words), s.text(before))
@@ -196,6 +198,7 @@ func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []strin
 		return nil, false
 	}
 
+	// Undo the restore, which creates a second undo snapshot.
 	back, err := s.store.Restore(ctx, there.Undo.ID)
 	if err != nil {
 		s.report(history.Stuck, "cannot restore snapshot %.8s to undo the restore of %.8s: %v; the snapshot was kept",
@@ -242,8 +245,8 @@ func compareTables(past SnapshotReader, table []message.Allocation) error {
 	return nil
 }
 
-// differs compares the heap with the restored snapshot: the counters, the table, and a sample of the contents. It returns "" if
-// equal.
+// differs compares the heap with the restored snapshot: the counters, the allocation table, and a sample of the contents. It
+// describes the first difference, or returns "" if there is none.
 func (s *snapshotWorkload) differs(ctx context.Context, id string) (wrong string) {
 	past, words, err := s.read(ctx, id)
 	if err != nil {

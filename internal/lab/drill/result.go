@@ -226,8 +226,9 @@ func (r *Result) faultList() string { return cmp.Or(history.FormatCounts(r.Fault
 // missing lists the planned faults that were never attempted.
 func (r *Result) missing() string {
 	left := maps.Clone(r.Planned)
+	// Count Replace as Kill, because whether a kill lasts long enough to become a replace depends on the machine's speed.
 	if n := left[string(Replace)]; n > 0 {
-		left[string(Kill)] += n // whether a kill becomes a replace depends on the machine's speed
+		left[string(Kill)] += n
 		delete(left, string(Replace))
 	}
 	for _, d := range r.Done {

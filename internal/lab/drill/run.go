@@ -15,8 +15,8 @@ import (
 // run is a drill in progress.
 type run struct {
 	findings
-	evidence *history.Evidence
-	say      func(string) // announces a phase
+	evidence *history.Evidence // the input of the final history.Check
+	say      func(string)      // announces a phase
 	cluster  Cluster
 	cfg      Config
 	begin    time.Time
@@ -152,7 +152,7 @@ func (r *run) closeClients() {
 func (r *run) prepare(ctx context.Context, steps []Step) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.HealTimeout)
 	defer cancel()
-	if err := awaitHealthy(ctx, r.cluster.View, 1); err != nil {
+	if err := awaitHealthy(ctx, r.cluster.View, 1); err != nil { // one healthy poll is enough
 		return err
 	}
 
@@ -299,10 +299,11 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	}
 	limit := r.cfg.Length + 2*faultMargin // commands take time too, which must not lengthen the run
 	r.player.play(play, steps, limit)
-	if play.Err() != nil && ctx.Err() == nil {
+	if play.Err() != nil && ctx.Err() == nil { // a worker called stopPlaying
 		r.say(fmt.Sprintf("reached the limit of %d recorded calls; ending the drill early", r.cfg.MaxCalls))
 	}
 
+	// Heal even if the drill was interrupted.
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout+commandTimeout)
 	defer cancel()
 	commandEndedEarly := r.command != nil && closed(r.command.process.Done())
@@ -313,7 +314,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	r.say("waiting for the cluster to recover")
 	recovery, cancelRecovery := context.WithTimeout(heal, r.cfg.HealTimeout)
 	defer cancelRecovery()
-	polls := 1
+	polls := 1 // consecutive polls in which the cluster must be healthy
 	if r.player.ownersChange {
 		polls = 20 // the cluster also looks healthy between two changes of owners
 	}
@@ -323,7 +324,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	if r.load != nil {
 		close(r.load.healed)
 	}
-	if play.Err() == nil {
+	if play.Err() == nil { // the clients are still running, so wait until their calls succeed again
 		if err := retryFor(ctx, r.cfg.RecoveryTimeout, r.rec.Recovered); err != nil {
 			r.report(history.Stuck, "%v within %v after healing", err, r.cfg.RecoveryTimeout)
 		}

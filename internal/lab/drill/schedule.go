@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file generates a plan: a script of random faults that depends only on its seed and parameters. Plan.Steps repeatedly draws
+// a duration and a kind of fault. If the fault would take too many nodes out (down, paused or cut off) together with the ongoing
+// faults, Steps advances the time and tries again. Otherwise the kind's method in schedule_kinds.go adds the commands.
+
 // Kind is a kind of fault, named as in --faults.
 type Kind string
 
@@ -176,7 +180,8 @@ const (
 // Minority returns how many nodes may be out at once (DRILL2), assuming that any two may own the same company.
 func (p Plan) Minority() int { return (min(p.Nodes, p.Replicas) - 1) / 2 }
 
-// Tolerance returns Plan.Replicas and Plan.Liars for a cluster with the given numbers of replicas per company and per register.
+// Tolerance returns Plan.Replicas and Plan.Liars for a cluster with the given numbers of replicas per company (owners) and per
+// register (keepers). If keepers is 0, only owners counts.
 func Tolerance(owners, keepers int, isSigned bool) (replicas, liars int) {
 	if isSigned {
 		liars = signed.MaxFaulty(keepers)
@@ -211,9 +216,9 @@ type event struct {
 // plannedFault is a fault that has not ended at the planner's current time.
 type plannedFault struct {
 	ends      time.Duration
-	out       int
-	exclusive bool
-	lies      bool
+	out       int  // how many nodes it takes out, or makes lie
+	exclusive bool // no other fault may take a node out meanwhile
+	lies      bool // it is of kind Lie
 }
 
 // Steps generates the script (DRILL1). Its last step is a heal at the plan's length.
@@ -249,9 +254,9 @@ func (p Plan) Steps() ([]Step, error) {
 		if again != nil {
 			row = *again
 		} else if row.kind == Power && (g.Minority() == 0 || g.rng.IntN(blackoutOneIn) == 0) {
-			row = blackoutSpec()
+			row = blackoutSpec() // the power fails on all nodes
 		}
-		row = g.substitute(row)
+		row = g.substitute(row) // Join for an impossible Leave, or the reverse
 
 		// If the fault cannot start now, advance the time and draw again.
 		if !g.possible(row) {
@@ -269,7 +274,7 @@ func (p Plan) Steps() ([]Step, error) {
 
 		again = nil
 		row.plan(g, duration)
-		if row.revives {
+		if row.revives { // the node counts as out until it has had time to catch up
 			g.ongoing[len(g.ongoing)-1].ends += g.pace.revive
 		}
 		g.next()
@@ -394,7 +399,8 @@ func (g *planner) markOngoing(duration time.Duration, out int, alone bool) {
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + duration, out: out, exclusive: alone})
 }
 
-// victim returns a new victim, which is resolved when the fault is injected. Leaders are preferred.
+// victim returns a new victim, which is resolved when the fault is injected. Of 20 victims, 11 are the leader of a random
+// company, 6 are one of its followers, and 3 are any node.
 func (g *planner) victim() NodeRef {
 	g.victims++
 	w := NodeRef{Victim: g.victims, Role: Any}

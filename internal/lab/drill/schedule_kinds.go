@@ -12,7 +12,8 @@ func (g *planner) timed(c Command, out int) {
 	g.markOngoing(c.For, out, false)
 }
 
-// outage takes a victim out with one command, and brings it back with another after duration.
+// outage takes a victim out with one command, and brings it back with another after duration. If exclusive is set, no other node
+// may be out meanwhile, which the faults that destroy a node's files require (DRILL3).
 func (g *planner) outage(v NodeRef, start, end Command, duration time.Duration, exclusive bool) {
 	start.Nodes = []NodeRef{v}
 	end.Nodes = []NodeRef{sameVictim(v)}
@@ -45,6 +46,7 @@ func (g *planner) partition(duration time.Duration) {
 	g.timed(Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, For: duration}, 1)
 }
 
+// oneWay cuts the traffic from one node to another or, half of the time, to all others.
 func (g *planner) oneWay(duration time.Duration) {
 	l := g.link()
 	c := Command{Verb: "partition", Groups: [][]NodeRef{{l[0]}, {l[1]}}, OneWay: true, For: duration}
@@ -60,11 +62,13 @@ func (g *planner) slow(duration time.Duration) {
 	g.timed(Command{Verb: "slow", Nodes: g.link(), Amount: late, For: duration}, 0)
 }
 
+// drop makes a link lose 5% to 50% of its messages.
 func (g *planner) drop(duration time.Duration) {
 	g.timed(Command{Verb: "drop", Nodes: g.link(), Lose: 5 + g.rng.IntN(46), For: duration}, 0)
 }
 
-// diskFull ends with a revive, because a node may stop when its disk is full.
+// diskFull ends with a revive, because a node may stop when its disk is full. The revive comes a little after the disk has space
+// again.
 func (g *planner) diskFull(duration time.Duration) {
 	spare := g.pace.margin
 	full := max(duration-spare, g.pace.scaleFaultTime(minFaultTime)/2).Truncate(time.Millisecond)
@@ -119,7 +123,7 @@ func (g *planner) blackout(duration time.Duration) {
 	g.markOngoing(duration, g.nodes, true)
 }
 
-// dropReplies lets some replies through, so that a client that retries eventually gets one.
+// dropReplies drops 10% to 70% of a node's replies. It lets the rest through, so that a client that retries eventually gets one.
 func (g *planner) dropReplies(duration time.Duration) {
 	g.timed(Command{Verb: "drop replies", Nodes: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: duration}, 0)
 }
@@ -129,7 +133,8 @@ const (
 	longCutShare = 6                // long cuts take at most 1/longCutShare of a plan
 )
 
-// oneWayLong usually cuts a node's incoming traffic. The node keeps sending, so it looks alive to all others.
+// oneWayLong cuts one direction of the traffic between a node and all others. Usually that is the incoming traffic: the node
+// keeps sending, so it looks alive to the others. The cut is made long only if the last long one was long enough ago.
 func (g *planner) oneWayLong(duration time.Duration) {
 	if g.at >= g.longCut {
 		long := min(maxLongCut, g.Length/longCutShare, g.timeLeft()).Truncate(time.Millisecond)
@@ -153,7 +158,8 @@ const (
 	machineOutage = lockTakeover + 3*time.Second
 )
 
-// machine kills, pauses or isolates a machine. One time in four, it returns before it has lost its locks.
+// machine kills, pauses or isolates a machine, which is a node with its mapd. One time in four, the outage keeps its short
+// duration, so the machine returns before its programs have lost their locks.
 func (g *planner) machine(duration time.Duration) {
 	if g.rng.IntN(4) > 0 {
 		duration = max(duration, min(machineOutage, g.timeLeft()).Truncate(time.Millisecond))

@@ -47,7 +47,7 @@ func (p Plan) checkMembershipKind(k Kind) error {
 
 // substitute swaps Join and Leave if the drawn one is impossible at the current cluster size and the plan allows the other.
 func (g *planner) substitute(row kindSpec) kindSpec {
-	opposite := map[Kind]Kind{Join: Leave, Leave: Join}[row.kind]
+	opposite := map[Kind]Kind{Join: Leave, Leave: Join}[row.kind] // "" for any other kind, which has weight 0
 	if g.possible(row) || weight(g.Kinds, opposite) == 0 {
 		return row
 	}
@@ -68,13 +68,14 @@ func (g *planner) possible(row kindSpec) bool {
 	return true
 }
 
+// join adds a node. It takes no node out, and may overlap other faults.
 func (g *planner) join(duration time.Duration) {
 	g.nodes++
 	g.event(g.at, Command{Verb: "node add"})
 	g.markOngoing(duration, 0, false)
 }
 
-// leave usually removes the newest node, so that the clients keep their home nodes.
+// leave usually removes the newest node, so that the clients keep their home nodes. No other node may be out meanwhile.
 func (g *planner) leave(duration time.Duration) {
 	v := g.victim()
 	if g.rng.IntN(4) > 0 {
@@ -92,6 +93,8 @@ const (
 	maxReplaceTime = 3 * time.Second
 )
 
+// replace keeps a node dead until the cluster has reassigned its replicas. It ignores the drawn duration, because the time that
+// this takes depends on ReplaceAfter.
 func (g *planner) replace(time.Duration) {
 	v := g.victim()
 	duration := g.ReplaceAfter + g.between(minReplaceTime, maxReplaceTime)

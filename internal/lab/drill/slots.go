@@ -14,7 +14,7 @@ const moveEvery = 300 * time.Millisecond
 
 // moveSlots moves slots of the workloads' tables and namespaces until stop is closed.
 func (l *load) moveSlots(ctx context.Context, stop <-chan struct{}) {
-	rng := rand.New(rand.NewPCG(l.cfg.Seed, 0x6e75))
+	rng := rand.New(rand.NewPCG(l.cfg.Seed, 0x6e75)) // the constant only separates this stream from the drill's others
 	for more := true; more; more = sleepUnlessStopped(ctx, stop, moveEvery) {
 		if n := l.moveSomeSlots(ctx, rng); n > 0 {
 			l.moves++
@@ -23,8 +23,9 @@ func (l *load) moveSlots(ctx context.Context, stop <-chan struct{}) {
 	}
 }
 
-// moveSomeSlots moves about half of the slots that one company has of a table to another company. It returns how many it moved,
-// which is 0 if a fault prevented that or the table was dropped meanwhile. The nodes finish an interrupted move.
+// moveSomeSlots picks one of the workloads' tables and one company, and moves about half of the table's slots in that company to
+// another company. It returns how many it moved, which is 0 if a fault prevented that or the table was dropped meanwhile. The
+// nodes finish an interrupted move.
 func (l *load) moveSomeSlots(ctx context.Context, rng *rand.Rand) int {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.Timeout)
 	defer cancel()

@@ -80,16 +80,17 @@ const (
 	snapshotTimeout    = 20 * time.Second // for one snapshot
 )
 
-// snapshotWorkload takes snapshots during the faults. Meanwhile it increments counters (words) in several companies in a fixed
-// order, each only after the previous increment was acknowledged (DRILL41).
+// snapshotWorkload takes snapshots during the faults, and checks that each shows the heap at a single instant. For that purpose
+// it increments counters in several companies in a fixed order, each only after the previous increment was acknowledged. In a
+// consistent snapshot, no counter is therefore ahead of the one before it (DRILL41). The checks are in restore.go.
 type snapshotWorkload struct {
 	findings
 	store SnapshotStore
 	heap  Heap
 	cfg   Config
-	note  string // identifies this run's snapshots
-	words []message.Addr
-	load  *load // its data is checked in each snapshot too; may be nil
+	note  string         // identifies this run's snapshots
+	words []message.Addr // the addresses of the counters, in the order in which they are incremented
+	load  *load          // its data is checked in each snapshot too; may be nil
 
 	requested, acked atomic.Uint64 // upper and lower bound on the first counter
 	taken            []ackedSnapshot
@@ -102,7 +103,7 @@ type ackedSnapshot struct {
 	id        string
 	low, high uint64
 	began     time.Time
-	saved     *workload.Saved // nil without workloads
+	saved     *workload.Saved // identifies the snapshot in the workloads' histories; nil without workloads
 }
 
 // newSnapshotWorkload allocates the counters. It runs before the clients start.
@@ -122,8 +123,8 @@ func (r *run) newSnapshotWorkload(ctx context.Context) error {
 // allocateSpread allocates one block in each of the given number of companies, or in as many as it can.
 func allocateSpread(ctx context.Context, heap Heap, companies int) (words []message.Addr, err error) {
 	seen := map[message.CompanyID]bool{}
-	var others []message.Addr
-	for range 4 * maxSpreadCompanies {
+	var others []message.Addr          // blocks in a company that already has one; they are freed at the end
+	for range 4 * maxSpreadCompanies { // a malloc cannot choose its company, so allow extra attempts
 		a, err := heap.Malloc(ctx, spreadBlockSize)
 		if err != nil {
 			if len(words) > 0 && message.CodeOf(err) == message.OutOfMemory {
@@ -197,6 +198,7 @@ func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, 
 // take takes snapshots at random intervals until stop is closed. If none has succeeded by then, it takes one of the healed cluster.
 func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
 	rng := rand.New(rand.NewPCG(s.cfg.Seed, 0))
+	// The mean interval is 3 s, adjusted so that a drill takes about 3 to 40 snapshots.
 	mean := max(s.cfg.Length/40, min(3*time.Second, s.cfg.Length/3), time.Millisecond)
 	for sleepUnlessStopped(ctx, stop, mean/2+time.Duration(rng.Int64N(int64(mean)))) {
 		if err := s.snap(ctx); err != nil {
@@ -231,7 +233,7 @@ func (s *snapshotWorkload) snap(ctx context.Context) error {
 		x.id = created.ID
 		x.high = s.requested.Load()
 		s.taken = append(s.taken, x)
-	case message.Broken:
+	case message.Broken: // the replicas of a company differ
 		s.report(history.Diverged, "%v", err)
 	case message.Internal:
 		if !errors.Is(err, context.DeadlineExceeded) { // CodeOf gives Internal for any error without a code

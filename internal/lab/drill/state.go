@@ -38,7 +38,7 @@ func firstNodes(n int) []message.NodeID {
 // has reports whether n is a member.
 func (s *State) has(n message.NodeID) bool { return slices.Contains(s.nodes, n) }
 
-// Do records a command that was run. Its victims must be resolved.
+// Do records a command that was run at the given time. Its nodes must be node IDs, not the placeholders (victims) of a plan.
 func (s *State) Do(at time.Duration, c Command) {
 	s.expire(at)
 	switch c.Verb {

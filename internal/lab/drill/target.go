@@ -125,7 +125,8 @@ func decodeRegister(p []byte) (v uint64, torn string) {
 	return v, ""
 }
 
-// keyPool holds the few hot targets that all clients share, and the retired ones.
+// keyPool holds the few hot targets that all clients share, and the retired ones. A hot target is retired, and its slot gets a
+// new one, before its history becomes too long or too uncertain for the checker.
 type keyPool struct {
 	mu      sync.Mutex
 	slots   []slot
@@ -147,8 +148,9 @@ func newKeyPool() *keyPool {
 	return r
 }
 
-// pick returns the target in slot i. If the slot is empty, t is nil, and create tells one caller to create a target and pass it to
-// put. If readOnly is set, the target has too many open writes and the caller may only read.
+// pick begins a use of the target in slot i, which the caller must end with done. If the target has too many open writes,
+// readOnly is set and the caller may only read. If the slot is empty, t is nil; create is then set for exactly one caller, which
+// must create a target and pass it to put.
 func (r *keyPool) pick(i int) (t *target, readOnly, create bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,7 +177,8 @@ func (r *keyPool) put(i int, t *target) {
 	r.slots[i].making = false
 }
 
-// done ends the use that pick began, and retires a target that has had too many calls or unknown outcomes.
+// done ends the use that pick began. unknown says that it was a write with an unknown outcome. done retires a target that has had
+// too many calls or unknown outcomes.
 func (r *keyPool) done(i int, t *target, readOnly, unknown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

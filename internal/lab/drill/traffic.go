@@ -12,21 +12,23 @@ import (
 )
 
 const (
-	// soon separates immediate repeats from delayed ones.
+	// The workloads send some requests again with the same idempotency key, which is called a repeat. A repeat that is sent
+	// within soon of the first answer counts as immediate.
 	soon = time.Second
-	// longestDelay is the longest delay of a repeat. The cluster remembers a key much longer, so an outage may postpone the repeat.
+	// longestDelay is the longest time for which the workloads delay a repeat. The cluster remembers an idempotency key much
+	// longer, so it does no harm if an outage postpones the repeat further.
 	longestDelay = 5 * time.Minute
 )
 
 // traffic is an http.RoundTripper that counts the requests of the workloads.
 type traffic struct {
 	next   http.RoundTripper
-	routes *http.ServeMux
+	routes *http.ServeMux // serves nothing; it only matches a request to the pattern of its route
 
 	mu      sync.Mutex // guards what follows
 	figures HTTPFigures
-	answers map[string]firstAnswer // by keyed request, until it is too old to be repeated
-	pruned  time.Time
+	answers map[string]firstAnswer // by idempotency key and request hash, until the request is too old to be repeated
+	pruned  time.Time              // when old entries were last removed from answers
 }
 
 // firstAnswer says where and when a request with an idempotency key was first answered.
@@ -105,7 +107,7 @@ func (t *traffic) countKeyed(request, host string, sent time.Time) {
 	r := &t.figures.Repeats
 	delay := sent.Sub(first.at)
 	switch {
-	case delay < 0:
+	case delay < 0: // it was sent before the first answer arrived
 		r.Concurrent++
 	case delay < soon:
 		r.Soon++

@@ -62,7 +62,8 @@ func watchCommand(p UserProcess) *userCommand {
 	return c
 }
 
-// finish waits for the program to exit, then sends it SIGTERM, then kills it. early says that it ended before the faults did.
+// finish gives the program the time patience to exit, then sends it SIGTERM, and finally kills it. early says that it ended
+// before the faults did.
 func (c *userCommand) finish(
 	ctx context.Context, patience time.Duration, early bool,
 ) (*CommandResult, []history.Finding) {

@@ -47,7 +47,8 @@ const (
 	bigBlock   = 1 << 16 // added to the size of every fourth allocation
 )
 
-// size returns the next cell number and a nearly unique allocation size, by which the allocation can be recognized in the table.
+// size returns the next cell number and a nearly unique allocation size. If the reply to a malloc is lost, its address is
+// unknown, and the size is the only way to recognize the allocation in the table.
 func (w *sharedWork) size(minSize uint64) (number, size uint64) {
 	number = w.numbers.Add(1)
 	size = minSize + number%sizePeriod
@@ -70,7 +71,7 @@ func (w *worker) run(ctx context.Context, stop <-chan struct{}, interval time.Du
 // step performs one random action of a few calls.
 func (w *worker) step(ctx context.Context) {
 	caches := w.cachesWrites && w.leases == AnyLease
-	retired := w.work.keys.oldest()
+	retired := w.work.keys.oldest() // nil unless there are too many retired targets
 	switch {
 	case retired != nil:
 		w.readAndFree(ctx, retired)
@@ -103,6 +104,7 @@ func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget ta
 		return create
 	}
 
+	// Half of the calls are reads. The others are the changes that the target's shape allows.
 	var err error // stays nil after a read
 	roll := w.rng.IntN(100)
 	switch {
@@ -116,7 +118,8 @@ func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget ta
 		large := roll == 99
 		err = w.write(ctx, t, large)
 	}
-	keys.done(i, t, readOnly, history.Classify(err) == history.Unknown)
+	outcomeUnknown := history.Classify(err) == history.Unknown
+	keys.done(i, t, readOnly, outcomeUnknown)
 	return true
 }
 
@@ -159,7 +162,7 @@ func (w *worker) churn(ctx context.Context) {
 	}
 	w.private = append(w.private, t)
 	_ = w.read(ctx, t)
-	w.work.private.add(t)
+	w.work.private.add(t) // other clients may now read it
 
 	// Sometimes take a lease. The free must end it, so that no cached copy serves the freed bytes.
 	if w.leases != NoLeases && w.rng.IntN(4) == 0 {

@@ -11,20 +11,26 @@ import (
 	"dmalloc/message"
 )
 
-// pageState is the state of the part of a cell that is in one page. If nothing is pending, the log has one of the values in base;
-// there are several only between a loss and the next read. Otherwise last is the latest absorbed value, and base lists what the log
-// may have instead: its earlier value, and the values absorbed since.
+// This file is the model of a cell under write-back. The node that holds a lease (the holder) may absorb a write, that is,
+// acknowledge it from its cache, and flush it to the company's log later. If the holder loses its cache first, the cell reverts
+// to an earlier value. The checker cannot know to which, so the model tracks all the values that the log may have.
+
+// pageState is the state of the part of a cell that is in one page. It changes as follows:
 //
-//	absorb v:  add last to base, last = v    sync, or access elsewhere:  base = last
-//	loss:      add last to base              write v through the log:    base = v
+//	the holder absorbs v:                     add last to base, last = v, pending
+//	a sync, or an access by another node:     base = last, not pending
+//	a loss:                                   add last to base, not pending
+//	a write of v through the log:             base = v, not pending
 //
-// A loss can leave any of these values, because it is unknown which were flushed. Once one is observed, the others are gone
-// permanently. Their order is not tracked: a write with an unknown outcome can fall between any two, so the number of states would
-// explode.
+// A loss can leave any value in base, because it is unknown which were flushed. Once a read has returned one of them, the others
+// are gone permanently. The order of the values is not tracked: a write with an unknown outcome can fall between any two, so the
+// number of states would explode.
 type pageState struct {
-	base    []uint64 // sorted
-	last    uint64
-	pending bool
+	// base lists the values that the log may have, sorted. While a write is pending, they are the log's earlier value and the
+	// values absorbed before last. Otherwise there is only one, except between a loss and the next read.
+	base    []uint64
+	last    uint64 // the latest absorbed value, if pending is set
+	pending bool   // the holder has absorbed a write that is not known to be in the log
 }
 
 // visible returns the values that a read can return.
@@ -67,6 +73,7 @@ type backState struct {
 	holder message.NodeID // the node that has the pending writes
 }
 
+// pending reports whether the holder has an unflushed write. Both parts always agree on that.
 func (s backState) pending() bool { return s.parts[0].pending }
 
 // each applies f to both parts.
@@ -136,7 +143,7 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 		return s.each(pageState.commit), true
 	}
 
-	// The holder flushes before another node accesses the cell.
+	// The holder flushes before another node accesses the cell. An unanswered swap may never have arrived, so it proves no flush.
 	unansweredSwap := o.Unknown && o.Do == Swap
 	if !holderHasPending && !unansweredSwap {
 		s = s.each(pageState.commit)
@@ -156,7 +163,7 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 	return s.readModifyWrite(o)
 }
 
-// read applies a Read, which may have seen a different value in each page.
+// read applies a Read, which may have seen a different value in each page. o.Got is the value in the first page.
 func (s backState) read(o Op) (next backState, ok bool) {
 	tail := o.Got
 	if o.Torn != "" {

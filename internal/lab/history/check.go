@@ -65,9 +65,9 @@ func (f Finding) String() string {
 // Evidence is the input of Check.
 type Evidence struct {
 	History
-	Before     []message.Allocation // the table when the run began
-	After      []message.Allocation // when the clients had stopped, before the final frees
-	End        []message.Allocation // after the final frees
+	Before     []message.Allocation // the allocation table when the run began
+	After      []message.Allocation // the table when the clients had stopped, before the final frees
+	End        []message.Allocation // the table after the final frees
 	AfterStamp int64                // the stamp at which After was read; 0 means after all calls
 
 	UsedBefore uint64 // bytes that the companies used when the run began
@@ -75,7 +75,7 @@ type Evidence struct {
 	BlocksBefore, TablesBefore uint64
 	UsedEnd                    uint64 // bytes that they used after the final frees
 
-	Tables bool   // the tables above were read
+	Tables bool   // Before, After and End were all read; otherwise they are not checked
 	Shared bool   // the user's program used the heap too, so unknown allocations are not errors
 	Losses Losses // of absorbed writes
 }
@@ -93,7 +93,8 @@ func Check(e Evidence, limit time.Duration) []Finding {
 	e.addLosses(keys, parts)
 	found := slices.Concat(checkWholeRun(&e), checkTables(&e), tags(e.Ops), tokens(e.Grants))
 
-	// Check each key twice. The search decides, and the simple checks give the clearer description.
+	// Check each key in two ways. The search for a legal order (judge) gives the verdict. findSimpleViolation misses some
+	// violations, but describes those that it finds more clearly.
 	var illegal []Finding
 	for _, k := range keys {
 		ops := parts[k]
@@ -131,7 +132,7 @@ func Check(e Evidence, limit time.Duration) []Finding {
 }
 
 // judge returns the verdict on one key, and the calls that support it. If the verdict is Unknown, why names the limit that was
-// exceeded, unless that was time.
+// exceeded; it is empty if that was the time limit.
 func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult, shown []Op, why string) {
 	parts := [][]Op{ops}
 	if s == Table {
@@ -145,6 +146,7 @@ func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult
 			return porcupine.Unknown, ops, ""
 		}
 
+		// Use at most half of the remaining time, so that one hard history leaves time for the others.
 		partVerdict, reason := judgeOne(s, part, max(left/2, time.Millisecond))
 		switch partVerdict {
 		case porcupine.Illegal:
@@ -159,11 +161,13 @@ func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult
 
 // judgeOne checks one history with the search that suits it.
 func judgeOne(s Space, ops []Op, limit time.Duration) (verdict porcupine.CheckResult, why string) {
-	if s == Cells && slices.ContainsFunc(ops, func(o Op) bool { return o.Back }) {
+	writeBack := s == Cells && slices.ContainsFunc(ops, func(o Op) bool { return o.Back })
+	if writeBack {
 		search := &orderSearch{deadline: time.Now().Add(limit)}
 		return search.checkLosses(ops)
 	}
-	if s != Table && unknowns(ops) > 3 { // with fewer, resolving costs more than it saves
+	// resolve speeds up the search by eliminating unknown outcomes. With only a few of them, it costs more than it saves.
+	if s != Table && unknowns(ops) > 3 {
 		ops = resolve(ops)
 	}
 	return porcupine.CheckOperationsTimeout(modelOf(s, ops), operations(ops), limit), ""

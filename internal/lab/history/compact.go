@@ -9,12 +9,13 @@ import (
 // longestDelay is how long after its call Compact lets an unanswered change take effect.
 const longestDelay = int64(5 * time.Minute)
 
-// Compact divides an object's history into a beginning that can be checked now (settled), and a short history that later calls can
-// be checked with (kept). ops must have all calls that began before the given time. Compact does not search, and its results share
-// no memory.
+// Compact keeps the history of an object short during a long run. It returns the beginning of the history, which the caller can
+// check now and discard (settled), and a short history to which later calls can be appended (kept). ops must have all calls that
+// began before the stamp before. Compact does not search, and its results share no memory.
 //
-// It divides the history at calls that overlap no other and determine the content. Of the pieces, it keeps the last one, and those
-// that take or restore a snapshot.
+// The history can be cut at a call that overlaps no other answered call and alone determines the object's content, such as a
+// write. After such a cut, a single write can stand for everything earlier. Compact keeps the piece after the last cut, and the
+// earlier pieces that take or restore a snapshot, because a later restore may depend on them.
 func Compact(ops []Op, before int64) (settled, kept []Op) {
 	unanswered := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Return != Forever })
 	ended := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Return == Forever })
@@ -49,7 +50,8 @@ func Compact(ops []Op, before int64) (settled, kept []Op) {
 	return until(ops, cut), slices.Concat(kept, ended[start:], unanswered)
 }
 
-// asWrite returns a write that leaves the same content as a call, if the call alone determines that.
+// asWrite returns a write that leaves the same content as call o, and reports whether o alone determines that content. expiring
+// says whether any value in the history has an expiry time.
 func asWrite(o Op, expiring bool) (write Op, ok bool) {
 	write = Op{
 		Do:      Write,
@@ -67,6 +69,7 @@ func asWrite(o Op, expiring bool) (write Op, ok bool) {
 	return write, !o.Unknown && (o.Do == Write || o.Swapped)
 }
 
+// anyExpires reports whether any call writes a value with an expiry time.
 func anyExpires(ops []Op) bool {
 	return slices.ContainsFunc(ops, func(o Op) bool { return o.Expires[0] != 0 })
 }

@@ -3,6 +3,23 @@
 //
 //	client ──▶ Log.Begin, the call, Log.End ──▶ Recorder.History ──▶ Check ──▶ findings, each with a short counterexample
 //
+// Terms:
+//
+//   - A history is a list of calls (Op), each with its result and the times at which it began and returned. Those times are
+//     stamps: nanoseconds on the recorder's clock.
+//   - A key names an object whose calls are checked on their own: a cell (a few bytes of an allocation), a register, or a part of
+//     the allocation table.
+//   - A model is a sequential specification: a function from a state and a call to the next state. A history is legal, or
+//     linearizable, if its calls have an order that agrees with real time and with the model. Porcupine is the library that
+//     searches for such an order.
+//   - A call has an unknown outcome, or is unanswered, if its client cannot tell whether it took effect. An optional call is one
+//     that the search may leave out of the order.
+//   - A finding is a violation that a check has found.
+//   - A group is a set of calls whose availability is measured together: those to one company, to the registers or to shared
+//     memory, or all mallocs.
+//   - The holder is the node that has a lease. It absorbs a write if it acknowledges it from its cache, and flushes the write
+//     when it stores it in the company's Raft log ("the log").
+//
 // Recording (record.go)
 //
 //	HISTORY1  Stamps increase strictly across all clients, so one call precedes another only if it did in real time.

@@ -50,8 +50,12 @@ const (
 	Lease // the client's node was granted a lease
 	Loss  // a node may have lost absorbed writes; added by Losses, not called by a client
 
-	Save    // snapshot number Old was taken. It holds Got, unless the call is Blind; if Unknown, it may hold anything
-	Restore // snapshot number Arg was restored. At the same instant, an undo snapshot is taken as by Save
+	// Save takes snapshot number Old, in which the object has the value Got. If the call is Blind, that value was not read. If it
+	// is Unknown, the snapshot may hold anything.
+	Save
+	// Restore restores snapshot number Arg. At the same instant it takes an undo snapshot, which Old and Got describe
+	// as for Save.
+	Restore
 	Discard // an operation, such as recover, that may lose acknowledged changes
 
 	Update // a write that needs an existing value, and keeps its expiry
@@ -81,11 +85,13 @@ type Op struct {
 	// Expires has the earliest and latest stamp at which the written value expires; zero for never. An Add sets the expiry only in
 	// an empty cell.
 	Expires  [2]int64
-	Blind    bool  // the reply does not say what the cell held
-	Optional bool  // it took effect before Return, or never
-	Reissues bool  // a Restore replaces a value other than 0 by one that the cluster chooses
-	Raced    bool  // marks a refused call, and an optional one with the same Call that can take effect only after it
-	Before   int64 // if not 0, it can take effect only before the Restore that has this Call
+	Blind    bool // the reply does not say what the cell held
+	Optional bool // the call either took effect before Return, or never does
+	Reissues bool // for a Restore: the cluster replaces a restored value other than 0 by one that it chooses
+	// Raced marks a pair of calls with the same Call stamp. One is a lock request that was refused after several attempts. The
+	// other is optional and stands for an earlier attempt that arrives late, so it can take effect only after the refusal.
+	Raced  bool
+	Before int64 // if not 0, the call can take effect only before the Restore whose Call stamp this is
 
 	// The result.
 	Unknown bool         // it may have taken effect, or may do so later

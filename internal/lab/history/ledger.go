@@ -46,7 +46,8 @@ func CheckLedger(txns []LedgerTxn, deposit uint64, limit time.Duration) porcupin
 	return porcupine.CheckOperationsTimeout(model, ops, limit)
 }
 
-// stepLedger commits a transaction if its reads match the state. Otherwise only an unanswered one is legal, because it may have aborted.
+// stepLedger is the model's step function. It applies a transaction whose reads match the state. If they do not match, the step
+// is legal only for an unanswered transaction, which may have aborted and then changes nothing.
 func stepLedger(state, input, _ any) (bool, any) {
 	s := state.(Balances)
 	t := input.(*LedgerTxn)

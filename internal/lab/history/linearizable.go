@@ -15,12 +15,13 @@ const Legal = porcupine.Ok
 
 // CheckCell returns the verdict on the calls to one cell or register. It ignores their keys.
 func CheckCell(ops []Op, limit time.Duration) porcupine.CheckResult {
-	verdict, _ := judgeOne(Registers, ops, limit)
+	verdict, _ := judgeOne(Registers, ops, limit) // Registers selects the plain model, which also suits a cell
 	return verdict
 }
 
-// Linearizable is for callers that build a history themselves, and need none of Check's other checks. Unless the calls to every
-// key are shown to be linearizable within the limit, it returns an error, with a short counterexample if there is one.
+// Linearizable is for callers that build a history themselves, and need none of Check's other checks. It returns nil if it can
+// show within the time limit that the calls to every key are linearizable. Otherwise it returns an error, which includes a short
+// counterexample if there is one.
 func Linearizable(ops []Op, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
 	keys, parts := split(ops)

@@ -11,6 +11,10 @@ import (
 	"dmalloc/message"
 )
 
+// Under write-back, the node that holds a lease may absorb a write, that is, acknowledge it from its cache, and flush it to the
+// log later. It is allowed to lose such a write in some circumstances. This file decides where: it inserts Loss operations into
+// the history of a cell, and the model in back.go lets the cell revert to an older value only at those.
+
 // Losses is the evidence from which Loss operations are derived (HISTORY11, HISTORY12). One is added to a key's history only if
 //
 //   - a node reported a loss, or its process ended, which defines a Window;
@@ -43,7 +47,7 @@ type Fault struct {
 // slowestFlush is how long after a lease has expired its holder may keep trying to flush before it reports a loss.
 const slowestFlush = 35 * time.Second
 
-// addLosses adds the Loss operations to the histories of cells.
+// addLosses adds the Loss operations to the histories of cells. keys and parts are the result of split.
 func (e *Evidence) addLosses(keys []Key, parts map[Key][]Op) {
 	for _, k := range keys {
 		if k.Space != Cells {
@@ -89,6 +93,8 @@ func (l *Losses) of(k Key, ops []Op) (out []Op) {
 		out[i].Return = max(out[i].Return, to)
 	}
 
+	// For each cause of each window, add a possible Loss for the writes that were unflushed at the time. It lasts until the next
+	// call that proves a flush. If the cause is the end of the process, repeat for the writes after that call.
 	leases := l.leasesOf(k, ops)
 	for _, w := range l.Windows {
 		for _, r := range l.reasons(leases, w, ops) {
@@ -148,8 +154,9 @@ func unflushed(ops []Op, w Window, at int64) (open []Op) {
 	return open
 }
 
-// lossEnd returns the latest time of a loss that began at from: the return of the next call that proves a flush. There was no loss if
-// that call saw the last absorbed value, or was a successful sync before the window.
+// lossEnd returns the latest time for a loss that began at from: the return of the next call that proves a flush, or else the end
+// of the window. open holds the unflushed writes. lost is false if that call shows that nothing was lost, because it read the
+// last absorbed value, or was a successful sync before the window.
 func lossEnd(ops, open []Op, w Window, from int64) (at int64, lost bool) {
 	at = w.To
 	lost = true
@@ -196,7 +203,7 @@ func (l *Losses) reasons(leases []Grant, w Window, ops []Op) (out []reason) {
 			return d.Stops(w.Node) && int64(d.At) <= w.To && int64(d.Until) >= w.From
 		}
 		if !slices.ContainsFunc(l.Faults, stoppedNode) {
-			return nil
+			return nil // no injected fault explains why the process ended, so no loss is excused
 		}
 		out = append(out, reason{from: w.From, death: true})
 	}
@@ -247,14 +254,15 @@ func (g Grant) earliestExpiry() int64 {
 	return g.Call + int64(g.Lease.LengthMS)*int64(time.Millisecond)
 }
 
-// provesFlush reports whether the call's reply proves that node n had no unflushed write to the key: either n flushed, as it also
-// does before it requests a lease, or the call went through another node.
+// provesFlush reports whether the call's reply proves that node n had no unflushed write to the key. That is so if the call went
+// through another node, which needs n to flush first. It is also so if n itself had to flush for the call: for a sync, a new
+// lease, or a change that went through the log.
 func (o Op) provesFlush(n message.NodeID) bool {
 	switch {
 	case o.Unknown || o.Do == Loss || o.Do == Peek:
 		return false
 	case o.Holder != n:
-		return o.Do != Sync
+		return o.Do != Sync // a sync by another node flushes only that node's cache
 	}
 
 	switch o.Do {

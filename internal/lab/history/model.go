@@ -102,7 +102,7 @@ func tableStep(live []Extent, o Op) (next []Extent, ok bool) {
 		case found && (o.Unknown || o.Code == message.Done):
 			return slices.Delete(slices.Clone(live), i, i+1), true
 		case !found:
-			return live, o.Unknown || o.Code != message.Done
+			return live, o.Unknown || o.Code != message.Done // a free of a block that is not live must not succeed
 		}
 	}
 	return live, false

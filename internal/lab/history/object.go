@@ -11,6 +11,11 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
+// This file checks the objects of package workload, such as a table key or a lock. Unlike a plain cell, an object's value can
+// expire, be saved in a snapshot, be restored, or become arbitrary after a loss. So one call can lead to several states. The
+// specification is objectState.apply, and orderSearch (orders.go) searches for a legal order. The value 0 means that the object
+// is empty. The comments on Op explain the flags Blind, Optional, Raced and Before.
+
 // shownCalls is how many calls the finding about an object lists.
 const shownCalls = 20
 
@@ -24,9 +29,9 @@ type content struct {
 // objectState is the state of an object.
 type objectState struct {
 	now      content
-	saved    map[uint64]content // by snapshot; states share it
-	restored int64              // the Call of the last Restore
-	refused  int64              // the latest Call of a refusal that is Raced
+	saved    map[uint64]content // by snapshot number; states share the map, so it is copied before a change
+	restored int64              // the Call stamp of the last Restore, for Op.Before
+	refused  int64              // the latest Call stamp of a refused call that is marked Raced
 }
 
 // CheckObject checks the history of one object: a cell that starts at 0, whose values may expire, and that can be saved, restored
@@ -34,8 +39,8 @@ type objectState struct {
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
-	// Ruling out every order costs far more than finding one. So the first attempts give up on a search that makes no progress, and
-	// admit optional calls at once.
+	// Ruling out every order costs far more than finding one. So the first two attempts give up on a search that has made no
+	// progress for patience steps, and go straight on to admit optional calls. The last attempt has no such limit.
 	for _, patience := range []int{1 << 12, 1 << 18} {
 		search := &orderSearch{patience: patience}
 		f := search.check(name, ops)
@@ -80,14 +85,15 @@ func (s *orderSearch) check(name string, ops []Op) *Finding {
 	}
 }
 
-// explain looks for a few optional calls with which the history passes check until the given time, and returns them and the rest.
-// It tries each call alone, and then growing sets of the latest ones. without is the result of check with no optional call, and
-// result is that of the last check.
+// explain looks for a few optional calls that make the history legal up to the stamp at. It returns them as needed, and the other
+// optional calls as rest. check tests the history with the given calls added; without is its result with none added. explain
+// first tries each call alone, and then growing sets of the latest ones. result is Ok if it succeeded, and otherwise the result
+// of the last check.
 func explain(
 	optional []Op, at int64, without porcupine.CheckResult, check func(more []Op) porcupine.CheckResult,
 ) (needed, rest []Op, result porcupine.CheckResult) {
 	slices.SortStableFunc(optional, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
-	end := sort.Search(len(optional), func(i int) bool { return optional[i].Call > at })
+	end := sort.Search(len(optional), func(i int) bool { return optional[i].Call > at }) // later calls cannot help
 
 	for i := end - 1; i >= 0; i-- {
 		o := optional[i]
@@ -138,7 +144,7 @@ func violation(name string, ops []Op, at int64) *Finding {
 	}
 }
 
-// until returns the history as it was known at a time.
+// until returns the history as it was known at the stamp end. Calls that were in flight then have an unknown outcome.
 func until(ops []Op, end int64) (known []Op) {
 	for _, o := range ops {
 		if o.Return > end {
@@ -153,8 +159,10 @@ func until(ops []Op, end int64) (known []Op) {
 	return known
 }
 
-// apply is the sequential specification: it returns the states that a call can lead to if it takes effect.
+// apply is the sequential specification: it returns the states that a call can lead to if it takes effect, or none if its result
+// is impossible. expiring says whether any value in the history has an expiry time.
 func (s objectState) apply(o Op, expiring bool) (next []objectState) {
+	// Enforce the order that Op.Raced and Op.Before require.
 	if o.Raced && !o.Optional {
 		s.refused = max(s.refused, o.Call)
 	}
@@ -195,7 +203,8 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 	return []objectState{s}
 }
 
-// save returns what a snapshot holds, and whether that is possible. A snapshot may hold a value that should have expired.
+// save returns the content that snapshot call o stores, and whether the value that o reports is possible. A snapshot may hold a
+// value that should have expired.
 func (c content) save(o Op, expiring bool) (saved content, ok bool) {
 	if o.Unknown {
 		c = content{unknown: true}
@@ -222,7 +231,7 @@ func (c content) during(o Op, expiring bool) []content {
 			c = content{value: o.Got}
 		}
 		if expiring && !c.unknown && c.value != 0 {
-			c.expires = [2]int64{1, Forever}
+			c.expires = [2]int64{1, Forever} // it may expire at any time
 		}
 		return []content{c}
 	}
@@ -247,7 +256,7 @@ func (c content) step(o Op) (next content, ok bool) {
 	case createsAnyValue && c.value == 0:
 		return content{unknown: true}, true
 	case (o.Do == Update || o.Do == Renew) && c.value == 0:
-		return c, o.Unknown
+		return c, o.Unknown // these need an existing value, so they cannot have succeeded
 	case o.Do == Update:
 		return content{value: o.Arg, expires: c.expires}, true
 	case o.Do == Renew:
@@ -255,7 +264,7 @@ func (c content) step(o Op) (next content, ok bool) {
 	}
 
 	if o.Blind {
-		o.Got = c.value
+		o.Got = c.value // the reply showed no value, so let cellStep accept the current one
 	}
 	next = c
 	next.value, ok = cellStep(c.value, o)

@@ -9,6 +9,11 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
+// This file searches for a legal order of the calls to one object. The calls are numbered in the order of their returns. The
+// search builds the order from the front. Each of its nodes is a prefix: the state after some calls, together with the calls that
+// could come next. Those are the calls that began before the earliest outstanding return, since real time forbids any other. A
+// prefix is skipped if a known one covers it, that is, allows every continuation that it allows.
+
 // The check of an object limits its work and not its time, so the verdict is the same on a busy machine and on a virtual clock.
 const (
 	maxSteps    = 1 << 26 // calls applied and prefixes compared, in all searches of one check
@@ -18,11 +23,11 @@ const (
 // prefix is the outcome of a legal order of the first calls to an object. The calls are numbered in the order of their returns.
 type prefix struct {
 	objectState
-	due  int   // all earlier calls have taken effect, or never will
-	open []int // the calls that began before due returned, and have not taken effect; ascending
+	due  int   // the first call that has not taken effect; all earlier ones have, or never will
+	open []int // the calls that began before call due returned, and have not taken effect; ascending, so due is the first
 }
 
-// prefixKey is equal for two prefixes if one covers the other.
+// prefixKey groups the prefixes that push must compare. One prefix can cover another only if their keys are equal.
 type prefixKey struct {
 	now      content
 	due      int
@@ -30,13 +35,13 @@ type prefixKey struct {
 }
 
 // orderSearch is a depth-first search for a legal order, with just-in-time linearization (Lowe, 2017). Unlike porcupine, it skips a
-// prefix that has only used more optional calls than another, or differs only in snapshots that no later call restores. Otherwise
-// each snapshot and each optional call would multiply the work for the rest of the history.
+// prefix that differs from a known one only by having used up more optional calls, or only in snapshots that no later call
+// restores. Otherwise each snapshot and each optional call would multiply the work for the rest of the history.
 type orderSearch struct {
 	// apply is the specification: it returns the states that a call can lead to.
 	apply func(objectState, Op) []objectState
-	// passive selects calls that can be applied at once, without excluding any order, if they leave the content unchanged. It may
-	// be nil.
+	// passive selects calls such as reads. If such a call is legal now and leaves the content unchanged, the search applies it at
+	// once and tries no alternative, because postponing it cannot help. passive may be nil.
 	passive func(Op) bool
 
 	deadline time.Time // zero for none
@@ -45,14 +50,15 @@ type orderSearch struct {
 
 	// The state of the current run.
 	ops      []Op                   // sorted by Return
-	begin    [][]int                // by call: those that begin between the previous return and its own
-	class    []int                  // by call: equal for interchangeable ones, of which it is enough to try the one that returns first
+	begin    [][]int                // begin[i] lists the calls that began between the returns of calls i-1 and i
+	class    []int                  // equal for interchangeable calls, of which it is enough to try the one that returns first
 	restores []int                  // the calls that restore a snapshot
 	seen     map[prefixKey][]prefix // every prefix that was pushed
 	stack    []prefix               // those that are not extended yet
 }
 
-// run checks the calls that returned until end. Unless they are legal, at is the first return that no order has explained.
+// run checks the calls that returned by the stamp end. If the result is not Ok, at is the stamp of the first return that no order
+// has explained.
 func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at int64) {
 	ops = byReturn(ops)
 	s.ops = ops
@@ -93,8 +99,9 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	return porcupine.Illegal, at
 }
 
-// classify numbers the calls so that interchangeable ones have the same number: equal neighbors, and deletions that differ only in
-// their times and route. During a long outage, many deletions of one object pile up.
+// classify numbers the calls so that interchangeable ones have the same number. Those are equal neighbors, and deletions
+// (writes of 0) that differ only in their times and route. The latter matters because many deletions of one object pile up
+// in a long outage.
 func classify(ops []Op) []int {
 	class := make([]int, len(ops))
 	deletions := map[Op]int{}
@@ -114,10 +121,12 @@ func classify(ops []Op) []int {
 	return class
 }
 
+// late reports whether the search has passed its deadline.
 func (s *orderSearch) late() bool { return !s.deadline.IsZero() && time.Now().After(s.deadline) }
 
 // extend pushes the prefixes that have one more call than p, with the most likely one on top.
 func (s *orderSearch) extend(p prefix) {
+	// If a passive call is possible now, it is the only extension.
 	unchanged := func(next objectState) bool { return next.now == p.now }
 	for i, n := range p.open {
 		passive := s.passive != nil && s.passive(s.ops[n])
@@ -127,6 +136,7 @@ func (s *orderSearch) extend(p prefix) {
 		}
 	}
 
+	// Otherwise try each open call. Going backward leaves the one that returns first on top of the stack.
 	for i, n := range slices.Backward(p.open) {
 		sameClass := func(earlier int) bool { return s.class[earlier] == s.class[n] }
 		if slices.ContainsFunc(p.open[:i], sameClass) {
@@ -135,7 +145,7 @@ func (s *orderSearch) extend(p prefix) {
 		s.steps++
 		for _, state := range s.apply(p.objectState, s.ops[n]) {
 			if len(s.restores) == 0 {
-				state.saved = nil // each snapshot would copy it
+				state.saved = nil // no call restores a snapshot, and each further snapshot would copy the map
 			}
 			s.push(prefix{state, p.due, slices.Concat(p.open[:i], p.open[i+1:])})
 		}
@@ -147,7 +157,8 @@ func (s *orderSearch) extend(p prefix) {
 	}
 }
 
-// push advances p to its first open call, and adds it to the stack unless a known prefix covers it.
+// push advances p.due to the first call that has not taken effect, and opens the calls that have begun by then. It adds p to the
+// stack unless a known prefix covers it.
 func (s *orderSearch) push(p prefix) {
 	for p.due < len(s.ops) && !slices.Contains(p.open, p.due) {
 		p.due++

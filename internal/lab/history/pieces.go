@@ -13,8 +13,9 @@ const maxUndivided = 64
 // pieces divides the allocator's history into parts that are all legal if and only if the whole is (HISTORY6). The checker's work is
 // quadratic in a history's length, and a long run reuses every address many times.
 //
-// A cut is made where no call is in flight, because only one state is possible there. The mallocs of the live allocations are copied
-// into the next part, which is then divided further by address range.
+// The history is cut in time where no call is in flight, because only one state is possible there. The mallocs of the allocations
+// that are live at the cut are copied into the later part. Each part is also divided by address range, since allocations that do
+// not overlap are independent.
 func pieces(ops []Op) [][]Op {
 	var out [][]Op
 	for _, part := range neighbours(settled(ops)) {
@@ -30,7 +31,8 @@ func halves(ops []Op) [][]Op {
 	}
 	for _, at := range cuts(ops) {
 		live, sure := liveAfter(ops[:at])
-		if !sure || len(live) > at/2 { // too many calls would be checked twice
+		// The live mallocs are checked in both parts, so a cut with many of them gains little.
+		if !sure || len(live) > at/2 {
 			continue
 		}
 
@@ -88,7 +90,7 @@ func liveAfter(ops []Op) (live []Op, sure bool) {
 			p.count = p.count + 1
 			p.last = o
 			p.latest = max(p.latest, o.Return)
-		case o.Code == message.Done:
+		case o.Code == message.Done: // a successful free
 			p.count--
 		}
 	}
@@ -150,13 +152,14 @@ func settled(ops []Op) []Op {
 // maxTried bounds how many later allocations are looked at to settle one free.
 const maxTried = 16
 
-// endOf returns the latest time by which the free at index i must have happened, if there is one. That is the return of an overlapping
-// malloc, if the other frees are too few to have freed all earlier allocations at the address.
+// endOf returns a time by which the unanswered free ops[i] must have happened, if it can prove one. here holds the indexes of all
+// calls to the freed address. The proof is a later malloc that overlaps the block: if the other frees are too few to have freed
+// all earlier allocations at the address, this free must have happened before that malloc returned.
 func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
 	from := ops[i].Addr
 	tried := 0
 	for m := i + 1; m < len(ops) && tried < maxTried; m++ {
-		over := ops[m]
+		over := ops[m] // a candidate for the overlapping malloc
 		if over.Do != Malloc {
 			continue
 		}

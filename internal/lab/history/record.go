@@ -19,7 +19,7 @@ type Recorder struct {
 	clients  atomic.Int64 // client numbers used so far
 	kept     atomic.Int64 // calls that counted against maxCalls
 	healed   atomic.Int64 // the stamp of Heal; 0 before it
-	seen     sync.Map     // the groups in which a call has succeeded since Heal
+	seen     sync.Map     // the groups (see Op.group) in which a call has succeeded since Heal
 	maxCalls int64
 
 	mu   sync.Mutex
@@ -243,7 +243,7 @@ func (r *Recorder) History() History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := History{Full: r.kept.Load() > r.maxCalls}
-	var tries, steady []try
+	var tries, steady []try // steady omits the calls of LastLog
 	for _, l := range r.logs {
 		h.Ops = append(h.Ops, l.ops...)
 		tries = append(tries, l.tries...)
@@ -287,11 +287,13 @@ func longestGap(tries []try) (longest time.Duration, where string) {
 	return longest, where
 }
 
-// groupGap returns the longest gap of one group. A gap begins at the last success or, if that is later, at the start of the earliest
-// call that ended after it. It ends at the next success, or with the last call.
+// groupGap returns the longest gap of one group, that is, the longest time in which calls were attempted and none succeeded. A
+// gap ends at a success, or with the last call. It begins at the previous success or, if no call was in progress then, at the
+// start of the next call.
 func groupGap(all []try) (longest time.Duration) {
 	slices.SortFunc(all, func(a, b try) int { return cmp.Compare(a.end, b.end) })
 
+	// Walk backward in time.
 	end := all[len(all)-1].end // the end of the gap after t
 	earliest := int64(Forever) // the start of the earliest call that ended after t
 	for _, t := range slices.Backward(all) {

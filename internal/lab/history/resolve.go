@@ -2,7 +2,8 @@ package history
 
 import "slices"
 
-// unseen replaces every value that no call observed.
+// unseen replaces every written value that no call observed. It has all bits set except the spare bits, which are the low bits
+// that a written value leaves clear for additions (see MakeValue).
 const unseen = ^uint64(0) >> valueSpare << valueSpare
 
 // resolve removes the uncertainty of writes with an unknown outcome. The result is legal if and only if ops is. Such a write is
@@ -23,7 +24,7 @@ func resolve(ops []Op) []Op {
 
 	first := firstObservations(ops, spare)
 	if _, seen := first[unseen]; seen {
-		return ops
+		return ops // some call really saw that value, so it cannot serve as a placeholder
 	}
 
 	out := slices.Clone(ops)
@@ -33,10 +34,10 @@ func resolve(ops []Op) []Op {
 		switch {
 		case o.Do != Write && o.Do != Swap:
 		case !observed && o.Unknown:
-			o.Do = Lease // marks it for deletion
+			o.Do = Lease // no real Lease has an unknown outcome, so this marks the call for the deletion below
 		case !observed:
 			o.Arg = unseen // unobserved values are interchangeable, so this reduces the number of states
-		case o.Unknown && at > o.Call:
+		case o.Unknown && at > o.Call: // the write took effect by the time that its value was observed
 			o.Return = at
 			if o.Do == Swap {
 				o.Unknown = false

@@ -7,12 +7,12 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// checkLosses checks the calls to a cell whose writes may be lost (HISTORY16). If the verdict is Unknown, why names the limit that
-// was exceeded, unless that was time.
+// checkLosses checks the calls to a cell under write-back, where a lease holder may lose writes that it has absorbed into its
+// cache (HISTORY16). If the verdict is Unknown, why names the limit that was exceeded; it is empty if that was the time limit.
 //
 // Porcupine does not finish on some of these histories: an absorbed write can revert to many values, and a loss can happen anywhere
-// in a long period. orderSearch does finish, because it treats losses as optional calls. It checks objects with numeric values, so
-// each backState gets a number.
+// in a long period. orderSearch does finish, because it treats losses as optional calls. But orderSearch knows only objects with
+// a numeric value. So checkLosses numbers each backState that it meets, and passes that number as the object's value.
 func (s *orderSearch) checkLosses(ops []Op) (verdict porcupine.CheckResult, why string) {
 	ops = slices.Clone(resolve(ops))
 	for i, o := range ops {

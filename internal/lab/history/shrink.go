@@ -11,8 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// Shrink shortens an illegal history of one key until the deadline. It finds the shortest illegal prefix, and then removes irrelevant
-// calls (HISTORY5).
+// Shrink shortens an illegal history of one key, to make a counterexample that a person can read. It finds the shortest illegal
+// prefix, and then removes units of calls (see units) for as long as the rest stays illegal: first many at a time, then fewer
+// (HISTORY5). At the deadline it returns what it has.
 func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 	illegal := func(ops []Op) bool {
 		if !time.Now().Before(deadline) {
@@ -57,11 +58,12 @@ func knownAt(ops []Op, t int64) []Op {
 	var out []Op
 	for _, o := range ops {
 		switch {
-		case o.Call > t:
+		case o.Call > t: // not begun yet
 		case o.Return <= t:
 			out = append(out, o)
 		case o.Unknown, o.Do == Loss: // these may still take effect
 			out = append(out, o)
+		// An in-flight call that may have changed the state is kept. A malloc is not, because its address was not yet known.
 		case o.Changes() && o.Do != Malloc && o.Code == message.Done && !o.failedSwap():
 			o.forgetResult()
 			out = append(out, o)
@@ -70,7 +72,7 @@ func knownAt(ops []Op, t int64) []Op {
 	return out
 }
 
-// without tries to remove each run of size consecutive units.
+// without tries to remove each run of size consecutive units, and keeps a removal if the remaining history is still illegal.
 func without(s Space, ops []Op, size int, illegal func([]Op) bool) []Op {
 	all := units(s, ops)
 	for i := 0; i < len(all); {
@@ -117,7 +119,7 @@ func units(s Space, ops []Op) [][]int {
 	return append(out, valueUnits(ops)...)
 }
 
-// sumsFit reports whether the total of all additions fits into a value's spare bits.
+// sumsFit reports whether the total of all additions fits into the spare bits: the low bits that a written value leaves clear.
 func sumsFit(ops []Op) bool {
 	var sum uint64
 	for _, o := range ops {
@@ -128,8 +130,9 @@ func sumsFit(ops []Op) bool {
 	return sum < 1<<valueSpare
 }
 
-// valueUnits groups the calls by the written or initial value that they concern. A sum identifies its base value only if sumsFit. An
-// addition with an unknown outcome may belong to any value, so it is in no unit.
+// valueUnits groups the calls by the written or initial value that they concern. The result of additions belongs to the value
+// that they were added to, which clearing the spare bits recovers, but only if sumsFit. An addition with an unknown outcome may
+// belong to any value, so it is in no unit.
 func valueUnits(ops []Op) [][]int {
 	if !sumsFit(ops) {
 		return nil

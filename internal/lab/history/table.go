@@ -21,7 +21,7 @@ func checkTables(e *Evidence) []Finding {
 	}
 	out := append(overlaps(e.After), unaccounted(e, before)...)
 
-	must, _, _ := holdings(opsUntilAfter(e))
+	must, _, _ := holdings(opsUntilAfter(e)) // the run's allocations that existed before the final frees
 	for _, a := range e.End {
 		leaked := !before[a.Address]
 		if e.Shared {
@@ -85,14 +85,15 @@ func holdings(ops []Op) (must, may, freed map[Extent]Op) {
 	return must, may, freed
 }
 
-// unaccounted finds acknowledged allocations that are missing, and allocations that no call explains. Each malloc with an unknown
-// outcome explains one allocation of its size.
+// unaccounted compares the table e.After with the calls. It finds acknowledged allocations that are missing, and allocations that
+// no call explains. Each malloc with an unknown outcome explains one allocation of its size. before holds the addresses that were
+// allocated when the run began.
 func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
-	lost := map[uint64]int{}
+	lost := map[uint64]int{} // by size, the unanswered mallocs that have not explained an allocation yet
 	for _, size := range e.Lost {
 		lost[size]++
 	}
-	asked := map[uint64]int{}
+	asked := map[uint64]int{} // by size, the answered mallocs
 	for _, o := range e.Ops {
 		if o.Do == Malloc {
 			asked[o.Size]++
@@ -109,7 +110,7 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 		switch {
 		case isMust:
 			delete(must, at)
-		case isMay || before[a.Address] || e.Shared:
+		case isMay || before[a.Address] || e.Shared: // its free was unanswered, it predates the run, or it may be the user's
 		case isFreed:
 			text := fmt.Sprintf("%s, but the block is still in the allocation table", f)
 			out = append(out, Finding{Check: Leak, Text: text, Ops: []Op{f}, space: Table})

@@ -6,9 +6,10 @@ import (
 	"dmalloc/message"
 )
 
-// tags checks HISTORY7. A tag identifies one write (REGISTER3), and so does a value (HISTORY4). Two values under one tag mean that
-// replicas may keep the wrong write. Two tags for one value mean that a write was applied twice, perhaps over later writes. Both are
-// bugs, even if every read happened to return the right value.
+// tags checks that the tags and values of each register correspond one to one (HISTORY7). A tag is the version by which replicas
+// order a register's writes. It identifies one write (REGISTER3), and so does a value (HISTORY4). Two values under one tag mean
+// that replicas may keep the wrong write. Two tags for one value mean that a write was applied twice, perhaps over later writes.
+// Both are bugs, even if every read happened to return the right value.
 func tags(ops []Op) []Finding {
 	type tagged struct {
 		key Key

@@ -43,7 +43,7 @@ func tokens(grants []Grant) []Finding {
 // wrongToken describes two of a company's leases whose tokens are equal or in the wrong order, or returns "".
 func wrongToken(all []Grant) string {
 	slices.SortFunc(all, func(a, b Grant) int { return cmp.Compare(a.Lease.Token, b.Lease.Token) })
-	latest := all[0] // the last to be requested, of those with a smaller token than g
+	latest := all[0] // among the leases with a smaller token than g, the one that was requested last
 	for i, g := range all[1:] {
 		previous := all[i]
 		switch {

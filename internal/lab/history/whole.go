@@ -30,6 +30,7 @@ func findSimpleViolation(k Key, ops []Op) *Finding {
 		if o.Code != message.Done {
 			return finding(Lost, "%s, although no client had freed it", o)
 		}
+		// A loss of cached writes can leave a different value in each page of a cell. Any other torn value is a violation.
 		if o.Torn != "" && !(o.Split && lossy(ops)) {
 			return finding(Invented, "%s, which no client wrote", o)
 		}
@@ -61,7 +62,9 @@ func checkValues(ops []Op, finding findingFunc) *Finding {
 	}
 	acked = byReturn(acked)
 
-	var newest *Op // the last-called write that returned before o, which must not read a value that it replaced
+	// newest is the write that began last among those that returned before read o began. The read must not return a value that
+	// newest has certainly replaced.
+	var newest *Op
 	for _, o := range ops {
 		if o.Do != Read {
 			continue
@@ -138,7 +141,7 @@ func checkLifetimes(ops []Op, finding findingFunc) *Finding {
 		malloc   Op
 	}
 	var lives []life
-	last := map[Extent]int{} // keyed by size too, because concurrent calls can appear in either order
+	last := map[Extent]int{} // index of the latest life; keyed by size too, because concurrent calls can appear in either order
 	for _, o := range ops {  // in call order
 		switch o.Do {
 		case Malloc:

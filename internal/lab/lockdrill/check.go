@@ -85,7 +85,8 @@ func (c *checker) event(p *program, event string) {
 	}
 }
 
-// failed checks the standard error of a program that failed. A notice after which a program continues is not a reason.
+// failed checks that dmalloc has explained on its standard error why a program failed (LOCKDRILL4). dmalloc also writes notices
+// after which the program continues, and those do not count as an explanation.
 func (c *checker) failed(p *program, err error, stderr string) {
 	isReason := func(line string) bool {
 		isNotice := strings.Contains(line, "EOWNERDEAD once") || strings.Contains(line, "still waiting")

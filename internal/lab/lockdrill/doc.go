@@ -2,6 +2,10 @@
 // for a flock on one shared memory object. Each program is this executable with the C library preloaded (see Serve). The workload
 // kills holders and waiters, and replaces every program that ends. The drill injects all other faults.
 //
+// The holder of a lock reports "hold" every few milliseconds, and the workload replies that it must keep or release the lock. If
+// a machine is cut off for so long that another node takes over its lock, its paging daemon (mapd) must fence the former holder,
+// which means to kill it.
+//
 //	programs ──"7 enter", "7 hold", "7 leave"──▶ one pipe ──▶ Workload ──keep or release──▶ the holder's standard input
 //
 // A program writes to the pipe only while it holds its lock. All programs run on this machine, so the order of the lines is the

@@ -23,14 +23,14 @@ import (
 	"dmalloc/message"
 )
 
-// The locks, and the task of the first program.
+// The values of program.lock: the lock that a program competes for, or setup for the first program, which initializes the mutex.
 const (
 	mutex = "mutex"
 	flock = "flock"
 	setup = "setup"
 )
 
-// The replies to hold.
+// The workload's replies to a program's event hold: keep the lock, or release it.
 const (
 	keep    = 'k'
 	release = 'r'
@@ -162,7 +162,8 @@ func (w *Workload) start(ctx context.Context, n int, seed uint64) error {
 	return nil
 }
 
-// keepRunning runs one program after another, each on the next node, until one succeeds after Finish was called.
+// keepRunning runs one program after another, each on the next node, until one exits successfully. A program does that only after
+// Finish has closed its input.
 func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 	for ; ; turn++ {
 		p := &program{lock: lock, node: w.nodes[turn%len(w.nodes)]}
@@ -178,7 +179,8 @@ func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 		accept := w.finishing && strings.Contains(stderr, "map accept")
 		w.mu.Unlock()
 
-		// Accept the loss, as the message advises. During the faults, this could discard a holder that is not yet fenced.
+		// The program failed because its shared memory has lost stores, and its message advises `map accept`. Follow that advice
+		// only after the faults. During them, it could discard a holder that its mapd has not killed yet.
 		if accept {
 			_ = w.heap.AcceptLoss(ctx, w.address) // otherwise the next program fails too
 		}
@@ -192,7 +194,7 @@ func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 	}
 }
 
-// run runs a program until it ends. It sets p.in only if the program started.
+// run runs a program until it ends, and returns its standard error. It sets p.in only if the program started.
 func (w *Workload) run(ctx context.Context, p *program) (string, error) {
 	var stderr strings.Builder
 	w.mu.Lock()
@@ -214,7 +216,7 @@ func (w *Workload) run(ctx context.Context, p *program) (string, error) {
 		cancelKill := context.AfterFunc(ctx, p.kill)
 		defer cancelKill()
 		if w.finishing {
-			_ = in.Close()
+			_ = in.Close() // the program takes one turn and exits
 		}
 	}
 	w.mu.Unlock()
@@ -272,8 +274,9 @@ func (w *Workload) killOne(s *schedule, holder *program, now time.Time) {
 	victim.kill()
 }
 
-// Trap prepares for a long failure of some nodes. For that long, their programs do not release one of the locks, so a holder that is
-// not fenced is still running when another node takes the lock over.
+// Trap prepares for a failure of some nodes that will last for length. During that time, a program on those nodes that gets one
+// of the two locks keeps it. So the failure hits a holder, and if its mapd fails to kill it, it is still running when another
+// node takes the lock over, which the checker notices.
 func (w *Workload) Trap(ctx context.Context, nodes []message.NodeID, length time.Duration) {
 	w.mu.Lock()
 	locks := []string{mutex, flock}
