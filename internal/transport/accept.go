@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the listener's side of a connection. acceptLoop starts a goroutine for each new connection. That goroutine
+// performs the handshake (TLS, the dialer's hello, authentication, and the listener's hello), and then serves the connection
+// until it closes.
+
 // acceptBackoff separates the attempts to accept a connection while they fail.
 var acceptBackoff = backoff.Exponential{First: 5 * time.Millisecond, Max: time.Second}
 
@@ -50,7 +54,7 @@ func (t *Transport) acceptLoop() {
 
 // serve performs the handshake on an accepted connection, and then serves it until it closes.
 func (t *Transport) serve(raw net.Conn) {
-	since := t.cfg.Stalls.Now() // taken before the handshake, so it precedes every request
+	since := t.cfg.Stalls.Now() // no request on this connection can be older than this (TRANSPORT9)
 	stopWatching := deadpeer.Watch(raw)
 	defer stopWatching()
 
@@ -59,7 +63,7 @@ func (t *Transport) serve(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
-	defer t.numAccepted.Add(-1)
+	defer t.numAccepted.Add(-1) // the handshake has counted the connection
 
 	c := &conn{
 		t:           t,
@@ -82,14 +86,15 @@ func (t *Transport) serve(raw net.Conn) {
 	}
 	c.since.Store(int64(since))
 
-	if h.from == message.NoNode {
+	if h.from == message.NoNode { // a client, which may later have to be asked for its version
 		c.layouts = newLayoutProbe(c)
 	}
 	if isNode(h.from) {
 		c.link = t.link(h.from)
 		c.link.noteHeard()
 		for i := range c.link.dialers {
-			c.link.dialers[i].reset(false) // the node is up, so stop backing off
+			const moved = false
+			c.link.dialers[i].reset(moved) // the node is up, so stop backing off
 		}
 	}
 
@@ -97,7 +102,7 @@ func (t *Transport) serve(raw net.Conn) {
 		untrack := t.trackInbound(c)
 		defer untrack()
 		if c.link != nil {
-			c.link.accepted.Store(c)
+			c.link.accepted.Store(c) // so that Tell can use this connection
 			defer c.link.accepted.CompareAndSwap(c, nil)
 		}
 	}
@@ -118,6 +123,7 @@ type acceptedHello struct {
 func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool) {
 	defer t.handshakes.Remove(raw)
 
+	// Abort the handshake if the Transport is closed. If that has begun when this function returns, wait for it to finish.
 	closed := make(chan struct{})
 	stop := context.AfterFunc(t.ctx, func() {
 		defer close(closed)
@@ -247,7 +253,7 @@ func (t *Transport) answerHello(nc net.Conn, h hello, creds credentials) error {
 	}
 
 	var tokens []byte
-	identifying := h.from == message.NoNode && h.to == message.NoNode
+	identifying := h.from == message.NoNode && h.to == message.NoNode // a client that accepts any node, as Identify does
 	if creds.sameUser && identifying {
 		own.class |= tokensFollow
 		tokens = appendTokens(nil, t.cfg.Guard.Tokens())

@@ -77,7 +77,7 @@ func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
 
 // sendOneWay queues a frame that gets no reply.
 func (t *Transport) sendOneWay(l *link, q *queue, f *frame, m *message.Message) error {
-	due, lost := l.schedule(f.kind)
+	due, lost := l.schedule(f.kind) // applies the link's delay and injected faults
 	if lost {
 		return nil
 	}
@@ -210,8 +210,10 @@ func (t *Transport) enqueueError(l *link, q *queue, to message.NodeID, result pu
 	}
 }
 
-// registerAndEnqueue adds w to the pending table and the request to its queue. If either step fails, it leaves neither. lost
-// means that the frame was not queued but the caller must report no error: a link fault dropped it, or w has already been failed.
+// registerAndEnqueue adds w to the pending table and the request to its queue. If either step fails, it undoes the other.
+//
+// lost means that the frame was not queued, but that the caller must not report an error. Either an injected fault dropped the
+// frame, or another goroutine has already reported a failure to w's receiver.
 func (t *Transport) registerAndEnqueue(
 	l *link, f *frame, m *message.Message, w *pendingRequest,
 ) (id uint64, result putResult, lost bool, err error) {
@@ -224,7 +226,7 @@ func (t *Transport) registerAndEnqueue(
 	due, lost := l.schedule(f.kind)
 	if lost {
 		t.reportDropped(f, m)
-		if w.queue.isClosed() {
+		if w.queue.isClosed() { // the requests of a closed queue may have been failed already, and this one would never be
 			result = putClosed
 		}
 	} else {
@@ -282,7 +284,7 @@ func (t *Transport) forward(f *frame) *LinkError {
 		return e
 	}
 
-	due, lost := l.schedule(f.kind)
+	due, lost := l.schedule(f.kind) // applies the link's delay and injected faults
 	if lost {
 		t.reportDropped(f, nil)
 		return nil

@@ -7,8 +7,11 @@ import (
 	"dmalloc/message"
 )
 
-// This file decides on whose behalf a request is made (TRANSPORT17).
+// This file decides on whose behalf a request is made (TRANSPORT17). The result is a message.Caller, which is AdminCaller for
+// the cluster's administrator, a particular Unix user, or AnyCaller if the sender is not identified. A node states the caller in
+// the requests that it sends. A client's claim is not believed: its caller follows from its role or from its socket's owner.
 
+// hasCredentials reports whether peers must present a certificate or a token.
 func (t *Transport) hasCredentials() bool { return t.cfg.TLS != nil || t.cfg.Guard != nil }
 
 // localCaller identifies the peer of an accepted connection by its Unix user, unless the cluster has credentials.
@@ -25,9 +28,9 @@ func (c *conn) callerOf(role Role, m *message.Message) message.Caller {
 	fromNode := c.node != message.NoNode
 
 	switch {
-	case role.Access() != message.Admin:
+	case role.Access() != message.Admin: // a client with a limited role
 		return message.AnyCaller
-	case role != RoleNode && c.t.hasCredentials():
+	case role != RoleNode && c.t.hasCredentials(): // a client that has proved full access
 		return message.AdminCaller
 	case fromNode && identified && m.Caller == message.AdminCaller:
 		// The sending node means its own Unix user, who may differ from this node's.
@@ -55,12 +58,13 @@ func (c *conn) withCaller(payload []byte) []byte {
 	m.Caller = c.callerOf(c.role, m)
 	stated, err := c.t.forWire(m).Append(nil)
 	if err != nil {
-		panic(err) // MESSAGE1
+		panic(err) // a message that was decoded can always be encoded again (MESSAGE1)
 	}
 	return stated
 }
 
-// forWire returns m without its caller, unless the cluster's format shows that every node can decode that field.
+// forWire returns the message to send in place of m. Programs from before message.CallerFormat cannot decode the field Caller,
+// so the result omits it unless the cluster has reached that format.
 func (t *Transport) forWire(m *message.Message) *message.Message {
 	if m.Caller == message.AnyCaller {
 		return m

@@ -39,8 +39,9 @@ type conn struct {
 	release     *Release     // a client's version; nil until it has been probed; owned by the reader
 	layouts     *LayoutProbe // set only for a client's accepted connection
 	gotReply    bool         // the current batch of incoming frames included a reply; owned by the reader
-	since       atomic.Int64 // a stall.Moment, see earliestRequest; set only for accepted connections
+	since       atomic.Int64 // a stall.Moment before which no unread request arrived; set only for accepted connections
 
+	// A client uses these fields for a connection through which a node relays its requests (fallback.go).
 	roundTrip   time.Duration // how long ping took
 	relayFailed atomic.Bool   // the peer has reported that it cannot reach a node
 
@@ -74,7 +75,7 @@ func (c *conn) run(ctx context.Context) error {
 	reader.Go(func() { c.close(c.read()) })
 	c.close(c.write())
 
-	if stop() {
+	if stop() { // the function above has not started, so there is no need to wait for it
 		cancel()
 	} else {
 		<-ended
@@ -103,11 +104,12 @@ func (c *conn) close(why error) {
 	})
 }
 
-// read reads and dispatches frames until an error occurs. It corks the send queue while complete frames remain in its buffer, so
-// that the output for a whole batch goes out in one write.
+// read reads and dispatches frames until an error occurs. While complete frames remain in its buffer, it corks the send queue,
+// which holds back writes. The output for a whole batch of frames then goes out in one write.
 func (c *conn) read() error {
 	fullBufferSize := nodeBufferSize
-	if c.link == nil && c.t.cfg.Self != message.NoNode {
+	peerIsClient := c.link == nil && c.t.cfg.Self != message.NoNode
+	if peerIsClient {
 		fullBufferSize = clientBufferSize
 	}
 	r := bufio.NewReaderSize(c.nc, initialBufferSize)
@@ -133,7 +135,8 @@ func (c *conn) read() error {
 			c.queue.uncork()
 		}
 
-		f, err := next(r, maxSize, c.class == classRaft)
+		usePool := c.class == classRaft // Config.Raft does not retain the payload
+		f, err := next(r, maxSize, usePool)
 		if err != nil {
 			return c.readFailed(err)
 		}
@@ -146,7 +149,7 @@ func (c *conn) read() error {
 		c.t.add(bytesIn, lengthSize+headerSize+f.bodySize())
 		c.link.noteHeard()
 		err = c.dispatch(&f)
-		if plantedDouble && err == nil {
+		if plantedDouble && err == nil { // only in a test of a planted bug
 			err = c.dispatch(&f)
 		}
 
@@ -266,7 +269,7 @@ func (c *conn) writeBuffers(out net.Buffers) error {
 
 // send queues a frame on this connection, without routing. Replies are sent this way.
 func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
-	due, lost := c.link.schedule(f.kind)
+	due, lost := c.link.schedule(f.kind) // applies the link's delay and injected faults
 	if lost {
 		c.t.reportDropped(f, m)
 		return putOK, nil
@@ -276,6 +279,7 @@ func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 	switch result {
 	case putOK:
 		c.t.count(framesOut)
+		// During BatchReplies, the frame waits for the end of the batch, unless much data has accumulated.
 		deferred := c.t.batch.deferFlush(c.queue)
 		if !deferred || c.queue.exceedsDirectWrite() {
 			c.queue.notify()

@@ -107,7 +107,8 @@ func (t *Transport) Connected(n message.NodeID) bool {
 func (o *dialer) run(ctx context.Context, q *queue, address string) {
 	c, err := o.connect(ctx, address)
 	if err != nil {
-		o.closed(q, err, false)
+		const wasStable = false
+		o.closed(q, err, wasStable)
 		o.recheckSeeds(ctx)
 		return
 	}
@@ -233,8 +234,8 @@ func (o *dialer) reset(moved bool) {
 	}
 }
 
-// hangUpAttempts is how often an address that may lead to any node is dialed if it accepts the connection and then closes it. A
-// load balancer does that when it has chosen a dead node.
+// hangUpAttempts limits the dials of an address that accepts the connection and then closes it. A load balancer does that when
+// it has chosen a dead node, so the next attempt may succeed. It applies only if any node will do.
 const hangUpAttempts = 6
 
 // dial connects to address, performs the TLS handshake if TLS is configured, and exchanges hellos.
@@ -274,7 +275,7 @@ func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*con
 		got, err = t.clientHandshake(nc, h)
 	}
 
-	if !stop() {
+	if !stop() { // ctx has ended, and the function above is closing the socket
 		<-closed
 		err = errors.Join(err, context.Cause(ctx))
 	}
@@ -333,8 +334,8 @@ func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error)
 // ErrOtherCluster is the cause of a failed connection to a node outside the required cluster.
 var ErrOtherCluster = errors.New("the address now belongs to another cluster")
 
-// RequireCluster makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot be used for that,
-// because a client that sends the cluster's ID acts as the launcher.
+// RequireCluster makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot be used for that: it
+// is sent in the hello, and without TLS, nodes take a client that sends the cluster's ID for the launcher.
 func (t *Transport) RequireCluster(cluster uint64) { t.onlyCluster.Store(cluster) }
 
 // Identity is a node's identity, as returned by Identify.

@@ -10,6 +10,9 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
+// Waking a connection's writer goroutine adds latency, so a sender first tries to write to the socket itself, without blocking.
+// That is called a direct write (see queue.flush). This file sets it up, and lets senders combine many frames into one write.
+
 // enableDirectWrites lets flush write to the connection's socket. That requires plain TCP. A TLS connection has its own state and
 // may block, so only the writer goroutine writes to it.
 func (q *queue) enableDirectWrites(c *conn) {

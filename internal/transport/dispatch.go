@@ -9,9 +9,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file handles incoming frames. A frame for this node goes to the matching callback of Config, or to the request that it
+// answers. A frame for another node is relayed. If it comes from a client, it is proxied instead: this node sends it on as a
+// request of its own, and passes the replies back. The node ID message.NoNode stands for a client, and the names that begin with
+// "planted" are test hooks that are false in production.
+
 // dispatch handles an incoming frame. An error means that the peer violated the protocol, and closes the connection.
 func (c *conn) dispatch(f *frame) error {
-	// A client's answers to this node's probes are not ordinary replies, and validate would reject them.
+	// A node may probe a client for its version (release.go, layouts.go). Take the answers first, because validate accepts only
+	// requests from a client.
 	if c.node == message.NoNode && c.noteRelease(f) {
 		return nil
 	}
@@ -23,7 +29,7 @@ func (c *conn) dispatch(f *frame) error {
 	}
 
 	t := c.t
-	if l := t.link(f.src); l != nil && l != c.link {
+	if l := t.link(f.src); l != nil && l != c.link { // a relayed frame shows that its source is running, too
 		l.noteHeard()
 	}
 	if f.dst != t.cfg.Self {
@@ -31,6 +37,7 @@ func (c *conn) dispatch(f *frame) error {
 		return nil
 	}
 
+	// A transient payload is overwritten by the next read.
 	if f.transient && f.kind == kindReply && message.HasData(f.payload) {
 		f.payload = bytes.Clone(f.payload) // the caller retains the reply, whose Data points into the payload
 	}
@@ -122,7 +129,7 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		return nil
 	}
 
-	if f.transient { // Data is the only field that points into the payload
+	if f.transient { // the next read overwrites the payload, and Data is the only field that points into it
 		m.Data = bytes.Clone(m.Data)
 	}
 	m.Source = from
@@ -249,7 +256,8 @@ func (c *conn) relay(f *frame) {
 	t := c.t
 	looped := (f.src == t.cfg.Self || f.relayedBy(t.cfg.Self)) && !plantedLoop
 	tooManyHops := len(f.relays) >= maxHops*hopSize
-	if t.cfg.Self == message.NoNode || tooManyHops || looped {
+	isClient := t.cfg.Self == message.NoNode // a client never relays
+	if isClient || tooManyHops || looped {
 		t.count(unroutable)
 		return
 	}

@@ -12,6 +12,19 @@
 // carried its request. A node's request with ID 0 is one-way: it gets no reply, and may use a connection that either side
 // dialed (see Tell). Raft batches and snapshot chunks are opaque to this package.
 //
+// # Terms
+//
+//   - A link is this side's state for one other node: its address, the connections to it, and its injected faults.
+//   - A neighbor is a node that this one reaches without a relay. Without a topology, every node is a neighbor.
+//   - The dialer of a connection is the side that opened it, and the listener is the side that accepted it.
+//   - message.NoNode in place of a node ID stands for a client. As the destination of a hello, it means any node.
+//   - A seed is an address that the user gave a client, and that leads to some node of the cluster.
+//   - A stall is a period in which this process did not run, for example because it was stopped or its machine slept.
+//   - A timestamp is an int64 of monotonic nanoseconds since the Transport was created. 0 means never or, for a due time, at
+//     once.
+//   - The format is the version of the cluster's data format. Older programs are those that support only earlier formats.
+//   - A name that begins with "planted" enables a deliberate bug for a test. It is a false constant in production (plant.go).
+//
 // # Frames
 //
 // Integers are little endian.

@@ -3,7 +3,7 @@ package transport
 import "dmalloc/message"
 
 // reportDropped tells Config.DroppedRaft or Config.Dropped that an injected fault has dropped a frame. If m is not nil, it is the
-// frame's payload. The callbacks get copies, so that f and m can stay on the stacks of the callers.
+// frame's payload. The callbacks get copies, because passing f or m itself would make every sender allocate them on the heap.
 func (t *Transport) reportDropped(f *frame, m *message.Message) {
 	switch f.kind {
 	case kindRaft:

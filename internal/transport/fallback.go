@@ -15,14 +15,22 @@ import (
 	"dmalloc/message"
 )
 
-// This file lets a client reach a node through a seed, if the node's own address does not work (TRANSPORT15).
+// A client may be unable to reach a node at the node's own address, for example from outside a private network. It then uses a
+// seed: an address that the user gave, such as a port forward or a load balancer, which leads to some node. That node relays the
+// requests (TRANSPORT15).
+//
+//  1. connect tries the node's own address and the seeds, and takes the first connection that works.
+//  2. While a connection is relayed, superviseRelay checks that it still works, and keeps trying the node's own address.
+//  3. Once the own address has worked, connect uses only that. If it keeps failing, recheckSeeds tries the seeds in the
+//     background.
 
 const (
 	seedAttempts  = 3                      // dials for one connection; a load balancer may send each to a different node
 	relayInterval = 250 * time.Millisecond // between two checks of a relayed connection
 )
 
-// recheckBackoff separates the attempts to use the other route to a node. A failover is over before the first one.
+// recheckBackoff separates the attempts to switch between a node's own address and the seeds. The first delay is long enough for
+// a failover to finish.
 var recheckBackoff = backoff.Exponential{First: time.Second, Max: 30 * time.Second}
 
 // reach says how a client has last reached a node.
@@ -46,9 +54,9 @@ func (t *Transport) SetSeeds(addresses []string) {
 	}
 }
 
-// Enter is Identify for a new client. It calls RequireCluster with the node's cluster, and keeps the connection, because the next
-// one to this address may lead to another node. For the same reason, a slow connection is hedged: a load balancer may have chosen
-// a hung node.
+// Enter is Identify for a new client, and also calls RequireCluster with the node's cluster. The address may be that of a load
+// balancer, which has two consequences. Enter keeps the connection, because the next one may lead to another node. And if the
+// connection is slow, Enter dials again in parallel (hedging), because the load balancer may have chosen a hung node.
 func (t *Transport) Enter(ctx context.Context, address string) (Identity, error) {
 	type entry struct {
 		*conn
@@ -82,7 +90,7 @@ func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 
 	const own = "" // stands for the node's own address, which may also be among the seeds
 	attempts := append([]string{own}, t.chooseSeeds()...)
-	inside := last == reachUnknown && t.inside.Load()
+	inside := last == reachUnknown && t.inside.Load() // the client seems to be inside the nodes' network
 	if inside {
 		// Other nodes' addresses work from here, so a failure probably means that this node is down. Try only one seed.
 		attempts = attempts[:2]
@@ -164,7 +172,9 @@ func (c *conn) ping(ctx context.Context, to message.NodeID) error {
 		_, err = c.nc.Write(f.append(nil))
 	}
 	if err == nil {
-		f, err = readFrame(bufio.NewReader(c.nc), maxMessageFrame, false) // nothing follows that the buffer could swallow
+		// The buffer is discarded, which is safe because the node sends nothing after the reply.
+		const usePool = false
+		f, err = readFrame(bufio.NewReader(c.nc), maxMessageFrame, usePool)
 	}
 	c.roundTrip = time.Since(begin)
 
@@ -173,14 +183,14 @@ func (c *conn) ping(ctx context.Context, to message.NodeID) error {
 		return cmp.Or(ctx.Err(), err)
 	}
 	if f.kind != kindReply {
-		reason := f.payload[min(2, len(f.payload)):] // see failureFrame
+		reason := f.payload[min(2, len(f.payload)):] // skip the error code and the sent flag of a failureFrame
 		return message.Errorf(message.Unavailable, "%s", sanitize(reason))
 	}
 	return nil
 }
 
-// recheckSeeds is called after a failed dial. If the node's address has been failing for a while, it finds out whether only that
-// route is broken. No request waits for it.
+// recheckSeeds is called after a failed dial. If the node's address has been failing for a while, it tries to reach the node
+// through a seed, in case the node is up and only the address has stopped working. No request waits for it.
 func (o *dialer) recheckSeeds(ctx context.Context) {
 	t := o.link.t
 	if t.seeds.Load() == nil || !o.recheckDue() {
@@ -210,7 +220,8 @@ func (o *dialer) recheckDue() bool {
 	o.recheckAt = now + int64(o.recheckAfter)
 	o.recheckAfter = recheckBackoff.Next(o.recheckAfter)
 	if o.reach == reachAssumed {
-		// The node's address may never work, so that only a seed can show that the node has returned. Do not back off.
+		// The node's address may never work from here, and then only a seed can show that the node has returned. So keep the
+		// interval short instead of backing off.
 		o.recheckAfter = 2 * recheckBackoff.First
 	}
 	return !first
@@ -253,7 +264,8 @@ func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
 	c.close(errClosedLocally)
 }
 
-// relayWorks probes the node if requests are waiting for it. A relay that is frozen or partitioned reports no error.
+// relayWorks reports whether the node still answers through the relayed connection c. A relay that is frozen or partitioned
+// reports no error, so if requests are waiting and no reply has arrived lately, relayWorks probes the node.
 func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 	t, node := o.link.t, o.link.node
 	idle := c.queue.inFlight.Load() == 0

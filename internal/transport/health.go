@@ -11,8 +11,9 @@ import (
 // requestHead is how much of an HTTP request the message port reads.
 const requestHead = len("OPTIONS /healthz ")
 
-// answerHealthCheck answers an HTTP request if it is a health check (TRANSPORT16), and reports whether it was. seen is what has been
-// read of the request. It may lack the method.
+// answerHealthCheck answers an HTTP request if it is a health check (TRANSPORT16), and reports whether it was. seen holds the
+// bytes of the request that the caller has already read. The caller may have discarded the method, because only the path
+// matters.
 func (t *Transport) answerHealthCheck(nc net.Conn, seen []byte) bool {
 	// The start of the request line is enough to find the path, without its leading slash.
 	request := io.MultiReader(bytes.NewReader(seen), nc)

@@ -58,8 +58,8 @@ func parseHello(b []byte) (hello, error) {
 	}, nil
 }
 
-// readHello reads a hello. If a refusal or a challenge arrives instead, it returns that as the error. It reads unbuffered, so it
-// consumes nothing after the frame.
+// readHello reads a hello, the first frame of a connection. If the peer sends a refusal or an authentication challenge instead,
+// readHello returns that as the error. It reads unbuffered, so it consumes nothing after the frame.
 func readHello(nc net.Conn) (hello, error) {
 	var head [lengthSize]byte
 	if _, err := io.ReadFull(nc, head[:]); err != nil {
@@ -97,7 +97,7 @@ func readHello(nc net.Conn) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	if f.id != 0 {
+	if f.id != 0 { // a refuse frame with an ID is an authentication challenge (token.go)
 		return hello{}, challenge(f.id)
 	}
 	return hello{}, parseRefusal(&f)
@@ -130,8 +130,11 @@ func sanitize(b []byte) string {
 	return string(runes)
 }
 
-// helloVersion returns the version for the hello of a new connection (TRANSPORT10). Released programs refuse every version but 1,
-// and no other field can make them refuse, so the cluster's format takes the place of the version.
+// helloVersion returns the version for the hello of a new connection. That is normally Version.
+//
+// A program that is too old for the cluster's data format must not take part in Raft (TRANSPORT10). The version is the only
+// field of a hello that can make such a program refuse the connection. Raft and bulk connections therefore send the format in
+// its place, once the format is above directory.Unannounced.
 func (t *Transport) helloVersion(c class) uint8 {
 	if c != classMessage && t.cfg.Format != nil {
 		if f := t.cfg.Format(); f > directory.Unannounced {

@@ -10,8 +10,9 @@ import (
 // layoutProbeID is the frame ID of a LayoutProbe's request. It differs from releaseProbeID.
 const layoutProbeID = 2
 
-// LayoutProbe finds out whether a client knows register layouts, which format 8 introduced. It sends the client one REGLAYOUT
-// request. A client that does not know that operation refuses it as malformed, and a newer one refuses it for another reason.
+// LayoutProbe finds out whether a client is from before data format 8. That format introduced register layouts, which spread a
+// register's replicas over zones and hosts. A hello does not reveal a client's age, so the probe sends the client one REGLAYOUT
+// request. Every client refuses it, but only an older one, which does not know the operation, does so with InvalidArgument.
 type LayoutProbe struct {
 	conn     *conn
 	ask      sync.Once

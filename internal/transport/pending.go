@@ -23,9 +23,9 @@ type pendingRequest struct {
 	tag     uint64
 	waiter  waiter
 	to      message.NodeID
-	local   bool   // made by a local caller, who cancels it; otherwise it is proxied, and expires
+	local   bool   // true if a local caller made it, and will cancel it; false if it is proxied for a client, and will expire
 	queue   *queue // the queue that it was sent through
-	started int64  // timestamp; 0 unless proxied requests are in flight
+	started int64  // when it was sent, as a timestamp; may be 0 for a local request, which does not expire
 }
 
 func (w *pendingRequest) alive(f frame) {
@@ -57,8 +57,8 @@ func (w *pendingRequest) fail(e *LinkError) {
 	w.waiter.fail(e)
 }
 
-// proxiedTimeout is how long a proxied request may wait for its reply while the table is crowded. Otherwise it may wait longer,
-// because some requests, such as a snapshot, take that long.
+// proxiedTimeout is how long a proxied request may wait for its reply while the table is crowded (more than a quarter full).
+// Otherwise it may wait longer, because some requests, such as a snapshot, can take more time than this.
 const proxiedTimeout = int64(time.Minute)
 
 // pendingTable matches replies to requests by ID. It holds at most limit requests; further ones fail with Busy.
@@ -141,7 +141,7 @@ func (p *pendingTable) take(id uint64, from message.NodeID) (pendingRequest, boo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w, ok := p.requests[id]
-	if plantedMix {
+	if plantedMix { // only in a test of a planted bug, like plantedAnyone below
 		for other, o := range p.requests {
 			if other != id && o.to == from {
 				id = other

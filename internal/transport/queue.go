@@ -38,8 +38,8 @@ type requestRef struct {
 
 // queue is the send queue of a connection. It holds encoded frames and is bounded in bytes. Any goroutine may call put. The
 // frames leave in one of two ways: the connection's writer goroutine takes them, or the sender calls flush, which tries a
-// non-blocking write and so avoids waking the writer. A sender that expects more frames corks the queue, so that they all go out
-// in one write.
+// non-blocking write and so avoids waking the writer. A sender that expects more frames corks the queue, which holds back writes
+// until it is uncorked, so that the frames all go out in one write.
 //
 //	put … put ── wake ──▶ take, written     the writer, which may block on the peer
 //	          └─ flush ─▶ tryWrite          what the socket does not accept at once is left to the writer
@@ -76,9 +76,9 @@ const (
 
 func newQueue(maxBytes int) *queue { return &queue{maxBytes: maxBytes, wake: make(chan struct{}, 1)} }
 
-// put appends a frame. If m is not nil, its encoding is the payload. The queue may retain the frame's payload and the Data of a
-// long reply, so the caller must not modify them; everything else is copied. An empty queue accepts a frame of any size, so that
-// a frame above the limit can still be sent.
+// put appends a frame, which is not written before the timestamp due. If m is not nil, its encoding is the payload. The queue
+// may retain the frame's payload and the Data of a long reply, so the caller must not modify them; everything else is copied. An
+// empty queue accepts a frame of any size, so that a frame above the limit can still be sent.
 func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) {
 	size := lengthSize + headerSize + f.bodySize()
 	if m != nil {
@@ -222,7 +222,7 @@ func (q *queue) writeDirectly() (written int) {
 func (q *queue) limit(f *frame, size int) int {
 	switch f.kind {
 	case kindAlive, kindReply, kindRelayFailed, kindChunkAck:
-		if size <= minZeroCopy {
+		if short := size <= minZeroCopy; short {
 			return 2 * q.maxBytes
 		}
 	}
@@ -269,8 +269,8 @@ func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error 
 func (q *queue) encodeZeroCopy(f *frame, m *message.Message, size int, due int64) error {
 	s := q.segmentFor(size, due)
 	start := len(s.b)
-	b := f.appendHeader(s.b, 0) // the length is set below, once it is known
-	b, at, err := m.AppendAround(b)
+	b := f.appendHeader(s.b, 0)     // the length is set below, once it is known
+	b, at, err := m.AppendAround(b) // encodes all of m except for the bytes of m.Data
 	if err != nil {
 		return err
 	}

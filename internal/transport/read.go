@@ -92,7 +92,7 @@ func readBody(r io.Reader, n int, buf []byte) ([]byte, error) {
 		b = make([]byte, min(n, initialSize))
 	}
 	if got, err := io.ReadFull(r, b); err != nil {
-		if plantedTorn && got >= headerSize {
+		if plantedTorn && got >= headerSize { // only in a test of a planted bug
 			return b, nil
 		}
 		return nil, err

@@ -7,13 +7,13 @@ import (
 	"dmalloc/message"
 )
 
-// A hello does not say which release a client was built with, so a node finds out by sending the client a FORMAT request. Every
-// released client answers requests. One from before format 6 does not know FORMAT, and refuses it as malformed. Later ones answer
-// Unsupported.
+// This file detects old clients, which here are those from before data format 6. A hello does not say which release a client was
+// built with, so the node sends the client a FORMAT request as a probe. Every released client answers requests. An old one does
+// not know FORMAT, and answers InvalidArgument. Later ones answer Unsupported.
 
 const (
 	releaseProbeID = 1 // the probe's frame ID; a node sends a client only this request and that of a LayoutProbe
-	// oldClientGrace is how long an old client counts after its connection has ended, so that it can restart.
+	// oldClientGrace is how long an old client still counts as present after its connection has ended. It may be restarting.
 	oldClientGrace = 10 * time.Minute
 )
 
@@ -27,7 +27,8 @@ type Release struct {
 // Old reports whether the client is known to predate format 6.
 func (r *Release) Old() bool { return r.old.Load() }
 
-// noteRelease asks a client for its release when it first uses keys or snapshots. It reports whether f is the answer.
+// noteRelease looks at each frame f from a client. It sends the probe when the client first uses keys or snapshots, and reports
+// whether f is the answer to the probe.
 func (c *conn) noteRelease(f *frame) bool {
 	if c.release != nil {
 		return c.takeReleaseAnswer(f)
@@ -46,7 +47,7 @@ func usesKeysOrSnapshots(f *frame) bool {
 	if f.kind != kindRequest || len(f.payload) <= 1 {
 		return false
 	}
-	switch message.Op(f.payload[1]) {
+	switch message.Op(f.payload[1]) { // the second byte of an encoded message is its operation
 	case message.GET, message.SCAN, message.CHANGE, message.PREPARE, message.FEED, message.FETCH:
 		return true
 	}

@@ -9,9 +9,9 @@ import (
 
 // Role is the capacity in which a request was sent. The values are part of the wire format: append only.
 //
-// With TLS, the certificate determines the role. Without TLS, these claims are not proved: a node is a peer that claims a node ID
-// and knows the cluster's ID, and the launcher is a client that knows the cluster's ID, which anyone who can connect may ask for.
-// That separates honest peers; keeping out dishonest ones takes certificates.
+// With TLS, the certificate determines the role. Without TLS, a peer proves nothing about being a node or the launcher. A peer
+// that knows the cluster's ID counts as a node if it also claims a node ID, and otherwise as the launcher. Anyone who can
+// connect may ask for the cluster's ID, so this only tells honest peers apart. Keeping out dishonest ones takes certificates.
 type Role uint8
 
 const (
@@ -50,7 +50,7 @@ func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 		return RoleReader
 	case isNode(h.from):
 		return RoleNode
-	case t.cfg.TLS == nil && h.cluster != 0:
+	case t.cfg.TLS == nil && h.cluster != 0: // a client that knows the cluster's ID
 		return RoleLauncher
 	case t.cfg.TLS == nil:
 		return RoleClient

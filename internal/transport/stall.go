@@ -10,6 +10,10 @@ import (
 	"dmalloc/internal/sys/stall"
 )
 
+// While this process is stalled (stopped, or its machine asleep), requests pile up in its sockets. Their senders may have given
+// up long ago, and executing a write that late could overwrite a newer one. The old requests cannot be told from new ones, so
+// after a stall every accepted connection counts as stale until it has been seen empty (TRANSPORT9).
+
 const (
 	drainInterval  = 50 * time.Millisecond // time for data sent during a stall to arrive and be read
 	maxDrainChecks = 20                    // a connection that is not empty at any of this many checks is closed

@@ -88,7 +88,7 @@ func (t *Transport) handleFailedTLS(nc net.Conn, first *firstBytes, err error) {
 
 	var badRecord tls.RecordHeaderError
 	plaintext := errors.As(err, &badRecord) && badRecord.Conn != nil
-	isShellLookup := string(first.head[:len(shellLookup)]) == shellLookup
+	isShellLookup := string(first.head[:len(shellLookup)]) == shellLookup // must get a refuse frame; see shellLookup
 	switch {
 	case !plaintext:
 		drain(nc) // so that the peer receives the TLS alert
@@ -126,7 +126,7 @@ func (t *Transport) checkDialerCertificate(nc net.Conn, h hello) *message.Error 
 	}
 
 	claimsOtherNode := h.from != message.NoNode && h.from != owner
-	if claimsOtherNode && !plantedName {
+	if claimsOtherNode && !plantedName { // plantedName is true only in a test of a planted bug
 		return message.Errorf(message.Forbidden, "the peer presented %s certificate, but claims to be %s; use that node's certificate",
 			possessive(owner), peerName(h.from))
 	}
@@ -201,8 +201,9 @@ func (f *firstBytes) Read(b []byte) (int, error) {
 // isPlaintext reports whether the peer has sent something other than TLS.
 func (f *firstBytes) isPlaintext() bool { return f.n >= 3 && !looksLikeTLS(f.head[:]) }
 
-// looksLikeTLS reports whether head could begin a TLS record: a content type, then the major version 3. A hello or a refusal
-// begins with its length, which looks like this only from 788 to 791 bytes. A hello is always shorter.
+// looksLikeTLS reports whether head could begin a TLS record: a content type, then the major version 3. A frame begins with its
+// length instead, which matches that pattern only for the lengths 788 to 791. A hello is always shorter, so it is never
+// mistaken.
 func looksLikeTLS(head []byte) bool {
 	isContentType := head[0] >= 20 && head[0] <= 23
 	return isContentType && head[1] == 3

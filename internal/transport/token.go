@@ -13,9 +13,15 @@ import (
 	"dmalloc/message"
 )
 
-// This file adds package auth to the exchange of hellos (TRANSPORT11).
+// This file adds authentication by tokens (package auth) to the exchange of hellos (TRANSPORT11):
+//
+//  1. The dialer sends its hello.
+//  2. The listener admits a process of its own Unix user at once, unless the hello offers keys. Otherwise it sends a challenge.
+//  3. The dialer proves that it has a key (the digest of a token), and the listener proves that it has the same key.
+//  4. The listener sends its hello.
 
-// LauncherRealm is Config.Realm for the launcher's port, which has the same id as node 0.
+// LauncherRealm is Config.Realm for the launcher's port. The launcher has the same ID as node 0, so without a realm, a proof
+// that was made for one of them would also be valid for the other.
 const LauncherRealm = "launcher"
 
 const (
@@ -38,7 +44,9 @@ type listenerHello struct {
 	tokens  [][]byte
 }
 
-// binding ties a proof to the hello, so that a process that has taken over a dead node's port cannot use it elsewhere.
+// binding returns the bytes that a proof covers besides the challenge: the realm and the dialer's hello, which names the
+// intended listener. A process that has taken over a dead node's port therefore cannot use the proofs that it receives with
+// another node.
 func (t *Transport) binding(h hello) []byte { return h.frame().append([]byte(t.cfg.Realm)) }
 
 // credentials is what the handshake showed about the sender of a hello.
@@ -92,13 +100,15 @@ func (t *Transport) refused(nc net.Conn, credential string, why error) {
 	}
 }
 
-// keysOffered, as the incarnation in a client's hello, asks for a challenge even if the client runs as the listener's Unix
-// user. A token's role therefore applies on the cluster's own account, too. Older programs ignore it.
+// keysOffered is a flag that a client sends in the incarnation field of its hello, which it does not otherwise use. The flag
+// asks for a challenge even if the client runs as the listener's Unix user, so that a token's role also limits that user. Older
+// programs ignore it.
 const keysOffered = 1
 
 func (h hello) offersKeys() bool { return h.from == message.NoNode && h.incarnation == keysOffered }
 
-// offerKeys marks the hello of a client that has keys. A side with a Guard belongs to the cluster, and has no role.
+// offerKeys sets keysOffered in the hello of a client that has keys. It skips a client with a Guard, which is part of the
+// cluster and is not limited by a role.
 func (t *Transport) offerKeys(h hello) hello {
 	if h.from == message.NoNode && t.cfg.Guard == nil && len(t.cfg.Keys) > 0 {
 		h.incarnation = keysOffered
@@ -130,7 +140,7 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 		}
 		got.guarded = true
 	} else if err == nil && t.cfg.Guard != nil && !auth.SameUser(nc) {
-		// The listener has proved no key, and belongs to another user.
+		// This side requires tokens, but the listener sent no challenge, and is not known to run as this Unix user.
 		return got, auth.ErrImpostor
 	}
 

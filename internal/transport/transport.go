@@ -138,7 +138,7 @@ type Transport struct {
 	keys        atomic.Pointer[[]auth.Key] // besides those of the Guard, which may change
 	onlyCluster atomic.Uint64              // the only cluster that a client connects to; 0 means any
 	seeds       atomic.Pointer[[]string]   // see SetSeeds; nil if there are none
-	inside      atomic.Bool                // some node has been reached at its own address
+	inside      atomic.Bool                // some node has been reached at its own address, rather than through a seed
 	batch       replyBatch
 	numAccepted atomic.Int32 // accepted connections past the handshake
 	counters    counterValues
@@ -244,8 +244,8 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 			old = l.peer.Swap(nil)
 		}
 
-		// A seed is not the node's own address, so a different address does not mean that the node has moved. The same address
-		// shows that the node's own address works from here.
+		// Decide whether the node has moved. If the old address was a seed (see Enter), it need not have been the node's own, so
+		// a different address is no move. If the seed turns out to be the node's own address, that address is known to work.
 		moved := false
 		if old != nil {
 			sameAddress := old.Address == p.Address

@@ -14,7 +14,11 @@ import (
 	"dmalloc/message"
 )
 
-// maxKeys bounds the keys in one proof. It leaves space for two token files: a joined node's and its cluster's.
+// This file implements both sides of the challenge and response that doc.go describes. The listener has a Guard, which holds the
+// list of tokens, and calls Verify or Admit. The dialer calls Prove. A proof is an HMAC under a key, which is a token's digest.
+
+// maxKeys limits the keys that a dialer may offer in one handshake. It is enough for two token files, because a node that has
+// joined a cluster has its own tokens and those of the cluster.
 const maxKeys = 2048
 
 // Key is the SHA-256 digest of a token. It grants the same access as the token, except over HTTP, so it is a secret.
@@ -56,7 +60,8 @@ type Grant struct {
 // Access returns the token's role.
 func (g Grant) Access() message.Access { return RoleIn(g.Entry) }
 
-// A token is of one of three kinds: it has full access, it is limited by a role, or it has scopes.
+// A token is of one of three kinds: it has full access, it is limited by a role (read-only or read-write), or it has scopes,
+// which only HTTP enforces. The part of Entry after the key tells them apart, and is empty for full access.
 
 func (g Grant) full() bool    { return len(g.Entry) == sha256.Size }
 func (g Grant) limited() bool { return g.Access() != message.Admin }

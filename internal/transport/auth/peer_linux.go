@@ -24,8 +24,8 @@ func peerUser(c net.Conn) (uid uint32, known bool) {
 	return socketOwner(remote, local)
 }
 
-// ambiguousUID reports whether this process has the uid that the kernel also reports for all users that are not mapped
-// into its user namespace.
+// ambiguousUID reports whether this process runs under the overflow uid inside a user namespace. The kernel reports that same
+// uid for every user who is not mapped into the namespace, so such users could not be told from this one.
 var ambiguousUID = sync.OnceValue(func() bool {
 	overflow := "65534"
 	if b, err := os.ReadFile("/proc/sys/kernel/overflowuid"); err == nil {
@@ -93,8 +93,8 @@ func socketOwner(src, dst *net.TCPAddr) (uid uint32, ok bool) {
 	r, err := query(q)
 	answered := err == nil && r.Header.Type == unix.SOCK_DIAG_BY_FAMILY
 
-	// AUTH3: if the connection is not found, the kernel returns any listener on src. For a socket that its process has
-	// closed, it may report uid 0.
+	// Trust only an open, established socket (AUTH3). If the connection is not found, the kernel returns any listener on src
+	// instead. And for a socket that its process has closed, the kernel may report uid 0.
 	isOpen := r.State == tcpEstablished && r.Inode != 0
 	return r.UID, answered && isOpen
 }

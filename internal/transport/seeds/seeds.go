@@ -111,8 +111,8 @@ func First[C io.Closer](
 	return conns[winner], nil
 }
 
-// Hedge is First for one address, with up to n attempts; n is at least 2. The others run only while the first is undecided, so a
-// failure is neither repeated nor delayed.
+// Hedge is like First, but dials one address up to n times; n is at least 2. The extra attempts (hedges) start only while the
+// first is still in progress. They help if the first attempt hangs, but do not retry or delay a failure.
 func Hedge[C io.Closer](ctx context.Context, n int, connect func(context.Context) (C, error)) (C, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -129,7 +129,7 @@ func Hedge[C io.Closer](ctx context.Context, n int, connect func(context.Context
 		}
 		return connect(ctx)
 	})
-	return c, errors.Unwrap(err)
+	return c, errors.Unwrap(err) // reduces the list of failures to one error; see failures.Unwrap
 }
 
 // failures holds the error of each address.

@@ -24,6 +24,12 @@ func keyOf(key message.PublicKey, d signed.Digest, s signed.Signature) cacheKey 
 	return sha256.Sum256(slices.Concat(key[:], d[:], s[:]))
 }
 
+// The values for the argument insert of lookUp.
+const (
+	onlyLookUp = false
+	addMissing = true
+)
+
 // lookUp reports whether a signature is cached, and moves a hit to the young generation. With insert, it also adds a missing
 // one.
 func lookUp(entry cacheKey, insert bool) bool {
@@ -48,13 +54,13 @@ func lookUp(entry cacheKey, insert bool) bool {
 // Verify is signed.Verify with a cache.
 func Verify(key message.PublicKey, d signed.Digest, s signed.Signature) bool {
 	entry := keyOf(key, d, s)
-	if lookUp(entry, false) {
+	if lookUp(entry, onlyLookUp) {
 		return true
 	}
 	if !signed.Verify(key, d, s) {
 		return false
 	}
-	lookUp(entry, true)
+	lookUp(entry, addMissing)
 	return true
 }
 
@@ -64,6 +70,6 @@ type Key struct{ signed.PrivateKey }
 // Sign signs a digest.
 func (k Key) Sign(d signed.Digest) signed.Signature {
 	s := k.PrivateKey.Sign(d)
-	lookUp(keyOf(k.Public(), d, s), true)
+	lookUp(keyOf(k.Public(), d, s), addMissing)
 	return s
 }
