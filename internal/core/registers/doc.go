@@ -7,8 +7,18 @@
 //	                                           └────── on a quorum: one round ─────────────────▶ done
 //	copy    GET ── enough old replicas to intersect every quorum ──▶ highest ──▶ PUT to a new quorum ──▶ done
 //
-// A quorum is a majority of all replicas, including failed ones. During a membership change there are two groups of replicas, the
-// old and the new, and an operation needs a majority of each. An epoch is the version number of a configuration.
+// # Terms
+//
+//   - A member is one incarnation of a node. A node that loses its disk becomes a different member.
+//   - A configuration lists the members, and an epoch is the version number of a configuration.
+//   - A group is the set of members that are replicas of one register. During a membership change there are two groups, the old
+//     and the new, and an operation needs a quorum of each.
+//   - A quorum is a majority of all replicas in a group, including failed ones.
+//   - A tag is the version of a value. It has a timestamp (TS), the writer's ID and the writer's operation number (Op), and tags
+//     are compared in that order. A register that was never written has the zero tag.
+//   - A phase, or round, is one request to the replicas together with their replies.
+//   - The driver is the caller of an Operation. It sends the requests, and passes the replies back.
+//   - A planted bug, or variant, is a deliberate mistake that a test enables to show that it is detected (variant.go).
 //
 // # Invariants
 //

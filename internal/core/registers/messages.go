@@ -67,7 +67,7 @@ type Reply struct {
 	Size     uint64             // of the value
 	Value    []byte             // retained and returned by an Operation, so it must not be modified
 	HasValue bool               // Value is set, rather than omitted because of its size
-	Rejected bool               // the epochs differ, or the request was for another member
+	Rejected bool               // the replica serves another epoch, or the request was for another member
 	Config   *message.Registers // in a rejection, the replica's configuration if it is newer
 }
 

@@ -7,6 +7,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the client side of the protocol. An operation has two phases, and each waits for replies from a quorum:
+//
+//  1. It asks the replicas for their tag (the version of their value). A read or a copy also asks for the value.
+//  2. It sends a Put. A write stores its value under a higher tag than any that it has seen. A read or a copy stores the newest
+//     value that it has seen, unless a quorum already has that value. This is called the write-back.
+//
+// The methods whose names begin with "wrong" are test hooks for planted bugs (variant.go), and have no effect in production.
+
 // Call holds the parameters of an operation. WriteAll, Values and Inline are optional.
 type Call struct {
 	ID       OpID // client and sequence number; the operation increments Phase
@@ -46,8 +54,8 @@ const (
 type Operation struct {
 	call    Call
 	purpose purpose
-	writer  message.ClientID // with op, goes into the tag of a write
-	op      uint64
+	writer  message.ClientID // a write's Tag.Writer
+	op      uint64           // a write's Tag.Op
 
 	kind       Kind     // of the current phase; zero before Start
 	replies    []Reply  // accepted in the current phase, one per replica (REGISTER5)
@@ -98,7 +106,8 @@ func newOperation(c Call, p purpose) *Operation {
 // Start starts the operation, and returns one request for each replica, even if it is in both groups. The driver may hold some
 // requests back, and send them only if other replicas are slow or fail.
 func (o *Operation) Start() []Request {
-	if o.kind != 0 || o.done {
+	alreadyStarted := o.kind != 0 || o.done
+	if alreadyStarted {
 		return o.Resend()
 	}
 	return o.beginFirst()
@@ -258,9 +267,8 @@ func (o *Operation) writeBack() []Request {
 	newest := o.newest()
 	hasNewest := func(r *Reply) bool { return r.Tag == newest.Tag }
 
-	// A register that was never written needs no write-back.
 	neverWritten := newest.Tag.IsZero()
-	stored := neverWritten || o.missing(Put, hasNewest) == 0
+	stored := neverWritten || o.missing(Put, hasNewest) == 0 // no write-back is needed
 	nothingToCopy := stored && o.purpose == copying
 	needsValue := !neverWritten && !nothingToCopy
 	if needsValue && !newest.HasValue {

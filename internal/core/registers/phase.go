@@ -7,6 +7,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file decides which replicas a phase of an Operation asks, which of their replies count, and how many it needs.
+// o.planted and the methods whose names begin with "wrong" are test hooks (variant.go), and have no effect in production.
+
+// The indexes in Call.Groups during a membership change.
+const (
+	oldGroup = 0
+	newGroup = 1
+)
+
 // expects reports whether a reply counts in the current phase. It must not be a rejection, must match the phase and epoch, and
 // must be the first reply from a replica that was asked (REGISTER5).
 func (o *Operation) expects(r Reply) bool {
@@ -50,9 +59,9 @@ func (o *Operation) targets() []message.Member {
 
 	// A copy reads from the old replicas and writes to the new ones.
 	if o.kind == Put {
-		return o.call.Groups[1]
+		return o.call.Groups[newGroup]
 	}
-	return o.call.Groups[0]
+	return o.call.Groups[oldGroup]
 }
 
 // missing returns the minimum number of further replies that a phase of kind k needs, considering only the replies for which
@@ -75,7 +84,7 @@ func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 // anyReply is the filter for missing that accepts every reply.
 func anyReply(*Reply) bool { return true }
 
-// need returns the number of replies that a phase of kind k needs from a group.
+// need returns the number of replies that a phase of kind k needs from the group with the given index.
 func (o *Operation) need(k Kind, group int) int {
 	n := len(o.call.Groups[group])
 	if o.planted != 0 {
@@ -88,8 +97,8 @@ func (o *Operation) need(k Kind, group int) int {
 	case o.purpose == copying:
 		return needOfCopy(k, group, n)
 	case o.call.WriteAll && k != GetTag:
-		// A read waits for all replicas in its first phase. It could not finish sooner anyway, because its result must be on all
-		// of them.
+		// With WriteAll, a Put needs every replica. So does the Get of a read, because the read cannot return its value until
+		// every replica has it anyway.
 		return n
 	}
 	return Quorum(n)
@@ -99,9 +108,9 @@ func (o *Operation) need(k Kind, group int) int {
 // new ones.
 func needOfCopy(k Kind, group, n int) int {
 	switch {
-	case group == 0 && k == Get:
+	case group == oldGroup && k == Get:
 		return IntersectionSize(n)
-	case group == 1 && k == Put:
+	case group == newGroup && k == Put:
 		return Quorum(n)
 	}
 	return 0

@@ -6,10 +6,16 @@ import (
 	"dmalloc/message"
 )
 
-// Fenced reports whether enough of a shard's old replicas have adopted the new epoch to intersect every quorum. taken lists those
-// that have. If so, no operation can complete in the old epoch any more, and together these replicas have every write that did.
-// The caller may request listings only after that, and only from these replicas; the listings then include every register that
-// was written (see Lists).
+// A membership change moves registers from their old replicas to new ones, in two steps. First it fences the old epoch: enough
+// old replicas adopt the new epoch, and from then on reject requests of the old one. Then it copies each register to the new
+// replicas.
+
+// Fenced reports whether the old epoch of a shard is fenced. old lists the shard's old replicas, and taken lists the members
+// that have adopted the new epoch. The epoch is fenced once the old replicas in taken intersect every quorum. No operation can
+// then complete in the old epoch any more, and together these replicas have every write that did.
+//
+// The caller may request listings of registers only after that, and only from these replicas. The listings then include every
+// register that was written (see Lists).
 func Fenced(old []message.Member, taken []message.Member) bool {
 	members := 0
 	adopted := 0
@@ -26,7 +32,7 @@ func Fenced(old []message.Member, taken []message.Member) bool {
 }
 
 // NewCopy returns an operation that copies one register during a membership change. c.Groups must be the old and the new
-// replicas, and c.Epoch the epoch of the joint configuration. The copy reads from the old replicas, which reply in this epoch
-// only once they reject the previous one. It then stores the newest value, under its original tag, on a quorum of the new
-// replicas.
+// replicas, and c.Epoch the epoch of the configuration that lists both. The copy reads from the old replicas, each of which
+// replies only after it has stopped serving the previous epoch. The copy then stores the newest value, under its original tag,
+// on a quorum of the new replicas.
 func NewCopy(c Call) *Operation { return newOperation(c, copying) }

@@ -48,7 +48,7 @@ func (r *Replica) Decide(q Request) Verdict {
 	return Refuse
 }
 
-// serves reports whether epoch is the replica's epoch, and the replica is a member in it.
+// serves reports whether epoch is the replica's epoch, and the replica is a member in it. r.wrong is false except in tests.
 func (r *Replica) serves(epoch uint64) bool {
 	if epoch != r.Config.Epoch && !r.wrong(noFence) {
 		return false

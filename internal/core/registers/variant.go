@@ -6,8 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// variant is a plausible but incorrect variation of the protocol. The tests plant each one to show that both its counterexample
-// (CE) and the random simulation detect it. Production builds never set any.
+// variant is a plausible but incorrect variation of the protocol. The tests plant (enable) each one to show that they detect it,
+// both with a scripted counterexample, whose number follows "CE" below, and with the random simulation. Production builds never
+// enable any. An Operation calls the methods in this file at the points where a variant would change its behavior.
 type variant uint8
 
 const (
@@ -70,7 +71,8 @@ func (s variants) has(v variant) bool { return s&(1<<v) != 0 }
 // planted holds the variants for new Operations. Only plant.go, under the build tag planted, sets it.
 var planted variants
 
-// wrongNeed returns the result of need under the planted variants, and whether any of them applies.
+// wrongNeed returns how many replies a phase of kind k needs under the planted variants, and whether any variant applies. group
+// is an index in Call.Groups, and n is the size of that group.
 func (o *Operation) wrongNeed(k Kind, group, n int) (int, bool) {
 	last := len(o.call.Groups) - 1
 	switch {

@@ -7,7 +7,19 @@
 //	copy    SHOW at the old replicas ──▶ STORE at the new ones
 //	audit   STORE at one replica ──▶ SHOW, with a nonce derived from its reply ──▶ evidence, if it shows an older tag
 //
-// Every signature covers a Statement.
+// # Terms
+//
+// Package registers defines member, epoch, tag and round. This package adds:
+//
+//   - A statement is a signed claim about a register. Every signature covers a Statement.
+//   - The base of a write is the tag that the writer has found on a quorum. The write's timestamp is one higher.
+//   - A permit is a replica's signed statement that a writer may use a tag for one particular value.
+//   - A certificate is the writer's signature together with permits from a quorum. A record is a value with its certificate.
+//   - A promise is a replica's durable note of a permit that it has issued, which keeps it from issuing a conflicting one.
+//   - A seal is the digest in a statement. It covers the value, or in a reply to SHOW, the value and its certificate.
+//   - A tag's Op is not an operation number here. It is the epoch in which the tag's permits were issued.
+//   - Trust.Without is a test hook, which disables one safety Rule. It is zero in production, so Without != X is always true
+//     there.
 //
 // # Invariants
 //

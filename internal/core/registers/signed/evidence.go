@@ -10,12 +10,14 @@ import (
 	"dmalloc/message"
 )
 
-// Evidence proves that a replica has lied (SIGNED9). It contains only digests, never a register's value. There are two kinds: the
-// replica returned an older tag than one it had acknowledged, or it signed a forged record.
+// Evidence proves that a replica has lied (SIGNED9). It contains only digests, never a register's value. There are two kinds:
+//
+//   - A rollback: the replica acknowledged a tag (Earlier), and later returned an older one (Answer).
+//   - A forgery: the replica signed a reply (Answer) whose record is invalid. Earlier is then zero.
 type Evidence struct {
 	Cluster string
 	Member  message.Member // the alleged owner of the key Answer.By
-	Answer  Statement      // a Shown statement
+	Answer  Statement      // the replica's reply to a read; its Claim is Shown
 
 	Earlier Statement // a Stored statement with a greater tag; zero for a forged record
 	Salt    Nonce     // Answer's nonce is derived from Salt and Earlier, which proves that Answer came later
@@ -24,19 +26,21 @@ type Evidence struct {
 	Value       Digest      // for a forged record: the value digest that the seal covers
 }
 
-// nonceAfter returns a nonce that cannot be known before s has been signed.
+// nonceAfter returns a nonce that cannot be known before s has been signed. A reply that covers this nonce was therefore signed
+// after s.
 func nonceAfter(s *Statement, salt Nonce) Nonce {
 	b := append([]byte("after"), s.Sig[:]...)
 	b = append(b, salt[:]...)
 	return sha256.Sum256(b)
 }
 
-// whyForged returns what is provably wrong with a record that a replica returned, or "".
+// whyForged returns what is provably wrong with a record that a replica returned, or "" if nothing is. s is the replica's
+// statement, c is the record's certificate, and value is the digest of the bytes that came with it.
 func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	switch {
 	case c.Tag != s.Tag:
 		return "the certificate is for a different tag"
-	case c.Digest != value && t.Without != CheckValues:
+	case c.Digest != value && t.Without != CheckValues: // Without is set only in simulations
 		return "the bytes differ from those that the writer signed"
 	}
 	return t.checkSignatures(s.Register, c)
@@ -61,7 +65,8 @@ func (e *Evidence) proves(t *Trust) (string, error) {
 	if e.Answer.Claim != Shown || !t.signed(e.Answer) {
 		return "", invalidEvidence("the reply is not signed by the accused node")
 	}
-	if e.Earlier == (Statement{}) {
+	isForgery := e.Earlier == (Statement{})
+	if isForgery {
 		return e.provesForgery(t)
 	}
 	return e.provesRollback(t)
@@ -135,7 +140,8 @@ func (e Evidence) MarshalJSON() ([]byte, error) {
 		Member:  e.Member,
 		Answer:  e.Answer.append(nil),
 	}
-	if e.Earlier == (Statement{}) {
+	isForgery := e.Earlier == (Statement{})
+	if isForgery {
 		j.Record = append(e.Certificate.append(nil), e.Value[:]...)
 	} else {
 		j.Earlier = append(e.Earlier.append(nil), e.Salt[:]...)

@@ -9,6 +9,17 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the client side of the protocol. An operation is a series of rounds, each of which sends one request and waits
+// for valid replies from a quorum:
+//
+//  1. REGSHOW reads the replicas' records. If the newest record is not on a quorum yet, REGSTORE writes it back. A read or a
+//     copy ends here. For a write, the tag of this record is the base.
+//  2. A write sends REGPERMIT, to ask for permits for a timestamp one above the base. The replies form its certificate.
+//  3. The write sends REGSTORE with its value and that certificate.
+//
+// An audit tests a single replica instead; see NewAudit. The conditions on o.t.Without are test hooks: a simulation sets that
+// field to disable one safety rule, and it is zero in production.
+
 // maxInlineValue is the largest current value that a write fetches together with its tag. A write needs the value only for a
 // write-back.
 const maxInlineValue = 16 << 10
@@ -191,7 +202,7 @@ func (o *Operation) show(maxSize uint64) {
 	o.startRound(Request{Op: message.REGSHOW, MaxSize: maxSize}, nil)
 }
 
-// store starts a round that stores r. The replies in has come from replicas that already store it.
+// store starts a round that stores r. The argument has holds replies that already count, from replicas that reported r's tag.
 func (o *Operation) store(r Record, has []Reply) {
 	o.startRound(Request{Op: message.REGSTORE, Record: r}, has)
 }
@@ -295,11 +306,11 @@ func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 			Certificate: *c,
 			Value:       value,
 		})
-		o.done = o.kind == auditing
+		o.done = o.kind == auditing // an audit has reached its goal once it has evidence
 		return false
 	}
 
-	withheld := !a.Whole && o.request.MaxSize == message.MaxSigned
+	withheld := !a.Whole && o.request.MaxSize == message.MaxSigned // the value is missing, although the request allowed any size
 	oversized := a.Whole && len(a.Record.Value) > message.MaxSigned
 	if withheld || oversized {
 		return false
@@ -328,9 +339,9 @@ func (o *Operation) writeBack() {
 	case o.kind != copying && o.hasQuorum(upToDate),
 		o.kind == reading && o.t.Without == WriteBack:
 		o.afterQuorum(record, upToDate)
-	case !hasValue:
+	case !hasValue: // the value was omitted because of its size, so read again without that limit
 		o.show(message.MaxSigned)
-	case o.kind == copying:
+	case o.kind == copying: // the replies came from the old replicas, so none of them counts for the new ones
 		o.store(record, nil)
 	default:
 		o.store(record, upToDate)
@@ -355,7 +366,7 @@ func (o *Operation) afterQuorum(r Record, proof []Reply) {
 		}
 		o.own.Tag = message.Tag{TS: r.Tag.TS + 1, Writer: o.key.Public().Writer()}
 	}
-	o.own.Tag.Op = o.t.Stamp()
+	o.own.Tag.Op = o.t.Stamp() // the current epoch (SIGNED8)
 
 	// Sign the write, and request permits for it.
 	write := o.t.Sign(o.key, o.own.statement(o.id, Written, Mark{}))
@@ -367,7 +378,8 @@ func (o *Operation) afterQuorum(r Record, proof []Reply) {
 	o.startRound(q, nil)
 }
 
-// auditStep continues an audit after either of its two replies.
+// auditStep continues an audit after a reply. The first reply acknowledges the record, and the audit then reads the register
+// from the same replica. If the second reply has an older tag than the first, the two are evidence that the replica has lied.
 func (o *Operation) auditStep() {
 	a := o.replies[0].Statement
 	if a.Claim == Stored {

@@ -6,8 +6,14 @@ import (
 	"dmalloc/message"
 )
 
-// Promises is a replica's record of the permits that it has issued for one register (SIGNED6). Its tags have no Op, because a
-// write that restarts in a later epoch is still the same write.
+// A faulty writer must not get permits for two values under one tag, or for a second write while its first is unfinished
+// (SIGNED6). A replica therefore records each permit that it issues as a promise, and checks every permit request against these.
+// The request includes a base, which is a tag that a quorum provably has. Promises below the highest such base can be forgotten.
+//
+// The conditions on r.Without are test hooks. That field is zero in production.
+
+// Promises is a replica's record of the permits that it has issued for one register. Its tags have Op 0. Op would be the epoch,
+// but a write that restarts in a later epoch is still the same write.
 type Promises struct {
 	Floor message.Tag // the greatest tag known to be on a quorum; no read that starts now returns a lower one
 	Open  []Promise   // at most one per writer, and none below Floor
@@ -19,13 +25,14 @@ type Promise struct {
 	Digest Digest
 }
 
-// maxOpen bounds Open. A completed write leaves only the promises that are not older than its base.
+// maxOpen limits the length of Promises.Open. The list is normally short, because each write removes the promises below its
+// base.
 const maxOpen = 4096
 
-// Promise returns the promises after a permit request that Validate has accepted. The caller must make them durable before it issues
-// the permit. Promise does not modify had.
+// Promise applies a permit request that Validate has accepted to had, the register's promises so far, and returns the new
+// promises. The caller must make them durable before it issues the permit. Promise does not modify had.
 func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
-	asked := Promise{Tag: q.Write.Tag, Digest: q.Write.Seal}
+	asked := Promise{Tag: q.Write.Tag, Digest: q.Write.Seal} // the seal of a write is the digest of its value
 	asked.Tag.Op = 0
 	base := q.base()
 	base.Op = 0
@@ -46,8 +53,10 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 		}
 	}
 
+	// Two kinds of request get a permit without a new promise: that of a slow writer, whose tag is below the floor so that its
+	// value can never be read, and a repetition of the writer's last request.
 	fromFloor := asked.Tag.Compare(next.Floor)
-	obsolete := fromFloor < 0 // a slow writer, whose value can never be read
+	obsolete := fromFloor < 0
 	duplicate := own != nil && *own == asked
 	if obsolete || duplicate {
 		return had, nil

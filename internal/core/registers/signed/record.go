@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// Mark is one signature of a certificate.
+// Mark is one signature of a certificate, with the key that made it.
 type Mark struct {
 	By  message.PublicKey
 	Sig Signature
@@ -58,6 +58,7 @@ func (r *reader) certificate() Certificate {
 
 	permits := int(r.uint8())
 	if permits > maxPermits {
+		// Make the whole parse fail, as it does for truncated input.
 		r.rest = nil
 		r.short = true
 		return c

@@ -9,6 +9,9 @@ import (
 )
 
 // Replica validates the requests to one member, and signs its replies. It holds no data; the caller does the disk I/O.
+//
+// The conditions on r.Without are test hooks: a simulation sets that field to disable one safety rule, and it is zero in
+// production.
 type Replica struct {
 	*Trust
 	Self message.Member
@@ -39,7 +42,8 @@ func (r Replica) Validate(q *Request) error {
 func (r Replica) validatePermit(q *Request, groups registers.Groups) error {
 	w := &q.Write
 	wellFormed := w.Claim == Written && w.Register == q.Register && w.Nonce == (Nonce{})
-	currentEpoch := w.Tag.Op == r.Stamp() && w.Epoch == w.Tag.Op
+	currentEpoch := w.Tag.Op == r.Stamp() && w.Epoch == w.Tag.Op // a signed tag's Op is the epoch (SIGNED8)
+	// r.written verifies the writer's signature.
 	authentic := wellFormed && currentEpoch && w.Tag.Writer == w.By.Writer() && r.written(*w)
 	if !authentic {
 		return message.Errorf(message.Forbidden, "write to %s rejected: the writer has not signed it for epoch %d", q.Register, q.Epoch)
@@ -54,6 +58,7 @@ func (r Replica) validatePermit(q *Request, groups registers.Groups) error {
 		return message.Errorf(message.Forbidden,
 			"write to %s rejected: timestamp %d does not follow the base timestamp %d", q.Register, w.Tag.TS, base.TS)
 	}
+	// The first write of a register has no base to prove.
 	if base.IsZero() || r.Without == CheckBases {
 		return nil
 	}

@@ -77,7 +77,8 @@ func ParseRule(name string) (Rule, error) {
 	return 0, message.Errorf(message.InvalidArgument, "unknown signed register rule %s: expected one of %v", message.Quote(name), Rules())
 }
 
-// Stamp returns the Op of a tag that is permitted in the current epoch (SIGNED8).
+// Stamp returns the Op of a tag that is permitted in the current epoch. That is the epoch itself (SIGNED8), unless a simulation
+// has disabled the rule NameEpoch, which makes it a constant.
 func (t *Trust) Stamp() uint64 {
 	if t.Without == NameEpoch {
 		return 1

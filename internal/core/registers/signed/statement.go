@@ -50,7 +50,7 @@ type Claim uint8
 
 const (
 	Written   Claim = iota + 1 // by a writer: this tag has the value with the digest Seal
-	Permitted                  // by a replica: the same, and the tag may be used
+	Permitted                  // by a replica: it permits this tag for the value with the digest Seal
 	Shown                      // by a replica: it stores this tag, and Seal covers the record in the reply
 	Stored                     // by a replica: it stores this tag or a greater one
 )

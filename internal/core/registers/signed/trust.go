@@ -19,20 +19,22 @@ const (
 // MaxFaulty returns f, the number of Byzantine or dead replicas that n replicas tolerate.
 func MaxFaulty(n int) int { return (n - 1) / 3 }
 
-// Quorum returns ceil((n+f+1)/2) (SIGNED1).
+// Quorum returns the quorum size for n replicas, which is ceil((n+f+1)/2). Any two such quorums share f+1 replicas, and
+// therefore a correct one (SIGNED1).
 func Quorum(n int) int { return (n + MaxFaulty(n) + 2) / 2 }
 
-// Trust holds the members and keys from one version of the directory. It must not be modified once it is in use.
+// Trust holds the members and keys from one version of the directory, and checks signatures and certificates against them. It
+// must not be modified once it is in use.
 type Trust struct {
 	Cluster   string
 	Directory uint64 // the directory's epoch
 	Registers message.Registers
 	Verify    Verifier
-	Without   Rule // the safety rule to disable; only simulations set it
+	Without   Rule // test hook: the safety rule that a simulation disables; zero in production
 
-	signers []message.Signer
-	members map[message.PublicKey]message.Member
-	writers map[message.PublicKey]bool // true if the writer is banned
+	signers []message.Signer                     // all past and present members, with the epochs in which they were members
+	members map[message.PublicKey]message.Member // the owner of each signer's key
+	writers map[message.PublicKey]bool           // the registered writers; true if the writer is banned
 }
 
 // NewTrust returns the Trust for a directory.
@@ -99,7 +101,8 @@ func (t *Trust) Sign(key Key, s Statement) Statement {
 
 // digest returns the hash that the signature of s covers.
 func (t *Trust) digest(s Statement) Digest {
-	if t.Without == NameRegister && s.Claim <= Permitted {
+	inCertificate := s.Claim <= Permitted // Written or Permitted
+	if t.Without == NameRegister && inCertificate {
 		s.Register = message.RegisterID{}
 	}
 	return s.digest(t.Cluster)
@@ -168,11 +171,12 @@ func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
 	return ""
 }
 
-// written is like signed, for the statement of a writer.
+// written reports whether a writer's statement has a valid signature. Unlike signed, it obeys the test hook CheckWriters.
 func (t *Trust) written(s Statement) bool { return t.Without == CheckWriters || t.signed(s) }
 
-// certified reports whether the permits of a certificate with valid signatures come from exactly a quorum. Keys that this
-// directory does not know yet do not count.
+// certified reports whether the permits of a certificate come from a quorum of the replicas that the register had in the epoch
+// of the certificate. It must have no more permits than that. A key that this directory does not know yet does not count. The
+// caller has already verified the signatures.
 func (t *Trust) certified(id message.RegisterID, c *Certificate) bool {
 	if t.Without == CheckCertificates {
 		return true

@@ -17,15 +17,15 @@ type Request struct {
 	Record  Record      // REGSTORE
 }
 
-// maxBase bounds the statements of a base. The old and the new replicas may be disjoint.
+// maxBase limits the statements in Request.Base. During a membership change, they may come from two disjoint groups of replicas.
 const maxBase = 2 * MaxReplicas
 
 // Message encodes the request.
 func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
-	m.SetReplica(q.Epoch, 0)
-	m.Length = message.KnowsLayouts
+	m.SetReplica(q.Epoch, 0)        // no incarnation, because the same message goes to every replica
+	m.Length = message.KnowsLayouts // tells the replica that this is not an old client, which might choose the wrong replicas
 	m.Size = q.MaxSize
 
 	m.Data = make([]byte, 0, 1024+len(q.Record.Value))

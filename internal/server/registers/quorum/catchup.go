@@ -15,6 +15,15 @@ import (
 	"dmalloc/message"
 )
 
+// A write completes on a quorum, so a replica that was down or slow misses it. This file repairs such replicas in the background
+// (anti-entropy). In one exchange with a peer, a node:
+//
+//  1. compares the digest (a checksum of the tags) of each shard that both replicate;
+//  2. compares again after a pause, to skip the shards that are being written;
+//  3. lists the peer's registers in the shards that still differ, and fetches those that have a higher tag there.
+//
+// With signed registers (k.signing != nil), the peer may be lying, so its replies get extra checks.
+
 const (
 	exchangeInterval        = 4 * time.Second        // between exchanges, each with a random peer; ±25% jitter
 	startupExchangeInterval = 300 * time.Millisecond // between the exchanges with every peer that follow a start
@@ -27,8 +36,8 @@ const (
 // with every peer in turn. After that, it picks a random peer periodically. Fetched values keep their original tags, so storing
 // them is always safe, although sometimes redundant.
 func (k *Server) catchUp() {
-	var pending []message.Member // the peers to visit next
-	mayHaveBeenDown := k.cfg.MustExist || k.cfg.Self.Incarnation > 0
+	var pending []message.Member                                     // the peers to visit next
+	mayHaveBeenDown := k.cfg.MustExist || k.cfg.Self.Incarnation > 0 // the node has restarted, with its disk or without
 	if mayHaveBeenDown {
 		pending = k.peers()
 	}
@@ -97,7 +106,7 @@ func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error)
 		return 0, err
 	}
 
-	if k.signing != nil { // a liar's list may be endless
+	if k.signing != nil { // a lying peer could list registers forever
 		var cancel context.CancelFunc
 		ctx, cancel = wait.Within(ctx, signedExchangeTimeout)
 		defer cancel()
@@ -111,7 +120,8 @@ func (k *Server) pullShards(ctx context.Context, peer message.Member, shards sha
 	caught := 0
 	var from message.RegisterID
 	for more := true; more; {
-		rows, err := k.fetchRows(ctx, peer, 0, from, shards)
+		const anyEpoch = 0
+		rows, err := k.fetchRows(ctx, peer, anyEpoch, from, shards)
 		if err != nil {
 			return caught, err
 		}
@@ -214,8 +224,8 @@ func (k *Server) fetchRows(
 	node := member.Node
 	m := message.New(message.REGLIST)
 	m.SetRegister(from)
-	m.Value = uint64(k.pageRows())
-	m.Data = want
+	m.Value = uint64(k.pageRows()) // the most rows to return
+	m.Data = want                  // a bitmap of the shards to list
 
 	a, err := k.call(ctx, node, m)
 	if err != nil {
@@ -263,7 +273,8 @@ func (k *Server) pullRegister(
 
 	stored := make(chan error, 1)
 	k.mu.RLock()
-	if epoch < k.replica.Config.Discarded[k.cfg.Self.Node] { // QUORUM8
+	// A value that was fetched before a recovery excluded this node must not be stored afterward (QUORUM8).
+	if epoch < k.replica.Config.Discarded[k.cfg.Self.Node] {
 		stored <- errDiscarding
 	} else {
 		k.store.Put(id, tag, value, func(err error) { stored <- err })
@@ -290,7 +301,7 @@ func (k *Server) fetchValue(
 ) (message.Tag, []byte, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(id)
-	m.Size = message.MaxData
+	m.Size = message.MaxData // include the value, whatever its size
 	m.SetReplica(epoch, peer.Incarnation)
 	a, err := k.call(ctx, peer.Node, m)
 	if err != nil {
@@ -303,11 +314,12 @@ func (k *Server) fetchValue(
 	return a.Tag(), a.Data, nil
 }
 
-// call sends a request to a node, with requestTimeout. It returns a reply that reports a failure as an error.
+// call sends a request to a node, and waits at most requestTimeout. If the reply reports a failure, call returns that as the
+// error.
 func (k *Server) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
 	ctx, cancel := wait.Within(ctx, requestTimeout)
 	defer cancel()
-	m.Length = message.KnowsLayouts
+	m.Length = message.KnowsLayouts // so that the node does not treat this as the request of an old client
 	a, err := k.cfg.Ask.Ask(ctx, node, m)
 	if err == nil {
 		err = a.Err()

@@ -9,10 +9,16 @@ import (
 	"dmalloc/message"
 )
 
-// A client that ignores sites may choose a majority of its nodes in one zone, and would have no quorum while that zone is down. It
-// then gets a detour configuration, which lists only the members that are up. No replica ever serves that configuration. Its epoch
-// marks the client's requests, and any node that receives one runs the whole operation on the true replicas (QUORUM9). Safety
-// therefore depends neither on which members it lists, nor on the failure detector and the clock that produced it.
+// This file is for compatibility with old clients, which are those from before data format 8.
+//
+// The problem: the cluster spreads a register's replicas over sites (zones and hosts), but an old client ignores sites, and so
+// computes different replicas. If most of the nodes that it chooses are in a zone that is down, it gets too few replies,
+// although the true replicas have a quorum. Such a client is called stranded.
+//
+// The solution: a node sends the client a detour configuration, which lists only the members that are up, and has a special
+// epoch. No replica ever serves that epoch. Instead, a node that receives a request with it runs the whole operation on the true
+// replicas (QUORUM9). Safety therefore depends neither on which members the detour lists, nor on the failure detector and the
+// clock.
 //
 // A client adopts only a higher epoch, so it never returns to the true configuration. Nodes renew the detour configuration instead.
 
@@ -48,7 +54,7 @@ func TrueEpoch(epoch uint64) uint64 {
 	return epoch % (1 << trueEpochBits)
 }
 
-// Outage holds the members that one node considers down. Its methods tell what that means for clients that ignore sites.
+// Outage holds the members that one node considers down. Its methods tell whether old clients are stranded by that.
 type Outage struct {
 	directory *message.Directory
 	down      []message.Member
@@ -85,7 +91,8 @@ func (o Outage) DetourConfig() message.Registers {
 	detour := withoutLayouts(actual.Clone())
 	detour.Epoch = detourEpoch(actual.Epoch, time.Now())
 
-	// A node that is cut off from the others must not draw the client to its own side.
+	// If no shard has a quorum, this node may itself be cut off from the others. It then keeps all members in the list, because
+	// the client would otherwise be confined to this node's side of the partition.
 	if o.availableShards(actual) > 0 {
 		detour.Members = slices.DeleteFunc(detour.Members, o.isDown)
 		detour.Next = slices.DeleteFunc(detour.Next, o.isDown)
@@ -93,7 +100,8 @@ func (o Outage) DetourConfig() message.Registers {
 	return detour
 }
 
-// allowsDetours is false for signed registers, because their clients trust no node to act for them.
+// allowsDetours reports whether the cluster's data format permits detours. Signed registers never use them, because their
+// clients trust no node to act for them.
 func (o Outage) allowsDetours() bool {
 	return o.directory.Format() >= message.DetourFormat && !o.directory.Settings.Signed
 }

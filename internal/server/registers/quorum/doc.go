@@ -8,6 +8,21 @@
 //	                           ├── catch-up: compare shard digests with a peer, then fetch its newer values
 //	                           └── Move: fence the old epoch, then copy; runs on the node that leads the directory
 //
+// # Terms
+//
+// Package registers defines member, epoch and tag, and package signed defines permit, promise and certificate. This package
+// adds:
+//
+//   - A shard is one of the fixed parts into which package ring divides the registers. All its registers have the same replicas.
+//   - A placement says which members are the replicas of each shard.
+//   - A layout is the rule for computing the placement: the number of replicas, and the sites (zones and hosts) of the nodes.
+//   - An old client is one from before data format 8. It ignores layouts, so it may ask the wrong replicas.
+//   - A member is fenced once it has durably adopted the epoch of a membership change, and so rejects requests of older epochs.
+//   - A recovery (`recover registers`) is a membership change that gives up lost members instead of waiting for them.
+//   - A liar is a replica that gives false replies.
+//
+// # Invariants
+//
 //	QUORUM1  A replica acknowledges or returns only what is durable.
 //	QUORUM2  A put that was accepted in an epoch is durable before the reply to the REGCONF that ends that epoch. Both go
 //	    through the store's single queue, in the order in which they were accepted.

@@ -11,8 +11,8 @@ import (
 
 const evidenceBlob = "liars" // the name of the blob that holds the evidence
 
-// handleLiars serves REGLIARS, which lists, adds or removes evidence that a member has lied. A node verifies evidence before
-// storing it, and keeps at most one piece for each member.
+// handleLiars serves REGLIARS, which lists, adds or removes evidence that a member has lied. m.Value says which of the three to
+// do. A node verifies evidence before storing it, and keeps at most one piece for each member.
 func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 	s := k.signing
 	config := k.Registers()

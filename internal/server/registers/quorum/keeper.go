@@ -22,6 +22,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the Server, which is one node's replica of the registers. Handle answers requests from the store on disk, but
+// only if they name the epoch of the Server's configuration. adopt switches to a newer configuration and saves it in the same
+// store. The sweeper then deletes the registers of the shards that have moved to other nodes.
+
 // Transport sends a request to a node and waits for the reply. The node's transport implements it.
 type Transport interface {
 	Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
@@ -45,9 +49,9 @@ type Config struct {
 	Signing      *Signing                 // nil if registers are not signed
 	AwaitConfirm bool                     // serve no value until Confirm is called (QUORUM7)
 	Thresholds   message.Thresholds
-	// Coordinate runs an older client's request as a whole operation (QUORUM9).
+	// Coordinate runs the request of an old client as a whole operation (QUORUM9, oldclients.go).
 	Coordinate func(context.Context, *message.Message) (*message.Message, error)
-	// Outage returns the members that are down. It is called only for an older client whose choice of replicas is wrong.
+	// Outage returns the members that are down. It is called only for an old client whose choice of replicas is wrong.
 	Outage func() Outage
 }
 
@@ -57,7 +61,7 @@ type Server struct {
 	store   *disk.Store
 	stores  []*disk.Store // store and, with signed registers, the store of promises
 	signing *signingState // nil if registers are not signed
-	liar    liar
+	liar    liar          // the state of the injected fault `lie`
 
 	// mu orders puts against configuration changes (QUORUM2). A put is checked and queued under the read lock. A configuration is
 	// adopted and queued under the write lock.
@@ -71,7 +75,7 @@ type Server struct {
 	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
 	coordinating   atomic.Int64  // calls of cfg.Coordinate in progress
 	counts         counts
-	furthest       moveProgress
+	furthest       moveProgress  // how far Move has come
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
 	retrySave      chan struct{} // capacity 1; tells the sweeper that saving the configuration failed
 	failed         chan error    // capacity 1
@@ -248,7 +252,8 @@ func (k *Server) wakeSweeper() {
 }
 
 // adopt switches to c if it is newer than the current configuration. In either case, it calls done once the resulting
-// configuration is durable, or with the error of saving it. With an error, done may run while k.mu is held.
+// configuration is durable, or with the error of saving it. Passing the zero configuration therefore only makes the current one
+// durable. With an error, done may run while k.mu is held.
 func (k *Server) adopt(c message.Registers, done func(error)) {
 	k.mu.Lock()
 	if k.replica.Adopt(c) {
@@ -266,7 +271,7 @@ func (k *Server) adopt(c message.Registers, done func(error)) {
 	// runs the callback synchronously, with k.mu held, only when it rejects the write.
 	save := k.store.PutBlob
 	if k.mustDiscard() {
-		save = k.store.Reset
+		save = k.store.Reset // also deletes all registers, because a recovery has left this node out (QUORUM8)
 	}
 	save(ConfigBlob, message.JSON(k.replica.Config), func(err error) {
 		if err == nil {
@@ -283,6 +288,7 @@ func (k *Server) adopt(c message.Registers, done func(error)) {
 // Handle serves a register request. It may call reply after it returns, from another goroutine. With the fault Silent, it replies
 // only to REGLIARS and to requests that fail the first checks.
 func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
+	// A register request has its space in the field Company. A space is one byte, so the conversion would hide a larger number.
 	if !message.Space(m.Company).Valid() || m.Company > 255 {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
 		return
@@ -292,10 +298,11 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
-	if k.liar.mode() == faults.Silent && m.Op != message.REGLIARS {
+	if k.liar.mode() == faults.Silent && m.Op != message.REGLIARS { // an injected fault
 		return
 	}
-	if m.Length != message.KnowsLayouts {
+	fromOldClient := m.Length != message.KnowsLayouts
+	if fromOldClient {
 		handled := k.handleOldClient(m, reply)
 		if handled {
 			return
@@ -308,7 +315,7 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 	case message.REGLIARS:
 		k.handleLiars(m, reply)
 	case message.REGTAG, message.REGGET:
-		k.RecordReads(m.ReadCounts())
+		k.RecordReads(m.ReadCounts()) // statistics that the client sends along with its requests
 		k.handleGet(m, reply)
 	case message.REGPUT:
 		k.handlePut(m, reply)
@@ -420,7 +427,7 @@ func (k *Server) handleGet(m *message.Message, reply func(*message.Message)) {
 	verdict := k.replica.Decide(q)
 	epoch := k.replica.Config.Epoch
 	k.mu.RUnlock()
-	if verdict == registers.Show && k.durableEpoch.Load() < epoch {
+	if verdict == registers.Show && k.durableEpoch.Load() < epoch { // a replica may reply only in an epoch that is on its disk
 		reply(m.Answer(message.Unavailable, "a new register configuration is being written to disk"))
 		return
 	}
@@ -499,14 +506,14 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
-	k.rememberOld(q.Register)
+	k.rememberOld(q.Register) // only for the injected fault `lie`
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	if k.replica.Decide(q) != registers.Store {
 		reply(k.encodeReply(m, k.replica.Refused(q)))
 		return
 	}
-	if k.mustDiscard() { // a stale value with a higher tag could hide this write
+	if k.mustDiscard() { // a value from before the recovery could have a higher tag, and hide this write
 		reply(m.Fail(errDiscarding))
 		return
 	}
@@ -564,14 +571,15 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 	// Ask the directory instead.
 	untrusted := m.Source == message.NoNode || k.signing != nil
 	if untrusted && c.Epoch > k.Registers().Epoch {
-		k.refreshDirectory(func() { k.adopt(message.Registers{}, answer) })
+		k.refreshDirectory(func() { k.adopt(message.Registers{}, answer) }) // answer once the current configuration is durable
 		return
 	}
 	k.adopt(c, answer)
 }
 
-// refreshDirectory fetches the directory in the background and then calls then. It is used when a request claims that a newer
-// directory exists. If a fetch is already in progress or none is possible, it calls then immediately.
+// refreshDirectory fetches the directory in the background, and calls the function then afterward. It is used when a request
+// claims that a newer directory exists. If a fetch is already in progress or none is possible, it calls the function
+// immediately.
 func (k *Server) refreshDirectory(then func()) {
 	possible := k.cfg.Refresh != nil && k.ctx.Err() == nil
 	claimed := possible && k.refreshing.CompareAndSwap(false, true)
@@ -645,7 +653,8 @@ func (k *Server) configIsFinal() bool {
 // sweeper deletes the registers of shards that have moved to other nodes (QUORUM3). It also retries failed saves of the
 // configuration.
 func (k *Server) sweeper() {
-	var swept *ring.Placement // every change of the directory wakes the sweeper, but few change the placement
+	// swept is the placement of the last sweep. Every change of the directory wakes the sweeper, but few change the placement.
+	var swept *ring.Placement
 	for {
 		select {
 		case <-k.ctx.Done():
@@ -653,7 +662,7 @@ func (k *Server) sweeper() {
 		case <-k.retrySave:
 			select {
 			case <-time.After(saveRetryDelay):
-				k.adopt(message.Registers{}, func(error) {})
+				k.adopt(message.Registers{}, func(error) {}) // saves the current configuration again
 			case <-k.ctx.Done():
 			}
 			continue

@@ -11,7 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// maxOldBytes limits the overwritten values that a liar remembers. It reports other registers as never written.
+// maxOldBytes limits the memory for the overwritten values that a liar remembers. When it is asked for an old value that it has
+// not remembered, the liar claims that the register was never written.
 const maxOldBytes = 16 << 20
 
 // liar is the state of the injected fault `lie`, which makes a replica give false replies. A liar still stores writes correctly,
@@ -41,7 +42,8 @@ func (k *Server) Lie(mode faults.Lie) {
 
 func (l *liar) mode() faults.Lie { return faults.Lie(l.lie.Load()) }
 
-// nextLie returns how to answer the next read: faults.Old, faults.Other, or 0 for the truth.
+// nextLie returns how to answer the next read: faults.Old for the value from before the fault began, faults.Other for a forged
+// value with a higher tag, or 0 for the truth. Under faults.Split, it returns these three in turn.
 func (l *liar) nextLie() faults.Lie {
 	if l.mode() == faults.Split {
 		rotation := [...]faults.Lie{faults.Other, faults.Old, 0}

@@ -25,8 +25,8 @@ const MaxRows = 4096
 // pageRows is the number of registers that this node asks another to list at once.
 func (k *Server) pageRows() int { return cmp.Or(k.cfg.Thresholds.RegisterRows, MaxRows) }
 
-// handleList serves REGLIST. It lists registers in order, starting at m.Register(). If m.Data is not empty, it is a bitmap of the
-// shards to include.
+// handleList serves REGLIST. It lists at most m.Value registers in order, starting at m.Register(). If m.Data is not empty, it
+// is a bitmap of the shards to include.
 func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
 		why := fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))
@@ -50,7 +50,7 @@ func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 			Size:    k.valueSize(e.Size, e.Tag),
 			Tag:     e.Tag,
 		}
-		if lie != 0 {
+		if lie != 0 { // an injected fault
 			rows[i].Tag = k.falseValue(lie, e.ID).Tag
 		}
 	}

@@ -12,6 +12,14 @@ import (
 	"dmalloc/message"
 )
 
+// When the membership changes, some shards get new replicas, which do not have their registers yet. Move supplies them:
+//
+//  1. It sends the new configuration to all members. Those that store it are "fenced": they reject requests of older epochs.
+//  2. It checks that every moving shard has enough fenced replicas, both old and new.
+//  3. It merges the register lists of the fenced members, and copies the newest value of each register to the new replicas.
+//
+// For a moving shard, Placement.Groups returns two groups: the old replicas at index 0, and the new ones at index 1.
+
 const maxConcurrentCopies = 16 // registers in flight, each of up to 1 MiB
 
 // Move performs the steps of a membership change between REGCHANGE and REGDONE: it fences the old epoch, and copies the moving
@@ -164,9 +172,9 @@ func (k *Server) copyMoving(
 			continue // the shard is not moving
 		}
 		holder, stale := staleReplicas(groups, tags, fenced)
-		recovering := !k.canCopy(groups[0], fenced)
+		recovering := !k.canCopy(groups[0], fenced) // checkQuorums has allowed this only if the other old replicas are lost
 		if len(stale) == 0 && k.signing == nil && !recovering {
-			continue
+			continue // every fenced new replica already has the newest value
 		}
 
 		select {
@@ -205,15 +213,15 @@ func (k *Server) copyMoving(
 	return context.Cause(ctx)
 }
 
-// quorumIsCurrent reports whether a quorum of the new replicas is known to have the newest value. All of them must be fenced,
-// because stale lists only fenced members.
+// quorumIsCurrent reports whether a quorum of the new replicas, next, is known to have the newest value. stale lists the fenced
+// members that lack it. Nothing is known about a member that is not fenced, so the result is false if next contains one.
 func quorumIsCurrent(next, stale, fenced []message.Member) bool {
 	current := len(next) - countIn(next, stale)
 	return current >= registers.Quorum(len(next)) && countIn(next, fenced) == len(next)
 }
 
-// moveProgress is how many registers the best attempt at a move has reached. Attempts that keep failing at the same register must
-// not look like progress.
+// moveProgress records the most registers that any attempt at the move of an epoch has reached. Each attempt starts from the
+// first register, so only a new maximum counts as progress. Attempts that keep failing at the same register then do not.
 type moveProgress struct {
 	mu           sync.Mutex
 	epoch, count uint64
@@ -278,8 +286,8 @@ func (k *Server) backfill(
 	return nil
 }
 
-// copyOne runs the protocol's copy operation for one register among the fenced members. A quorum would suffice, but it waits for
-// every new replica that it writes to, which saves catch-up work later.
+// copyOne runs the protocol's copy operation for one register among the fenced members. In each phase it waits for all of its
+// requests, although a quorum would suffice. Every reachable new replica thus gets the value, and need not catch up later.
 func (k *Server) copyOne(
 	ctx context.Context,
 	id message.RegisterID,

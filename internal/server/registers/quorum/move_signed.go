@@ -21,9 +21,11 @@ func (e *badListError) Error() string {
 
 func (e *badListError) Unwrap() error { return e.err }
 
-// copySigned copies one signed register, which members have listed with the given tags. Lists are not signed, so they only
-// indicate which registers exist. A member that lists a higher tag than the copy found must produce a certified value. Otherwise
-// a liar could keep a move busy forever (QUORUM6).
+// copySigned copies one signed register to its new replicas. tags holds the tag that each member has listed for it.
+//
+// Lists are not signed, so a lying member could keep a move busy forever by listing registers that do not exist (QUORUM6). A
+// member must therefore produce a certified value if it has listed a higher tag than the copy found, or if the copy found no
+// value. Otherwise copySigned returns a badListError for that member.
 func (k *Server) copySigned(
 	ctx context.Context,
 	id message.RegisterID,

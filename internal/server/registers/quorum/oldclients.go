@@ -10,6 +10,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file is for compatibility with old clients, which are those from before data format 8. That format introduced layouts,
+// which spread a register's replicas over zones and hosts. An old client ignores the layout, so the nodes that it asks may not
+// be the true replicas, and a majority of them would not be a quorum (QUORUM9). detour.go handles the case that too many of them
+// are down.
+
 const (
 	maxCoordinated    = 256 // requests of older clients at once; more fail with Busy
 	coordinateTimeout = 10 * time.Second
@@ -28,8 +33,9 @@ var errOldSigner = message.Errorf(message.Unsupported, "upgrade this dmalloc cli
 // handleOldClient answers the request of a client that ignores Registers.Sites and NextLayout. It returns false, and leaves the
 // request to the usual handlers, if the client chose the right replicas anyway.
 //
-// Otherwise each node that the client asks runs a whole read, write or listing on the right replicas. Every reply is then as good as a
-// quorum, so it does not matter which ones the client counts. A node cannot do that for signed registers.
+// Otherwise each node that the client asks acts as a client itself: it runs a whole read, write or listing on the right
+// replicas. Each reply then stands for a quorum, so it does not matter which replies the old client counts. A node cannot do
+// that for signed registers, whose clients trust no node to act for them.
 func (k *Server) handleOldClient(m *message.Message, reply func(*message.Message)) bool {
 	switch m.Op {
 	case message.REGLIST:
@@ -46,7 +52,8 @@ func (k *Server) handleOldClient(m *message.Message, reply func(*message.Message
 func (k *Server) handleOldList(m *message.Message, reply func(*message.Message)) bool {
 	config := k.Registers()
 
-	// Only a backup asks for full pages of all shards. Any other listing is about this node alone.
+	// Only a backup asks for full pages (m.Value is the page size) of all shards (m.Data would select some). Any other listing is
+	// about this node alone, and does not depend on the layout.
 	isBackup := m.Value >= MaxRows && len(m.Data) == 0 && m.Register().Space == message.UserSpace
 	hasLayout := len(config.Sites) > 0 || config.NextLayout != nil
 	if !isBackup || !hasLayout {
@@ -63,7 +70,7 @@ func (k *Server) handleOldList(m *message.Message, reply func(*message.Message))
 func (k *Server) handleOldSigned(m *message.Message, reply func(*message.Message)) bool {
 	config := k.Registers()
 	switch {
-	case config.NextLayout != nil || len(config.Sites) > 0 || len(config.Former) > 0:
+	case config.NextLayout != nil || len(config.Sites) > 0 || len(config.Former) > 0: // a future, present or past layout
 		reply(m.Fail(errOldSigner))
 	case m.RegisterEpoch() > config.Epoch: // the newer epoch may have another layout
 		k.refreshDirectory(func() {})
@@ -97,14 +104,15 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 	place := k.place
 	k.mu.RUnlock()
 
-	// Refuse the request here rather than in the usual handlers. By then, the replica may have adopted the request's epoch.
+	// Refuse the request here rather than in the usual handlers. The replica could adopt the request's epoch before those run,
+	// and they would then serve the request without the check below.
 	if replica.Decide(q) == registers.Refuse {
 		reply(k.encodeReply(m, replica.Refused(q)))
 		return true
 	}
 
 	shard := ring.Shard(q.Register)
-	chosen := ring.Groups(withoutLayouts(replica.Config), shard)
+	chosen := ring.Groups(withoutLayouts(replica.Config), shard) // the replicas as the old client computes them
 	actual := place.Groups(shard)
 	if slices.EqualFunc(chosen, actual, slices.Equal) {
 		return false
@@ -115,7 +123,7 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 	switch {
 	case stranded && outage.allowsDetours():
 		reply(redirect(m, outage.DetourConfig()))
-	case stranded && q.Kind != registers.Put: // a put may have taken effect elsewhere
+	case stranded && q.Kind != registers.Put: // the error says that nothing was changed, but a put may have taken effect elsewhere
 		const consequence = "the register is available, but the nodes that this client chose for it are down; nothing was changed"
 		reply(m.Fail(UpgradeClient(consequence)))
 	default:

@@ -10,16 +10,22 @@ import (
 	"dmalloc/message"
 )
 
+// If too many replicas are lost for good, `recover registers` starts a recovery: a membership change that gives up the lost
+// members, and copies the newest values that have survived. A node that was given up may return later, with its old epoch and
+// its old values. It must not serve these (QUORUM7), and must delete them before it serves a later epoch (QUORUM8).
+
 // Confirm lets the replica serve values (QUORUM7). Call it after passing Learn a directory that records this start of the node,
 // because that directory includes every earlier recovery.
 func (k *Server) Confirm() { k.confirmed.Store(true) }
 
-// mustDiscard reports whether the store still has registers that a recovery has invalidated (QUORUM8). The caller holds k.mu.
+// mustDiscard reports whether the store still has registers that a recovery has invalidated (QUORUM8). That is so if the epoch
+// on disk is older than the last recovery that left this node out. The caller holds k.mu.
 func (k *Server) mustDiscard() bool {
 	return k.durableEpoch.Load() < k.replica.Config.Discarded[k.cfg.Self.Node]
 }
 
-// checkCurrent refuses a request for a value while a recovery may have left this replica out.
+// checkCurrent refuses a request for a value until Confirm is called. Before that, the replica cannot know whether a recovery
+// has left it out.
 func (k *Server) checkCurrent(m *message.Message) error {
 	switch m.Op {
 	case message.REGCONF, message.REGLIARS, message.REGDIGEST:
@@ -56,6 +62,7 @@ func (k *Server) copySurviving(
 		return k.backfill(ctx, id, epoch, holder, to)
 	}
 
+	// With signed registers, verify the value first, because the holder may be lying.
 	tag, value, err := k.fetchSigned(ctx, holder, id, epoch)
 	if err == nil && tag.Compare(tags[holder]) < 0 {
 		err = message.Errorf(message.Forbidden, "it listed %s with tag %s, but returned tag %s", id, tags[holder], tag)

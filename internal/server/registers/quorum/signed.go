@@ -14,6 +14,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the replica side of signed registers, which tolerate lying replicas. A writer first collects permits for its tag
+// and value from a quorum (REGPERMIT), and then stores the value with these permits as its certificate (REGSTORE). A reader gets
+// both (REGSHOW). For each permit, a replica durably records a promise, which keeps it from issuing a conflicting permit later.
+
 // Coordinator runs operations on signed registers for the Server. The node's own client implements it.
 type Coordinator interface {
 	// CopyRegister copies a register to its new replicas, in the epoch of a membership change, and returns the tag that they then
@@ -34,7 +38,7 @@ type Signing struct {
 type signingState struct {
 	Signing
 	trust    atomic.Pointer[signed.Trust]
-	promises *disk.Store             // keyed by register; the tag's timestamp is a version number
+	promises *disk.Store             // each register's promises; Tag.TS holds their version, so that the store keeps the latest
 	toAudit  chan message.RegisterID // capacity 1; a recently written register
 
 	mu       sync.Mutex // guards the fields below
@@ -51,7 +55,7 @@ type pendingPromises struct {
 
 // LearnKeys adopts the keys of a directory, if it is newer. Call it before passing that directory's configuration to Learn.
 func (k *Server) LearnKeys(d *message.Directory) {
-	for k.signing != nil {
+	for k.signing != nil { // does nothing for plain registers; otherwise repeats until the swap succeeds or is unnecessary
 		old := k.signing.trust.Load()
 		if old != nil && old.Directory >= d.Epoch {
 			return
@@ -73,7 +77,7 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 	if err == nil {
 		err = k.checkEpoch(q.Epoch)
 	}
-	if err != nil && m.Epoch > r.Directory {
+	if err != nil && m.Epoch > r.Directory { // both are epochs of the directory, unlike q.Epoch
 		// The caller has a newer directory, which may make the request valid.
 		k.refreshDirectory(func() {})
 		err = message.Errorf(message.Busy, "node %s is fetching a newer directory; nothing was changed; try again", k.cfg.Self.Node)
@@ -136,7 +140,7 @@ func (k *Server) readRecord(id message.RegisterID) (signed.Record, error) {
 
 // show returns the reply to REGSHOW.
 func (k *Server) show(r signed.Replica, q *signed.Request) (signed.Reply, error) {
-	if lie := k.liar.nextLie(); lie != 0 {
+	if lie := k.liar.nextLie(); lie != 0 { // an injected fault
 		return r.ShownAsItIs(q, k.falseRecord(lie, q.Register)), nil
 	}
 	have, err := k.readRecord(q.Register)
@@ -151,7 +155,7 @@ func (k *Server) storeSigned(id message.RegisterID, r *signed.Record, done func(
 		return
 	}
 
-	k.rememberOld(id)
+	k.rememberOld(id) // only for the injected fault `lie`
 	k.store.PutSince(k.cfg.Stalls.Now(), id, r.Tag, r.Append(nil), done)
 	select {
 	case k.signing.toAudit <- id:
@@ -168,7 +172,8 @@ func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(e
 		return
 	}
 
-	// A later version includes everything that this one still needs, so the two writes may be reordered.
+	// Another request may write a later version first. That is safe: the store keeps the higher version, which includes every
+	// promise of this one that still matters.
 	s.promises.Put(q.Register, message.Tag{TS: snapshot.version}, snapshot.Append(nil), func(err error) {
 		s.mu.Lock()
 		p.waiting--
@@ -279,7 +284,8 @@ func (k *Server) quorumSize(group []message.Member) int {
 // valueSize returns the size of a value, given its stored size, which includes any certificate.
 func (k *Server) valueSize(stored int, tag message.Tag) uint64 {
 	if k.signing != nil {
-		stored -= signed.Overhead(k.Registers().LayoutAt(tag.Op).Replicas)
+		certifiedIn := tag.Op // the epoch of the certificate, whose size depends on the number of replicas at that time
+		stored -= signed.Overhead(k.Registers().LayoutAt(certifiedIn).Replicas)
 	}
 	return uint64(stored)
 }

@@ -4,6 +4,9 @@ import (
 	"errors"
 )
 
+// Overwritten and deleted records remain in their segments as garbage. The compactor reclaims that space: it picks a segment
+// (the victim), has the writer append the victim's live records to the newest segment, and then has it remove the victim's file.
+
 // compactLoop is the compactor's goroutine. It looks for work whenever the writer has processed its queue.
 func (s *Store) compactLoop() {
 	defer s.tasks.Done()

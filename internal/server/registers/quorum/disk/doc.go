@@ -10,9 +10,19 @@
 //	00000001.reg header │ group │ group │ group          sealed: must match the manifest exactly
 //	00000002.reg header │ group │ group │ mark           newest: the writer appends here
 //
-// A group is the unit of group commit: a header and one record per register, made durable by one fdatasync. A mark is the
-// header of an empty group. The writer appends one, without a sync, when it becomes idle, and overwrites it with the next
-// group. A mark proves that the preceding group was synced, so damage to that group cannot be mistaken for a torn write.
+// # Terms
+//
+//   - A tag is the version of a register's value. The record with the highest tag is live, and the other records are garbage.
+//   - A group is the unit of group commit: a header and one record per register, made durable by one fdatasync.
+//   - A mark is the header of an empty group. The writer appends one, without a sync, when it becomes idle, and overwrites it
+//     with the next group. A mark proves that the preceding group was synced, so damage to that group cannot be mistaken for a
+//     torn write.
+//   - A torn write is a group that a crash has left incomplete. Any other invalid data is damage.
+//   - A seal describes where a segment's groups end. A sealed segment is one to which the writer no longer appends.
+//   - A blob is a small named value, such as the configuration, which is stored in the manifest.
+//   - A shard is a set of registers that can be deleted together. Options.Shard assigns the registers to shards.
+//
+// # Invariants
 //
 //	DISK1  The store calls done(nil) for a value, or returns the value, only after a sync made it or a newer value durable.
 //	DISK2  A record whose checksum, register or tag is wrong is never served. The read fails with a *DamageError.

@@ -25,8 +25,8 @@ type manifest struct {
 	Shards int    `json:"shards"`
 	Serial uint64 `json:"serial"` // groups record it, which exposes an outdated copy of the manifest
 
-	// Segments lists the segments from oldest to newest. The seal of the newest one is its extent when the manifest was written.
-	// The other seals are exact.
+	// Segments lists the segments from oldest to newest, each with its seal, which says where its groups end. The newest segment
+	// may have grown since the manifest was written. The others must end exactly at their seals.
 	Segments []segmentInfo `json:"segments"`
 
 	// Forgotten maps a shard to a segment number. The shard's records in all earlier segments are deleted.

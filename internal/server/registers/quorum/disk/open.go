@@ -96,6 +96,7 @@ func (s *Store) load() error {
 		s.current = seg
 	}
 
+	// Each group records the serial number of the manifest under which it was written, and s.current.manifest is the highest.
 	if s.current.manifest > s.manifest.Serial {
 		return damagef(filepath.Join(s.dir, manifestName), 0,
 			"the manifest is an outdated copy: its serial number is %d, but %d was already written",
@@ -236,6 +237,7 @@ func (s *Store) hasGroups(number uint32) (bool, error) {
 		return false, nil // an incomplete or damaged header counts as an unused segment
 	}
 
+	// Three things show that the segment was used: a group or mark at its start, damage there, or a group header further on.
 	_, err = seg.scanGroup(w, func(scannedRecord) {})
 	var damage *DamageError
 	if err != nil && !errors.As(err, &damage) {
@@ -266,7 +268,8 @@ func (s *Store) openSegment(number uint32) (*segment, *scanReader, error) {
 	return seg, &scanReader{file: f, size: size}, nil
 }
 
-// readSegment opens a segment that the manifest lists, and adds its records to the index. exact is true for a sealed segment.
+// readSegment opens a segment that the manifest lists, and adds its records to the index. exact is true for a sealed segment,
+// which must end exactly where the manifest says.
 func (s *Store) readSegment(known segmentInfo, exact bool) (*segment, error) {
 	seg, w, err := s.openSegment(known.Number)
 	if err != nil {

@@ -65,7 +65,7 @@ type Options struct {
 	BatchReplies func(func())
 	Stalls       *stall.Watch // detects process stalls for PutSince; may be nil
 
-	MinDead int64 // overrides minDeadBytes in tests
+	MinDead int64 // the least garbage, in bytes, that is worth a compaction; 0 means minDeadBytes
 }
 
 func (o Options) withDefaults() (Options, error) {

@@ -10,7 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// unmark durably truncates the mark, so that the file ends where its seal says.
+// This file has the operations that replace the manifest: starting and removing segments, saving blobs, and deleting shards.
+// They run in the writer, or in Open before the writer starts.
+
+// unmark durably truncates the mark (the empty group header after the last group), so that the file ends where its seal says.
 func (s *segment) unmark() error {
 	if !s.marked {
 		return nil
@@ -22,7 +25,8 @@ func (s *segment) unmark() error {
 	return asSyncError(s.file.Sync())
 }
 
-// createSegment durably creates a segment file with its header. The manifest does not list it yet.
+// createSegment durably creates a segment file with its header. prev is the last checksum of the previous segment. The manifest
+// does not list the new segment yet.
 func (s *Store) createSegment(number, prev uint32) (*segment, error) {
 	name := filepath.Join(s.dir, segmentName(number))
 	var nonce [8]byte
@@ -134,8 +138,9 @@ func (s *Store) publishBlobs() {
 	s.blobs.Store(&kept)
 }
 
-// forget implements DeleteShards in the writer. It starts a new segment, and records in the manifest that the shards' records in
-// earlier segments are deleted. One manifest write thus makes the deletion durable, regardless of the number of registers.
+// forget deletes the registers of the shards that are set in gone, and returns their number. It runs in the writer. It starts a
+// new segment, and records in the manifest that the shards' records in earlier segments are deleted. One manifest write thus
+// makes the deletion durable, regardless of the number of registers.
 func (s *Store) forget(gone []bool) (int, error) {
 	m := s.manifest.clone()
 	if m.Forgotten == nil {

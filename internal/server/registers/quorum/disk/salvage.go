@@ -39,7 +39,8 @@ func OpenRemains(dir string, id Identity, o Options) (*Remains, error) {
 		index:  newIndex(o),
 	}
 
-	// readManifest returns a manifest whose checksum is valid even if its identity is not s.id.
+	// Read the manifest once to learn the identity. readManifest returns an intact manifest even if it fails because the identity
+	// is not s.id, so ignore the error here. The second call below checks the manifest against the identity that was learned.
 	m, _ := s.readManifest()
 	if m.Cluster == id.Cluster {
 		s.id = m.Identity

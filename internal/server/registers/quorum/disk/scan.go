@@ -6,6 +6,11 @@ import (
 	"hash/crc32"
 )
 
+// Open scans every segment, group by group, to verify it and to rebuild the index. If the scan meets invalid data, it must tell
+// two cases apart (DISK3). A torn write is a last group that a crash has left incomplete; it was never acknowledged, and may be
+// dropped. Damage affects data that had been synced, and makes Open fail. Data is known to have been synced if the manifest
+// covers it, or if the header of a later group or mark follows it.
+
 // scanReader is a buffered reader for scanning a file from start to end.
 type scanReader struct {
 	file  file
@@ -48,8 +53,9 @@ type scannedRecord struct {
 	offset int64
 }
 
-// scan reads all groups of a segment whose header has been parsed, and sets s.seal. The segment must reach known, the seal in the
-// manifest, and must end there if exact is true. If the segment ends in a torn write, torn describes it.
+// scan reads all groups of a segment whose header has been parsed, calls each for their records, and advances s.seal to their
+// end. known is the end that the manifest records. The segment must reach known, and must end there if exact is true. If the
+// segment ends in a torn write, torn describes it.
 func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedRecord)) (torn string, err error) {
 	reached := s.seal == known
 	for s.End < w.size && !s.marked {
@@ -71,7 +77,8 @@ func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedR
 	case exact && (s.seal != known || s.marked):
 		return "", damagef(s.path, known.End, "unexpected data after the end of a sealed segment")
 	case s.marked:
-		return s.classifyTail(w, nil, true)
+		const mayBeTorn = true // the scan has passed known, and this is the newest segment
+		return s.classifyTail(w, nil, mayBeTorn)
 	}
 	return "", nil
 }
@@ -124,6 +131,8 @@ func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err 
 
 // classifyTail decides whether the data after s.End is a torn write or damage (DISK3). flaw is the reason that the scan stopped,
 // or nil if it stopped at a mark. mayBeTorn is true if s.End is past everything that the manifest records as synced.
+//
+// It returns a description of a torn write, an error for damage, and neither for a segment that simply ends with a mark.
 func (s *segment) classifyTail(w *scanReader, flaw error, mayBeTorn bool) (string, error) {
 	later, err := s.findLaterGroup(w)
 	switch {

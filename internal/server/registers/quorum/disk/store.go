@@ -81,7 +81,8 @@ func (s *Store) PutSince(since stall.Moment, r message.RegisterID, t message.Tag
 		since: since,
 		done:  done,
 	}
-	err = s.queue.add(put, false)
+	const urgent = false // a put is subject to the queue's size limit
+	err = s.queue.add(put, urgent)
 	if err != nil {
 		done(err)
 	}
@@ -163,6 +164,7 @@ func (s *Store) PutBlob(name string, blob []byte, done func(error)) {
 // Reset is like PutBlob, but first deletes all registers. The blob is durable only if the deletion is.
 func (s *Store) Reset(name string, blob []byte, done func(error)) { s.putBlob(name, blob, true, done) }
 
+// putBlob implements PutBlob, or Reset if reset is true.
 func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) {
 	if name == "" || len(name) > maxBlobName || len(blob) > MaxValue {
 		done(message.Errorf(message.InvalidArgument,
@@ -179,7 +181,8 @@ func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) 
 		}
 		return s.saveBlob(name, blob)
 	}
-	if err := s.queue.add(op{value: blob, exclusive: save, done: done}, false); err != nil {
+	const urgent = false // a blob is subject to the queue's size limit
+	if err := s.queue.add(op{value: blob, exclusive: save, done: done}, urgent); err != nil {
 		done(err)
 	}
 }
@@ -207,7 +210,8 @@ func (s *Store) DeleteShards(keep func() func(shard int) bool) (dropped int, err
 func (s *Store) runInWriter(f func() error) error {
 	done := make(chan error, 1)
 	job := op{exclusive: f, done: func(err error) { done <- err }}
-	if err := s.queue.add(job, true); err != nil {
+	const urgent = true // exempt from the queue's size limit
+	if err := s.queue.add(job, urgent); err != nil {
 		return err
 	}
 	return <-done

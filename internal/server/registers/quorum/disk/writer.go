@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// The writer is the only goroutine that changes the files. It takes the queued puts, appends them to the newest segment as one
+// group, syncs the file once (group commit), adds the records to the index, and calls the callbacks. When the queue is empty, it
+// appends a mark: an empty group header, which shows the next Open that the last group was synced.
+
 // writeLoop is the writer's goroutine. It runs until the queue is closed and empty.
 func (s *Store) writeLoop() {
 	defer s.tasks.Done()
@@ -73,8 +77,8 @@ func (s *Store) runBatch(ops []op) {
 	}
 }
 
-// rejectStalled returns the ops that may still be written. If the process has stalled since the oldest PutSince of the batch, it
-// rejects every PutSince in the batch.
+// rejectStalled returns the ops that may still be written. If the process has stalled (was paused) since the oldest PutSince of
+// the batch, it rejects every PutSince in the batch, because their clients may have given up. A plain Put is never rejected.
 func (s *Store) rejectStalled(ops []op) []op {
 	oldest := noStallCheck
 	for i := range ops {
@@ -237,7 +241,7 @@ func (s *Store) commitGroup() error {
 	if _, err := seg.file.WriteAt(s.buf, seg.End); err != nil {
 		return s.undoWrite(seg, err)
 	}
-	if !plantedUnsynced {
+	if !plantedUnsynced { // always true, except in a test of a planted bug
 		if err := seg.file.Sync(); err != nil {
 			return asSyncError(err)
 		}
