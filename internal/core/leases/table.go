@@ -46,10 +46,14 @@ func (t *Table) Last() uint64 { return t.last }
 
 // Outcome is the result of a LEASE.
 type Outcome struct {
-	Code      message.Code // Done, Leased, Fenced, InvalidArgument or Busy
-	Lease     Lease        // the new lease, if Code is Done
-	Ended     []Lease      // leases that the request ended; those of older sessions end even if it is rejected
-	Conflicts []Lease      // Leased: up to MaxConflicts conflicts; Fenced: a newer session's lease; InvalidArgument: the node's own
+	Code  message.Code // Done, Leased, Fenced, InvalidArgument or Busy
+	Lease Lease        // the new lease, if Code is Done
+	Ended []Lease      // leases that the request ended; those of older sessions end even if it is rejected
+
+	// Conflicts lists the leases that caused a rejection. For Leased, these are up to MaxConflicts leases of other nodes. For
+	// Fenced, it is a lease of the node's newer session. For InvalidArgument, it is the node's own lease, if the request would
+	// weaken it or covers only a part of it.
+	Conflicts []Lease
 }
 
 // MaxConflicts is the most conflicting leases that an Outcome lists. A retry reports the rest once those have ended.
@@ -62,7 +66,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	}
 
 	// The node's newest session fences its older ones (LEASE22).
-	var out Outcome
+	var out Outcome // its Code is Done, the zero value, until a check fails
 	endOfNode := Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}
 	ordered.DescendFrom(t.byNode, endOfNode, func(l Lease) bool {
 		if l.Node == want.Node && l.Session > want.Session {
@@ -74,7 +78,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 		return out
 	}
 	if want.Session > 0 {
-		out.Ended = t.EndAll(want.Node, want.Session-1)
+		out.Ended = t.EndAll(want.Node, want.Session-1) // the leases of all older sessions
 	}
 
 	// The new lease replaces the node's own leases on these pages, and may conflict with those of other nodes (LEASE1).
@@ -105,7 +109,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 		t.remove(l)
 	}
 	out.Ended = append(out.Ended, own...)
-	want.Token = max(index, t.last+1)
+	want.Token = max(index, t.last+1) // one log entry can grant several leases, and each needs its own token (LEASE21)
 	t.last = want.Token
 	t.insert(want)
 	out.Lease = want

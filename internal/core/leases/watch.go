@@ -9,12 +9,13 @@ import (
 // RetryInterval is the retry interval for REVOKE and EXPIRE.
 const RetryInterval = 200 * time.Millisecond
 
-// expiryDelay returns how long the leader waits before it expires a lease of length milliseconds (LEASE13).
+// expiryDelay returns how long the leader waits before it expires a lease of length milliseconds. The extra 1% allows for the
+// drift between the clocks of the leader and the holder (LEASE13).
 func expiryDelay(length uint64) time.Duration {
 	return time.Duration(length) * time.Millisecond * 101 / 100
 }
 
-// never is a time far in the past, for events that have not happened.
+// never is a time far in the past, for events that have not happened. It is not the minimum, so that now-never cannot overflow.
 const never = time.Duration(math.MinInt64 / 4)
 
 // Timers holds an owner's timers for leases, and decides when to send REVOKE and when to propose EXPIRE. The caller passes all

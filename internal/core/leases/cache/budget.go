@@ -90,7 +90,7 @@ func (c *Cache) SetBudget(bytes uint64) (pieces []DirtyRange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.budget = bytes
-	if c.makeRoom(0) {
+	if c.makeRoom(0) { // evicting clean pages was enough
 		return nil
 	}
 	return c.flushExcess()

@@ -30,11 +30,11 @@ type Cache struct {
 
 	mu           sync.Mutex // guards everything below
 	companies    [message.MaxCompany + 1]company
-	budget       uint64
-	bytes        uint64 // size of the images and table nodes
-	pages        uint64 // number of images
-	clean        lruHeap
-	activeWrites int // between Begin and End
+	budget       uint64  // limit of bytes
+	bytes        uint64  // size of the images and table nodes
+	pages        uint64  // number of images
+	clean        lruHeap // the pages that may be evicted
+	activeWrites int     // between Begin and End
 	evictions    uint64
 	lost         uint64 // bytes
 }

@@ -10,8 +10,19 @@
 //	Flush NextFlush ─▶ WRITE ─▶ Flushed       dirty bytes go to the log, with the lease's fencing token
 //	REVOKE ─▶ Revoke ─▶ pieces ─▶ Flushed … Gone ─▶ reply        Release and Expire work the same way
 //
-// An image is an immutable version of a cached page. To absorb a write is to buffer it in the cache, which makes its bytes dirty.
-// A piece is a range of dirty bytes that the caller must flush, which it does by sending a WRITE.
+// # Terms
+//
+//   - The holder is this node, and the leader is the leader of the company that granted the lease.
+//   - A token is the number of a lease. Each lease of a company has a higher token than the one before it. A write is fenced if
+//     the company rejects it because the lease that its token names has ended.
+//   - A lease is shared (Mode "r") or exclusive (Mode "w"). Only an exclusive lease can be a write-back lease.
+//   - An image is an immutable version of a cached page. To publish an image is to make it visible to readers.
+//   - A fill is a fetch of pages from the leader into the cache.
+//   - To absorb a write is to buffer it in the cache, which makes its bytes dirty. Dirty bytes are lost if they are discarded
+//     before they reach the company's log.
+//   - A piece (DirtyRange) is a range of dirty bytes that the caller must flush, which it does by sending a WRITE.
+//   - A floor is a record that a token, and all lower ones, must never be used again for a range of pages.
+//   - A window is a company's address range. Page numbers count from its start.
 //
 // # Lease states
 //

@@ -14,7 +14,7 @@ type Fill struct {
 	Address message.Addr // page-aligned, as is Size
 	Size    uint64
 	lease   *heldLease
-	version uint64
+	version uint64 // company.version when the fill began
 }
 
 // Extent is a live block, as reported by its company. Txn is zero unless the block is a part of an allocation that spans
@@ -97,7 +97,7 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	p := h.pages[n]
 	changedSinceBegin := c.companies[h.lease.Company].changed[n%changeSlots] > f.version
 	if changedSinceBegin || (p != nil && p.mayChange()) {
-		return false // LEASE17
+		return false // the fetched bytes may be out of date (LEASE17)
 	}
 
 	from := max(at, h.address(n))
@@ -132,7 +132,8 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	return true
 }
 
-// merged returns a copy of old with the bytes of x added where old has none. It returns nil if the live blocks conflict with old
+// merged returns a copy of old, which may be nil, with the fetched bytes added where old has none. x is the address range of
+// bytes, and only the parts of it that are in the live blocks are added. merged returns nil if the live blocks conflict with old
 // or overlap each other.
 func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	im := &image{data: new(data)}

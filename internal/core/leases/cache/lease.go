@@ -8,24 +8,40 @@ import (
 	"dmalloc/message"
 )
 
-// Until returns the time at which the holder must stop using a lease that it requested at sent: after the lease's length, less 1%
-// and 20 ms (LEASE11).
+// This file handles the start and the end of a lease.
+//
+// Granted starts a lease, which may replace older leases of this node on the same pages. A lease ends in one of two ways. An
+// orderly end (Revoke, Release, Expire) marks it as closing: it serves no more reads, and is dropped once its dirty bytes have
+// been flushed. An abrupt end (Abandon, Drop, DropGeneration) drops it at once, so its dirty bytes are lost.
+//
+// Messages can overtake each other, so a REVOKE may arrive before the grant of the same lease. The cache therefore remembers the
+// tokens of ended leases (company.forbid), and Granted rejects a lease with such a token.
+
+const (
+	driftDivisor = 100                   // the holder gives up 1/100 of a lease's length, to allow for clock drift
+	safetyMargin = 20 * time.Millisecond // and this much in addition
+)
+
+// Until returns the time at which the holder must stop using a lease that it requested at the time sent. That is slightly before
+// the lease's length has passed, so that the holder always stops before the leader expires the lease (LEASE11).
 func Until(sent time.Duration, lengthMS uint64) time.Duration {
 	length := time.Duration(min(lengthMS, message.MaxLease)) * time.Millisecond
-	return sent + length - length/100 - 20*time.Millisecond
+	return sent + length - length/driftDivisor - safetyMargin
 }
 
-// Granted installs a granted lease, and reports whether it is usable. sent is the time of the first attempt of the request. The
-// caller should release an unusable lease, unless it has already told the leader.
+// Granted installs a lease that the leader has granted, and reports whether it is usable. sent is the time of the first attempt
+// to request it. If the lease is not usable, the caller should release it, unless it has already told the leader to end it.
 //
-// The lease replaces this node's older leases on its pages. It inherits their cached pages if they are still usable: they were in
-// force until the grant, so no other node can have written in between. It inherits dirty bytes only if it is a write-back lease.
-// Dirty bytes that are not inherited are lost, and are returned. BeginRequest and ReadyToRequest ensure that there are none.
+// The new lease replaces this node's older leases on its pages. If an older lease is still usable, the new one inherits its
+// cached pages. They are up to date, because the older lease was in force until the grant and kept other nodes from writing.
+//
+// Only a write-back lease can inherit dirty bytes. Granted returns the dirty bytes that are not inherited as lost. Normally there
+// are none, because the caller flushes them before it requests the lease (see BeginRequest and ReadyToRequest).
 func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost []Range) {
 	company, first, last, valid := bounds(l.Address, l.Size)
 	aligned := l.Address%message.PageSize == 0 && l.Size%message.PageSize == 0
 	validRange := valid && company == l.Company && aligned
-	validMode := l.Mode == "r" || l.Mode == "w"
+	validMode := l.Mode == "r" || l.Mode == "w" // shared or exclusive
 	if !validRange || !validMode || l.Token == 0 {
 		return false, nil
 	}
@@ -39,7 +55,7 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 			return !o.closing, nil // a duplicate reply
 		}
 		if o.lease.Token > l.Token {
-			return false, nil
+			return false, nil // a late reply: a newer lease has already replaced l
 		}
 	}
 
@@ -52,16 +68,19 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 		dirty: map[uint64]*page{},
 		moved: map[uint64]bool{},
 	}
-	usable := now < h.until && !co.forbidden(first, last, l.Token) && len(co.leases)-len(old) < MaxLeases
+	alreadyEnded := co.forbidden(first, last, l.Token) // for example, by a REVOKE that overtook this grant
+	withinLimit := len(co.leases)-len(old) < MaxLeases
+	usable := now < h.until && !alreadyEnded && withinLimit
 
-	var gone []span
-	for _, o := range old { // the leader has ended them, even if the new lease is unusable
+	// Drop the older leases even if the new one is unusable, because the leader ended them when it granted the new one.
+	var lostSpans []span
+	for _, o := range old {
 		oldUsable := now < o.until && !o.closing
 		covered := first <= o.first && o.last <= last
 		if usable && oldUsable && covered {
 			c.inherit(h, o)
 		}
-		gone = append(gone, c.drop(o)...)
+		lostSpans = append(lostSpans, c.drop(o)...)
 	}
 
 	if usable {
@@ -69,20 +88,22 @@ func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost
 		co.leases = slices.Insert(co.leases, i, h)
 		c.leaseCount.Add(1)
 		for _, n := range slices.Sorted(maps.Keys(h.pages)) {
-			c.reconcile(h.pages[n])
+			c.reconcile(h.pages[n]) // publishes the inherited page under the new lease
 		}
 	}
-	return usable, c.recordLost(gone)
+	return usable, c.recordLost(lostSpans)
 }
 
-// inherit moves the pages of the old lease o to the new lease h. Bytes that are being flushed become dirty again: because the new
-// lease has been granted, their flush has either been applied already or will be fenced.
+// inherit moves the cached pages of the old lease o to the new lease h.
+//
+// Bytes that are being flushed become dirty again, so that they are flushed once more under h. The flush in flight carries the
+// token of o, which the grant of h has ended. The company will therefore reject that flush, unless it has already applied it.
 func (c *Cache) inherit(h, o *heldLease) {
 	for _, n := range slices.Sorted(maps.Keys(o.pages)) {
 		p := o.pages[n]
 		dirty := len(p.dirty) > 0 || len(p.flushing) > 0
-		settled := p.image != nil && len(p.writes) == 0
-		if !settled || (dirty && !h.absorbs()) {
+		contentsKnown := p.image != nil && len(p.writes) == 0
+		if !contentsKnown || (dirty && !h.absorbs()) {
 			continue
 		}
 
@@ -91,17 +112,18 @@ func (c *Cache) inherit(h, o *heldLease) {
 		}
 		p.flushing = nil
 		p.lease = h
-		im := *p.image
+		im := *p.image // images are immutable (CACHE2), so changing the lease requires a copy
 		im.lease = h
 		c.setImage(p, &im)
 		h.pages[n] = p
 		delete(o.pages, n)
 		delete(o.dirty, n)
-		o.moved[n] = true
+		o.moved[n] = true // so that Flushed does not report the page as lost if the flush under o fails
 	}
 }
 
-// drop ends a lease immediately, and returns the dirty bytes that are lost. Flushed reports on bytes that are being flushed.
+// drop ends a lease immediately, and returns its dirty bytes, which are lost. The result omits bytes whose flush is in flight,
+// because that flush may still succeed. If it fails, Flushed reports them as lost.
 func (c *Cache) drop(h *heldLease) (lost []span) {
 	if h.gone {
 		return nil
@@ -149,16 +171,18 @@ func (c *Cache) dropIfClean(h *heldLease) {
 	}
 }
 
-// affectedBy returns the leases that a message about l applies to: those that overlap l and whose token is not higher. Older
-// leases are included because l may have replaced them although its grant has not arrived yet (LEASE15). If l has no valid range,
-// it is taken to cover the whole company.
+// affectedBy returns the held leases that must end when l ends, together with the company of l and its range of pages. They are
+// the leases that overlap l and whose token is not higher. Older leases are included because the leader may have replaced them
+// with l, although the grant of l has not arrived here yet (LEASE15).
+//
+// If l has no valid range, it is taken to cover the whole company. co is nil if l names no company that can have leases.
 func (c *Cache) affectedBy(l message.Lease) (co *company, first, last uint64, all []*heldLease) {
-	if l.Company == 0 || l.Company > message.MaxCompany {
+	if l.Company == 0 || l.Company > message.MaxCompany { // company 0 is the directory, which has no pages
 		return nil, 0, 0, nil
 	}
 	first, last = 0, message.WindowSize/message.PageSize-1
-	if company, f, t, ok := bounds(l.Address, l.Size); ok && company == l.Company {
-		first, last = f, t
+	if company, leaseFirst, leaseLast, ok := bounds(l.Address, l.Size); ok && company == l.Company {
+		first, last = leaseFirst, leaseLast
 	}
 	co = &c.companies[l.Company]
 	for _, h := range co.overlapping(first, last) {
@@ -222,9 +246,9 @@ func (c *Cache) Drop() []Range {
 	return c.recordLost(lost)
 }
 
-// DropGeneration permanently ends all leases of a company with tokens up to token, including those whose grants have not arrived yet,
-// and returns the ranges that are lost. It is called when the company has started a new generation, which may know neither these
-// leases nor the writes made under them.
+// DropGeneration permanently ends all leases of a company with tokens up to token, including those whose grants have not arrived
+// yet, and returns the ranges that are lost. It is called when a restore or a recovery has replaced the company's state, which
+// starts a new generation. The new state may know neither these leases nor the writes that were made under them.
 func (c *Cache) DropGeneration(id message.CompanyID, token uint64) []Range {
 	if id > message.MaxCompany {
 		return nil
@@ -232,7 +256,7 @@ func (c *Cache) DropGeneration(id message.CompanyID, token uint64) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[id]
-	co.floor = max(co.floor, token)
+	co.floor = max(co.floor, token) // forbids these tokens for all pages
 	var lost []span
 	for _, h := range slices.Clone(co.leases) {
 		if h.lease.Token <= token {

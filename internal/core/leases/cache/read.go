@@ -28,9 +28,11 @@ func bounds(a message.Addr, size uint64) (company message.CompanyID, first, last
 	return company, first, (uint64(a-company.Base()) + size - 1) / message.PageSize, true
 }
 
-// Read fills p with the cached bytes at a, and reports whether it succeeded. All of the bytes must belong to one block. txn is
-// the block's transaction if a is a backing address (see message.PartOf), and zero otherwise. After a miss, the contents of p are
-// undefined. Read does not allocate and takes no lock.
+// Read fills p with the cached bytes at a, and reports whether it succeeded. All of the bytes must belong to one block. After a
+// miss, the contents of p are undefined. Read does not allocate and takes no lock.
+//
+// txn is zero, unless the block is a part of an allocation that spans companies (see message.PartOf). In that case, a is the
+// address at which the part is stored, and txn is the transaction that created the allocation.
 func (c *Cache) Read(a message.Addr, txn message.Txn, p []byte, now Clock) bool {
 	size := uint64(len(p))
 	company, first, last, ok := bounds(a, size)
@@ -74,7 +76,7 @@ func (c *Cache) readOne(
 
 	copy(p, im.data[from%message.PageSize:])
 	c.touch(im.page)
-	return now() < im.lease.until // CACHE4
+	return now() < im.lease.until // the clock is read after the copy, in case the process was paused (CACHE4)
 }
 
 // readMany is Read for bytes in several pages. It looks the images up again after copying, to detect a concurrent write.
@@ -93,7 +95,7 @@ func (c *Cache) readMany(
 		return false
 	}
 
-	end := now() // CACHE4
+	end := now() // the clock is read after the copy, in case the process was paused (CACHE4)
 	for _, im := range seen {
 		if end >= im.lease.until {
 			return false
@@ -118,7 +120,7 @@ func (t *table) copyPages(seen []*image, first uint64, a message.Addr, txn messa
 		if part == nil || part.txn != txn {
 			return false
 		}
-		if i > 0 && part.block != block { // CACHE3
+		if i > 0 && part.block != block { // a read never spans two allocations (CACHE3)
 			return false
 		}
 
@@ -162,5 +164,5 @@ type readCounter struct {
 // stripe chooses a counter by the address of the buffer, because concurrent readers have different buffers.
 func stripe(p []byte) uintptr {
 	at := uintptr(unsafe.Pointer(unsafe.SliceData(p)))
-	return (at>>6 ^ at>>12) % stripes
+	return (at>>6 ^ at>>12) % stripes // mixes the numbers of the buffer's 64-byte cache line and of its 4 KiB page
 }

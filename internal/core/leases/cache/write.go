@@ -51,7 +51,8 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 		if p == nil {
 			continue
 		}
-		flushBlocked := len(p.dirty) > 0 && len(p.writes) > 0 // see flushRange
+		// Dirty bytes must be flushed before this write, but flushRange skips a page that has another write in flight.
+		flushBlocked := len(p.dirty) > 0 && len(p.writes) > 0
 		if len(p.flushing) > 0 || flushBlocked {
 			return nil, nil, true // CACHE8
 		}
@@ -94,7 +95,7 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	}
 
 	if outcome == Written && uint64(len(bytes)) != w.to-w.from {
-		outcome = Unknown
+		outcome = Unknown // the write was applied, but the cache cannot tell what it left behind
 	}
 	var lost []span
 	co := &c.companies[h.lease.Company]
@@ -129,7 +130,7 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	}
 
 	c.dropIfClean(h)
-	c.makeRoom(0)
+	c.makeRoom(0) // pages may have become evictable while the cache was over its budget
 	return c.recordLost(lost)
 }
 
@@ -156,15 +157,15 @@ func (c *Cache) invalidate(p *page) (lost []span) {
 	return lost
 }
 
-// WrittenBytes returns the bytes that a successful WRITE, ADD or CAS has left at its address.
-func WrittenBytes(m, a *message.Message) []byte {
+// WrittenBytes returns the bytes that a successful WRITE, ADD or CAS has left at its address. m is the request.
+func WrittenBytes(m, reply *message.Message) []byte {
 	switch {
 	case m.Op == message.WRITE:
 		return m.Data
 	case m.Op == message.ADD:
-		return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old+m.Value)
-	case a.WordReply().Changed:
+		return binary.LittleEndian.AppendUint64(nil, reply.WordReply().Old+m.Value)
+	case reply.WordReply().Changed: // a CAS that swapped
 		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)
 	}
-	return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old)
+	return binary.LittleEndian.AppendUint64(nil, reply.WordReply().Old) // a CAS whose comparison failed
 }

@@ -29,7 +29,8 @@ func (c *Cache) Buffer(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 	return c.BufferIfLeasedBy(math.MaxUint64, a, txn, bytes, now)
 }
 
-// BufferIfLeasedBy is Buffer, but only under a lease that the company had granted by a log index.
+// BufferIfLeasedBy is like Buffer, but requires a lease that was granted at or before the given log index. It compares the
+// lease's token with the index, because a token is never below the log index of its grant.
 func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, bytes []byte, now Clock) BufferResult {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
 	if !ok || last-first >= maxPages {
@@ -181,11 +182,13 @@ func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []DirtyRang
 // flushPages marks the dirty bytes of the chosen pages as being flushed, and returns them as pieces. The pages must belong to h
 // and be sorted by number.
 func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
-	var block message.Addr // that the last piece belongs to
+	var block message.Addr // the block that the last piece belongs to
 	for _, p := range chosen {
 		if len(p.dirty) == 0 || len(p.flushing) > 0 {
 			continue
 		}
+		// A piece is sent as one WRITE, which must stay within one block. So split each dirty span at the ends of the segments,
+		// and append a part to the last piece only if it continues that piece in the same block.
 		for _, x := range p.dirty {
 			for x.from < x.to {
 				k := p.image.at(x.from)
@@ -265,7 +268,7 @@ func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 	}
 
 	c.dropIfClean(h)
-	c.makeRoom(0)
+	c.makeRoom(0) // pages may have become evictable while the cache was over its budget
 	return c.recordLost(lost)
 }
 

@@ -1,7 +1,16 @@
-// Package prealloc is a node's side of preallocation. A run is a set of small blocks of one size that a company has reserved for the
-// node. The node hands them out without a log entry, and reports them to the company later. It may hand out only blocks that the
-// company has opened, and so treats as allocated. docs/design/preallocation.md states the rules RUN1 to RUN8, and package company
-// is the other side.
+// Package prealloc is a node's side of preallocation, which lets the node allocate small blocks without a log entry for each.
+// docs/design/preallocation.md states the rules RUN1 to RUN8, and package company is the other side.
+//
+// Terms:
+//
+//   - A run is a set of blocks of one size that a company has reserved for the node.
+//   - To hand out a block is to return it to a client as a new allocation.
+//   - A block is open if the company allows the node to hand it out, and therefore already treats it as allocated. Only the next
+//     few blocks of a run are open. To close a run is to give up its open blocks; they stay reserved, and can be opened again.
+//   - To claim blocks is to tell the company that they have been handed out.
+//   - To settle a run is to end it, which frees the blocks that were not handed out.
+//
+// The methods of a Pool are used as follows:
 //
 //	Take ─▶ the next open block, in address order (RUN1)     if none is open, the caller allocates through the log
 //	Due  ─▶ Run     reserves blocks, when the size is in demand and at most a quarter of a run is left

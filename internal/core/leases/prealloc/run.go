@@ -13,7 +13,7 @@ const (
 	MaxRuns    = message.MaxRuns // runs per node; beyond that, it allocates through the log
 	maxClasses = 32              // sizes tracked; beyond that, the least recently used one without runs is dropped
 
-	Burst         = 200 * time.Millisecond // two requests within it justify a run; this long without one closes the run
+	Burst         = 200 * time.Millisecond // two requests this close together justify a run; a pause this long closes it
 	claimInterval = 50 * time.Millisecond  // longest delay before a block that was handed out is claimed
 	idleTimeout   = 30 * time.Second       // an unused run is returned after this time
 	retryDelay    = 100 * time.Millisecond // before a failed request is retried
@@ -24,9 +24,9 @@ const (
 type Kind uint8
 
 const (
-	Run Kind = iota
-	Claim
-	Settle
+	Run    Kind = iota // reserve a new run
+	Claim              // report the blocks that were handed out, and open or close further ones
+	Settle             // end a run
 )
 
 // Ask is a request that the caller must send to a company. At most one Claim or Settle is in flight per run, and at most one Run
@@ -50,8 +50,8 @@ type Given struct {
 	Pieces  []message.Block // the address ranges that contain the blocks
 }
 
-// Out is a block that Take has handed out. Before the caller reveals the address, it must record in Slot of its file that Handed
-// blocks of run Number are handed out. Each run has its own slot.
+// Out is a block that Take has handed out. Before the caller reveals the address, it must record in its file that Handed blocks
+// of run Number are handed out. Each run has its own record in that file, and Slot is the index of the record.
 type Out struct {
 	Company message.CompanyID
 	Address message.Addr
@@ -65,17 +65,17 @@ type reservation struct {
 	company        message.CompanyID
 	number         uint64
 	blocks         []message.Addr
-	handed         int // blocks handed out
-	claimed        int // blocks that the company knows were handed out
-	end            int // blocks below it may be handed out
-	maxEnd         int // blocks below it may be open at the company; can exceed end if a reply was lost
-	claims         uint64
-	slot           int
+	handed         int           // blocks handed out
+	claimed        int           // blocks that the company knows were handed out
+	end            int           // blocks below it may be handed out
+	maxEnd         int           // blocks below it may be open at the company; can exceed end if a reply was lost
+	claims         uint64        // number of Claims sent; see Ask.Order
+	slot           int           // see Out.Slot
 	inFlight       bool          // a Claim or Settle is in flight
 	unclaimedSince time.Duration // when the oldest unclaimed block was handed out
 	retryAt        time.Duration // no request is sent before this time
 	mustClose      bool          // claim the blocks handed out and close the rest, without delay
-	closedAt       time.Duration // when the run was last closed
+	closedAt       time.Duration // when the run was last closed; -1 if never
 	settling       bool          // the run is being returned, and hands out no more blocks
 }
 
@@ -90,17 +90,17 @@ type sizeClass struct {
 	burst     bool          // the last two requests were less than Burst apart
 	inFlight  bool          // a Run is in flight
 	mustClose bool          // close that run as soon as it arrives
-	retryAt   time.Duration
+	retryAt   time.Duration // no Run is sent before this time
 }
 
 // Pool holds the runs of a node.
 type Pool struct {
 	runLength    int // blocks per run
 	classes      map[uint64]*sizeClass
-	slots        [MaxRuns]bool
-	lastCloseAll time.Duration // when CloseAll was last called; only sizes requested since then open or reserve blocks
-	ended        bool
-	rows         []Row // the result of End
+	slots        [MaxRuns]bool // the records of the caller's file that are in use; see Out.Slot
+	lastCloseAll time.Duration // when CloseAll was last called, or -1; only sizes requested since then open or reserve blocks
+	ended        bool          // End has been called
+	rows         []Row         // the result of End
 }
 
 // New returns a Pool that requests runs of the given number of blocks.
@@ -142,7 +142,7 @@ func (pool *Pool) Take(size uint64, now time.Duration) (out Out, ok, kick bool) 
 		out = Out{Company: r.company, Address: a, Number: r.number, Handed: uint64(r.handed), Slot: r.slot}
 		return out, true, kick
 	}
-	return Out{}, false, c.burst
+	return Out{}, false, c.burst // no block is open; during a burst, Due should get some
 }
 
 // class returns the class for size. If the class is new and the table is full, it evicts the least recently used class without
@@ -194,9 +194,9 @@ func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	}
 
 	for _, c := range pool.sorted() {
-		busy := c.used && now-c.lastTake < Burst
-		left := 0     // blocks that the runs can still hand out
-		first := true // all earlier runs are used up
+		busy := c.used && now-c.lastTake < Burst // the size was requested recently
+		left := 0                                // blocks that the runs can still hand out
+		first := true                            // all earlier runs are used up
 		for _, r := range c.runs {
 			if r.settling {
 				continue
@@ -270,9 +270,9 @@ func (pool *Pool) dueForRun(
 		r.closedAt = now
 		return claim(r.handed)
 	case inDemand && first && fewOpen && canOpenMore:
-		return claim(min(r.handed+message.MaxOpen, len(r.blocks)))
+		return claim(min(r.handed+message.MaxOpen, len(r.blocks))) // opens more blocks
 	case hasUnclaimed && (r.left() == 0 || now-r.unclaimedSince >= claimInterval):
-		return claim(max(r.end, r.handed))
+		return claim(max(r.end, r.handed)) // only reports, and leaves the same blocks open
 	case hasUnclaimed:
 		wakeAt(r.unclaimedSince + claimInterval)
 	case !busy && now-c.lastTake >= idleTimeout:
@@ -392,16 +392,18 @@ func (pool *Pool) Done(a Ask, o Outcome, end uint64, now time.Duration) {
 	}
 }
 
-// applyClaim records a successful Claim. A Claim that opened no blocks closed the run, and nothing has been handed out since it
-// was sent. Any other Claim kept open at least the blocks that could be handed out when it was sent.
+// applyClaim records a successful Claim. The company now has the blocks below end open.
 func (pool *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
 	r.claimed = max(r.claimed, int(a.Handed))
 	r.unclaimedSince = now
 	r.maxEnd = int(min(end, uint64(len(r.blocks))))
-	if a.Handed == a.End {
+	closedRun := a.Handed == a.End
+	if closedRun {
+		// Nothing has been handed out since the Claim was sent.
 		r.end = r.handed
 		r.mustClose = false
 	} else {
+		// The Claim kept open at least the blocks that could be handed out when it was sent.
 		r.end = max(r.handed, r.maxEnd)
 	}
 	if r.claimed == len(r.blocks) {

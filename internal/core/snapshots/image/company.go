@@ -17,8 +17,9 @@ type Company struct {
 	Allocations uint64            `json:"allocations"` // number of allocations whose home is this company
 	Size        uint64            `json:"size"`        // their total requested size
 	Pages       uint64            `json:"pages"`
-	// Keys, if it is not 0, is the number of keys, and says that State is a list of three parts: what precedes the keys, their
-	// tree (package keytree), and what follows them. State is a stream either way, so older programs can ignore this field.
+	// Keys is the number of keys. If it is not 0, State is a list of three parts: the state before the keys, the tree of keys
+	// (package keytree), and the state after the keys. State can be read as one stream either way, so older programs can ignore
+	// this field.
 	Keys   uint64 `json:"keys,omitempty"`
 	State  Name   `json:"-"`
 	Memory *Name  `json:"-"`
@@ -63,13 +64,19 @@ func ParseCompany(p Piece) (c Company, err error) {
 	return c, nil
 }
 
+// The indexes of the parts of a state that has a tree of keys (see Company.Keys).
+const (
+	beforeKeysPart = 0
+	keyTreePart    = 1
+)
+
 // KeyTree returns the root of the tree of keys. Keys must not be 0.
-func (c Company) KeyTree(src Source) (Name, error) { return c.statePart(src, 1) }
+func (c Company) KeyTree(src Source) (Name, error) { return c.statePart(src, keyTreePart) }
 
 // BeforeKeys returns a company whose state ends where the tree of keys begins, if it has one.
 func (c Company) BeforeKeys(src Source) (_ Company, err error) {
 	if c.Keys != 0 {
-		c.State, err = c.statePart(src, 0)
+		c.State, err = c.statePart(src, beforeKeysPart)
 	}
 	return c, err
 }

@@ -52,7 +52,7 @@ func (d *differ) tree(n *Name) (*tree, error) {
 
 // trees compares two trees of equal height that start at page first. Either may be nil.
 func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
-	if a == nil {
+	if a == nil { // the comparison is symmetric, so let a be the tree that exists
 		a, b = b, a
 	}
 	if a == nil {

@@ -9,6 +9,10 @@
 //	snapshot (List) ─▶ company (List) ─┬─▶ its state  (Lists of Bytes; package keytree writes those of the keys)
 //	                                   └─▶ its memory (Trees of Bytes)
 //
+// A stream is a sequence of bytes that is stored as Lists of Bytes. It consists of elements, such as records, whose ends its
+// writer marks. A Source supplies chunks, and a Sink stores them. A window is a company's address range, and page numbers count
+// from its start. The children of a Tree of height 0 are pages, and those of a Tree of height h are Trees of height h-1.
+//
 // Copy and the other functions that follow references do not parse the texts, so a chunk store does not need to understand them.
 //
 //	IMAGE1  A chunk's name is the SHA-256 of its kind and body. For a Tree it is the root of a binary Merkle tree over the

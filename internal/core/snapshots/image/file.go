@@ -8,11 +8,12 @@ import (
 	"dmalloc/message"
 )
 
-// A file holds a snapshot, or any other chunk, with all chunks that it depends on:
+// A file holds a root chunk, usually a snapshot, with all chunks that it depends on. An incremental file omits the chunks of an
+// earlier snapshot, its base. The format is:
 //
 //	"dmalloc snapshot\n", version 1 (a byte)
 //	frames: a 4-byte length, that many bytes, and a 4-byte CRC-32C that also covers the header and earlier frames
-//	    their content: 0, or 1 and the name of the base whose chunks are omitted;
+//	    their content: the byte 0 for a full file, or the byte 1 and the name of the base for an incremental one;
 //	    then each chunk once, as AppendPiece encodes it and after the chunks that it refers to, so the root is last
 //	a frame of length 0, whose checksum covers the whole file
 //
@@ -51,9 +52,9 @@ func NewFileWriter(w io.Writer, base Name, since Names) *FileWriter {
 	f.write(head)
 
 	if since == nil {
-		f.add([]byte{0})
+		f.add([]byte{0}) // marks a full file
 	} else {
-		f.add(append([]byte{1}, base[:]...))
+		f.add(append([]byte{1}, base[:]...)) // marks an incremental file
 	}
 	return f
 }
@@ -125,7 +126,7 @@ func (f *FileWriter) End() error {
 	if len(f.frame) > 4 {
 		f.flush()
 	}
-	f.flush()
+	f.flush() // the empty frame that marks the end
 	return f.err
 }
 
@@ -149,7 +150,7 @@ func (all Names) add(src Source, n Name, p Piece, depth int) error {
 	if err != nil {
 		return err
 	}
-	if p.Kind == Tree && p.Body[0] == 0 { // at height 0 the children are pages, which have no references
+	if p.Kind == Tree && p.Body[0] == 0 { // the first byte is the height; at 0 the children are pages, which have no references
 		for _, n := range names {
 			all[n] = struct{}{}
 		}

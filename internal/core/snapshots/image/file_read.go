@@ -182,7 +182,7 @@ func (f *FileReader) size() int {
 			break
 		}
 		shift += 7
-		if shift > 21 {
+		if shift > 21 { // four bytes of 7 bits each have been read
 			break
 		}
 	}

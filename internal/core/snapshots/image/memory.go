@@ -6,7 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// Memory writes the pages of a company's address window as a tree. Pages must be added in ascending order.
+// Memory writes the pages of a company's address window as a tree. Pages must be added in ascending order, so the tree is built
+// from left to right, and only one tree at each height is unfinished ("open"). When a page is beyond the range of an open tree,
+// that tree is stored and becomes a child of the open tree above it.
 type Memory struct {
 	onTree func(height int, first uint64, name Name) // if set, it is called with each tree and its first page
 
@@ -27,11 +29,13 @@ func NewMemory(sink Sink) *Memory {
 	return m
 }
 
-// pagesPerSlot returns the number of pages that one child of a tree of the given height covers.
+// pagesPerSlot returns the number of pages that one child of a tree of the given height covers, which is 32 to the power of
+// height. The whole tree covers pagesPerSlot(height+1) pages.
 func pagesPerSlot(height int) uint64 { return 1 << (5 * height) }
 
 // Page adds page i. The caller must not modify p until End returns.
 func (m *Memory) Page(i uint64, p []byte) error {
+	// A page is stored without its trailing zeros, and a page of zeros is not stored at all.
 	n := len(p)
 	for n > 0 && p[n-1] == 0 {
 		n--
@@ -136,11 +140,11 @@ func (m *Memory) End() (root Name, nonEmpty bool, err error) {
 		return root, false, nil
 	}
 
-	top := 0
+	top := 0 // the height of the root
 	for m.last >= pagesPerSlot(top+1) {
 		top++
 	}
-	if top == 0 && m.open[0].used == 0 { // the only content is a reused tree
+	if top == 0 && m.open[0].used == 0 { // the only content is a reused tree of height 0, which reuse has put one level up
 		return m.open[1].slots[0], true, nil
 	}
 
@@ -254,7 +258,7 @@ func PageAt(src Source, root Name, i uint64) ([]byte, error) {
 			return p.Body, nil
 		}
 
-		t, err := asTree(p, height-1)
+		t, err := asTree(p, height-1) // still negative for the root, which may have any height
 		if err != nil {
 			return nil, err
 		}

@@ -18,8 +18,9 @@ type writtenTree struct {
 	at    pagestore.Moment // when it was written
 }
 
-// WritePages writes the pages of a snapshot as a tree, and counts them. The root is nil if there are none. It skips the subtrees
-// that have not changed since an earlier call with the same written, so the work depends on the change.
+// WritePages writes the pages of a snapshot as a tree, and counts them. The root is nil if there are none. If the caller passes
+// the same WrittenPages each time, WritePages skips the subtrees that have not changed since an earlier call. Its cost is then
+// proportional to the changes.
 func WritePages(sink Sink, s *pagestore.Snapshot, written *WrittenPages) (root *Name, count uint64, err error) {
 	if written.trees == nil {
 		written.trees = map[position]writtenTree{}
@@ -27,7 +28,7 @@ func WritePages(sink Sink, s *pagestore.Snapshot, written *WrittenPages) (root *
 
 	m := NewMemory(sink)
 	m.onTree = func(height int, first uint64, name Name) {
-		pages, _ := s.Since(s.Moment(), first, pagesPerSlot(height+1))
+		pages, _ := s.Since(s.Moment(), first, pagesPerSlot(height+1)) // used only to count the pages in the range
 		written.trees[position{height, first}] = writtenTree{name, pages, s.Moment()}
 	}
 	if err := written.add(m, s, position{MaxHeight - 1, 0}); err != nil {
@@ -51,8 +52,9 @@ func (w *WrittenPages) add(m *Memory, s *pagestore.Snapshot, at position) error 
 		return nil
 	}
 
-	// The height of the root depends on the last page, so the higher trees that could become the root are not reused.
+	// Since cannot see that pages were removed, so the counts must be compared too.
 	unchanged := same && count == old.pages
+	// The height of the root depends on the last page, so the higher trees that could become the root are not reused.
 	mayBecomeRoot := at.first == 0 && at.height != 0
 	if unchanged && !mayBecomeRoot {
 		if reused, err := m.reuse(at.height, at.first, old.name); reused || err != nil {

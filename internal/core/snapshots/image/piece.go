@@ -133,7 +133,8 @@ func parseTree(body []byte) (*tree, error) {
 	return t, nil
 }
 
-// name returns the Merkle root of the slots. An empty slot counts as 32 zero bytes.
+// name returns the tree's hash (IMAGE1). It hashes the slots in pairs, level by level, until one Merkle root remains, and then
+// hashes that with the chunk's kind and height. An empty slot counts as 32 zero bytes.
 func (t *tree) name() Name {
 	sums := t.slots
 	var pair [1 + 2*sha256.Size]byte // a zero byte and two hashes
@@ -169,7 +170,7 @@ func ParseList(p Piece) (l ListPiece, err error) {
 		return l, corrupt("expected a list chunk, but found kind %d", p.Kind)
 	}
 
-	n, head := binary.Uvarint(p.Body)
+	n, head := binary.Uvarint(p.Body)         // the number of names, and the length of that number in bytes
 	padded := head > 1 && n < 1<<(7*(head-1)) // a shorter varint exists (IMAGE2)
 	if head <= 0 || padded || n > uint64(len(p.Body)-head)/uint64(len(Name{})) {
 		return l, corrupt("a list chunk of %d bytes does not contain the %d hashes that it declares", len(p.Body), n)

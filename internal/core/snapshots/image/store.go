@@ -116,7 +116,7 @@ func (k *copier) startFetch(p Piece, from int) (*fetch, error) {
 	return a, nil
 }
 
-// copyChunk stores p after all of its children. below is the request for the first of them.
+// copyChunk stores p after all of its children. below is the request for the first 32 children, which the caller has started.
 func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
 	if depth > maxDepth {
 		return corrupt("chunks are nested more than %d levels deep", maxDepth)

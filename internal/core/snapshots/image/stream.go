@@ -7,6 +7,9 @@ import (
 )
 
 // Stream splits a byte stream into chunks. The writer marks the end of each element, and chunks normally end only there (IMAGE3).
+// Whether an element ends a chunk depends on its checksum and not on its position, so an insertion does not shift all later
+// chunks. The names of the chunks are grouped into lists in the same way, and those into higher lists, until a single root
+// remains.
 type Stream struct {
 	sink    Sink
 	buf     []byte

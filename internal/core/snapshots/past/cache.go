@@ -15,7 +15,7 @@ type chunkCache struct {
 	remote image.Source
 	chunks map[image.Name]image.Piece
 	parent map[image.Name]image.Name // the tree that refers to a chunk
-	ahead  int                       // the number of pages that the current read still needs
+	ahead  int                       // the number of pages that the current read still needs; part.read sets it
 }
 
 func newChunkCache(remote image.Source) *chunkCache {

@@ -10,9 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// Census counts the keys of the tables in a snapshot file, in the one pass of ReadFile. A chunk precedes the list that says what
-// it is, so Census counts the keys of every chunk that looks like a leaf, and later adds up those in the companies' trees.
-// The zero value is ready to use.
+// Census counts the keys of the tables in a snapshot file, during a single pass of ReadFile. Keys are stored in the leaves of the
+// companies' key trees. The file has children before their parents, so when Census sees a chunk, it cannot yet tell whether the
+// chunk belongs to such a tree. It therefore counts the keys of every chunk that looks like a leaf, and Keys later adds up the
+// leaves that the trees refer to. The zero value is ready to use.
 type Census struct {
 	Dropped []string // the IDs of the tables that were being dropped; set by Keys
 
@@ -57,7 +58,7 @@ func countKeys(sorted [][]byte, entries []keytree.Entry) (all []tableKeys) {
 			all = append(all, tableKeys{table: [message.TableID]byte(key), dropped: true})
 		}
 
-		if len(key) <= message.TableID || key[message.TableID] != message.TableKeys {
+		if len(key) <= message.TableID || key[message.TableID] != message.TableKeys { // an internal key, not a user's
 			continue
 		}
 		table := [message.TableID]byte(key)
@@ -72,7 +73,7 @@ func countKeys(sorted [][]byte, entries []keytree.Entry) (all []tableKeys) {
 // Keys returns the number of keys or documents by the ID of their table, and their size with the values. It returns nil if the
 // file does not show them, because it is incremental, or has format 5, which stores no trees of keys.
 func (c *Census) Keys(f File) (_ map[string]uint64, size uint64) {
-	if f.Base != nil || f.Record.Format == 0 {
+	if f.Base != nil || f.Record.Format == 0 { // a record of format 5 does not state its format
 		return nil, 0
 	}
 
@@ -83,7 +84,7 @@ func (c *Census) Keys(f File) (_ map[string]uint64, size uint64) {
 			if len(state) != 3 { // see image.Company.Keys
 				return nil, 0
 			}
-			pending = append(pending, state[1])
+			pending = append(pending, state[1]) // the second part is the tree of keys
 		}
 	}
 

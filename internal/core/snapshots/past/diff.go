@@ -45,7 +45,7 @@ type Change struct {
 
 // MarshalJSON omits the address and the size where they do not apply.
 func (c Change) MarshalJSON() ([]byte, error) {
-	type fields Change
+	type fields Change // has no MarshalJSON method, so that json.Marshal does not recurse
 	if c.Size > 0 {
 		return json.Marshal(fields(c))
 	}
@@ -130,7 +130,7 @@ func join[T any](left, right iter.Seq2[T, error], compare func(a, b *T) int, f f
 	return nil
 }
 
-// action is the suffix of the Kind of something that differs.
+// action returns the last word of a Change's Kind, for something that differs between the snapshots.
 func action(existed, exists bool) string {
 	switch {
 	case !existed:
@@ -166,7 +166,7 @@ func (d *differ) allocations(yield func(Change) error) error {
 
 // names reports each name with the address that it has, or had until it was removed.
 func (d *differ) names(yield func(Change) error) error {
-	addresses := map[string][2]message.Addr{}
+	addresses := map[string][2]message.Addr{} // by name: its address in the first and in the second snapshot, or 0
 	for side, h := range []*Heap{d.from, d.to} {
 		if err := h.LoadNames(); err != nil {
 			return err
@@ -229,7 +229,7 @@ func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 		}
 
 		off := uint64(k.Behind - k.Company.Base())
-		firstPage := off / message.PageSize
+		firstPage := off / message.PageSize // off is where the company stores the block
 		endPage := (off+k.Size-1)/message.PageSize + 1
 		i, _ := slices.BinarySearch(differing, firstPage)
 		j, _ := slices.BinarySearch(differing, endPage)

@@ -12,15 +12,26 @@ import (
 	"dmalloc/message"
 )
 
+// This file finds the keys of a table, or the documents of a namespace, that differ between two snapshots. A key's entry holds
+// only the address of its value, and the value itself is in the company's memory. Reading all values would be slow, so the
+// comparison has two steps:
+//
+//  1. findKeys compares the entries, and collects the keys that may differ. A key is unchanged if its entry is the same in both
+//     snapshots, and its value is on pages that are the same too.
+//  2. compareValues reads and hashes the values of those candidates, and removes the keys that turn out to be equal.
+//
+// Throughout, "from" is the first snapshot and "to" is the second.
+
 // readBatch is how many bytes of adjacent values Diff reads at once.
 const readBatch = 1 << 20
 
 // cell is a key and the location of its value.
 type cell struct {
-	Key        string
-	Address    message.Addr // 0 if the value is empty
-	Size, Kind uint64
-	Deadline   uint64
+	Key      string
+	Address  message.Addr // 0 if the value is empty
+	Size     uint64
+	Kind     uint64 // identifies the value's type
+	Deadline uint64 // when the key expires, in Unix milliseconds; 0 if never
 }
 
 // keyDiff is a key whose value or deadline may differ. from is nil if the key was added, and to is nil if it was removed.
@@ -30,17 +41,19 @@ type keyDiff struct {
 	detail   string // as in Change; set by compareValues
 }
 
-// value locates a value, so that it can be read and compared. Comparing versions would not work: a restore renews them all,
-// and two clusters that started from the same file issue the same versions for different values.
+// value locates a value, so that it can be read and compared. Comparing the keys' versions instead would not work. A restore
+// gives every key a new version, and two clusters that were restored from the same file use the same versions for different
+// values.
 type value struct {
 	at         message.Addr
 	size, kind uint64
 	deadline   uint64
-	document   bool
+	document   bool              // the value is a document, so it is stored with its edit history
 	sum        [sha256.Size]byte // set by hashValues
 }
 
-// cells lists the keys that a company has in one key space of a table, without their prefix. t may be nil.
+// cells lists the keys of table t in one company, in order and without their prefix. A stored key's prefix is the table's ID and
+// one byte, space, which distinguishes users' keys (message.TableKeys) from internal ones. The list is empty if t is nil.
 func (h *Heap) cells(t *message.Table, id message.CompanyID, space byte) iter.Seq2[cell, error] {
 	return func(yield func(cell, error) bool) {
 		if t == nil || !slices.Contains(h.Record.Companies, id) {
@@ -70,17 +83,19 @@ func (d *differ) findKeys(t *tableDiff) error {
 	companies := slices.Concat(d.from.Record.Companies, d.to.Record.Companies)
 	slices.Sort(companies)
 	byKey := func(a, b *cell) int { return strings.Compare(a.Key, b.Key) }
-	for _, id := range slices.Compact(companies) {
+	for _, id := range slices.Compact(companies) { // each company that is in either snapshot
 		before := d.from.cells(t.from, id, message.TableKeys)
 		after := d.to.cells(t.to, id, message.TableKeys)
+		// join pairs the cells that have the same key. a or b is nil if only one snapshot has the key.
 		err := join(before, after, byKey, func(a, b *cell) error {
 			sameCell := a != nil && b != nil && *a == *b
 			if sameCell { // the value may still have been overwritten in place
-				if touched, err := d.touched(id, a); err != nil || !touched {
+				if touched, err := d.onChangedPage(id, a); err != nil || !touched {
 					return err
 				}
 			}
-			t.keys = append(t.keys, keyDiff{key: cmp.Or(a, b).Key, from: t.locate(a), to: t.locate(b)})
+			key := cmp.Or(a, b).Key // from whichever cell is not nil
+			t.keys = append(t.keys, keyDiff{key: key, from: t.locate(a), to: t.locate(b)})
 			return nil
 		})
 		if err != nil {
@@ -89,7 +104,8 @@ func (d *differ) findKeys(t *tableDiff) error {
 	}
 	slices.SortFunc(t.keys, func(a, b keyDiff) int { return strings.Compare(a.key, b.key) })
 
-	// Merge the two entries of a key that has moved: a table that was created again may keep it in another company.
+	// A key that has moved to another company was collected twice, once as removed and once as added. Merge those two entries. A
+	// key can move, for example, when its table is dropped and created again.
 	merged := t.keys[:0]
 	for _, k := range t.keys {
 		last := len(merged) - 1
@@ -114,34 +130,38 @@ func (t *tableDiff) locate(c *cell) *value {
 		size:     c.Size,
 		kind:     c.Kind,
 		deadline: c.Deadline,
-		document: t.either().Pager != nil,
+		document: t.either().Pager != nil, // only a namespace has a pager
 	}
 }
 
-// touched reports whether a value is stored in a page that differs between the snapshots.
-func (d *differ) touched(id message.CompanyID, c *cell) (bool, error) {
+// onChangedPage reports whether any part of a cell's value is stored in a page that differs between the snapshots.
+func (d *differ) onChangedPage(id message.CompanyID, c *cell) (bool, error) {
 	if c.Size == 0 {
 		return false, nil
 	}
-	pages, err := d.differing(id)
+	changed, err := d.differing(id) // sorted page numbers
 	off := uint64(c.Address - id.Base())
-	i, _ := slices.BinarySearch(pages, off/message.PageSize)
-	return i < len(pages) && pages[i] <= (off+c.Size-1)/message.PageSize, err
+	firstPage, lastPage := off/message.PageSize, (off+c.Size-1)/message.PageSize
+	i, _ := slices.BinarySearch(changed, firstPage)
+	return i < len(changed) && changed[i] <= lastPage, err
 }
 
 // compareValues removes the keys whose values and deadlines turn out to be equal, and describes the others.
 func (d *differ) compareValues(all []*tableDiff) error {
-	// Only values with the same type and size can be equal. The size of a document includes its edit history.
+	// Only values with the same type and size can be equal. Documents are an exception: their stored size includes their edit
+	// history, so equal documents can have different sizes.
 	mayBeEqual := func(t *tableDiff, k keyDiff) bool {
 		if k.from == nil || k.to == nil || k.from.kind != k.to.kind {
 			return false
 		}
-		return k.from.size == k.to.size || t.to.Pager != nil
+		isDocument := t.to.Pager != nil
+		return k.from.size == k.to.size || isDocument
 	}
 
+	// Hash the values that may be equal. A value that is not hashed keeps a zero sum, so two such values compare as equal below.
 	var from, to []*value
 	for _, t := range all {
-		if t.either().Key == "content" { // the key is the hash of the value, so both sums stay zero
+		if t.either().Key == "content" { // in a content-addressed table, equal keys imply equal values
 			continue
 		}
 		for _, k := range t.keys {
@@ -166,6 +186,7 @@ func (d *differ) compareValues(all []*tableDiff) error {
 			case sameValue && k.from.deadline == k.to.deadline:
 				continue
 			case k.from != nil && k.from.deadline != 0 && int64(k.from.deadline) <= d.to.Record.TakenMS:
+				// The key's deadline in the first snapshot had passed when the second was taken.
 				k.detail = "expired"
 				t.expired++
 			case sameValue:
@@ -200,6 +221,7 @@ func (h *Heap) hashValues(all []*value) error {
 			end = next.at + message.Addr(next.size)
 		}
 
+		// Read the whole batch at once, including the gaps between its values.
 		p, err := h.part(id)
 		if err != nil {
 			return err

@@ -58,7 +58,7 @@ func pairTables(from, to []message.Table) (all []*tableDiff) {
 		b := &to[i]
 		t := byName[b.Name]
 		sameKeys := t != nil && t.from.Key == b.Key
-		if sameKeys && (t.from.Pager == nil) == (b.Pager == nil) {
+		if sameKeys && (t.from.Pager == nil) == (b.Pager == nil) { // both are tables, or both are namespaces
 			t.to = b
 		} else {
 			all = append(all, &tableDiff{to: b})
@@ -134,7 +134,7 @@ func (t *tableDiff) definition() string {
 	return strings.Join(differences, ", ")
 }
 
-// keyRange returns the bounds of one of a table's key spaces.
+// keyRange returns the bounds of the stored keys that start with a table's ID and the byte space, such as message.TableKeys.
 func keyRange(t *message.Table, space byte) (from, before string, err error) {
 	id, err := hex.DecodeString(t.ID)
 	if err != nil {

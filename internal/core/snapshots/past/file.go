@@ -13,8 +13,8 @@ import (
 type File struct {
 	ID     image.Name
 	Record message.SnapshotRecord
-	Base   *image.Name // the base of an incremental file, or nil
-	Images []image.Name
+	Base   *image.Name  // the base of an incremental file, or nil
+	Images []image.Name // the root chunk of each of Record.Companies
 	// Parts holds the root chunks of the companies in the file. It omits those that are also in Base.
 	Parts  map[image.Name]company.SnapshotRoot
 	Pieces int
@@ -40,7 +40,7 @@ func ReadFile(
 		}
 	}
 
-	var last image.Piece // set only if it may be the manifest
+	var last image.Piece // the latest chunk if it may be the manifest, which ends the file; otherwise zero
 	for {
 		n, p, err := in.Next()
 		if errors.Is(err, io.EOF) {

@@ -95,7 +95,7 @@ func (h *Heap) state(id message.CompanyID) (*company.Company, error) {
 	}
 	if p.state == nil {
 		var b bytes.Buffer
-		err = p.WriteTo(&b, h.src, false)
+		err = p.WriteTo(&b, h.src, false) // false: without the memory
 		if err == nil {
 			p.state, err = company.Load(&b, company.Config{ID: id})
 		}
@@ -114,7 +114,7 @@ func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 		return message.Allocation{}, err
 	}
 
-	m := message.New(message.DUMP)
+	m := message.New(message.DUMP) // asks the company to describe the allocation at an address
 	m.Company, m.Address = id, a
 	x := state.Read(m)
 	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks}, x.Err()
@@ -204,7 +204,7 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 		for {
 			all := state.Extents(at, batchSize)
 			for _, x := range all {
-				if x.Blocks == nil {
+				if x.Blocks == nil { // not the home of an allocation
 					continue
 				}
 				allocation := message.Allocation{
@@ -247,6 +247,7 @@ func (h *Heap) Capacity(id message.CompanyID) (uint64, error) {
 		return 0, err
 	}
 
+	// The capacity is stored at the start of the state, so stop reading after the first frame.
 	var first firstFrame
 	err = head.WriteTo(&first, h.src, false)
 	if err != nil && !errors.Is(err, errStopped) {

@@ -22,8 +22,8 @@ type Register struct {
 // little endian.
 const registerHeader = 12
 
-// RegisterWriter writes the registers of a snapshot as a stream of chunks. It omits their tags, so a register that was
-// rewritten with the same value takes no new space.
+// RegisterWriter writes the registers of a snapshot as a stream of chunks. It omits their tags (version numbers), so a register
+// that was rewritten with the same value takes no new space.
 type RegisterWriter struct {
 	stream *image.Stream
 	set    message.RegisterSet

@@ -39,8 +39,8 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 	return p.keys.Range(from, before, f)
 }
 
-// Generation returns the highest generation of the snapshot's versions. A new generation renumbers all keys of a company, so it
-// reads only the first one.
+// Generation returns the highest generation that appears in the versions of the snapshot's keys. A new generation gives all keys
+// of a company new versions, so it is enough to read the first key of each company.
 func (h *Heap) Generation() (highest uint64, err error) {
 	for _, id := range h.Record.Companies {
 		end := bytes.Repeat([]byte{0xff}, message.MaxKey+1) // sorts after every key
@@ -51,7 +51,7 @@ func (h *Heap) Generation() (highest uint64, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if p := h.parts[id]; p.state != nil { // eachKey loads the state of a company whose keys have all been removed
+		if p := h.parts[id]; p.state != nil { // eachKey has loaded the state, as it does for a company without keys
 			highest = max(highest, p.state.VersionGeneration())
 			p.state = nil // the states of all companies together may not fit in memory
 		}
@@ -81,13 +81,13 @@ func (h *Heap) checkWhole(id message.CompanyID, key []byte) error {
 	return err
 }
 
-// Tables returns the tables and namespaces, except those that were being dropped. A company that cannot be read does not hide
-// the others' tables; reading its keys fails anyway.
+// Tables returns the tables and namespaces, except those that a company's marker shows as being dropped. It ignores a company
+// that cannot be read, so that the tables stay visible. An attempt to read that company's keys reports the error.
 func (h *Heap) Tables() []message.Table {
 	unreadable := map[message.CompanyID]bool{}
 	return slices.DeleteFunc(slices.Clone(h.Record.Tables), func(t message.Table) bool {
 		return slices.ContainsFunc(h.Record.Companies, func(id message.CompanyID) bool {
-			if int(id) >= t.Reach() || unreadable[id] {
+			if int(id) >= t.Reach() || unreadable[id] { // a company from Reach on has no keys of the table
 				return false
 			}
 			marker, err := h.entry(id, slots.MarkerOf(&t))
@@ -99,15 +99,17 @@ func (h *Heap) Tables() []message.Table {
 
 // HasHiddenKeys reports whether the snapshot has keys of a table that Tables omits, as it does after an unfinished drop.
 func (h *Heap) HasHiddenKeys() (bool, error) {
+	// shown has the marker keys of the visible tables, and of the internal table of locks.
 	shown := map[string]bool{string(slots.MarkerKey(message.LockTable)): true}
 	for _, t := range h.Tables() {
 		shown[string(slots.MarkerOf(&t))] = true
 	}
 
-	end := bytes.Repeat([]byte{0xff}, message.MaxKey+1)
+	end := bytes.Repeat([]byte{0xff}, message.MaxKey+1) // sorts after every key
 	for _, id := range h.Record.Companies {
 		hidden := false
 		err := h.eachKey(id, nil, end, func(key []byte, _ keytree.Entry) bool {
+			// Only keys that belong to a hash slot count. The others are internal, such as the markers.
 			hidden = slots.Placed(key) && !shown[string(slots.MarkerKey(string(key[:message.TableID])))]
 			return !hidden
 		})

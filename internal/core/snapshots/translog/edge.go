@@ -32,6 +32,7 @@ func (e *Edge) Append(leaf Hash) []Hash {
 	if err != nil {
 		panic("translog.Edge.Append: " + err.Error()) // the reader has no errors
 	}
+	// As in a binary increment, the leaf merges with the smallest subtrees into one larger subtree, whose root is the last hash.
 	last := len(stored) - 1 // the number of subtrees merged with the leaf
 	clear(e.full[:last])
 	e.full[last] = stored[last]
@@ -93,7 +94,7 @@ func ParseEdge(b []byte) (Edge, error) {
 			b = b[copied:]
 		}
 	}
-	if plantedEdge {
+	if plantedEdge { // a deliberate bug for tests; see plant.go
 		e.full[bits.TrailingZeros64(size|1<<(maxHeight-1))] = Hash{}
 	}
 	return e, nil

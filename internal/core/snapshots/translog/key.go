@@ -71,8 +71,8 @@ func (k *Key) publicBody() []byte {
 	return append([]byte{byte(k.kind)}, k.private.Public().(ed25519.PublicKey)...)
 }
 
-// Private returns the private key, for signed registers. They sign digests, which are shorter than any text that this package
-// signs.
+// Private returns the private key, which signed registers also use. That is safe because they sign only digests, which are
+// shorter than any text that this package signs. A signature for one purpose is therefore never valid for the other.
 func (k *Key) Private() ed25519.PrivateKey { return k.private }
 
 // PublicOf extracts the raw public key from the output of Public.

@@ -168,7 +168,7 @@ type Cosignature struct {
 // Check verifies a signed checkpoint (TRANSLOG2). Signatures of unknown keys do not count.
 func (k *Keys) Check(signed []byte) (*Signed, error) {
 	known := make([]note.Verifier, 0, len(k.Public))
-	witnesses := map[string]bool{} // by name and id of the key
+	witnesses := map[string]bool{} // by a key's name and ID: whether it belongs to a witness
 	listed := map[message.NodeID]bool{}
 	for _, p := range k.Public {
 		v, err := parsePublic(p)
@@ -230,6 +230,7 @@ func signers(nodes []message.NodeID) string {
 func (k *Keys) node(name string) (message.NodeID, bool) {
 	digits, ok := strings.CutPrefix(name, nodeNamePrefix(k.Cluster))
 	id, err := strconv.ParseUint(digits, 10, 31)
+	// Formatting the name again rejects other spellings of the same number, such as one with leading zeros.
 	return message.NodeID(id), ok && err == nil && NodeName(k.Cluster, message.NodeID(id)) == name
 }
 

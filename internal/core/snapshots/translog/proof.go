@@ -38,7 +38,7 @@ func Prove(leaf []byte, index int64, of Checkpoint, signed []byte, r tlog.HashRe
 	return &Proof{Leaf: leaf, Index: index, Path: path, Signed: signed}, nil
 }
 
-// Text writes the file, c2sp.org/tlog-proof, with a seal as its last line.
+// Text returns the proof's file in the format c2sp.org/tlog-proof. Its last line is a seal, which is a checksum (see seal.go).
 func (p *Proof) Text() []byte {
 	b := p.body()
 	return append(b, seal(b)...)
@@ -163,7 +163,7 @@ func (p *Proof) Check(keys *Keys) (*Receipt, error) {
 		origin = r.Leaf.Origin
 	}
 
-	if origin != signed.Origin && !plantedStray {
+	if origin != signed.Origin && !plantedStray { // plantedStray is a deliberate bug for tests; see plant.go
 		return nil, corrupt("the operation belongs to %s, but the signed checkpoint is for %s", origin, signed.Origin)
 	}
 	if err := tlog.CheckRecord(p.Path, signed.Size, signed.Root, p.Index, HashOf(p.Leaf)); err != nil {

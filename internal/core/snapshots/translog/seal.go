@@ -14,7 +14,8 @@ import (
 
 const sealName = "dmalloc/seal"
 
-// sealID is the key ID in a seal.
+// sealID returns the key ID in a seal. It is computed like that of a key (see keyID) whose kind is 0xff and whose bytes are
+// sealName.
 func sealID() []byte {
 	id := sha256.Sum256([]byte(sealName + "\n\xff" + sealName))
 	return id[:4:4]
@@ -50,9 +51,11 @@ func (p *Proof) unseal(head, signed string) {
 	}
 }
 
-// intact reports whether the receipt has no seal, or still has everything that was sealed. Other programs may have added
-// signatures anywhere and reordered them. So it also tries to rebuild the sealed text from the nodes' signatures alone, sorted
-// as Gather sorts them: first from the verified ones, and then from all of them.
+// intact reports whether the receipt has no seal, or still has everything that was sealed.
+//
+// Other programs may have added signatures and reordered them, which changes the text before the seal. If the seal does not
+// match, intact therefore tries to rebuild the original text, which had only the nodes' signatures, sorted as Gather sorts them.
+// It first uses the signatures that the key file has verified, and then also those of nodes that the key file does not list.
 func (p *Proof) intact(s *Signed) bool {
 	if p.seal == "" || p.seal == seal([]byte(p.beforeSeal)) {
 		return true

@@ -25,7 +25,7 @@ func Sign(c Checkpoint, k *Key) ([]byte, error) {
 func Gather(signed ...[]byte) ([]byte, error) {
 	all := &note.Note{}
 	for _, s := range signed {
-		n, err := open(s, note.VerifierList())
+		n, err := open(s, note.VerifierList()) // with no known keys, every signature ends up in UnverifiedSigs
 		if err != nil {
 			return nil, err
 		}

@@ -76,7 +76,7 @@ func (w *Witness) find(c message.CompanyID) (int, bool) {
 }
 
 // Look fetches a company's newest checkpoint, and cosigns it if it extends the previous one. The caller must persist Text before
-// it publishes the signature. The error is a *Fork if the history has forked. No error changes the witness.
+// it publishes the signature. The error is a *Fork if the history has forked. After any error, the witness is unchanged.
 func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed, error) {
 	signed, err := from.Checkpoint(c)
 	if err != nil {
@@ -91,7 +91,7 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 	}
 
 	i, seen := w.find(c)
-	if seen && !plantedBlind {
+	if seen && !plantedBlind { // plantedBlind is a deliberate bug for tests; see plant.go
 		if err := checkConsistency(&w.seen[i], s.Checkpoint, from); err != nil {
 			if f, ok := err.(*Fork); ok {
 				f.Shown = signed
@@ -140,8 +140,8 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	return s, err
 }
 
-// checkConsistency returns an error unless now extends last. It follows the first leaf of each later generation back to the
-// previous one.
+// checkConsistency returns an error unless the checkpoint now extends last. If now is from a later generation, it first goes back
+// to the generation of last. It can do so because the first leaf of each generation holds the final checkpoint of the one before.
 func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	fork := func(format string, args ...any) error {
 		return &Fork{why: message.Errorf(message.Broken, format, args...), Seen: last.signed}

@@ -25,7 +25,7 @@ type Allocator struct {
 	wake      chan struct{} // capacity 1
 	tellSlots chan struct{} // semaphore for pending TELL requests
 
-	handed, runs, claims atomic.Uint64
+	handed, runs, claims atomic.Uint64 // metrics
 
 	mu       sync.Mutex // guards the fields below
 	stock    *prealloc.Pool
@@ -222,13 +222,13 @@ func (s *Allocator) forward(ctx context.Context, c message.CompanyID, m *message
 // requestRun asks a company for a run. It records the company first, so that a run whose response is lost is still
 // returned, by EndSession or by the next process.
 func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
-	c, ok := s.host.Heap().Roomiest(ask.Size * ask.Count)
+	c, ok := s.host.Heap().Roomiest(ask.Size * ask.Count) // chooses a company with space for the whole run
 	if ok {
 		ok = s.recordCompany(c)
 	}
 
 	var given *prealloc.Given
-	full := !ok
+	full := !ok // makes the pool wait longer before it asks again
 	if ok {
 		m := s.newRequest(message.RUN)
 		message.Set(m, message.RunRequest{Session: s.session, BlockSize: ask.Size, Count: ask.Count})
@@ -238,7 +238,9 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 		case a.Status == message.Done:
 			given = &prealloc.Given{Company: c, Number: a.RunReply().Run, End: a.RunReply().End, Pieces: a.Blocks}
 			s.runs.Add(1)
-			if r := s.host.Replica(c); r != nil && s.host.Directory().Settings.Packed { // so that the next run leaves headroom
+			// In a packed cluster, update the client's estimate of the company's free space, so that the next run leaves
+			// headroom.
+			if r := s.host.Replica(c); r != nil && s.host.Directory().Settings.Packed {
 				s.host.Heap().SetFreeSpace(c, r.Status().Room)
 			}
 		case a.Status == message.OutOfMemory:
@@ -280,7 +282,7 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask prealloc.Ask) {
 	if ask.Kind == prealloc.Settle {
 		m.Op = message.SETTLE
 	}
-	m.Index = ask.Order
+	m.Index = ask.Order // the claim's sequence number within its run
 	message.Set(m, message.ClaimRequest{Session: s.session, Run: ask.Number, Allocated: ask.Handed, End: ask.End})
 
 	outcome, end := prealloc.Unknown, uint64(0)
@@ -305,7 +307,7 @@ func (s *Allocator) DropStale(d *message.Directory) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range d.Companies {
-		if c := &d.Companies[i]; c.Restored > 0 {
+		if c := &d.Companies[i]; c.Restored > 0 { // the generation that the last restore started
 			s.stock.DropGeneration(c.ID, owner.FirstIndex(c.Restored))
 		}
 	}

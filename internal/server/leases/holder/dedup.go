@@ -49,7 +49,7 @@ func (d *dedupTable) begin(m *message.Message, now time.Duration) writeState {
 	switch {
 	case x.absorbed:
 		return writeAbsorbed
-	case seen || m.Seq == 0:
+	case seen || m.Seq == 0: // a write without a sequence number cannot be deduplicated, so it must not be absorbed
 		return writeLogged
 	case len(d.entries) >= maxDedupEntries:
 		return dedupFull

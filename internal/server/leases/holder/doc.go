@@ -2,6 +2,16 @@
 // preallocated blocks. Both let a node serve requests without asking a company's leader, using rights that the company
 // has granted to the node's session (one process of the node). Package lessor is the leader's side of leases.
 //
+// # Terms
+//
+//   - A token is the number of a lease. The company fences (rejects) a write whose token names a lease that has ended.
+//   - To absorb a write is to apply it only to the cache, which makes its bytes dirty. A piece is a range of dirty bytes that is
+//     flushed, or written back, with one WRITE. An absorbed write is lost if its lease ends before it has been flushed.
+//   - A run is a batch of blocks of one size that a company has reserved for this node. The node may hand out (allocate) those
+//     that the company has opened. It later claims them, which tells the company that they are in use. To settle a run or a
+//     session is to return its unused blocks.
+//   - A TELL request asks this node to claim the blocks that it has handed out.
+//
 // # Page cache
 //
 // [Holder] handles every READ, WRITE, CAS and ADD that reaches the node. If it has no lease on the pages, it passes the

@@ -261,13 +261,13 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	q.Txn = m.Txn
 	q.Flags = m.Flags & (message.Exclusive | message.PartOf)
 	q.NameChecks = m.NameChecks
-	q.Final = h.host.ID()
+	q.Final = h.host.ID() // the holder
 	q.Value = h.session
 	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
 		q.Flags |= message.WriteBack
 	}
 
-	sent := h.cfg.Uptime.Exact() // LEASE11: before the first attempt
+	sent := h.cfg.Uptime.Exact() // the holder's timer starts before the first attempt (LEASE11)
 	a, err := h.forward(ctx, m.Company, q)
 	if err != nil {
 		return nil, err
@@ -349,7 +349,8 @@ func relayResponse(m, a *message.Message) *message.Message {
 // release handles a client's RELEASE. It writes back dirty pages, releases the lease, and reports lost writes.
 func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 	h.runRequest(m, reply, forwardTimeout+flushTimeout, func(ctx context.Context) *message.Message {
-		// A copy of a running request must not get here, because it would no longer find the lease.
+		// The lookup is inside runRequest so that a duplicate of a running RELEASE shares its response. A lookup of its own would
+		// no longer find the lease.
 		l, ok := h.cache.At(m.Address, h.clock.Now())
 		if !ok {
 			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
@@ -366,7 +367,7 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 		if err != nil {
 			return h.unknownOutcome(m, err)
 		}
-		if a.Status != message.Done && a.Status != message.Fenced {
+		if a.Status != message.Done && a.Status != message.Fenced { // Fenced: the lease has ended anyway
 			return relayResponse(m, a)
 		}
 
@@ -384,13 +385,15 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 
 // handleRevoke gives a lease back to the leader. Done promises that the lease will never be used again (LEASE15).
 func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) {
-	if m.Value > h.session || m.Final != h.host.ID() {
+	// A lease of an older session can be confirmed, because the process that held it is dead.
+	holder, session := m.Final, m.Value
+	if session > h.session || holder != h.host.ID() {
 		reply(m.Answer(message.Stale, "the lease belongs to another session of this node"))
 		return
 	}
 
 	l := message.Lease{Company: m.Company, Address: m.Address, Size: m.Size, Token: m.Token}
-	if plantedDrops {
+	if plantedDrops { // a deliberate bug for drills; see plant.go
 		h.recordLost(h.cache.Abandon(l))
 		h.takeLost(m, rangeOf(l))
 	}
@@ -437,7 +440,7 @@ func (h *Holder) run() {
 			})
 		}
 
-		h.forgetFlushed(false)
+		h.forgetFlushed(false) // keeps the leases that may absorb more writes
 		pause := idleInterval
 		if next, ok := h.cache.Next(); ok {
 			pause = min(pause, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
@@ -472,6 +475,7 @@ func (h *Holder) ReleaseAll(ctx context.Context) {
 	h.waitUntil(ctx, func() bool { return h.settled(wholeHeap()) })
 	h.recordLost(h.cache.Drop())
 
+	// A RELEASE with a session and no token releases all of the session's leases in a company.
 	var wg sync.WaitGroup
 	for id := range byCompany {
 		wg.Go(func() {

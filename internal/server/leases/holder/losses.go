@@ -16,6 +16,10 @@ import (
 	"dmalloc/message"
 )
 
+// A write that the cache has absorbed is lost if its lease ends, or the process crashes, before it is flushed. The next SYNC or
+// RELEASE of its range must report that loss. To cover a crash, the holder records the range of a lease in a file before it
+// absorbs the first write under that lease. The next process treats every range in the file as lost.
+
 const (
 	// lossFile lists the ranges that the node's next process must report if this one ends now.
 	lossFile = "unflushed.json"
@@ -29,7 +33,7 @@ const (
 type losses struct {
 	mu       sync.Mutex
 	dirty    []cache.Range              // the ranges of the leases that have absorbed writes
-	flushing map[*cache.DirtyRange]bool // the cache forgets these if their lease ends meanwhile
+	flushing map[*cache.DirtyRange]bool // the pieces in flight, which the cache forgets if their lease ends meanwhile
 	lost     []cache.Range              // not yet reported
 	saved    []cache.Range              // the content of lossFile
 	bytes    uint64                     // the total that this process has lost
@@ -104,7 +108,8 @@ func (h *Holder) saveLosses() bool {
 	return err == nil
 }
 
-// buffer puts a write into the cache, but only once lossFile has the range of its lease.
+// buffer puts a write into the cache, but only once lossFile has the range of its lease. If the write addresses memory by name,
+// the lease must have been granted before the name was looked up; see leasedSinceLookup.
 func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferResult {
 	l := &h.losses
 	l.mu.Lock()
@@ -119,8 +124,8 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 	return h.cache.BufferIfLeasedBy(m.LookedUp(), m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 }
 
-// forgetFlushed removes flushed leases from lossFile. The next write under such a lease costs an fsync, so the current ones stay
-// unless all is set.
+// forgetFlushed removes the leases that have no unflushed writes from lossFile. Unless all is set, it keeps those that may absorb
+// more writes, because adding a lease to the file again costs an fsync.
 func (h *Holder) forgetFlushed(all bool) {
 	l := &h.losses
 	l.mu.Lock()
@@ -133,7 +138,7 @@ func (h *Holder) forgetFlushed(all bool) {
 		}
 		return h.dirtyBytes(x) == 0 && h.lossesKnownLocked(x)
 	})
-	h.saveLosses() // after a failure, it only lists too much
+	h.saveLosses() // a failure is harmless: the file then lists more ranges than necessary
 }
 
 // noteFlush records that the flush of a piece has begun (open is true), or that its outcome is known.
@@ -179,6 +184,7 @@ func (h *Holder) lossesKnownLocked(x cache.Range) bool {
 			return false
 		}
 	}
+	// The cache counts lost bytes before recordLost lists them. The totals are equal when recordLost has caught up.
 	return h.losses.bytes == h.cache.Stats().Lost
 }
 

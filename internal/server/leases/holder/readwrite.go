@@ -12,18 +12,20 @@ import (
 // ServeRead serves a READ from the cache, and first fetches the pages if a lease allows caching them. Other reads take
 // the usual path through Host.Submit.
 func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
+	// A READ with a token is a holder's request to the leader.
 	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
 		m.Flags &^= message.WriteBack
 		h.host.Submit(m, reply)
 		return
 	}
 
-	// A read without the flag was sent here because this node leads the company, not because it holds the lease. It must
-	// not see dirty bytes, which may still be lost (LEASE6). So hidden is checked after copying: if nothing is dirty then,
-	// the copied bytes are in the log. Otherwise the read goes to the leader, which revokes the lease first.
-	own := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
+	// A client sets the flag WriteBack if it sends a read here in order to use this node's cache. A read without the flag was
+	// sent here because this node leads the company. Such a read must not see dirty bytes, which may still be lost (LEASE6).
+	// hidden is checked after the bytes are copied: if nothing is dirty then, the copied bytes are in the log. Otherwise the read
+	// goes to the leader, which revokes the lease first.
+	maySeeDirty := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
 	m.Flags &^= message.WriteBack
-	hidden := func() bool { return !own && h.cache.Unwritten(m.Address, m.Size) > 0 }
+	hidden := func() bool { return !maySeeDirty && h.cache.Unwritten(m.Address, m.Size) > 0 }
 	a := h.readCached(m)
 	if hidden() {
 		h.host.Submit(m, reply)
@@ -65,8 +67,9 @@ func (h *Holder) readCached(m *message.Message) *message.Message {
 	return a
 }
 
-// leasedSinceLookup reports whether the lease makes the name checks of m unnecessary. The cache does not know names, but an
-// allocation cannot be freed while its pages are leased.
+// leasedSinceLookup reports whether the lease makes the name checks of m unnecessary. A name check verifies that a name still
+// refers to the allocation that the client looked up. The cache does not know names, but an allocation cannot be freed while its
+// pages are leased. It is therefore enough that the lease is no newer than the lookup: a token is at least its grant's log index.
 func (h *Holder) leasedSinceLookup(m *message.Message) bool {
 	if len(m.NameChecks) == 0 {
 		return true
@@ -101,7 +104,7 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 	live := make([]cache.Extent, 0, len(a.Blocks))
 	for _, b := range a.Blocks {
 		x := cache.Extent{Address: b.Address, Size: b.Size}
-		if b.Behind != 0 {
+		if b.Behind != 0 { // the block is a part of an allocation that spans companies
 			x.Txn = a.Txn
 		}
 		live = append(live, x)
@@ -151,6 +154,7 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 	}
 
 	fresh := false // only the first copy of a write may be absorbed
+	// A client sets the flag WriteBack to allow the write to be absorbed. m.Value is then the session that the client expects.
 	if m.Op == message.WRITE && m.Flags&message.WriteBack != 0 {
 		if m.Value != h.session {
 			// The node restarted while the write was in flight. The old session may have absorbed it and written it back,
@@ -173,7 +177,7 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 	}
 
 	m.Flags &^= message.WriteBack
-	if m.Token != 0 || !h.cache.Any() {
+	if m.Token != 0 || !h.cache.Any() { // a write with a token is a holder's request to the leader
 		h.host.Submit(m, reply)
 		return
 	}
@@ -211,7 +215,7 @@ func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message
 // absorb applies a write to the cache only. It returns nil if the write must go through the log.
 func (h *Holder) absorb(ctx context.Context, m *message.Message, l message.Lease) *message.Message {
 	outcome := h.buffer(m, l)
-	if outcome == cache.NotBuffered {
+	if outcome == cache.NotBuffered { // the pages may not be cached yet, so fetch them and try once more
 		if f, ok := h.cache.BeginFill(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
 			h.fill(ctx, m.Company, f)
 			outcome = h.buffer(m, l)
@@ -223,7 +227,7 @@ func (h *Holder) absorb(ctx context.Context, m *message.Message, l message.Lease
 		h.dedup.markAbsorbed(m)
 		h.wakeUp()
 		return absorbedResponse(m)
-	case cache.Late:
+	case cache.Late: // the lease expired during the write, so the write may be acknowledged only after a flush
 		pieces := h.cache.Flush(m.Address, uint64(len(m.Data)))
 		_, lost := h.flush(ctx, pieces)
 		if len(lost) > 0 {
@@ -296,7 +300,7 @@ func (h *Holder) writeThroughOnce(
 		return m.Answer(message.Unavailable, "the node could not flush earlier writes; nothing was changed; send the request to the leader"), 0
 	}
 
-	before := h.maxIndex[m.Company].Load() // must be loaded after Begin: see below
+	before := h.maxIndex[m.Company].Load() // must be loaded after Begin; see the comparison with a.Index below
 	q := *m
 	q.Token = w.Token
 	q.Path = nil

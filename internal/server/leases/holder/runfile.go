@@ -20,6 +20,8 @@ import (
 // runFile records how many blocks of each run a process has handed out, for the node's next process. It is never synced,
 // so it survives a crash of the process but not a power failure, which a changed boot ID reveals.
 //
+// Its layout, by byte offset, is:
+//
 //	0    "DMRUNS1\n", session, boot ID (40 bytes, zero-padded), CRC-32C of these in 8 bytes
 //	64   one byte per company, by ID: 1 if it was asked for a run
 //	256  one slot per run: number, company, blocks handed out, CRC-32C of these and the session; zeros if unused

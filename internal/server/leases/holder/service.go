@@ -29,7 +29,7 @@ func (h *Holder) Service() service.Service {
 // carries a token or the holder's session.
 
 func (h *Holder) handleLease(m *message.Message, reply func(*message.Message)) {
-	if m.Value == 0 {
+	if m.Value == 0 { // no session, so it comes from a client
 		h.acquire(m, reply)
 		return
 	}
@@ -37,7 +37,7 @@ func (h *Holder) handleLease(m *message.Message, reply func(*message.Message)) {
 }
 
 func (h *Holder) handleRelease(m *message.Message, reply func(*message.Message)) {
-	if m.Token == 0 && m.Value == 0 {
+	if m.Token == 0 && m.Value == 0 { // neither a token nor a session, so it comes from a client
 		h.release(m, reply)
 		return
 	}
@@ -107,6 +107,7 @@ func (h *Holder) DropStale(d *message.Directory) {
 	for i := range d.Companies {
 		c := &d.Companies[i]
 		known := &h.generation[c.ID]
+		// The loop repeats only if a concurrent call has changed known. FirstIndex is above every token of earlier generations.
 		for old := known.Load(); old < c.Generation; old = known.Load() {
 			h.recordLost(h.cache.DropGeneration(c.ID, owner.FirstIndex(c.Generation)))
 			known.CompareAndSwap(old, c.Generation)

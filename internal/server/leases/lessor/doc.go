@@ -14,6 +14,16 @@
 // After that time the client gets the refusal and retries. Requests that wait for the same leased pages are served in
 // order of arrival, and a new LEASE cannot overtake them.
 //
+// Terms:
+//
+//   - A mapping is an allocation that programs map as shared memory. Its members are the nodes on which they do so. One member,
+//     the home, tracks which member has each page. The mapping's epoch increases when its members change.
+//   - A unit is a group of pages of a mapping. The company lends units to the members, for reading or for writing. To recall a
+//     unit is to ask the home to give up that loan, or to reduce it to reading.
+//   - A mapping is unlinked once its name has been removed. Its allocation is then freed when the mapping ends.
+//   - A scratch mapping is the heap of a parallel program. Its pages are not saved when it ends.
+//   - A freeze is the pause of a company's writes for a snapshot or a restore. A token identifies it.
+//
 // The lessor upholds these rules:
 //
 //   - A lease expires only after 101 % of its length on this leader's clock, or with its holder's consent (LEASE13,

@@ -19,7 +19,9 @@ const (
 	maxBlocked          = 1 << 14 // per company
 )
 
-// blockedByFreeze reports whether a is the refusal of m by a frozen company.
+// blockedByFreeze reports whether the reply a is the refusal of m by a frozen company. Such a refusal differs from other Busy
+// replies in that it carries the freeze's token. A SNAP gets the same reply if another snapshot is in progress, but does not
+// wait.
 func blockedByFreeze(m, a *message.Message) bool {
 	return a.Status == message.Busy && a.Token != 0 && m.Op.Logged() && m.Op != message.SNAP
 }
@@ -41,7 +43,7 @@ func (s *Lessor) waitForFreeze(w *waiter, a *message.Message) {
 	switch {
 	case !frozen: // the freeze ended after the refusal
 		s.retryAfterFreeze(w)
-	case long: // a request that timed out here could not name the cause
+	case long: // refuse at once and name the cause, which the client would not learn if its request timed out
 		a.Text = "a snapshot restore has paused writes; nothing was changed; try again, or run `status`"
 		w.reply(a)
 	case full:
@@ -83,7 +85,7 @@ func (s *Lessor) refreshFreeze(id message.CompanyID) {
 const (
 	longFreeze              = time.Second // from then on, the status and refusals report the freeze
 	abandonedAfter          = 3 * time.Second
-	abandonedAfterIrregular = 30 * time.Second // see message.SnapIrregular
+	abandonedAfterIrregular = 30 * time.Second // for a client that does not send regular signs of life; see message.SnapIrregular
 	abortTimeout            = 5 * time.Second
 )
 
@@ -96,7 +98,7 @@ func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uin
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := &s.stateOf(r.ID).restore
-	if token == 0 || left > 0 {
+	if token == 0 || left > 0 { // not frozen, or the freeze has a deadline and so does not belong to a restore
 		*h = restoreFreeze{}
 		return
 	}

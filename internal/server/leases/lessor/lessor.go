@@ -145,16 +145,17 @@ func (s *Lessor) stateOf(id message.CompanyID) *companyLeases {
 
 // applied follows grants, releases, freezes and changes of leader. It runs on the company's apply goroutine.
 func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
-	if id != 0 && a.FreezeChanged {
+	if id != 0 && a.FreezeChanged { // company 0, the directory, has neither freezes nor leases
 		s.refreshFreeze(id)
 	}
-	changesLeases := len(a.Leases) > 0 || a.Term != 0
+	newTerm := a.Term != 0 // the entry records a new leader
+	changesLeases := len(a.Leases) > 0 || newTerm
 	if id == 0 || !changesLeases {
 		return
 	}
 
 	var all []leases.Lease
-	if a.Term != 0 {
+	if newTerm {
 		all = s.currentLeases(id) // consistent with a, because the next entry is applied after this call
 	}
 
@@ -168,12 +169,12 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 			continue
 		}
 		t.watch.Granted(e.Lease, now)
-		if t.term != 0 {
+		if t.term != 0 { // only the leader counts grants
 			s.granted.Add(1)
 		}
 	}
 
-	if a.Term != 0 {
+	if newTerm {
 		t.term = 0
 		t.watch.SteppedDown()
 		if a.Leader == s.host.ID() {
@@ -214,7 +215,9 @@ func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Me
 	s.submit(r, m, func(a *message.Message) { s.handleResponse(r, m, since, a, reply) })
 }
 
-// handleResponse passes the replica's response on, or makes the request wait for what blocks it.
+// handleResponse passes the replica's response a on, or makes the request m wait for what blocks it. A request with a token
+// comes from a lease holder, and waits only for a mapping, not for another lease. MAP is an exception, because its token names a
+// mapping.
 func (s *Lessor) handleResponse(
 	r *owner.Replica,
 	m *message.Message,
@@ -245,8 +248,9 @@ func (s *Lessor) submit(r *owner.Replica, m *message.Message, reply func(*messag
 	r.Do(m, reply)
 }
 
-// checkAccessBeforeLogging guards protected memory in a cluster whose log entries do not record their callers. In newer formats,
-// the company does that when it applies the entry, which also covers memory that is created in the meantime.
+// checkAccessBeforeLogging exists for older data formats. It refuses a request for memory that its caller may not access, in a
+// cluster whose log entries do not record their callers. In newer formats, the company checks access when it applies the entry,
+// which also covers memory that is created in the meantime.
 func (s *Lessor) checkAccessBeforeLogging(r *owner.Replica, m *message.Message) (denied *company.Result) {
 	format := s.host.Directory().Format()
 	if format < message.ScratchFormat || format >= message.CallerFormat || !r.Leads() {
@@ -290,7 +294,7 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pages uint64, exclusive bool) {
 	id, ok := a.Company()
 	if !ok {
-		return 0, 1, true
+		return 0, 1, true // not a heap address; the replica will reject the request
 	}
 
 	off := uint64(a - id.Base())
@@ -305,7 +309,7 @@ func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pag
 func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	w.refusal = a
 	w.leases = decodeLeases(a)
-	if isMapping(w.leases) {
+	if isMapping(w.leases) { // the mapping manager has its own waiting list
 		s.mu.Lock()
 		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
 		s.mu.Unlock()
@@ -323,12 +327,12 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	t := s.stateOf(w.replica.ID)
 	now := s.now()
 	ok := t.watch.Leads()
-	if ok && w.ticket == 0 {
+	if ok && w.ticket == 0 { // this is the request's first refusal, so it is not in the queue yet
 		first, pages, exclusive := requestedPages(w.request, a.Address, max(a.Size, 1))
 		w.ticket, _, ok = t.queue.Enter(first, pages, exclusive)
 		w.deadline = now + leaseWaitTimeout
 	}
-	if !ok {
+	if !ok { // this node is not the leader, or the queue is full
 		t.queue.Leave(w.ticket)
 		s.mu.Unlock()
 		s.refuse(w)
@@ -383,9 +387,9 @@ func (s *Lessor) revoke(id message.CompanyID, l leases.Lease) {
 	m := message.New(message.REVOKE)
 	shown := l.Message(id, id.Base())
 	m.Company = id
-	m.Final = l.Node
+	m.Final = l.Node // the holder
 	m.Token = l.Token
-	m.Value = l.Session
+	m.Value = l.Session // the holder's session
 	m.Address = shown.Address
 	m.Size = shown.Size
 
@@ -443,7 +447,7 @@ func (s *Lessor) shutdown() {
 
 // step does the work that is due, and returns the time until the next step.
 func (s *Lessor) step() time.Duration {
-	var afterLeases, afterHold, refused []*waiter // the requests to retry, and those to refuse
+	var afterLeases, afterFreeze, refused []*waiter // the requests to retry, and those to refuse
 	type expiry struct {
 		r           *owner.Replica
 		term, token uint64
@@ -457,7 +461,7 @@ func (s *Lessor) step() time.Duration {
 	for id, t := range s.companies {
 		r := s.host.Replica(id)
 		leads := r != nil && r.Leads()
-		if leads && t.term != 0 {
+		if leads && t.term != 0 { // t.term is set once this node has applied the entry that records its term
 			for _, token := range t.watch.ToExpire(now) {
 				expiries = append(expiries, expiry{r, t.term, token})
 			}
@@ -468,7 +472,7 @@ func (s *Lessor) step() time.Duration {
 
 		unblocked, stillBlocked, nextCheck := t.takeUnblocked(now, leads)
 		wait = min(wait, nextCheck)
-		afterHold = append(afterHold, unblocked...)
+		afterFreeze = append(afterFreeze, unblocked...)
 		refused = append(refused, stillBlocked...)
 
 		t.waiting = slices.DeleteFunc(t.waiting, func(w *waiter) bool {
@@ -497,7 +501,7 @@ func (s *Lessor) step() time.Duration {
 	for _, w := range afterLeases {
 		s.retryAfterLeases(w)
 	}
-	for _, w := range afterHold {
+	for _, w := range afterFreeze {
 		s.retryAfterFreeze(w)
 	}
 	for _, w := range refused {
@@ -533,6 +537,7 @@ func (s *Lessor) takeTimedOutRevocations(now time.Duration) (cancel []func()) {
 func (s *Lessor) retryAfterLeases(w *waiter) {
 	propose := s.submit
 	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
+		// The process stalled while the request waited. Treat the refusal as the replica's reply, so that the ticket is returned.
 		propose = func(_ *owner.Replica, _ *message.Message, reply func(*message.Message)) { reply(late) }
 	}
 	propose(w.replica, w.request, func(a *message.Message) {
@@ -561,7 +566,7 @@ func (s *Lessor) expire(r *owner.Replica, term, token uint64) {
 	m.Token = token
 	m.Source = s.host.ID()
 	r.Do(m, func(a *message.Message) {
-		if a.Status == message.Done && a.Value == 1 {
+		if a.Status == message.Done && a.Value == 1 { // Value is 0 if the lease had already ended
 			s.expired.Add(1)
 		}
 	})

@@ -47,10 +47,10 @@ type mappingState struct {
 	*message.Mapping
 	members map[message.NodeID]*memberState // those that have not left
 	lost    []int                           // units with lost pages, as reported by the home of this epoch
-	version uint64                          // changes whenever recalls does; Turn on the wire
-	recalls []message.Recall
-	expired time.Time // when this leader last saw that a member had expired
-	used    time.Time // when it last saw a program, or the expiry of a member
+	version uint64                          // changes whenever recalls does; messages call it Turn
+	recalls []message.Recall                // what the waiting requests need from the home
+	expired time.Time                       // when this leader last saw that a member had expired
+	used    time.Time                       // when this leader last saw a program use the mapping, or a member expire
 
 	freeProposed time.Time // when this leader last proposed to free it
 }
@@ -75,8 +75,8 @@ type longPoll struct {
 
 const (
 	longPollTimeout      = 500 * time.Millisecond
-	memberTimeout        = message.MapperLease * time.Millisecond * 101 / 100
-	abandonTime          = 15 * time.Second // longer than a launcher waits for a rank's host
+	memberTimeout        = message.MapperLease * time.Millisecond * 101 / 100 // the lease time plus 1 % (LENDER2)
+	abandonTime          = 15 * time.Second                                   // longer than a launcher waits for a rank's host
 	mappingCheckInterval = 50 * time.Millisecond
 	maxLongPolls         = 1 << 16 // per company
 )
@@ -105,12 +105,13 @@ func (s *mappingManager) update(id message.CompanyID, f func(t *companyMappings)
 
 // applied follows changes of mappings and of the leader. It runs on the company's apply goroutine.
 func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
-	changesMappings := a.Mapped || a.Term != 0
+	newTerm := a.Term != 0 // the entry records a new leader
+	changesMappings := a.Mapped || newTerm
 	if id == 0 || !changesMappings {
 		return
 	}
 	s.update(id, func(t *companyMappings) {
-		if a.Term == 0 {
+		if !newTerm {
 			return
 		}
 		t.term = 0
@@ -144,7 +145,7 @@ func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Mes
 		}
 		full := false
 		s.update(r.ID, func(t *companyMappings) {
-			p.term = a.Value
+			p.term = a.Value // the result of MapsTerm
 			full = len(t.polls) >= maxLongPolls
 			if !full {
 				t.polls = append(t.polls, p)
@@ -200,7 +201,8 @@ func (s *mappingManager) step() (busy bool) {
 func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool {
 	s.mu.Lock()
 	t := s.companies[id]
-	polls, waiting := t.polls, t.waiting // only these are older than the state read below
+	// Take only the requests that have arrived so far, so that none is answered from a state that was read before it arrived.
+	polls, waiting := t.polls, t.waiting
 	t.polls, t.waiting = nil, nil
 	s.mu.Unlock()
 
@@ -233,6 +235,7 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 		}
 	}
 
+	// These mappings can change with time alone: a member may expire, or the mapping may have to be freed.
 	needsChecks := func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) || m.Scratch() }
 	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, needsChecks)
 }
@@ -242,7 +245,7 @@ func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
 	next := make(map[message.Addr]*mappingState, len(all))
 	for _, m := range all {
 		l := t.mappings[m.Address]
-		if l == nil || l.Token != m.Token {
+		if l == nil || l.Token != m.Token { // a new mapping, possibly at the address of an old one
 			l = &mappingState{}
 		}
 		if l.Mapping == nil || l.Epoch != m.Epoch {
@@ -256,6 +259,8 @@ func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
 
 // enterEpoch updates the members of l for m, the mapping in a new epoch. l.Mapping is still the previous one, or nil.
 func (l *mappingState) enterEpoch(m *message.Mapping, now time.Time) {
+	// Awaited lists the members whose lease has expired. An expiry is new to this leader if it has not seen the mapping before,
+	// or if the node was still a member or not yet awaited in the previous epoch.
 	newlyExpired := func(n message.NodeID) bool {
 		return l.Mapping == nil || l.members[n] != nil || !slices.Contains(l.Awaited, n)
 	}
@@ -273,7 +278,7 @@ func (l *mappingState) enterEpoch(m *message.Mapping, now time.Time) {
 		if known == nil || known.joined != x.Joined {
 			known = &memberState{joined: x.Joined, renewed: now}
 		}
-		if x.Left == 0 {
+		if x.Left == 0 { // the member is still present
 			l.members[x.Node] = known
 		}
 	}
@@ -302,12 +307,14 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 	}
 }
 
-// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine.
+// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. ArenaPrefix marks such a heap,
+// and Awaited lists the members whose lease has expired.
 func awaitsRanks(m *message.Mapping) bool {
 	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
 }
 
-// isUnused reports whether no member has had a program since it learned that the mapping is unlinked.
+// isUnused reports whether every member knows that the mapping is unlinked, and has since reported that no program uses it.
+// Members learn of the unlinking from a recall with Close and Free.
 func (l *mappingState) isUnused() bool {
 	for _, x := range l.members {
 		if x.version != l.version || len(x.programs) > 0 {
@@ -317,9 +324,11 @@ func (l *mappingState) isUnused() bool {
 	return slices.Contains(l.recalls, message.Recall{Close: true, Free: true})
 }
 
-// freeAbandoned frees the heaps of jobs that have ended. If one has lost a machine, that is when no program has used it for
-// abandonTime; other unlinked memories wait for the machine without a limit. A scratch mapping is discarded. The members of an older
-// heap leave by themselves, once the loss of pages is accepted.
+// freeAbandoned frees the heaps of parallel programs that have ended. If such a program has lost a machine, it counts as ended
+// when no rank has used the heap for abandonTime. Other unlinked mappings wait for a lost machine without a limit.
+//
+// A scratch mapping is simply closed. A heap that an older version created is not a scratch mapping. If it has absent members,
+// the leader instead accepts the loss of their pages, after which the remaining members leave by themselves.
 func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
 	for _, l := range t.mappings {
 		for _, x := range l.members {
@@ -368,7 +377,7 @@ func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) 
 			member.Node, l.Address))
 	}
 
-	if p.deadline.IsZero() {
+	if p.deadline.IsZero() { // the poll is seen for the first time, so it renews the member's lease
 		p.deadline = now.Add(longPollTimeout)
 		x.renewed = now
 		x.version = p.renewal.Turn
@@ -383,6 +392,7 @@ func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) 
 		Recalls: l.recalls,
 		Fencing: now.Sub(l.expired) < message.FenceTime*time.Millisecond,
 	}
+	// Reply at once if the member's epoch or recalls are out of date, and otherwise when the poll times out.
 	if p.request.MapRequest().Epoch != l.Epoch {
 		news.Mapping = l.Mapping
 	} else if p.renewal.Turn == l.version && now.Before(p.deadline) {

@@ -10,12 +10,13 @@ import (
 	"dmalloc/message"
 )
 
-// recallWaiter is a request that waits for units which are lent to programs.
+// recallWaiter is a request that waits for units (groups of pages) which are lent to programs. The leader lists those units in
+// its responses to the members' RENEW requests. The mapping's home then saves or returns them, and the request is retried.
 //
 //	Do ──Leased──▶ waitForRecall ──RENEW response──▶ home ──MapSave, MapReturn──▶ retry
 type recallWaiter struct {
 	*waiter
-	needs    []*message.Message // all its refusals; their units stay recalled, because it needs them at the same time
+	needs    []*message.Message // every refusal so far; the units of all stay recalled, because the request needs them together
 	deadline time.Time
 	version  uint64 // members that know this version listed their programs after the request arrived; 0: not asked yet
 	proposed bool   // a retry is in flight
@@ -51,15 +52,16 @@ func (s *mappingManager) waitForRecall(w *waiter) {
 	}
 }
 
-// forEachRecall calls f with what a request needs from each mapping.
+// forEachRecall calls f with what a request needs from each mapping. A refusal has the range that the request needs. Its Value is
+// the strongest loan that the request tolerates, or company.Closing if the whole mapping must be closed.
 func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState, r message.Recall)) {
 	for _, a := range w.needs {
 		for _, l := range t.mappings {
 			switch first, end := l.UnitsOf(a.Address, a.Size); {
-			case first == end:
+			case first == end: // the range is outside this mapping
 			case a.Value == company.Closing:
 				f(l, message.Recall{Close: true})
-			case company.Needs(w.request.Op, l.Mapping):
+			case company.Needs(w.request.Op, l.Mapping): // false only for a snapshot, which omits scratch mappings
 				f(l, message.Recall{First: first, End: end, Loan: message.Loan(a.Value)})
 			}
 		}
@@ -127,7 +129,7 @@ func (s *mappingManager) permanentError(
 	now time.Time,
 ) *message.Error {
 	lost := l.lost
-	if !l.Attended() {
+	if !l.Attended() { // no member is present, so the units that were not saved are lost
 		lost = coherence.Unsaved(l.Mapping)
 	}
 	if i := slices.IndexFunc(lost, func(u int) bool { return r.First <= u && u < r.End }); i >= 0 {
@@ -140,7 +142,8 @@ func (s *mappingManager) permanentError(
 		return nil
 	}
 
-	// A new version makes the members list their programs again.
+	// The mapping cannot be closed while a program uses it, but the members' lists of programs may be out of date. A new version
+	// ends their long polls, so they send new lists.
 	if w.version == 0 {
 		s.lastVersion++
 		w.version, l.version = s.lastVersion, s.lastVersion
@@ -161,7 +164,7 @@ func (s *mappingManager) permanentError(
 // retry submits a request again after its recalls are met.
 func (s *mappingManager) retry(w *recallWaiter) {
 	then := func(a *message.Message) {
-		more := a.Status == message.Leased && isMapping(decodeLeases(a))
+		more := a.Status == message.Leased && isMapping(decodeLeases(a)) // the request needs further units
 		need := *a
 		s.update(w.replica.ID, func(*companyMappings) {
 			w.proposed = false
@@ -170,7 +173,7 @@ func (s *mappingManager) retry(w *recallWaiter) {
 				w.needs = append(w.needs, &need)
 			} else {
 				w.answered = true
-				w.deadline = time.Time{}
+				w.deadline = time.Time{} // so that the next step removes the waiter
 			}
 		})
 		if !more {
