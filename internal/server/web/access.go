@@ -26,7 +26,8 @@ func (c *Call) authorize() error {
 	return nil
 }
 
-// RequireRole refuses a caller unless both its token and its certificate have a role.
+// RequireRole refuses the request unless its token has at least the role need, and so does its client certificate, if there is
+// one. what names the operation in the error.
 func (c *Call) RequireRole(need message.Access, what string) error {
 	if err := c.credential.access.Permit(need, "token", what); err != nil {
 		return err

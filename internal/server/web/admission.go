@@ -40,7 +40,7 @@ func (c *Call) enter() error {
 	if !r.conn.protect(c.credential) {
 		return message.Errorf(message.Unavailable, "the connection was closed before the request started; nothing was changed")
 	}
-	if c.Route.Unlimited { // nothing limits these, so they must not keep a connection for a slow reader
+	if c.Route.Unlimited { // no pool limits these requests, so a slow reader must not be able to keep the connection from eviction
 		c.W.unprotectEarly = true
 	}
 	c.W.protected = r.conn
@@ -120,18 +120,21 @@ const pagerCallHeader = "Pager-Call"
 // maxHandle is more than the length of any handle.
 const maxHandle = 64
 
-// httpCaller implements caller.Caller, through which the node's client learns who makes a request.
+// httpCaller implements caller.Caller. Through that interface, the node's client learns who has sent the request that it works
+// for.
 type httpCaller Call
 
 func (c *httpCaller) Account() string { return cmp.Or(c.credential, anonymous).name }
 
-// Identity follows from the request's token and certificate, or from its Unix user if the node requires neither.
+// Identity returns the sender as a message.Caller. It follows from the request's token and certificate. If the node uses neither
+// tokens nor TLS, it follows from the Unix user at the other end of the connection.
 func (c *httpCaller) Identity() uint64 {
 	hasCredentials := c.R.TLS != nil || len(*c.s.tokens.Load()) > 0
 	if !hasCredentials {
 		return uint64(c.request.conn.localCaller())
 	}
 
+	// On a node with tokens, an anonymous request is for a public route, and has proved nothing.
 	hasToken := c.credential != anonymous || len(*c.s.tokens.Load()) == 0
 	isAdmin := hasToken && len(c.credential.scopes) == 0 && (*Call)(c).RequireRole(message.Admin, "") == nil
 	if isAdmin {
@@ -145,8 +148,11 @@ func (c *httpCaller) PagerCall() string {
 	return handle[:min(len(handle), maxHandle)]
 }
 
-// AdmitWaiter moves the request out of the open requests, where it would crowd out the pager's answers. A handler's own requests
-// become streams, because those that wait for the handler could fill any pool that they shared.
+// AdmitWaiter is called before the request waits for a custom pager. It moves the request from the pool of open requests to the
+// pool of waiters. Otherwise waiting requests could use all open slots, and the pager could not send its answers.
+//
+// A request that the pager's handler itself makes goes to the pool of streams instead, because the pool of waiters could be full
+// of requests that wait for this very handler.
 func (c *httpCaller) AdmitWaiter() (bool, error) {
 	c.request.admitting.Do(func() {
 		p := c.s.waiters

@@ -31,7 +31,8 @@ func (s *Server) logRequest(r *http.Request, rt *Route, who *credential, status 
 	if refused {
 		s.cfg.Audit.Refused(entry, err.Error())
 	} else {
-		s.cfg.Audit.Finished(entry, !rt.Destructive, strconv.Itoa(cmp.Or(status, http.StatusOK)))
+		administrative := !rt.Destructive
+		s.cfg.Audit.Finished(entry, administrative, strconv.Itoa(cmp.Or(status, http.StatusOK))) // no status means 200
 	}
 }
 

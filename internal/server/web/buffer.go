@@ -12,7 +12,7 @@ const growth = 4
 
 // TryReserve is Reserve without waiting.
 func (c *Call) TryReserve(n int) bool {
-	if n <= ProgressBytes {
+	if n <= ProgressBytes { // small buffers are not charged
 		return true
 	}
 	if c.memory == nil {
@@ -42,8 +42,9 @@ func (c *Call) Reserve(n int) error {
 // ReleaseMemory ends the request's reservation of memory.
 func (c *Call) ReleaseMemory() { c.memory.release() }
 
-// WithMemory runs read, which loads a response of unknown size. If read cannot reserve the memory, it drops the response and returns
-// its size. It then runs again once that much is reserved, so that waiting requests hold nothing.
+// WithMemory runs read, which loads and sends a response whose size is not known in advance. If TryReserve fails for the
+// response, read must drop it and return its size as need. WithMemory then waits until that much is reserved, and runs read
+// again. This way, a request holds no response while it waits. read returns a need of 0 when it has finished or failed.
 func (c *Call) WithMemory(read func() (need int, err error)) error {
 	for {
 		need, err := read()
@@ -90,6 +91,7 @@ func nextSize(have, n int, lengthKnown bool) int {
 	if !lengthKnown {
 		return min(n, max(growth*have, 1<<10))
 	}
+	// Find the smallest of n, n/growth, n/growth², ... that exceeds have, but stop dividing at ProgressBytes.
 	for n > ProgressBytes && (n+growth-1)/growth > have {
 		n = (n + growth - 1) / growth
 	}

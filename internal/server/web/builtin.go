@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// healthCheck is the response of /healthz and /readyz. Only /readyz sets Status and UnderReplicated, which mean that all data is
-// available, but tolerates fewer failures than usual.
+// healthCheck is the response of /healthz and /readyz. Only /readyz sets Status and UnderReplicated. They mean that all data is
+// available, but that the cluster tolerates fewer failures than usual.
 type healthCheck struct {
 	OK              bool              `json:"ok"`
 	Node            message.NodeID    `json:"node"`

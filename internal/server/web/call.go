@@ -132,10 +132,11 @@ func (c *Call) context(total, step time.Duration) (context.Context, context.Canc
 	return withCallerCheck(ctx, cancel), cancel
 }
 
-// Multistep makes the rest of the request fail if it overlaps a restore.
+// Multistep declares that the request makes several calls to the heap. From now on, those calls fail if a snapshot is restored
+// between them, so that the request does not mix the states before and after the restore.
 func (c *Call) Multistep() { c.R = c.R.WithContext(multistep.Begin(c.R.Context())) }
 
-// Number returns an integer parameter from least to most, or absent if it is not given.
+// Number returns the value of an integer parameter of the query, which must be from least to most. The default is absent.
 func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {
 	v := c.Query.Get(name)
 	if v == "" {
@@ -210,7 +211,8 @@ var ViewParam = Param{
 	About: "cluster (the default) for the whole cluster, or node for only what this node can reach over its links to the others",
 }
 
-// ViewOf is HeapOf for a route that shows the cluster's state. own reports whether the request asks for this node's view.
+// ViewOf is HeapOf for a route that shows the cluster's state. With view=node, it returns the node's own client, which an
+// injected partition affects, and own is true. Otherwise it prefers Config.Observer, which sees the whole cluster.
 func ViewOf[H any](c *Call) (h H, own bool, err error) {
 	view := c.Query.Get(ViewParam.Name)
 	own = view == "node"
@@ -251,6 +253,8 @@ func (c *Call) ResolveAddress(word string) (message.Addr, error) {
 	if lookupErr != nil {
 		return 0, lookupErr
 	}
+	// If this lookup found the address of a name that the request resolved earlier, that allocation is gone, and the request
+	// fails.
 	return named, byname.From(ctx).Displaced()
 }
 

@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file makes reads and changes depend on the preconditions If-Match and If-None-Match. The heap cannot evaluate those
+// headers. It can only make a change depend on one version number, or on whether the resource exists. So the common forms of the
+// headers are translated into such a condition, and the others use optimistic concurrency control (compareAndChange).
+
 // Resource is the state of a value, a document or a file that preconditions are evaluated against.
 type Resource struct {
 	Kind      string   // the noun that error messages use for it
@@ -18,7 +22,7 @@ type Resource struct {
 	Ambiguous string   // a tag that looks like one of them, but does not identify the content
 }
 
-// ImpossibleVersion is a version that no value or document has.
+// ImpossibleVersion is a version that no value or document has. A change that requires it is always refused.
 const ImpossibleVersion = math.MaxUint64 - 1
 
 // ReadAllowed evaluates the preconditions of a GET or HEAD. If they do not hold, it sends 304 or returns the refusal.
@@ -45,22 +49,22 @@ type ConditionalChange struct {
 	VersionOf func(tag string) uint64
 }
 
-// Change applies a change atomically with the check of the request's preconditions, which checkHeaders has validated. The company
-// checks the common forms itself.
+// Change applies a change atomically with the check of the request's preconditions, whose syntax checkHeaders has validated.
 func (c *Call) Change(ctx context.Context, x ConditionalChange) error {
 	p := parsePreconditions(c.R.Header)
 	switch {
-	case !p.match.present && !p.noneMatch.present:
+	case !p.match.present && !p.noneMatch.present: // no preconditions
 		return x.Apply(client.AnyVersion)
-	case !p.match.present && p.noneMatch.any:
+	case !p.match.present && p.noneMatch.any: // If-None-Match: *
 		return x.Apply(client.NoVersion)
-	case !p.noneMatch.present && p.match.any:
+	case !p.noneMatch.present && p.match.any: // If-Match: *
 		err := x.Apply(client.ExistingVersion)
+		// Report the failed precondition (412) instead of the missing resource (404).
 		if message.CodeOf(err) == message.Missing && c.Route.Method == http.MethodDelete {
 			return p.refusal(Resource{Kind: x.Kind})
 		}
 		return err
-	case !p.noneMatch.present && len(p.match.tags) == 1 && x.VersionOf != nil:
+	case !p.noneMatch.present && len(p.match.tags) == 1 && x.VersionOf != nil: // If-Match with one tag
 		if version := x.VersionOf(p.match.tags[0]); version != ImpossibleVersion {
 			return x.Apply(version)
 		}
@@ -89,7 +93,9 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 	if err != nil {
 		return err
 	}
-	// A keyed request or an edit may be a retry whose first attempt has changed the version. Only the company knows.
+	// A keyed request or a document edit may be a retry, whose own first attempt has changed the version. Only the company can
+	// tell. So such a request is sent even with ImpossibleVersion: a retry gets its stored result, and any other request is
+	// refused.
 	mayBeRetry := c.keyed != nil || c.Route.Method == http.MethodPatch
 	if when == ImpossibleVersion && !mayBeRetry {
 		return p.refusal(r)
@@ -106,7 +112,8 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 		tried := when
 		when = ImpossibleVersion
 		if c.mayTryAgain(ctx, p) {
-			// A retry must make the same number of attempts as the first request, whatever it reads.
+			// Pin the version of each round, so that a retry of a keyed request sends the same sequence of changes as its
+			// first attempt, whatever it reads now.
 			when, err = Pin(ctx, c, "precondition "+strconv.Itoa(round), func() (uint64, error) {
 				next, err := evaluate()
 				if next == tried { // the refusal had another cause
@@ -134,11 +141,13 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 	}
 }
 
-// mayTryAgain reports whether a refused change is worth another evaluation. A single tag identifies a version, which never returns.
-// A keyed request also needs a directory that remembers the result.
+// mayTryAgain reports whether to evaluate the preconditions again after the company has refused the change. That is useless for
+// If-Match with a single tag, which stands for one version, because a resource never returns to an earlier version. A keyed
+// request may try again only if the directory can store the pinned version of each round.
 func (c *Call) mayTryAgain(ctx context.Context, p preconditions) bool {
 	if len(p.match.tags) == 1 {
 		return false
 	}
-	return c.keyed == nil || c.s.cfg.Heap.CanRemember(ctx, false) == nil
+	const forRegister = false
+	return c.keyed == nil || c.s.cfg.Heap.CanRemember(ctx, forRegister) == nil
 }

@@ -102,7 +102,7 @@ func (c *connection) CloseWrite() error {
 	return nil
 }
 
-// state says whose connection it is, since when it has been unused, and whether it may be closed.
+// state returns the connection's last caller, the time since which it has been unused, and whether the listener may close it.
 func (c *connection) state(now time.Time) (who identity, since time.Time, evictable bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -57,7 +57,7 @@ func (d *Decoder) Resolve(word string) (a message.Addr) {
 	return a
 }
 
-// QueryNumber returns an integer parameter from least to most, or absent if it is not given.
+// QueryNumber returns the value of an integer parameter of the query, which must be from least to most. The default is absent.
 func (d *Decoder) QueryNumber(name string, absent, least, most uint64) uint64 {
 	n, err := d.Number(name, absent, least, most)
 	d.Check(err)

@@ -50,7 +50,7 @@ func (c *Call) checksums() (all []checksum, err error) {
 			}
 
 			sum := checksum{header: name, hash: newHash()}
-			encoded := strings.Trim(strings.TrimSpace(text), ":")
+			encoded := strings.Trim(strings.TrimSpace(text), ":") // RFC 9530 puts colons around the base64
 			sum.want, err = base64.StdEncoding.DecodeString(encoded)
 			if err != nil || len(sum.want) != sum.hash.Size() {
 				return nil, message.Errorf(message.InvalidArgument,
@@ -59,7 +59,7 @@ func (c *Call) checksums() (all []checksum, err error) {
 			}
 			all = append(all, sum)
 		}
-		if len(all) == before {
+		if len(all) == before { // the header has no known algorithm
 			return nil, message.Errorf(message.InvalidArgument,
 				"unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", FormatHeader(name, value))
 		}

@@ -37,5 +37,20 @@
 //
 // The server ignores Accept. It also ignores Content-Type, except to refuse multipart bodies.
 //
+// # Terms
+//
+//   - The heap is the node's own client of the cluster (Config.Heap), through which handlers read and change data.
+//   - A caller is the sender of a request. For sharing limits fairly, it is identified by its token and its IP address.
+//   - A token is a bearer token. It has either a role (read-only, read-write or admin), or scopes, which limit it to the
+//     documents of some namespaces.
+//   - A keyed route accepts an Idempotency-Key, and a keyed request has one. To bind the key is to derive the client id from the
+//     key and the request's arguments. To pin a result is to store it under that id, so that every retry gets the same result.
+//   - A stream is a request that stays open for long, such as a watch that sends server-sent events, or a long poll.
+//   - A pool is a limited resource, such as slots for requests or bytes of memory, and a share is the part that one request
+//     holds. A pool can evict (abort) a stalled request to give its share to another.
+//   - A tag is an HTTP entity tag (ETag). Preconditions are the headers If-Match and If-None-Match.
+//   - A listing is a read that returns what it can reach while some companies are unavailable.
+//   - A page is a web page in a browser, or one part of a long list.
+//
 // Next: routes.go and handler.go, then package locks as an example of a feature.
 package web

@@ -34,7 +34,8 @@ type Heap interface {
 	// Idempotent returns a view of the heap that sends its next request as the first request of the client id. The cluster applies that
 	// request only once, however often it is retried.
 	Idempotent(id message.ClientID, a client.Attempt) Heap
-	// CanRemember fails if the directory cannot remember the key of one of its changes, or of a register write.
+	// CanRemember fails if the cluster cannot deduplicate keyed changes of the directory or, if register is set, keyed writes of
+	// registers. That is the case with an old data format, and with signed registers.
 	CanRemember(ctx context.Context, register bool) error
 	// Pin calls lookUp. On a heap from Idempotent it returns the first result that any retry had under the label.
 	Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error)

@@ -29,7 +29,9 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 	h.serve = func(c *Call) error {
 		d := &Decoder{Call: c, backend: c.s.cfg.Heap}
 		in := decode(d)
-		if c.Route.MaxBody == 0 { // otherwise the input may still refer to the body; see Decoder
+		// On a route with its own body limit, the input may still refer to the body, whose memory must stay reserved; see
+		// Decoder.
+		if c.Route.MaxBody == 0 {
 			c.ReleaseMemory()
 		}
 		if c.Route.Keyed && !d.bound {
@@ -81,6 +83,7 @@ func (c *Call) respond(out any) error {
 	if c.W.Status != 0 { // ReadAllowed has sent 304
 		return nil
 	}
+	// A write to a caller that has left may still succeed. So check for that first, if the handler has something to undo.
 	if c.Undo != nil && c.R.Context().Err() != nil {
 		return c.R.Context().Err()
 	}

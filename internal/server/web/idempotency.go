@@ -65,7 +65,9 @@ func (c *Call) IdempotencyKey() (string, error) {
 	return keys[0], nil
 }
 
-// attempt describes a keyed request by its Idempotency-Age. The caller is the client's IP address together with its token.
+// attempt tells the cluster who sends a keyed request, and how long ago its first attempt was, if the header Idempotency-Age
+// says so. The cluster uses both when it has to forget old keys; see client.Attempt. The caller is an IP address together with a
+// token.
 func (c *Call) attempt() (client.Attempt, error) {
 	host, _, _ := net.SplitHostPort(c.R.RemoteAddr)
 	a := client.Attempt{Caller: host + " " + string(c.credential.digest)}
@@ -84,6 +86,7 @@ func (c *Call) attempt() (client.Attempt, error) {
 
 	a.Timed = true
 	if seconds > 0 {
+		// The extra nanosecond keeps the age of a retry above 0, which stands for the first attempt.
 		a.Age = time.Duration(seconds*float64(time.Second)) + time.Since(c.began) + 1
 	}
 	return a, nil
@@ -128,8 +131,8 @@ func (c *Call) checkDirectoryKey() error {
 	return c.s.cfg.Heap.CanRemember(ctx, c.Route.RegisterKey)
 }
 
-// Lookups returns the heap for lookups that decide where the request goes: the first one that was bound to the key. It gives a retry
-// the results of the first attempt.
+// Lookups returns the heap for lookups that decide where the request goes, such as that of a name. In a keyed request, this is
+// the first heap that was bound to the key, so a retry gets the same results as the first attempt.
 func (c *Call) Lookups() Heap {
 	if c.keyed != nil {
 		return c.keyed
@@ -142,11 +145,12 @@ func (c *Call) Conditions() string {
 	return fmt.Sprintf("%q %q", strings.Join(c.R.Header["If-Match"], ", "), strings.Join(c.R.Header["If-None-Match"], ", "))
 }
 
-// FirstFormat returns the format in which the cluster was created. It never changes, and releases that predate it cannot join the
-// cluster, so the arguments of BindKey may depend on it.
+// FirstFormat returns the data format in which the cluster was created. A handler may choose the arguments of BindKey by it,
+// because all nodes then choose alike: the value never changes, and releases that predate the format cannot join the cluster.
 func (c *Call) FirstFormat() int { return c.s.cfg.FirstFormat }
 
-// Pin calls f. In a keyed request it returns the first result that f had in any attempt.
+// Pin returns the result of f. In a keyed request, the cluster stores the first result under label, and every retry gets that
+// one.
 func Pin[T any](ctx context.Context, c *Call, label string, f func() (T, error)) (v T, err error) {
 	if c.keyed == nil {
 		return f()
@@ -192,8 +196,9 @@ func (r *rewound) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WithRetryHint adds advice on retrying to the error of a change whose outcome is unknown. before is Heap.InDoubt from the start of
-// the request. Concurrent requests on this node can cause an unnecessary hint, which is harmless.
+// WithRetryHint adds advice on retrying to the error of a change whose outcome is unknown. A request without a key gets advice
+// only if a retry could apply it twice. That is the case if Heap.InDoubt has changed from before, its value at the start of the
+// request. Concurrent requests on this node can change that value too, which causes an unnecessary but harmless hint.
 func (c *Call) WithRetryHint(before uint64, err error) error {
 	code := message.CodeOf(err)
 	outcomeUnknown := code == message.Timeout || code == message.Unavailable

@@ -53,7 +53,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 	for !l.makeRoom() {
 		select {
 		case <-l.freed:
-		case <-time.After(connectionGrace / 8):
+		case <-time.After(connectionGrace / 8): // nothing signals the end of a connection's grace period, so poll
 		case <-l.closed:
 			_ = raw.Close() // nothing was read from it
 			return nil, net.ErrClosed
@@ -123,7 +123,7 @@ func (l *limitListener) victim() *connection {
 			b.since.Compare(a.since),
 		) > 0
 	}
-	onlyAnonymous := byToken[nil] > max(1, l.limit/anonymousDivisor)
+	onlyAnonymous := byToken[nil] > max(1, l.limit/anonymousDivisor) // nil: the connection has had no admitted request
 	var best candidate
 	for _, x := range candidates {
 		if onlyAnonymous && x.who.token != nil {

@@ -71,7 +71,7 @@ func (s *schemaSet) mergePatch(target object, byID []string) object {
 			element := jsonschema.Nullable(s.mergePatch(items, nil))
 			schema = jsonschema.WithDescription(jsonschema.Map(element), "the changed elements by id; null removes one")
 		}
-		if !slices.Contains(required, property) {
+		if !slices.Contains(required, property) { // a patch removes an optional property by setting it to null
 			schema = jsonschema.Nullable(schema)
 		}
 		patched[property] = schema

@@ -216,7 +216,7 @@ func (s *schemaSet) addProperties(properties object, parent string, t reflect.Ty
 // explicitSchemas returns the shared schemas that cannot be derived, because their values have custom encoders or parsers.
 func explicitSchemas() map[string]object {
 	codes := []string{unauthorized, "not_found", "method_not_allowed", "too_large", "length_required"}
-	for _, c := range message.Codes()[1:] {
+	for _, c := range message.Codes()[1:] { // code 0 is success
 		codes = append(codes, c.String())
 	}
 	return map[string]object{

@@ -27,14 +27,16 @@ var (
 	corsResponseHeaders = strings.Join([]string{"ETag", "Location", "Retry-After", RevHeader, receiptHeader, "WWW-Authenticate"}, ", ")
 )
 
-// sameSite refuses requests that a page of another site makes its visitor's browser send (WEB5). Origin names the site of the
-// page. After DNS rebinding, Origin matches Host, but Host is the attacker's name. IP addresses cannot be rebound, so they are
-// always accepted.
+// sameSite refuses requests that a page of another site makes its visitor's browser send (WEB5). It checks two headers:
+//
+//   - Origin names the site of the page, and must be this node or an allowed site.
+//   - Host must be a name of this node. This stops DNS rebinding, in which a foreign name resolves to this node's address, so
+//     that Origin and Host agree. IP addresses cannot be rebound, so they are always accepted.
 //
 // Pages of Config.PublicURLs are the cluster's own, whatever Host a proxy sends. Pages of Config.Origins and of the cluster's
 // other nodes may use the routes for documents, and read the responses. Forwarded and X-Forwarded-* are not trusted.
 func (s *Server) sameSite(a *response, r *http.Request, rt *Route) error {
-	direct := r.Host == "" || s.knownHost(r.Host)
+	direct := r.Host == "" || s.knownHost(r.Host) // the request names this node, not a reverse proxy
 	if !direct && !s.publicHost(r.Host) {
 		return message.Errorf(message.Forbidden,
 			"host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use",

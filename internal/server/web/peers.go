@@ -56,7 +56,7 @@ func (s *Server) cachedDirectory(ctx context.Context) *message.Directory {
 	if s.peers.directory == nil || now.Sub(s.peers.read) > peersTTL {
 		ctx, cancel := context.WithTimeout(ctx, peersWait)
 		defer cancel()
-		if d, _ := s.cfg.Heap.Directory(ctx); d != nil { // with an error, it is the last one that the node knows
+		if d, _ := s.cfg.Heap.Directory(ctx); d != nil { // on failure, Directory returns the last copy that the node has
 			s.peers.directory = d
 		}
 		s.peers.read = now
@@ -95,8 +95,9 @@ func listOrigins(_ context.Context, c *Call, _ Heap) (nodeOrigins, error) {
 	return c.NodeOrigins(), nil
 }
 
-// NodeOrigins says where the nodes are for a browser that has found this one. Behind a proxy these are the public URLs: a node's own
-// address, such as 127.0.0.1:8000, may be something else on the browser's machine, which would then receive the page's token.
+// NodeOrigins returns the URLs at which the browser that sent this request can reach the nodes. Behind a proxy, these are the
+// public URLs. A node's own address, such as 127.0.0.1:8000, could belong to another program on the browser's machine, and the
+// page would send its token there.
 func (c *Call) NodeOrigins() nodeOrigins {
 	out := nodeOrigins{Cluster: c.s.cfg.Cluster, Origins: append([]string{}, c.s.cfg.PublicURLs...)}
 	d := c.s.cachedDirectory(c.R.Context())
@@ -119,7 +120,8 @@ func (c *Call) NodeOrigins() nodeOrigins {
 // clusterHeader names the cluster that a request is meant for, by the ID that /v1/origins has returned.
 const clusterHeader = "Cluster-Id"
 
-// checkCluster refuses a request for another cluster. It runs before authentication, because that cluster had its own tokens.
+// checkCluster refuses a request that is meant for another cluster, which used to run at this address. It runs before
+// authentication, because such a request has a token of the other cluster, and would otherwise get a misleading 401.
 func (s *Server) checkCluster(r *http.Request) error {
 	for _, id := range r.Header[clusterHeader] {
 		if id != s.cfg.Cluster {
@@ -150,11 +152,11 @@ func (c *Call) checkGeneration() error {
 			header, message.Quote(given))
 	}
 
-	d := c.s.cfg.Directory(seen)
+	d := c.s.cfg.Directory(seen) // if the node's copy is older than what the client has seen, this tries to update it
 	switch {
 	case given == "current":
 		c.W.Header().Set(header, strconv.FormatUint(d.Generations(), 10))
-	case seen == d.Generations():
+	case seen == d.Generations(): // the request must also fail if a restore happens while it runs
 		c.R = c.R.WithContext(multistep.At(c.R.Context(), d))
 	case seen > d.Generations():
 		return message.Errorf(message.Unavailable, "this node has not reached %s %d; nothing was changed; try another node", header, seen)

@@ -17,8 +17,12 @@ const reserveDivisor = 4
 //	├── anybody ──────────────┼── other ──┼── other ──┤
 //	                           addresses     tokens
 //
-// One caller may use the whole limit, because it may be a proxy. The reserves beyond it admit only addresses and tokens that hold
-// little. When a request still does not fit, it takes the place of one that has been blocked for too long.
+// A single caller may use the whole limit, because it may be a proxy for many users. Beyond the limit are two reserves, which
+// keep that caller from starving the others. The first admits a caller that holds little at its address. The second admits a
+// caller whose token holds little in total.
+//
+// A request that still does not fit either fails or waits in a queue. It may also evict a holder that has been blocked for
+// longer than the grace period, for example because its sender has stopped in the middle of the body.
 type pool struct {
 	limit int64
 	grace time.Duration // how long a holder may be blocked before it can be evicted
@@ -63,7 +67,8 @@ func (s *share) tryGrow(size int64) bool {
 	if size <= s.size {
 		return true
 	}
-	if !p.fits(s, size, len(p.queue) == 0) {
+	first := len(p.queue) == 0
+	if !p.fits(s, size, first) {
 		return false
 	}
 	p.resize(s, size)
@@ -76,7 +81,8 @@ func (s *share) displace() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	victim := p.victim(s.request.caller, true)
+	const alsoQueued = true // a request that waits for memory still holds its slot
+	victim := p.victim(s.request.caller, alsoQueued)
 	if victim == nil || !victim.request.evict() {
 		return false
 	}
@@ -101,7 +107,7 @@ func (s *share) grow(ctx context.Context, size int64) error {
 	p.dispatch()
 	p.mu.Unlock()
 
-	tick := time.NewTicker(p.grace / 16)
+	tick := time.NewTicker(p.grace / 16) // nothing signals the end of a holder's grace period, so poll
 	defer tick.Stop()
 	for {
 		p.evictFor(s)
@@ -130,10 +136,11 @@ func (s *share) release() {
 	s.pool.dispatch()
 }
 
-// light reports whether an amount is small enough for its holder to use a reserve.
+// light reports whether a caller that holds this amount may use a reserve. The amount must be less than half of one reserve.
 func (p *pool) light(held int64) bool { return held < p.limit/reserveDivisor/2 }
 
-// fits reports whether a share can have a size. Only the first in the queue may use the room within the limit; others need a reserve.
+// fits reports whether s may grow to size. first means that no other share waits ahead of s. Only such a share may use the free
+// space within the limit. Any other must qualify for a reserve.
 func (p *pool) fits(s *share, size int64, first bool) bool {
 	total := p.used - s.size + size
 	if first && total <= p.limit {
@@ -215,9 +222,12 @@ func (p *pool) dispatch() {
 	}
 }
 
-// overdraft returns the place in the queue of a share that may exceed the limit, or -1. Shares grow while their bodies arrive, so
-// those in the queue could hold everything and wait for each other. To prevent that deadlock, one of them at a time is charged as if
-// the others held nothing. That also admits a request that is larger than the whole limit, once it is alone.
+// overdraft returns the index in the queue of a share that may exceed the limit, or -1.
+//
+// Shares grow while their bodies arrive, so the shares in the queue could together hold everything and wait for each other. To
+// prevent that deadlock, one share at a time is granted as if the other queued shares held nothing. That is p.overdrawn if there
+// is one, and otherwise the oldest. The same rule admits a request that is larger than the whole limit, once no other one is
+// active.
 func (p *pool) overdraft() int {
 	active := p.used // what the shares outside the queue hold
 	for _, s := range p.queue {
@@ -243,7 +253,7 @@ func (p *pool) evictFor(s *share) {
 		return
 	}
 
-	var short int64
+	var short int64 // what s and the shares ahead of it still need, less what evicted holders are about to release
 	for _, x := range p.queue[:at+1] {
 		short += x.want - x.size
 	}
@@ -256,7 +266,8 @@ func (p *pool) evictFor(s *share) {
 		return
 	}
 
-	if victim := p.victim(s.request.caller, false); victim != nil {
+	const alsoQueued = false // waiting in this queue is not the fault of a request's sender
+	if victim := p.victim(s.request.caller, alsoQueued); victim != nil {
 		victim.request.evict()
 	}
 }
@@ -290,7 +301,7 @@ func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 	return best
 }
 
-// compare orders callers by what they hold.
+// compare orders two callers by how much their tokens hold, and then by how much they hold at their addresses.
 func (p *pool) compare(a, b identity) int {
 	return cmp.Or(cmp.Compare(p.byToken[a.token], p.byToken[b.token]), cmp.Compare(p.byCaller[a], p.byCaller[b]))
 }

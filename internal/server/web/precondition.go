@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file parses and evaluates the preconditions of a request, which are the headers If-Match and If-None-Match. Each header
+// has either * or a list of entity tags (ETags). The ETag of a table value is "VERSION", and that of a document is
+// "HASH-VERSION". A resource may accept more tags than its ETag (see Resource.Tags): some documents also match "HASH" alone.
+
 // tagList is the value of If-Match or If-None-Match (RFC 9110, section 13.1). An empty or malformed value is present and matches
 // nothing.
 type tagList struct {
@@ -20,12 +24,14 @@ type tagList struct {
 
 // parseTagList parses the lines of one header.
 //
-// It drops the weakness indicator, also for If-Match, where the RFC asks for strong comparison. A node only issues strong tags, and
-// each identifies one version. So a weak one is our own, marked by a proxy that compressed the response, and is still exact.
+// The prefix W/ marks a weak tag, which by the RFC never satisfies If-Match. parseTagList drops the prefix nevertheless. A node
+// issues only strong tags, but a proxy that compresses a response adds W/ to them. Such a tag still identifies exactly one
+// version.
 func parseTagList(lines []string) tagList {
 	l := tagList{present: len(lines) > 0, text: strings.Join(lines, ", ")}
-	malformed := l // a copy without any tags
+	malformed := l // the result for invalid syntax: it is present, and matches nothing
 	for _, rest := range lines {
+		// Each iteration consumes one element from rest, the unparsed part of the line.
 		for rest = strings.TrimLeft(rest, " \t,"); rest != ""; rest = strings.TrimLeft(rest, " \t,") {
 			if rest[0] == '*' {
 				l.any = true
@@ -45,7 +51,7 @@ func parseTagList(lines []string) tagList {
 			}
 		}
 	}
-	if l.any && len(l.tags) > 0 {
+	if l.any && len(l.tags) > 0 { // * must stand alone
 		return malformed
 	}
 	return l
@@ -56,7 +62,8 @@ func opaqueTagLength(s string) int {
 	if !strings.HasPrefix(s, `"`) {
 		return 0
 	}
-	for i := 1; i < len(s) && s[i] > ' ' && s[i] != 0x7f; i++ {
+	const del = 0x7f // a tag must not contain spaces or control characters, of which DEL is one
+	for i := 1; i < len(s) && s[i] > ' ' && s[i] != del; i++ {
 		if s[i] == '"' {
 			return i + 1
 		}
@@ -67,7 +74,8 @@ func opaqueTagLength(s string) int {
 // unusable reports whether the header was sent with an empty or malformed value.
 func (l tagList) unusable() bool { return l.present && !l.any && len(l.tags) == 0 }
 
-// matches reports whether the list selects a resource with the given tags. A resource that does not exist has none.
+// matches reports whether the list selects a resource whose tags are current. A resource that does not exist has no tags, so not
+// even * matches it.
 func (l tagList) matches(current []string) bool {
 	return slices.ContainsFunc(current, func(tag string) bool { return l.any || slices.Contains(l.tags, tag) })
 }
@@ -75,14 +83,18 @@ func (l tagList) matches(current []string) bool {
 // preconditions are the conditional headers of a request that are about entity tags.
 type preconditions struct{ match, noneMatch tagList }
 
+// parsePreconditions parses both headers. It also accepts two notations that people use although they are not valid ETags.
 func parsePreconditions(h http.Header) preconditions {
 	p := preconditions{match: parseTagList(h["If-Match"]), noneMatch: parseTagList(h["If-None-Match"])}
-	if p.match.unusable() { // a shell removes the quotes from -H "If-Match: "812""
+
+	// Accept a version without quotes in If-Match. A shell removes the inner quotes of curl -H "If-Match: "812"".
+	if p.match.unusable() {
 		if _, err := parseDigits(input.PlainVersion(p.match.text)); err == nil {
 			p.match.tags = []string{`"` + p.match.text + `"`}
 		}
 	}
 
+	// Accept versions in the form GENERATION:NUMBER, in which error messages show them.
 	for _, tags := range [][]string{p.match.tags, p.noneMatch.tags} {
 		for i, tag := range tags {
 			tags[i] = plainTag(tag)
@@ -117,6 +129,7 @@ func (p preconditions) refusal(r Resource) error {
 		return p.unusableMatch()
 	}
 
+	// Find the header that has failed.
 	name, list := "If-Match", p.match
 	if !list.present || p.evaluate(r.Tags) == noneMatchFailed {
 		name, list = "If-None-Match", p.noneMatch
@@ -126,6 +139,7 @@ func (p preconditions) refusal(r Resource) error {
 	if len(r.Tags) > 0 {
 		state = "has the ETag " + r.Tags[0]
 	}
+	// The caller has sent a document's correct hash, but that hash does not cover the whole document, so it was not accepted.
 	if r.Ambiguous != "" && slices.Contains(list.tags, r.Ambiguous) {
 		state += " (its hash alone does not identify its content, so send the ETag)"
 	}
@@ -137,7 +151,9 @@ func (p preconditions) unusableMatch() error {
 	return preconditionFailed(describeUnusable("If-Match", p.match))
 }
 
-// checkForChange refuses a change with a condition that cannot be evaluated. That is typically a variable that was not set.
+// checkForChange validates the preconditions of a request that changes something. It refuses an empty or malformed header, which
+// typically comes from a script with an unset variable. Such an If-Match matches nothing, so it gets the usual 412. Such an
+// If-None-Match would let every change pass, so it is refused as invalid.
 func (p preconditions) checkForChange() error {
 	switch {
 	case p.match.unusable():
@@ -160,11 +176,12 @@ func preconditionFailed(text string) error {
 	return &StatusError{http.StatusPreconditionFailed, conflict, text}
 }
 
-// plainTag applies PlainVersion to a quoted entity tag: "VERSION" for a table value, or "HASH-VERSION" for a document.
+// plainTag converts the version in a quoted tag from the form GENERATION:NUMBER to the single number that ETags have. It returns
+// any other tag unchanged.
 func plainTag(tag string) string {
-	start := max(strings.LastIndexByte(tag, '-'), 0) + 1
+	start := max(strings.LastIndexByte(tag, '-'), 0) + 1 // the version follows "HASH- or, without a hash, the opening quote
 	return tag[:start] + input.PlainVersion(tag[start:len(tag)-1]) + `"`
 }
 
-// RevHeader has a document's version, in addition to its ETag.
+// RevHeader is the response header that contains a document's version alone, without the hash that its ETag includes.
 const RevHeader = "Rev"

@@ -14,7 +14,7 @@ import (
 // ProgressBytes is how many bytes must pass within Limits.Stall, in either direction.
 const ProgressBytes = 64 << 10
 
-// Upload reads a body as long as it makes progress (WEB2).
+// Upload reads a request's body, and fails if the next ProgressBytes do not arrive within the stall limit (WEB2).
 type Upload struct {
 	from    io.Reader
 	control *http.ResponseController
@@ -23,8 +23,8 @@ type Upload struct {
 	since   int        // bytes since the deadline was set
 	mark    time.Time  // when it was set
 	request *request
-	started bool
-	ended   bool
+	started bool // false makes the next Read set a new deadline
+	ended   bool // the body has returned io.EOF
 }
 
 // Resume restarts the deadline, after the server itself has delayed reading.
@@ -41,6 +41,7 @@ func (u *Upload) Read(p []byte) (int, error) {
 		_ = u.control.SetReadDeadline(u.mark.Add(u.stall)) // a test's recorder has no deadlines
 	}
 
+	// While the request waits for the sender, a pool may evict it.
 	if err := u.request.block(receiving, u.mark, nil); err != nil {
 		return 0, err
 	}
@@ -105,7 +106,7 @@ type response struct {
 
 func newResponse(w http.ResponseWriter, stall time.Duration) *response {
 	a := &response{w: w, control: http.NewResponseController(w), stall: stall}
-	a.extend() // or "100 Continue" would be written under the deadline of the connection's previous request
+	a.extend() // otherwise "100 Continue" would be written under the deadline of the connection's previous request
 	return a
 }
 

@@ -45,7 +45,7 @@ func ParseContentRange(s string) (ByteRange, error) {
 	return ByteRange{first, last - first + 1}, nil
 }
 
-// parseDigits reads a number as RFC 9110 writes it: ParseUint would also take a sign.
+// parseDigits parses a number as RFC 9110 writes it: decimal digits without a sign.
 func parseDigits(s string) (uint64, error) {
 	if s == "" || s[0] < '0' || s[0] > '9' {
 		return 0, strconv.ErrSyntax

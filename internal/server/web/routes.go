@@ -39,7 +39,7 @@ type Route struct {
 	Codes        []message.Code // its errors, besides those of every route
 
 	Keyed        bool   // it takes an Idempotency-Key
-	DirectoryKey bool   // the directory stores the key, which needs format 6
+	DirectoryKey bool   // the directory, not a company, remembers that key, which requires data format 6
 	RegisterKey  bool   // the key belongs to a register write; see Heap.CanRemember
 	Unkeyed      string // why it takes no key, for a method other than GET
 	CheckWith    string // the request that shows whether it was applied, if a retry without a key could apply it twice

@@ -102,7 +102,8 @@ func (h *credential) refusal(need string) error {
 
 // RequireReadScope refuses the request unless its token may read a namespace. It is for namespaces that the body names.
 func (c *Call) RequireReadScope(ns string) error {
-	return c.credential.checkNamespace("reading "+message.Quote(ns), ns, false)
+	const edit = false
+	return c.credential.checkNamespace("reading "+message.Quote(ns), ns, edit)
 }
 
 // pathValue returns the value of a placeholder.

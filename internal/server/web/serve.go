@@ -30,7 +30,7 @@ func (f *StatusError) Error() string { return f.Text }
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	begin := time.Now()
-	dropped := s.dropsReply(r)
+	dropped := s.dropsReply(r) // an injected fault: the request is served, but its response is lost
 	if dropped {
 		w = discarded{w}
 	}
@@ -99,6 +99,8 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 		return nil, noSuchRoute(a, r, allowed)
 	}
 
+	// The fence makes the request fail if a name that it has resolved is freed, or the heap is restored, before it uses the
+	// address. The budget limits the request's temporary files.
 	ctx := spool.WithBudget(client.WithRestoreFence(r.Context()), s.cfg.Spool)
 	c := &Call{
 		s:          s,
@@ -168,7 +170,7 @@ func (s *Server) run(c *Call) (err error) {
 		s.cfg.Report(err, debug.Stack())
 	}()
 
-	before := s.cfg.Heap.InDoubt()
+	before := s.cfg.Heap.InDoubt() // for WithRetryHint
 	err = c.Route.Handler.serve(c)
 	err = c.WithRetryHint(before, err)
 	if message.CodeOf(err) == message.Internal {

@@ -40,7 +40,7 @@ func (c *Call) StartEvents(wake func()) (*Stream, error) {
 	c.W.WriteHeader(http.StatusOK)
 
 	s := &Stream{response: c.W}
-	if err := s.Send([]byte("retry: 1000\n\n")); err != nil {
+	if err := s.Send([]byte("retry: 1000\n\n")); err != nil { // a browser reconnects after 1000 ms
 		return nil, err
 	}
 
@@ -63,7 +63,7 @@ func (s *Stream) put(p []byte) (err error) {
 		return err
 	}
 
-	if s.written.Sub(s.extended) > s.response.stall/8 {
+	if s.written.Sub(s.extended) > s.response.stall/8 { // moving the deadline for every event would be too costly; see Stream
 		s.extended = s.response.extend()
 	}
 	_, err = s.response.w.Write(p)
@@ -86,7 +86,7 @@ func (s *Stream) KeepAlive(position func() string) error {
 		return nil
 	}
 	s.expired.Store(false)
-	if left := keepAlive - time.Since(s.written); left > 0 {
+	if left := keepAlive - time.Since(s.written); left > 0 { // an event was sent since the timer was set
 		s.idle.Reset(left)
 		return nil
 	}
@@ -102,8 +102,9 @@ func (s *Stream) KeepAlive(position func() string) error {
 // End stops the keepalive timer.
 func (s *Stream) End() { s.idle.Stop() }
 
-// WriteEvent writes an event and reports whether the stream continues. If the node has no memory for another large event, the stream
-// ends: waiting would hold that memory too, and the client resumes from its last id.
+// WriteEvent writes an event without flushing it, and reports whether the stream continues. If the node's memory for large
+// events is used up, the stream ends, and the client resumes from its last event ID. Waiting would not help, because the stream
+// would keep the event in memory meanwhile.
 func (c *Call) WriteEvent(s *Stream, kind, id string, text []byte) (open bool, err error) {
 	if len(text) > smallEvent {
 		release, ok := c.s.watches.chargeEvent(c.request.caller, text)

@@ -30,11 +30,13 @@ func newStreams(limit int) *streams {
 
 func (s *streams) count() int { return int(s.slots.inUse()) }
 
-// turnsPerProcessor is how many turns streams get in a second. An event takes about 30 µs, so this leaves most of the time to writers.
+// turnsPerProcessor is how many turns all streams together get per second and processor. An event takes about 30 µs, so this
+// leaves most of the CPU time to writers.
 const turnsPerProcessor = 4000
 
-// NextTurn returns how long a stream that has skipped states must wait. Without this rate limit, thousands of streams would use all of
-// the node's CPU time to follow a document that changes faster than they can send. If there are only a few, they do not wait.
+// NextTurn gives a busy stream the next free turn, which is a time at which it may send again, and returns the delay until then.
+// A stream is busy if its data changes faster than it can send, so that it skips intermediate states. Without this rate limit,
+// thousands of busy streams would use all of the node's CPU time. If there are only a few, the delay is 0.
 func (c *Call) NextTurn() time.Duration {
 	s := c.s.streams
 	now := time.Now()

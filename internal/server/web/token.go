@@ -218,6 +218,7 @@ func parseCredentials(tokens [][]byte) ([]credential, error) {
 				"a token in Config.Tokens has a %d-byte digest, but a SHA-256 digest is %d bytes", len(t), sha256.Size)
 		}
 		out[i] = credential{digest: t[:sha256.Size], access: auth.RoleIn(t)}
+		// After the digest, an entry has either a role below admin, or scopes, or nothing.
 		if out[i].access == message.Admin {
 			out[i].scopes = strings.Fields(string(t[sha256.Size:]))
 		}
@@ -236,7 +237,7 @@ func (s *Server) SetTokens(tokens [][]byte) error {
 	if err != nil {
 		return err
 	}
-	s.grants.Replace(tokens)
+	s.grants.Replace(tokens) // this ends the context Valid of each removed token; the grants are in the order of tokens
 	for i, g := range s.grants.Grants() {
 		all[i].name = g.Name
 		all[i].valid = g.Valid

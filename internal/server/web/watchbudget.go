@@ -62,12 +62,14 @@ type sharedCosts[K comparable] struct {
 	held map[K]sharedCost
 }
 
+// sharedCost is the charge for one object.
 type sharedCost struct {
 	users, size int
-	payer       *share
+	payer       *share // the share of the object's first user
 }
 
-// acquire charges own bytes, and the cost of each key that nobody holds yet. It charges nothing if that does not fit.
+// acquire charges the caller who for own bytes, which it shares with nobody, and for each object in keys that has no user yet.
+// If the total does not fit into the pool, acquire charges nothing and reports false.
 func (c *sharedCosts[K]) acquire(who identity, own int, keys []K, cost func(K) int) (release func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,7 +95,8 @@ func (c *sharedCosts[K]) acquire(who identity, own int, keys []K, cost func(K) i
 		x.users++
 		c.held[k] = x
 	}
-	return func() { c.release(payer, total, keys) }, true // what remains of total is own, and keys that are listed twice
+	// Only the unshared bytes remain in total: own, and the extra charge for a new key that is listed twice.
+	return func() { c.release(payer, total, keys) }, true
 }
 
 func (c *sharedCosts[K]) release(payer *share, own int, keys []K) {

@@ -116,10 +116,11 @@ type Config struct {
 	FirstFormat int
 	// Allowance, if not nil, returns the time that a slow cluster adds to default timeouts.
 	Allowance func() time.Duration
-	// Directory returns the node's copy, after trying to update it to the given Generations. nil: Heap-Generation is ignored.
+	// Directory returns the node's copy of the directory. If that copy's Generations are less than the argument, it first tries
+	// to update the copy. If Directory is nil, the header Heap-Generation is ignored.
 	Directory func(generations uint64) *message.Directory
-	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
-	// closed without a response. It may be nil.
+	// DropReply implements the injected fault `drop replies`. It is called for each request that may change something. If it
+	// returns true, the request is served, but its connection is closed without a response. It may be nil.
 	DropReply func() bool
 }
 

@@ -29,7 +29,7 @@ type batch struct {
 	c      *web.Call
 	heap   Heap
 	table  string // "" in a batch of memory operations
-	length int    // the number of elements parsed so far
+	length int    // the number of elements parsed so far, which is also the index of the one being parsed
 	memory int    // the bytes that are reserved for the body and the elements
 
 	names map[string]*batchName
@@ -57,8 +57,8 @@ func batchTooLarge(why string) error {
 	}
 }
 
-// parseBatch reads the body, and calls parse for each element of the route's last field. The elements may refer to the body, whose
-// memory stays reserved until the request ends.
+// parseBatch reads the body, binds the Idempotency-Key, and calls parse for each element. The array of elements is always the
+// last field in the route's Body. The parsed elements may refer to the body, whose memory stays reserved until the request ends.
 func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)) (*batch, []E, error) {
 	body, err := c.ReadText()
 	if err != nil {
@@ -83,15 +83,17 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 		b.table = string(table)
 	}
 
+	// A keyed request is identified by its table and a hash of its elements. Hash them now, because parsing modifies the body.
 	var sum [sha256.Size]byte
-	if key, _ := c.IdempotencyKey(); key != "" {
-		sum = sha256.Sum256(array) // before its strings are decoded in place
+	if key, _ := c.IdempotencyKey(); key != "" { // Bind reports an invalid key
+		sum = sha256.Sum256(array)
 	}
 	if b.heap, err = web.Bind[Heap](c, b.table, sum); err != nil {
 		return nil, nil, err
 	}
 
-	// Count the elements first, to reserve their memory before they are parsed.
+	// Count the elements first, to reserve their memory before they are parsed. The scanner starts after the opening bracket,
+	// and its Skip reports whether another element follows.
 	n := 0
 	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); v.Next() {
 		n++
@@ -152,7 +154,9 @@ func (b *batch) address(members input.Members) (message.Addr, error) {
 	return message.Addr(offset), nil
 }
 
-// resolveNames completes the addresses that have names, and returns the elements without those whose names do not exist.
+// resolveNames looks up the names in the batch, and adds their addresses to the offsets that the elements have so far. address
+// returns a pointer to an element's address. An element whose name or offset is invalid goes to b.fails, and is left out of the
+// result.
 //
 // Every attempt of a keyed request must pass the same elements to the heap, or the heap would not recognize them. The result of a
 // lookup is stored for retries only if it finds the name, or finds that it does not exist. Any other outcome fails the whole request.
@@ -267,7 +271,7 @@ func (b *batch) isBug(err error) bool {
 
 // appendError appends the result of an element that has failed.
 func (b *batch) appendError(out []byte, err error) []byte {
-	f := b.c.Classify(b.c.WithRetryHint(0, err))
+	f := b.c.Classify(b.c.WithRetryHint(0, err)) // 0: no earlier Heap.InDoubt is needed, because batch routes have no CheckWith
 	result := elementResult{Error: &elementError{Code: f.Code, Message: f.Text}}
 	return append(out, message.JSON(result)...)
 }

@@ -337,7 +337,7 @@ func putBatch(c *web.Call) error {
 	defer cancel()
 	rows, err := b.heap.TablePutBatch(ctx, b.table, puts)
 	return b.respond(err, noData, func(out []byte, i int) []byte {
-		if puts[i].Key == "" {
+		if puts[i].Key == "" { // a content-addressed table has derived the key from the value
 			out = fmt.Appendf(out, `"key":%s,`, message.JSON(rows[i].Key))
 		}
 		out = append(out, `"version":`...)
@@ -362,7 +362,8 @@ func parsePut(_ *batch, members input.Members) (p client.Put, err error) {
 		if err != nil {
 			return p, err
 		}
-		if ifVersion >= client.ExistingVersion { // the client gives these numbers other meanings
+		// The client reads the largest numbers as special conditions, such as AnyVersion. No key has such a version.
+		if ifVersion >= client.ExistingVersion {
 			ifVersion = web.ImpossibleVersion
 		}
 		p.When = &ifVersion
@@ -391,7 +392,7 @@ func getBatch(c *web.Call) error {
 		for i := range rows {
 			total += len(rows[i].Value)
 		}
-		need = b.memory + 2*total
+		need = b.memory + 2*total // the values, and their copy in the response
 		if !c.TryReserve(need) {
 			return need, nil // WithMemory waits until need bytes are reserved, and then calls this function again
 		}

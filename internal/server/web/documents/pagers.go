@@ -156,7 +156,7 @@ type pollRequest struct {
 }
 
 func decodePoll(d *web.Decoder) (in pollRequest) {
-	defer d.ReleaseMemory() // a waiting poll must hold none
+	defer d.ReleaseMemory() // a poll may wait for a minute, and must not hold memory meanwhile
 	d.AllowEmptyBody()
 	if v := d.Fields()["watched"]; v != nil {
 		_, withinLimit := input.Elements(v, paging.MaxIDs)
@@ -256,11 +256,11 @@ func pushDocument(ctx context.Context, c *web.Call, h Heap, in pagerUpdate) (cli
 func decodeEvict(d *web.Decoder) uint64 {
 	web.NoBody(d)
 	token := pagerToken(d)
-	d.BindKey(token, "") // like a push without a body
+	d.BindKey(token, "") // the same arguments as in decodePush, with an empty body
 	return token
 }
 
 func evictDocument(ctx context.Context, c *web.Call, h Heap, token uint64) (web.None, error) {
-	_, err := h.PushDocument(ctx, documentName(c), token, nil)
+	_, err := h.PushDocument(ctx, documentName(c), token, nil) // a nil document removes it from the cache
 	return web.None{}, err
 }

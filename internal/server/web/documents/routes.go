@@ -245,9 +245,11 @@ func listNamespaces(ctx context.Context, c *web.Call, h Heap) (namespaceList, er
 	all, err := h.Namespaces(ctx)
 	var instances map[string]client.PagerInstances
 	if slices.ContainsFunc(all, func(t message.Table) bool { return t.Pager.IsCustom() }) {
+		// The instances are known from locks in company 1. If that is unavailable, the listing must still succeed in time, so
+		// this lookup gets only a part of the timeout, and its error is ignored.
 		ctx, cancel := context.WithTimeout(ctx, c.Timeout/4)
 		defer cancel()
-		instances, _ = h.PagerInstances(ctx) // the listing does not otherwise depend on company 1
+		instances, _ = h.PagerInstances(ctx)
 	}
 
 	out := namespaceList{make([]namespace, len(all))}
@@ -266,7 +268,7 @@ func listNamespaces(ctx context.Context, c *web.Call, h Heap) (namespaceList, er
 
 func decodeNamespace(d *web.Decoder) message.Pager {
 	p := message.Pager{Options: slices.Clone(d.Fields()["options"]), Kind: d.Text("pager")}
-	d.Check(d.RequireRole(p.Needs(), "the pager "+p.Kind))
+	d.Check(d.RequireRole(p.Needs(), "the pager "+p.Kind)) // some kinds of pager need a higher role than the route
 	d.BindKey(p.Kind, string(p.Options))
 	return p
 }
@@ -286,7 +288,8 @@ func decodePageLimit(d *web.Decoder) int {
 
 func listDocuments(ctx context.Context, c *web.Call, h Heap, limit int) (documentPage, error) {
 	rows, next, err := h.Documents(ctx, c.Vars[0], c.Query.Get("from"), limit)
-	if err == nil && listing.From(ctx).Err() == nil { // an incomplete page must not validate a cached one
+	// Only a complete page gets an ETag. One that omits an unavailable company must not be reported as "not modified".
+	if err == nil && listing.From(ctx).Err() == nil {
 		tag := documents.PageETag(rows, next)
 		_, err = c.ReadAllowed(web.Resource{Kind: "listing", Version: web.ImpossibleVersion, Tags: []string{tag}})
 	}
@@ -320,7 +323,8 @@ func sendDocument(c *web.Call) (need int, err error) {
 		return 0, err
 	}
 
-	b := append(d.AppendJSON(nil, true), '\n')
+	const withIndex = true
+	b := append(d.AppendJSON(nil, withIndex), '\n')
 	if !c.TryReserve(len(b)) {
 		return len(b), nil
 	}
@@ -342,8 +346,9 @@ func changeDocument(ctx context.Context, c *web.Call, apply func(ifVersion uint6
 	})
 }
 
-// withConditions adds the conditional headers to the arguments that identify a keyed request. Earlier releases omit them, and a
-// retry must be recognized across an upgrade.
+// withConditions adds the conditional headers to the arguments that identify a keyed request. For compatibility, it leaves them
+// out in a cluster that was created by an earlier release. Those releases omit them, and a retry must be recognized across an
+// upgrade.
 func withConditions(d *web.Decoder, arguments ...any) []any {
 	if d.FirstFormat() < message.DocumentConditionsFormat {
 		return arguments
@@ -388,7 +393,7 @@ func decodeDocument(d *web.Decoder) (in documentRequest) {
 }
 
 func putDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (done client.Edited, err error) {
-	signed := document.Sign(in.Document, nil, in.newID)
+	signed := document.Sign(in.Document, nil, in.newID) // gives each entry the _id and _sig that it lacks
 	err = changeDocument(ctx, c, func(ifVersion uint64) (err error) {
 		done, err = h.PutDocument(ctx, documentName(c), signed, ifVersion)
 		return err
@@ -408,7 +413,7 @@ func postDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) 
 	}
 
 	id := in.newID()
-	signed := document.Sign(in.Document, nil, in.newID)
+	signed := document.Sign(in.Document, nil, in.newID) // gives each entry the _id and _sig that it lacks
 	done, err := h.PutDocument(ctx, c.Vars[0]+"/"+id, signed, client.NoVersion)
 	if err != nil {
 		return createResult{}, err

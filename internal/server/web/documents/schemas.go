@@ -22,11 +22,13 @@ var documentStreamSchema = web.StreamSchema{Name: "DocumentEvent", Payloads: map
 // documentSchemas describes the JSON of package document. A request may omit what the node generates, such as the ids of entries,
 // so requests have schemas of their own, with the suffix Input. Every Document is also a valid DocumentInput.
 func documentSchemas() map[string]jsonschema.Schema {
+	// An entry has two reserved members, and any number of others.
 	entry := jsonschema.WithKeyword(jsonschema.Object(jsonschema.Schema{
 		"_id":  jsonschema.WithDescription(jsonschema.String, "the entry's id, which is unique in its document"),
 		"_sig": jsonschema.WithDescription(jsonschema.String, "a string that changes whenever the entry changes"),
 	}), "additionalProperties", jsonschema.Ref("JSONValue"))
 
+	// These are the properties of DocumentInput, with the descriptions from documentFields.
 	properties := draftProperties("Input", "DocumentInput")
 	entryInput := jsonschema.Ref("DocumentEntryInput")
 	properties["entries"] = jsonschema.Union(jsonschema.Array(entryInput), jsonschema.Map(entryInput))
@@ -84,7 +86,9 @@ func documentProperties(suffix string) jsonschema.Schema {
 	}
 }
 
-// draftProperties adds what the document tools record in a copy with edits that the cluster has not acknowledged.
+// draftProperties describes the members of a draft, which is a copy of a document with edits that the cluster has not
+// acknowledged. The document tools record those edits in additional members. base is the schema name of the document before the
+// edits.
 func draftProperties(suffix, base string) jsonschema.Schema {
 	properties := documentProperties(suffix)
 	properties["__changes"] = jsonschema.Array(jsonschema.Ref("DocumentChange" + suffix))
@@ -93,8 +97,8 @@ func draftProperties(suffix, base string) jsonschema.Schema {
 	return properties
 }
 
-// changeSchema describes a change to a document. Each form appears with and without its annotation, because generators ignore
-// minItems when they make a tuple type.
+// changeSchema describes a change to a document. A change may end with an annotation, the state that it expects to find. Each
+// form is listed once with and once without it, because code generators ignore minItems when they make a tuple type.
 func changeSchema(entry jsonschema.Schema) jsonschema.Schema {
 	var forms []jsonschema.Schema
 	for _, items := range [][]jsonschema.Schema{

@@ -84,9 +84,9 @@ func decodeTool(d *web.Decoder) toolRequest {
 
 	in := toolRequest{document.Tools()[i], map[string]document.Input{}}
 	for _, name := range in.tool.Takes {
-		name, optional := strings.CutSuffix(name, "?")
+		name, optional := strings.CutSuffix(name, "?") // Takes marks an optional input with a question mark
 		switch {
-		case d.Has(name) && name == "id":
+		case d.Has(name) && name == "id": // the only input that is plain text instead of JSON
 			in.inputs[name] = document.Input{Text: web.DecodeField(d, name, (*input.Field).Text)}
 		case d.Has(name):
 			in.inputs[name] = document.Input{Label: name, Text: d.Fields()[name]}

@@ -18,9 +18,9 @@ import (
 // DocumentWatch is implemented by the result of client.Heap.OpenDocuments. It is an alias, so that the stub in the tests of package
 // web can return it without an import cycle.
 type DocumentWatch = interface {
-	News() <-chan struct{}
-	Next() (client.DocumentEvent, bool)
-	Wake()
+	News() <-chan struct{}              // signaled when Next may have an event
+	Next() (client.DocumentEvent, bool) // does not block; false means that no event is ready
+	Wake()                              // signals News without an event
 	Close()
 }
 
@@ -101,7 +101,7 @@ func syncParameter(c *web.Call) (bool, error) {
 	}
 }
 
-// watchDocument streams the changes of one document.
+// watchDocument streams the changes of one document. A client.Seen names a document and describes the copy that the caller has.
 func watchDocument(c *web.Call) error {
 	s := client.Seen{Name: c.Vars[0] + "/" + c.Vars[1], Hash: c.Query.Get("hash")}
 	var err error
@@ -267,7 +267,8 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 		}
 	}
 
-	if c.R.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
+	// Under HTTP/1, the connection ends with the stream. Under HTTP/2 it must stay open, because it carries other streams too.
+	if c.R.ProtoMajor == 1 {
 		c.W.Header().Set("Connection", "close")
 	}
 	s, err := c.StartEvents(w.Wake)
@@ -275,22 +276,24 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 		return err
 	}
 	defer s.End()
-	if first.Kind != "" {
-		if open, err := sendEvent(c, s, &first, true); !open {
+	alone := len(seen) == 1
+	if first.Kind != "" { // firstEvent has consumed this event, which happens only for a single document
+		if open, err := sendEvent(c, s, &first, alone); !open {
 			return err
 		}
-		if err := s.Send(); err != nil {
+		if err := s.Send(); err != nil { // without arguments, Send only flushes
 			return err
 		}
 	}
-	return relay(ctx, c, s, w, len(seen) == 1)
+	return relay(ctx, c, s, w, alone)
 }
 
 // relay sends the events of a watch until ctx ends or the server stops; the client then reconnects, here or to another node. alone
 // is set if the stream watches a single document.
 //
-// Everything that needs the stream's attention wakes it through the watch. A select on several channels, one of them shared by all
-// streams, would cost a fifth as much as the system call that sends the event.
+// For speed, the loop waits on a single channel, w.News. The end of the stream and the keepalive timer signal that channel too,
+// through w.Wake. A select on several channels, one of them shared by all streams, would add a fifth to the cost of the system
+// call that sends an event.
 func relay(ctx context.Context, c *web.Call, s *web.Stream, w DocumentWatch, alone bool) error {
 	var ended atomic.Bool
 	end := func() {
@@ -323,7 +326,7 @@ func relay(ctx context.Context, c *web.Call, s *web.Stream, w DocumentWatch, alo
 		if err := s.KeepAlive(nil); err != nil {
 			return err
 		}
-		if skipped {
+		if skipped { // the document changes faster than this stream sends, so the stream is rate-limited
 			c.AwaitTurn(ctx)
 		}
 		<-news
@@ -337,7 +340,7 @@ func firstEvent(ctx context.Context, c *web.Call, w DocumentWatch) (client.Docum
 	defer late.Stop()
 	for {
 		for e, ok := w.Next(); ok; e, ok = w.Next() {
-			if e.Kind != client.DocumentState {
+			if e.Kind != client.DocumentState { // that kind only reports whether the watch is connected
 				return e, nil
 			}
 		}

@@ -83,8 +83,9 @@ func splitSample(line []byte) (name string, labels []byte) {
 	return string(line[:end]), labels
 }
 
-// kindOf returns shown if the samples have revealed the type, and otherwise infers it from the name. A gauge with the suffix of a
-// counter or histogram is untyped: users rely on its name, and the type that the name implies would be wrong.
+// kindOf returns the type of a metric. shown is the type that its samples have revealed, or "". In that case, the type follows
+// from the name. A gauge whose name ends like that of a counter or histogram is reported as untyped. It cannot be renamed,
+// because users rely on the name.
 func kindOf(name, shown string) string {
 	hasSuffix := func(suffix string) bool { return strings.HasSuffix(name, suffix) }
 	switch {

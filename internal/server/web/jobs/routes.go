@@ -174,7 +174,7 @@ func runJob(ctx context.Context, c *web.Call, h Heap, q message.JobRequest) (mes
 	if err != nil {
 		return out, err
 	}
-	if out.Holds == nil {
+	if out.Holds == nil { // encode {} instead of null
 		out.Holds = map[message.NodeID]int{}
 	}
 
@@ -202,7 +202,8 @@ func decodeModule(d *web.Decoder) []byte {
 	}
 	d.BindKey(sha256.Sum256(b))
 
-	// The route's long default is for storing and compiling a large module, not for waiting on a directory without a majority.
+	// The route's long default timeout is for storing and compiling a large module, not for waiting on a directory without a
+	// majority. So first read the list of jobs with the usual timeout, only to fail early if the directory is unavailable.
 	if d.Valid() && d.Query.Get("timeout") == "" {
 		probe, cancel := context.WithTimeout(d.R.Context(), web.DefaultTimeout)
 		defer cancel()

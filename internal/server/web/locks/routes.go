@@ -197,7 +197,7 @@ func decodeAcquire(d *web.Decoder) client.LockOptions {
 		Holder: d.Text("holder"),
 	}
 	d.BindKey(o.TTL, o.Wait, o.Holder)
-	d.Timeout += o.Wait
+	d.Timeout += o.Wait // waiting for the lock does not count against the request's timeout
 	return o
 }
 
@@ -208,7 +208,7 @@ func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if o.Wait == 0 {
-		o.Wait = client.NoWait
+		o.Wait = client.NoWait // to the client, 0 means "until the context ends"
 	} else {
 		// A waiter counts as a stream. Otherwise waiters could crowd out the request that releases their lock.
 		if !c.BecomeStream() {

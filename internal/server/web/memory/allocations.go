@@ -152,9 +152,10 @@ type mallocRequest struct {
 	client.MallocOptions
 }
 
+// decodeMalloc decodes the body of malloc and makeBlock. Optional fields identify a keyed request only if they are used.
 func decodeMalloc(d *web.Decoder) (in mallocRequest) {
 	in.size = d.Uint("size")
-	arguments := []any{in.size}
+	arguments := []any{in.size} // for BindKey
 	if d.Has("name") {
 		in.Name = d.Text("name")
 		d.Check(message.CheckName(in.Name))
@@ -164,7 +165,7 @@ func decodeMalloc(d *web.Decoder) (in mallocRequest) {
 		var err error
 		in.Acks, err = message.ParseAcks(d.Text("acks"))
 		valid := d.Check(err)
-		if valid && in.Acks != message.AcksAsSet {
+		if valid && in.Acks != message.AcksAsSet { // AcksAsSet is the default: the cluster's setting
 			arguments = append(arguments, in.Acks)
 		}
 	}
@@ -216,8 +217,9 @@ func free(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (web.None, e
 	return web.None{}, h.Free(ctx, a)
 }
 
-// lookUpResolved returns the allocation at a, which the path stood for. It resolves the path again afterward, because a named
-// allocation may have been freed meanwhile, and its address reused.
+// lookUpResolved returns the allocation at a, the address to which the path was resolved. If the path has a name, its allocation
+// may have been freed meanwhile, and the address reused. So the path is resolved again after the lookup, until the address stays
+// the same.
 func lookUpResolved(ctx context.Context, c *web.Call, h Heap, a message.Addr) (message.Allocation, error) {
 	for {
 		x, err := h.Lookup(ctx, a)
@@ -300,6 +302,7 @@ func (f *filter) selects(company message.CompanyID, owners []message.NodeID) boo
 
 // listAllocations returns one page. A company that is down fails only the page on which its allocations would be.
 func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (allocationPage, error) {
+	// The listing records the companies that were unreachable. Those that the filter excludes do not count as missing.
 	l := listing.From(ctx)
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
 	out, err := scanAllocations(ctx, h, &f)
@@ -307,9 +310,10 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 	// A full page ends at the last allocation that was scanned. Unreachable companies after that belong to the next page, which
 	// must not skip them.
 	if out.Next != nil || len(out.Allocations) == f.limit {
-		next := l.EndAt(f.from - 1)
-		if next != 0 && (out.Next == nil || next < *out.Next) {
-			out.Next = &next
+		lastScanned := f.from - 1
+		firstUnreachable := l.EndAt(lastScanned) // the start of the first such company, or 0
+		if firstUnreachable != 0 && (out.Next == nil || firstUnreachable < *out.Next) {
+			out.Next = &firstUnreachable
 		}
 	}
 	return out, err
@@ -317,12 +321,12 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 
 // scanAllocations fills a page, and advances f.from. It fetches one allocation more than fits, to know whether there is a next page.
 func scanAllocations(ctx context.Context, h Heap, f *filter) (allocationPage, error) {
-	ctx = multistep.Begin(ctx)
+	ctx = multistep.Begin(ctx) // fail if the heap is restored between two of the calls below
 	out := allocationPage{Allocations: []message.Allocation{}}
 	scanned := 0
 	for {
 		ask := min(f.limit+1, web.MaxPage)
-		if f.by.company || f.by.node || f.by.state {
+		if f.by.company || f.by.node || f.by.state { // the filter may discard most rows, so fetch as many as possible
 			ask = web.MaxPage
 		}
 		rows, err := h.Table(ctx, f.from, ask)

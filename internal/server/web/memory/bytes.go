@@ -148,7 +148,7 @@ func read(c *web.Call) error {
 		}
 	}
 
-	c.Multistep()
+	c.Multistep() // fail if the heap is restored between the lookup and the last piece
 	x, err := lookUp(c, a)
 	if err != nil {
 		return err
@@ -208,7 +208,7 @@ func streamBytes(c *web.Call, a message.Addr, size uint64, part string) error {
 		if err := readPiece(c, piece, a); err != nil {
 			return err
 		}
-		if c.W.Status == 0 {
+		if c.W.Status == 0 { // the header has not been sent, so this is the first piece
 			c.SetByteHeaders(size)
 			if part != "" {
 				c.W.Header().Set("Content-Range", part)
@@ -230,16 +230,16 @@ func readPiece(c *web.Call, p []byte, a message.Addr) error {
 	return web.HeapOf[Heap](c).ReadAt(ctx, p, a)
 }
 
-// write accepts a body of known length, or one that fits into one piece. Otherwise an oversized body would be detected only after its
-// first pieces were written (WEB1).
+// write serves PUT /v1/memory/{addr}. The body must have a declared length, or fit into one piece. Otherwise an oversized body
+// would be detected only after its first pieces were written (WEB1).
 func write(c *web.Call) error {
-	length := c.R.ContentLength
+	length := c.R.ContentLength // negative if the request does not declare it
 	if length == 0 {
 		return message.Errorf(message.InvalidArgument,
 			"cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.Vars[0]))
 	}
 	if length > message.MaxData {
-		c.Multistep()
+		c.Multistep() // fail if the heap is restored between two pieces
 	}
 
 	a, x, err := writeTarget(c)
@@ -257,8 +257,10 @@ func write(c *web.Call) error {
 	return writeSized(c, a, at, uint64(length))
 }
 
-// writeTarget returns the address in the path and the allocation that the write must fit into. A retry must reach the
-// companies that remember the first attempt, even if the allocation has been freed since.
+// writeTarget returns the address in the path, and the allocation that the write must fit into.
+//
+// A retry of a keyed request must get the stored result of its first attempt, even if the allocation has been freed since. A new
+// lookup would then fail before the retry reaches the company. So a keyed request either skips the lookup or pins its result.
 func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) {
 	key, err := c.IdempotencyKey()
 	if err != nil {
@@ -268,11 +270,14 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 		ranges := c.R.Header.Values("Content-Range")
 		a, err = message.ParseAddr(c.Vars[0])
 		onePiece := len(ranges) == 0 && c.R.ContentLength <= message.MaxData
-		if err == nil && onePiece { // no lookup is needed, because the piece's company checks that it fits
+		if err == nil && onePiece {
+			// The company itself checks that a single piece fits, so return a placeholder into which any piece fits.
 			return a, message.Allocation{Address: a, Size: message.MaxData}, nil
 		}
 
-		// Bind the key now, so that a retry gets the first attempt's results from the lookups below.
+		// Bind the key now, so that a retry gets the first attempt's results from the lookups below. The whole body has not
+		// arrived yet, so a hash of its first bytes stands for it. The word "lookups" keeps this id apart from those of the
+		// pieces.
 		prefix, err := c.BodyPrefix()
 		if err == nil {
 			_, err = web.Bind[Heap](c, "lookups", ranges, prefix)
@@ -331,12 +336,12 @@ func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
 	var p []byte
 	for done < length {
 		n := int(min(message.MaxData, length-done))
-		body.Resume()
+		body.Resume() // the time for writing the previous piece does not count against the sender
 
 		var err error
 		p, err = c.Receive(body, p, n)
 		switch {
-		case err != nil:
+		case err != nil: // handled below
 		case len(p) < n:
 			err = web.BodyError(io.ErrUnexpectedEOF)
 		case done+uint64(n) == length: // the checksums must match before the last piece is written

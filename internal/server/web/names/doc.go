@@ -1,2 +1,9 @@
 // Package names has the HTTP routes for the names of allocations.
+//
+// The routes use the framework of package web. A handler made by web.Handle has two functions: the first validates the request
+// with a web.Decoder, which keeps the first error, and the second calls the node's client, a Heap. Vars has the values of the
+// path's placeholders, in order.
+//
+// A keyed request has an Idempotency-Key. BindKey and web.Bind combine that key with the request's arguments, so that the
+// cluster recognizes a retry and applies the request only once.
 package names

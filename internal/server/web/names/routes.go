@@ -87,13 +87,14 @@ func nameRoutes() []web.Route {
 	}
 }
 
+// listNames sends one page of names if the request has a limit, and otherwise all names.
 func listNames(c *web.Call) error {
-	limit, err := c.Number("limit", 0, 1, message.MaxNameBatch)
+	limit, err := c.Number("limit", 0, 1, message.MaxNameBatch) // 0 if it is absent
 	if err != nil {
 		return err
 	}
 
-	c.Multistep()
+	c.Multistep() // fail if the heap is restored between two pages
 	page, next, err := namePage(c, c.Query.Get("from"), int(cmp.Or(limit, message.MaxNameBatch)))
 	if err != nil {
 		return err
@@ -149,7 +150,7 @@ func streamNames(c *web.Call, page []message.Name, next string) (err error) {
 
 func decodeTarget(d *web.Decoder) message.Addr {
 	word := web.DecodeField(d, "address", (*input.Field).Address)
-	if a, err := message.ParseAddr(word); err == nil { // every notation of an address is the same request
+	if a, err := message.ParseAddr(word); err == nil { // bind the number, so that a retry may write the address in another notation
 		d.BindKey(uint64(a))
 	} else {
 		d.BindKey(word)

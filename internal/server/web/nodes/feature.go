@@ -33,6 +33,7 @@ func Feature() web.Feature {
 			"message.Flip":        "BitFlip",
 			"message.Monkey":      "ChaosMonkeyStatus",
 		},
-		NeverDropped: []string{"/v1/faults", "/v1/nodes", "/v1/monkey"}, // users need these responses to end the fault
+		// The fault `drop replies` spares these routes, because users need their responses to end the fault.
+		NeverDropped: []string{"/v1/faults", "/v1/nodes", "/v1/monkey"},
 	}
 }

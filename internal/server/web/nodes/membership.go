@@ -78,7 +78,8 @@ func removeNode(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (r 
 	return r, err
 }
 
-// whileAvailable runs a change of membership, and stops waiting for it if it cannot make progress; see control.WhileAvailable.
+// whileAvailable runs a change of membership, which may take long because it copies data. It stops waiting if the change cannot
+// make progress because the directory or a company of node id is unavailable. id is NoNode for a node that is being added.
 func whileAvailable(ctx context.Context, c *web.Call, id message.NodeID, change func(context.Context) error) error {
 	cluster, _, err := web.ViewOf[Heap](c)
 	if err != nil {

@@ -145,7 +145,8 @@ func failPower(launcher client.Launcher, ctx context.Context, id message.NodeID)
 	if !ok {
 		return message.Errorf(message.Unsupported, "this launcher cannot simulate a power failure; omit the field power")
 	}
-	return p.FailPower(ctx, id, false)
+	const wholeMachine = false // the node's mapd keeps running
+	return p.FailPower(ctx, id, wholeMachine)
 }
 
 // stopRequest kills or pauses a node.
@@ -202,7 +203,8 @@ func resume(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (startR
 
 func revive(ctx context.Context, c *web.Call, h Heap, id message.NodeID) (r startResult, _ error) {
 	begin := time.Now()
-	if err := c.Config().Control.Revive(ctx, id, false, func(string) {}); err != nil { // HTTP has nowhere to show progress
+	const wipe = false                                                                // the node keeps its data directory
+	if err := c.Config().Control.Revive(ctx, id, wipe, func(string) {}); err != nil { // HTTP has nowhere to show progress
 		return r, err
 	}
 	r.nodeResult = nodeResult{id, time.Since(begin).Milliseconds()}

@@ -34,8 +34,9 @@ func clientScript() []byte {
 	return append(bundle(client.Source, clientModules), "export { open };\n"...)
 }
 
-// listPolicy is pagePolicy for the example. That is a single file for people to copy, so its script is inline, and is allowed by its
-// hash. The example fails over to other nodes, so it may connect to them, and to nothing else.
+// listPolicy returns the Content-Security-Policy of the example /list. The example is a single file for people to copy, so its
+// script is inline, and the policy allows that script by its hash. The example fails over to other nodes, so it may connect to
+// them, and to nothing else.
 func listPolicy(c *web.Call, f *pageFile) string {
 	nodes := ""
 	for _, o := range c.NodeOrigins().Origins {

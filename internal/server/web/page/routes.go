@@ -53,7 +53,8 @@ var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 	files := clientFiles()
 	files["/"] = newPageFile("text/html; charset=utf-8", source("index.html"))
 	files["/page/page.css"] = newPageFile("text/css; charset=utf-8", source("page.css"))
-	script := append(bundle(client.Source, []string{"events"}), bundle(pageSource, modules)...) // one event parser for both
+	// The dashboard parses server-sent events with the library's module "events".
+	script := append(bundle(client.Source, []string{"events"}), bundle(pageSource, modules)...)
 	files["/page/page.js"] = newPageFile("text/javascript; charset=utf-8", script)
 	return files
 })
@@ -189,7 +190,7 @@ func serveFile(c *web.Call) error {
 	h := c.W.Header()
 	h.Set("Cache-Control", "no-cache") // cached but revalidated, so that an upgrade takes effect immediately
 	h.Set("Content-Security-Policy", pagePolicy)
-	if f.inline != ([sha256.Size]byte{}) {
+	if f.inline != ([sha256.Size]byte{}) { // only the example /list has an inline script
 		h.Set("Content-Security-Policy", listPolicy(c, f))
 	}
 	h.Set("Referrer-Policy", "no-referrer")

@@ -18,12 +18,12 @@ const (
 	frameInterval = 100 * time.Millisecond // between two frames, and between two polls of a recorder
 	logsInterval  = 250 * time.Millisecond // between two polls of the logs
 	repeatAfter   = time.Second            // a frame is sent after this time even if nothing has happened
-	sortingDelay  = 300 * time.Millisecond // RAFT2
+	sortingDelay  = 300 * time.Millisecond // how long events wait in the buffer for those of slower nodes (RAFT2)
 	askTimeout    = time.Second
 	maxBuffered   = 512 // events; more than anyone can watch
 )
 
-// follower collects the events and logs of a company for one stream.
+// follower collects the events and logs of a company for one stream. It has nothing to do with a Raft follower.
 type follower struct {
 	heap    Heap
 	company message.CompanyID
@@ -123,7 +123,7 @@ func (f *follower) followLogs(ctx context.Context) {
 		if !sameLogs(now, last) || repeatDue {
 			last = now
 			f.mu.Lock()
-			f.logs = append(f.logs[max(0, len(f.logs)-2):], now) // enough to span sortingDelay
+			f.logs = append(f.logs[max(0, len(f.logs)-2):], now) // keep three reports, which are enough to span sortingDelay
 			f.mu.Unlock()
 		}
 	}
@@ -150,14 +150,15 @@ func (f *follower) followNode(ctx context.Context, n message.NodeID) {
 		askCtx, cancel := context.WithTimeout(ctx, askTimeout)
 		begin := time.Now()
 		firstPoll := cursor == trace.Cursor{}
-		reply, err := f.heap.Ask(askCtx, n, cursor.Request(true))
+		const withHeartbeats = true
+		reply, err := f.heap.Ask(askCtx, n, cursor.Request(withHeartbeats))
 		cancel()
 
 		var batch trace.Batch
 		if err == nil && reply.Status == message.Done { // otherwise the logs show the node as unreachable
 			batch, err = cursor.Read(reply)
 			if err == nil {
-				if firstPoll { // earlier events were recorded for somebody else
+				if firstPoll { // events from before the stream began do not count as omitted
 					batch.Missed = 0
 				}
 				aheadUS := clock.measure(begin, time.Now(), batch.NowUS)
@@ -192,8 +193,9 @@ func (f *follower) add(b trace.Batch, aheadUS int64) {
 // skew estimates how far a node's clock is ahead of this one, in microseconds.
 type skew struct{ aheadUS int64 }
 
-// measure returns the estimate after a round trip during which the node's clock read nowUS. The estimate moves only as far as the
-// measurement proves necessary. It therefore stays 0 for a node that shares this clock, whose events then keep their exact order.
+// measure updates and returns the estimate. The node's clock read nowUS at some moment between begin and end on this clock,
+// which gives a lower and an upper bound for the skew. The estimate moves only as far as needed to be within the bounds. It
+// therefore stays 0 for a node that shares this clock, whose events then keep their exact order.
 func (s *skew) measure(begin, end time.Time, nowUS int64) int64 {
 	atLeast := nowUS - end.UnixMicro()
 	atMost := nowUS - begin.UnixMicro()

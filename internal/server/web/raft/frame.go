@@ -56,7 +56,7 @@ func replicaOf(r raftlog.Replica) replica {
 	}
 }
 
-// event is a trace.Event, whose kinds say which fields apply.
+// event is a trace.Event as the stream publishes it. Kind determines which fields apply and what they mean; see trace.Kind.
 type event struct {
 	AtMS     float64         `json:"at_ms"`
 	Node     message.NodeID  `json:"node"`
@@ -107,6 +107,7 @@ func convert(e *trace.Event, aheadUS int64) event {
 		ID:       e.ID,
 		Detail:   e.Detail,
 	}
+	// Only a message has a sender and a receiver, and trace.Shell stands for any client.
 	if e.Way != trace.Local && e.From != trace.Shell {
 		x.From = new(e.From)
 	}

@@ -80,7 +80,7 @@ func watchRaft(c *web.Call) error {
 	}
 
 	askCtx, cancelAsk := context.WithTimeout(ctx, askTimeout)
-	d, _ := h.Directory(askCtx) // on failure, the cached copy
+	d, _ := h.Directory(askCtx) // on failure, Directory returns the node's cached copy, which is good enough here
 	cancelAsk()
 	company, err := companyOf(c, d)
 	if err != nil {

@@ -66,7 +66,7 @@ func Feature() web.Feature {
 }
 
 // A register's number has 64 bits, but JSON numbers in JavaScript and jq have 53. So responses have it twice: as the number addr, and
-// as the decimal string address. Requests accept both forms.
+// as the decimal string address. The fields named Text and NextText below are those strings. Requests accept both forms.
 
 // register has a register's value as text if it is valid UTF-8, and otherwise in base64.
 type register struct {
@@ -246,7 +246,7 @@ func describeRegister(c *web.Call, got client.Register) (register, error) {
 func encodedSize(value []byte, isText bool) int {
 	n := len(value)
 	if !isText {
-		return n / 3 * 4
+		return n / 3 * 4 // base64
 	}
 	for _, b := range value {
 		if b < ' ' || b == '<' || b == '>' || b == '&' {
@@ -304,7 +304,7 @@ func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (r
 
 // explainAbsence explains why this node has no copy of a register, and names the replicas.
 func explainAbsence(c *web.Call, place client.RegisterPlace) string {
-	replicas := slices.Concat(place.Nodes, place.Next)
+	replicas := slices.Concat(place.Nodes, place.Next) // Next has the new replicas while registers are being moved
 	slices.Sort(replicas)
 	replicas = slices.Compact(replicas)
 
@@ -344,7 +344,8 @@ func listRegisters(ctx context.Context, _ *web.Call, h Heap, in listRequest) (re
 	switch n := uint64(len(rows)); {
 	case n > in.limit:
 		out.Next = &rows[in.limit].Address
-	case n == fetch && rows[n-1].Address < math.MaxUint64: // the largest page cannot fetch one more
+	case n == fetch && rows[n-1].Address < math.MaxUint64:
+		// The limit is MaxPage, so no additional row was fetched. The page is full, so assume that there is another.
 		out.Next = new(rows[n-1].Address + 1)
 	}
 	out.NextText = out.Next

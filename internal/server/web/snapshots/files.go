@@ -10,9 +10,12 @@ import (
 	"dmalloc/message"
 )
 
+// This file transfers whole snapshots as files: saveSnapshot serves a download, and loadSnapshot serves an upload. A file can be
+// as large as the heap, so both handlers stream it, and reserve memory only for their buffers.
+
 const (
 	maxFile         = 1 << 42             // bytes; the nodes' free disk space is the practical limit
-	streamingMemory = 2 * message.MaxData // what the heap buffers of a file while it stores it
+	streamingMemory = 2 * message.MaxData // bytes of an upload that LoadSnapshot buffers at a time
 )
 
 // loadedSnapshot is the response to an upload.
@@ -23,24 +26,26 @@ type loadedSnapshot struct {
 	Allocations uint64 `json:"allocations"`
 	Size        uint64 `json:"size"`
 	Companies   int    `json:"companies"`
-	Known       bool   `json:"known"` // the cluster had it already
+	Known       bool   `json:"known"` // the cluster already had this snapshot
 	Registers   uint64 `json:"registers,omitempty"`
 }
 
-// fileWriter delays the header until the first write, so that an earlier failure can still get an error response.
+// fileWriter writes a snapshot file as the body of the response. It sets the headers only at the first write, so that a failure
+// before that can still get an ordinary error response.
 type fileWriter struct {
 	c  *web.Call
-	id string
+	id string // of the snapshot
 }
 
 func (w fileWriter) Write(p []byte) (int, error) {
-	if w.c.W.Status == 0 {
-		w.begin()
+	if headerSent := w.c.W.Status != 0; !headerSent {
+		w.setHeaders()
 	}
 	return w.c.W.Write(p)
 }
 
-func (w fileWriter) begin() {
+// setHeaders marks the response as a download, whose file name is the first 8 characters of the snapshot's id.
+func (w fileWriter) setHeaders() {
 	w.c.W.Header().Set("Content-Type", "application/octet-stream")
 	w.c.W.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%.8s.snap"`, w.id))
 }
@@ -53,25 +58,27 @@ func saveSnapshot(c *web.Call) error {
 	if err != nil {
 		return err
 	}
-	since := c.Query.Get("since")
+	since := c.Query.Get("since") // the base snapshot of an incremental file, or "" for a full file
 
 	if c.R.Method == http.MethodHead {
-		fileWriter{c, id}.begin()
+		fileWriter{c, id}.setHeaders()
 		c.W.WriteHeader(http.StatusOK)
 		return nil
 	}
 
-	if err := c.Reserve(message.MaxData); err != nil {
+	if err := c.Reserve(message.MaxData); err != nil { // memory for one piece of the file
 		return err
 	}
-	_, err = web.HeapOf[Heap](c).SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil)
+	_, err = web.HeapOf[Heap](c).SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil) // nil: no progress reports
 	return err
 }
 
 // loadSnapshot adds the file in the body to the cluster's snapshots.
 func loadSnapshot(c *web.Call) error {
+	// Wait for the first 64 KiB (web.ProgressBytes) before reserving memory, so that a sender that sends nothing holds none.
+	// ReceiveAll reads one byte more than its argument, and a buffer of this size needs no reservation.
 	body := &web.FileReader{Upload: c.Upload()}
-	start, err := c.ReceiveAll(body.Upload, web.ProgressBytes-1)
+	prefix, err := c.ReceiveAll(body.Upload, web.ProgressBytes-1)
 	if err == nil {
 		err = c.Reserve(streamingMemory)
 	}
@@ -79,30 +86,31 @@ func loadSnapshot(c *web.Call) error {
 		return err
 	}
 
-	heap, err := web.Bind[Heap](c)
+	heap, err := web.Bind[Heap](c) // applies the request's Idempotency-Key, if it has one
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	x, err := heap.LoadSnapshot(ctx, io.MultiReader(bytes.NewReader(start), body), nil)
+	wholeBody := io.MultiReader(bytes.NewReader(prefix), body)
+	loaded, err := heap.LoadSnapshot(ctx, wholeBody, nil) // nil: no progress reports
 	switch {
-	case body.Err != nil:
+	case body.Err != nil: // the upload itself has failed, so err is only a consequence
 		return body.Err
-	case message.CodeOf(err) == message.Corrupt: // the uploaded file is corrupt, not the node's data
+	case message.CodeOf(err) == message.Corrupt: // the uploaded file is corrupt, not the node's data, so the sender is at fault
 		return &web.StatusError{Status: http.StatusBadRequest, Code: message.Corrupt.String(), Text: err.Error()}
 	case err != nil:
 		return err
 	}
 
 	return c.WriteJSON(http.StatusCreated, loadedSnapshot{
-		ID:          x.ID,
-		Taken:       formatTime(x.TakenMS),
-		Note:        x.Note,
-		Allocations: x.Allocations,
-		Size:        x.Size,
-		Companies:   x.Companies,
-		Known:       x.Known,
-		Registers:   x.Registers,
+		ID:          loaded.ID,
+		Taken:       formatTime(loaded.TakenMS),
+		Note:        loaded.Note,
+		Allocations: loaded.Allocations,
+		Size:        loaded.Size,
+		Companies:   loaded.Companies,
+		Known:       loaded.Known,
+		Registers:   loaded.Registers,
 	})
 }

@@ -234,7 +234,8 @@ func takeSnapshot(ctx context.Context, _ *web.Call, h Heap, note string) (snapsh
 	}, err
 }
 
-// snapshotID resolves the snapshot in the path, which is a prefix of an id or "last".
+// snapshotID resolves the snapshot in the path, which is a prefix of an id or "last". The result is pinned, so that a retry with
+// the same Idempotency-Key gets the same snapshot, even if "last" has changed.
 func snapshotID(ctx context.Context, c *web.Call) (string, error) {
 	return web.Pin(ctx, c, "snapshot", func() (string, error) {
 		x, err := web.HeapOf[Heap](c).FindSnapshot(ctx, c.Vars[0])
@@ -288,7 +289,7 @@ func decodeSchedule(d *web.Decoder) message.Schedule {
 	}
 
 	arguments := []any{s.EveryMS, s.Keep}
-	if s.To != "" { // otherwise the idempotency key stays as older programs derive it
+	if s.To != "" { // for compatibility: without this field, a retry must have the same arguments as in older releases
 		arguments = append(arguments, s.To)
 	}
 	d.BindKey(arguments...)
@@ -309,7 +310,7 @@ func openAt(ctx context.Context, c *web.Call) (p *client.Past, a message.Addr, e
 		return nil, 0, err
 	}
 
-	a, err = p.Named(c.Vars[1])
+	a, err = p.Named(c.Vars[1]) // 0 if no allocation had this name
 	if a != 0 || err != nil {
 		return p, a, err
 	}
@@ -333,7 +334,7 @@ func readSnapshot(c *web.Call) error {
 		return err
 	}
 
-	size := x.Size - uint64(a-x.Address)
+	size := x.Size - uint64(a-x.Address) // by default, up to the end of the allocation
 	if given := c.Query.Get("size"); given != "" {
 		if size, err = message.ParseSize(given); err != nil {
 			return err

@@ -40,7 +40,7 @@ type broadcaster struct {
 	running sync.WaitGroup
 }
 
-// watch is one run of that goroutine.
+// watch is one run of a broadcaster's goroutine, with the pictures that it has published.
 type watch struct {
 	ctx     context.Context // ends with the goroutine
 	end     context.CancelFunc
@@ -56,7 +56,8 @@ type watch struct {
 	next      chan struct{} // closed by the next event
 }
 
-// join adds a viewer, which must leave.
+// join adds a viewer, and starts a watch if none is running. The caller must call leave afterward. report receives internal
+// errors.
 func (p *broadcaster) join(h Heap, report func(error, []byte)) (*watch, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -151,7 +152,7 @@ func (w *watch) publish(now client.Picture) error {
 		if err != nil {
 			return fmt.Errorf("encode a cluster state change: %w", err)
 		}
-		if string(b) == "{}" {
+		if string(b) == "{}" { // nothing has changed
 			return nil
 		}
 		change = event("change", w.id+1, b)
@@ -174,8 +175,9 @@ func (w *watch) publish(now client.Picture) error {
 	return nil
 }
 
-// since returns the events after seen, and a channel that the next event closes. If those events are no longer retained, it returns
-// one event with the whole picture.
+// since returns the events after the one with the id seen, the id of the last of them, and a channel that the next event closes.
+// If seen is 0, which means a new viewer, or if those events are no longer retained, it returns one event with the whole
+// picture.
 func (w *watch) since(seen uint64) (events [][]byte, id uint64, next <-chan struct{}, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -204,12 +206,12 @@ var pictureStreamSchema = web.StreamSchema{Name: "ClusterViewEvent", Payloads: m
 // watchPicture sends the whole picture first, and then its changes. A viewer that has missed more changes than are kept gets
 // the whole picture again.
 func (b *broadcasters) watchPicture(c *web.Call) error {
-	h, own, err := web.ViewOf[Heap](c)
+	h, nodeView, err := web.ViewOf[Heap](c)
 	if err != nil {
 		return err
 	}
 	p := &b.cluster
-	if own {
+	if nodeView {
 		p = &b.node
 	}
 

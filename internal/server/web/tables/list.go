@@ -37,7 +37,8 @@ func listParams() []web.Param {
 	}
 }
 
-// removePrefixRoute is not a parameter of DELETE /v1/tables/{name}, because forgetting the parameter would delete the table.
+// removePrefixRoute deletes the keys that have a prefix. This is a separate route instead of a parameter of DELETE
+// /v1/tables/{name}, because forgetting that parameter would delete the whole table.
 func removePrefixRoute() web.Route {
 	return web.Route{
 		Method: "POST",
@@ -102,7 +103,7 @@ func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 	// A page may use an eighth of the memory for transfers, so that it leaves enough for other requests.
 	maxPageBytes := (c.Config().Limits.Transfers << 20) / 8
 	for i, row := range rows {
-		if i > 0 && need+len(row.Value) > maxPageBytes {
+		if i > 0 && need+len(row.Value) > maxPageBytes { // a page always has at least one row
 			rows, next = rows[:i], row.Key
 			break
 		}

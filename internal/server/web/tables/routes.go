@@ -222,7 +222,8 @@ func getValue(c *web.Call) error {
 	return c.WithMemory(func() (int, error) { return sendValue(c) })
 }
 
-// sendValue sends the value, or returns how much memory it needs for that.
+// sendValue sends the value, or returns how much memory it needs for that (see web.Call.WithMemory). TableSend first calls begin
+// with the value's metadata, and then write for each piece of its bytes. write stops the transfer by returning errSkipValue.
 func sendValue(c *web.Call) (need int, err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -267,10 +268,10 @@ func sendValue(c *web.Call) (need int, err error) {
 	return need, err
 }
 
-// beginValue sends the header of a value. JSON arrives in one piece of n bytes.
+// beginValue sends the header of a value whose first piece has n bytes. A JSON value is always a single piece.
 func beginValue(c *web.Call, row client.TableRow, n int) {
 	kind, size := "application/json", uint64(n)
-	if row.Bytes != nil {
+	if isRawBytes := row.Bytes != nil; isRawBytes {
 		kind, size = "application/octet-stream", row.Size
 	}
 	c.W.Header().Set("Content-Type", kind)
@@ -299,12 +300,12 @@ func changeValue(ctx context.Context, c *web.Call, apply func(ifVersion uint64) 
 // putValue serves PUT with a key, and POST to a content-addressed table.
 func putValue(c *web.Call) error {
 	key, status := "", http.StatusCreated
-	if len(c.Vars) > 1 {
+	if hasKey := len(c.Vars) > 1; hasKey {
 		key, status = c.Vars[1], http.StatusOK
 	}
 
 	var ttl time.Duration
-	arguments := []any{c.Conditions()}
+	arguments := []any{c.Conditions()} // these identify a keyed request
 	if c.Query.Has("ttl") {
 		var err error
 		if ttl, err = message.ParsePutTTL(c.Query.Get("ttl")); err != nil {
@@ -320,7 +321,7 @@ func putValue(c *web.Call) error {
 	// A value of up to message.MaxValue bytes is buffered, so that the change can be retried. A larger one is streamed.
 	body := &web.FileReader{Upload: c.Upload()}
 	start, err := c.ReceiveAll(body.Upload, message.MaxValue)
-	if err == nil && len(start) > web.ProgressBytes { // TableLoad makes a copy
+	if err == nil && len(start) > web.ProgressBytes { // TableLoad copies the value, so a large one needs twice its size
 		err = c.Reserve(2 * len(start))
 	}
 	if err != nil {
@@ -332,7 +333,7 @@ func putValue(c *web.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	err = changeValue(ctx, c, func(ifVersion uint64) (err error) {
-		if streamed {
+		if streamed { // changeValue tries again after a conflict, but the first attempt has consumed the body
 			return message.Errorf(message.Busy,
 				"the key was modified while the value was being uploaded; nothing was changed; send the request again")
 		}
@@ -353,7 +354,8 @@ func putValue(c *web.Call) error {
 		return body.Err
 	}
 	if err != nil {
-		return explainNoTable(err, c.Vars[0], key == "")
+		byContent := key == ""
+		return explainNoTable(err, c.Vars[0], byContent)
 	}
 	c.W.Header().Set("ETag", etag(row.Version))
 	return c.WriteJSON(status, row)

@@ -165,7 +165,8 @@ func importTable(c *web.Call) error {
 		return err
 	}
 
-	// A request without the newer options keeps the identity that released nodes give it, because a retry may reach either kind.
+	// For compatibility, the newer options identify a keyed request only if it uses them. A retry may reach a node of an older
+	// release, which must derive the same identity.
 	identity := []any{o.Create, o.Key, o.Decimal, o.Encoding}
 	newer := append([]string{o.Expires, o.Delimiter, o.Quote, o.Header, o.Comment}, o.Null...)
 	if strings.Join(newer, "") != "" {
@@ -186,7 +187,8 @@ func importTable(c *web.Call) error {
 			return n, err
 		}
 
-		// The upload goes to a file, so the memory is needed only when it has ended. A slow sender then holds none.
+		// The body has ended. The import has only copied it to a temporary file so far, and needs its memory from now on.
+		// Reserving it this late means that a slow sender holds none.
 		body.Err = lines.end()
 		if body.Err == nil {
 			body.Err = c.Reserve(transferMemory)
@@ -217,8 +219,8 @@ func importTable(c *web.Call) error {
 
 const joinedLines = "the body has no line end; `curl -d` removes line ends, so send a file with `--data-binary @FILE`"
 
-// lineCheck detects a file whose lines `curl -d` has joined. The content type alone proves nothing, because --data-binary sends
-// the same one.
+// lineCheck detects a file that was sent with `curl -d`, which removes all line ends. Such a body is labeled as a form and has
+// no line end. The label alone proves nothing, because `curl --data-binary` sends the same content type.
 type lineCheck struct {
 	form    bool // the body is labeled as a form
 	lineEnd bool // the body has a line end
@@ -228,7 +230,8 @@ type lineCheck struct {
 
 // add examines the next bytes of the body.
 func (l *lineCheck) add(p []byte) {
-	if l.first == 0 && tablefile.CheckSignature(p) != nil { // the import has a better message
+	// If the first bytes show a file type that cannot be imported, turn the check off, because the import has a better message.
+	if l.first == 0 && tablefile.CheckSignature(p) != nil {
 		l.form = false
 	}
 	if !l.form || l.lineEnd {

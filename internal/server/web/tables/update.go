@@ -75,7 +75,8 @@ func decodeIncrement(d *web.Decoder) increment {
 
 func incrementKey(ctx context.Context, c *web.Call, h Heap, x increment) (client.TableCounter, error) {
 	counter, err := h.TableIncrement(ctx, c.Vars[0], c.Vars[1], x.delta, x.ttl)
-	return counter, explainNoTable(err, c.Vars[0], false)
+	const byContent = false
+	return counter, explainNoTable(err, c.Vars[0], byContent)
 }
 
 func decodeExpire(d *web.Decoder) time.Duration {

@@ -13,9 +13,9 @@ import (
 // TableWatch is implemented by the result of client.Heap.OpenTableWatch. It is an alias, so that the stub in the tests of package web
 // can return it without an import cycle.
 type TableWatch = interface {
-	News() <-chan struct{}
-	Next(ctx context.Context) (client.TableEvent, bool, error)
-	Position() string
+	News() <-chan struct{}                                     // signaled when Next may have an event
+	Next(ctx context.Context) (client.TableEvent, bool, error) // false means that no event is ready
+	Position() string                                          // where a new watch can resume; sent as the event ID
 	Close()
 }
 
@@ -88,7 +88,8 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 		defer time.AfterFunc(c.Timeout, cancel).Stop()
 	}
 
-	if c.R.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
+	// Under HTTP/1, the connection ends with the stream. Under HTTP/2 it must stay open, because it carries other streams too.
+	if c.R.ProtoMajor == 1 {
 		c.W.Header().Set("Connection", "close")
 	}
 	s, err := c.StartEvents(nil)
@@ -107,13 +108,13 @@ func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatc
 		if !open {
 			return err
 		}
-		if sent == eventsPerFlush {
+		if sent == eventsPerFlush { // more events may be ready
 			continue
 		}
 
 		news := w.News()
 		var turn <-chan time.Time
-		if sent > 1 { // changes arrive faster than this stream sends them, so busy streams take turns
+		if sent > 1 { // changes arrive faster than this stream sends them, so it is rate-limited: it waits for its turn, not for news
 			if d := c.NextTurn(); d > 0 {
 				news, turn = nil, time.After(d)
 			}
@@ -129,7 +130,7 @@ func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatc
 		}
 	}
 
-	if id := web.IDLine(w.Position()); id != "" && c.R.Context().Err() == nil {
+	if id := web.IDLine(w.Position()); id != "" && c.R.Context().Err() == nil { // unless the client has left
 		return s.Send([]byte(id + "\n"))
 	}
 	return nil

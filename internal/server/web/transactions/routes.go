@@ -219,6 +219,8 @@ func transactionRoutes() []web.Route {
 }
 
 func decodeTransaction(d *web.Decoder) client.Transaction {
+	// Bind the key first, because parsing modifies the body in place, and because a retry must resolve names as the first
+	// attempt did.
 	d.BindKey(sha256.Sum256(d.Fields()["if"]), sha256.Sum256(d.Fields()["do"]))
 
 	p := &transactionParser{c: d.Call, labels: map[string]int{}}
@@ -251,7 +253,7 @@ type transactionParser struct {
 func (p *transactionParser) check(members input.Members) (err error) {
 	isVersionCheck := len(members) == 3 && members["table"] != nil && members["key"] != nil && members["version"] != nil
 	isLockCheck := len(members) == 2 && members["lock"] != nil && members["token"] != nil
-	isMemoryCheck := len(members) == 2 && members["address"] != nil
+	isMemoryCheck := len(members) == 2 && members["address"] != nil // the other member is "value", "data" or "word"
 
 	var x client.TxCheck
 	switch {
@@ -266,7 +268,8 @@ func (p *transactionParser) check(members input.Members) (err error) {
 		return message.Errorf(message.InvalidArgument,
 			`a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version", or "lock" with "token"`)
 	default:
-		if x.Address, _, err = p.address(members, false); err != nil {
+		const inChange = false
+		if x.Address, _, err = p.address(members, inChange); err != nil {
 			return err
 		}
 		if members["word"] != nil {
@@ -309,7 +312,8 @@ func (p *transactionParser) change(members input.Members) error {
 // read parses the fields of one change.
 func (p *transactionParser) read(f *input.Field, members input.Members) (x client.TxChange, err error) {
 	if members["address"] != nil {
-		if x.Address, x.Of, err = p.address(members, true); err != nil {
+		const inChange = true
+		if x.Address, x.Of, err = p.address(members, inChange); err != nil {
 			return x, err
 		}
 	}
@@ -379,9 +383,10 @@ func (p *transactionParser) entry(members input.Members) (table, key string, err
 	return string(t), string(k), err
 }
 
-// address parses the address of a check or a change. For a label, of is the position of its malloc, and a is an offset. For a heap
-// address, of is 0.
-func (p *transactionParser) address(members input.Members, change bool) (a message.Addr, of int, err error) {
+// address parses the address of a check or a change. A change may instead give the label of an earlier malloc, whose address is
+// not known yet. Then of is the position of that malloc, counted from 1, and a is an offset into its allocation. Otherwise of is
+// 0.
+func (p *transactionParser) address(members input.Members, inChange bool) (a message.Addr, of int, err error) {
 	word, err := addressField.Address(members)
 	if err != nil {
 		return 0, 0, err
@@ -391,7 +396,7 @@ func (p *transactionParser) address(members input.Members, change bool) (a messa
 		return 0, 0, err
 	}
 	of = p.labels[base]
-	if of != 0 && change { // only a change can refer to a label
+	if of != 0 && inChange {
 		return message.Addr(offset), of, nil
 	}
 

@@ -12,7 +12,8 @@ import (
 const TTLAbout = "the time after which the key expires, such as 500ms, 30s, 12h or 7d. Without it, the key does not expire. " +
 	"With the word keep, the key must exist and keeps its deadline, which the response does not report"
 
-// The fields of an increment and of a renewal, as a request or in a transaction.
+// The fields for incrementing a key and for giving it a new TTL. Both operations exist as routes and as changes in a
+// transaction.
 var (
 	IncrementFields = []Field{
 		{Name: "delta", Kind: Integer, About: "the number to add, 1 by default; it may be negative"},
@@ -33,9 +34,10 @@ var (
 
 // IncrementIn returns the values of IncrementFields.
 func IncrementIn(members Members) (delta int64, ttl time.Duration, err error) {
-	n := uint64(1)
+	n := uint64(1) // the default; Uint returns a negative delta in two's complement
 	if members["delta"] != nil {
-		if n, err = IncrementFields[0].Uint(members); err != nil {
+		deltaField := &IncrementFields[0]
+		if n, err = deltaField.Uint(members); err != nil {
 			return 0, 0, err
 		}
 	}

@@ -138,7 +138,8 @@ func ParseMembers(b []byte, fields []Field) (Members, error) {
 	return members, nil
 }
 
-// Object takes the value that follows, which must be an object of the given fields, and adds its members to members, which must be empty.
+// Object consumes the next value, which must be a JSON object of the given fields. It stores the object's members in members,
+// which must be empty.
 func (v *Scanner) Object(fields []Field, members Members) error {
 	if v.Rest[0] != '{' {
 		return message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", Describe(v.Next()), SampleBody(fields))
@@ -160,7 +161,7 @@ func (v *Scanner) Object(fields []Field, members Members) error {
 			return message.Errorf(message.InvalidArgument, "duplicate field %s; send %s", message.Quote(string(name)), SampleBody(fields))
 		}
 		seen |= 1 << i
-		v.Skip()
+		v.Skip() // the colon
 		members[fields[i].Name] = v.Next()
 	}
 	v.Rest = v.Rest[1:] // the closing brace
@@ -178,7 +179,7 @@ func (f *Field) Uint(members Members) (uint64, error) {
 	v := members[f.Name]
 	s := string(v)
 	if v[0] == '"' && f.Kind != Count {
-		s = string(Unquote(slices.Clone(v)))
+		s = string(Unquote(slices.Clone(v))) // Unquote works in place, and an error needs the original
 	}
 	n, ok := f.number(s)
 	if !ok {
@@ -255,7 +256,7 @@ func (f *Field) Nodes(members Members) ([]message.NodeID, error) {
 		if err != nil {
 			return nil, message.Errorf(message.InvalidArgument, "invalid node id %s in %q; GET /v1/nodes lists the nodes", Describe(e), f.Name)
 		}
-		id := message.NodeID(min(n, message.MaxNodes))
+		id := message.NodeID(min(n, message.MaxNodes)) // the cap keeps a huge number from wrapping around to a valid id
 		switch {
 		case id == message.MaxNodes:
 			return nil, message.Errorf(message.NoSuchNode, "node %d does not exist; GET /v1/nodes lists the nodes", n)
@@ -287,6 +288,7 @@ func (f *Field) Addresses(members Members, named func(string) (message.Addr, err
 		if e[0] == '"' {
 			s = string(Unquote(e))
 		}
+		// Replace the name of an allocation by its address. The prefix heap: distinguishes an address from a register number.
 		name := strings.TrimPrefix(s, "heap:")
 		if e[0] == '"' && message.IsName(name) {
 			a, err := named(name)

@@ -112,7 +112,8 @@ func Unquote(s []byte) []byte {
 	}
 }
 
-// Scanner walks over the JSON values in valid JSON.
+// Scanner iterates over the values in a JSON text, which must be valid. Rest is the part that has not been consumed. To read the
+// elements of an array or object, start after its opening bracket, and call Next for as long as Skip reports true.
 type Scanner struct{ Rest []byte }
 
 const spaces = " \t\r\n"
@@ -132,7 +133,7 @@ func (v *Scanner) Skip() bool {
 func (v *Scanner) Next() []byte {
 	b := v.Rest
 	n := 0
-	for depth := 0; n == 0 || depth > 0; {
+	for depth := 0; n == 0 || depth > 0; { // consume one token, and then more until all brackets are closed
 		switch b[n] {
 		case '"':
 			n += stringLength(b[n:])
@@ -142,7 +143,7 @@ func (v *Scanner) Next() []byte {
 		case '}', ']':
 			depth--
 			n++
-		default:
+		default: // one byte inside an array or object, or a whole literal outside of them
 			n++
 			for depth == 0 && n < len(b) && !endsLiteral(b[n]) {
 				n++
