@@ -53,7 +53,8 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 	if h.directory().Format() >= message.AttemptFormat {
 		m.Attempt = m.Attempt.After(time.Since(doubt.since))
 	}
-	got := h.resume(ctx, doubt.company, &m, true)
+	const mayBeApplied = true
+	got := h.resume(ctx, doubt.company, &m, mayBeApplied)
 	h.releaseSeq(doubt.company, &m, got.err != nil)
 	if got.err != nil {
 		return Repeated{}, got.err
@@ -66,14 +67,15 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 		return r, message.Errorf(message.Unavailable, "the original request was not applied; run the command again")
 	case reply.Status != message.Done:
 		return r, reply.Err()
-	case m.Op == message.MALLOC || m.Op == message.COMMIT:
+	case m.Op == message.MALLOC || m.Op == message.COMMIT: // COMMIT creates a spanning allocation
 		allocation := message.Allocation{
 			Address: reply.Address,
 			Size:    m.Size,
 			State:   message.Allocated,
 			Blocks:  h.withNodes(reply.Blocks),
 		}
-		allocation, err := names.Finish(ctx, h.NameClient, allocation, string(m.Data), reply)
+		name := string(m.Data) // empty if the allocation has none
+		allocation, err := names.Finish(ctx, h.NameClient, allocation, name, reply)
 		return Repeated{Op: message.MALLOC, Allocation: allocation}, err
 	}
 	return r, nil
@@ -95,7 +97,7 @@ func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message
 
 // releaseSeq releases the sequence number of m. If the outcome is unknown and Again can retry m, it keeps m as in doubt instead.
 func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown bool) {
-	retriable := unknown && m.Op.Spec().InDoubt && !h.seqs.Keyed
+	retriable := unknown && m.Op.Spec().InDoubt && !h.seqs.Keyed // a keyed request is retried with its key instead
 	if !retriable {
 		h.seqs.End(m.Seq)
 		return
@@ -104,14 +106,15 @@ func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown
 	h.inDoubt.Store(&inDoubtRequest{company: company, m: *m, since: time.Now()})
 }
 
-// resolveInDoubt finishes a transaction's deciding message m, which OUTCOME has shown to be applied. Only the stored reply to m
-// names its receipt (RECEIPT1), so m is repeated if ctx asks for one. The request continues after ctx ends.
+// resolveInDoubt cleans up after a transaction whose commit message m got no reply, although a later OUTCOME has shown that the
+// home company applied it. If ctx asks for a receipt, m is sent again, because only the stored reply to m identifies the receipt
+// (RECEIPT1). That request has its own timeout, so it is made even if ctx has ended.
 func (h *Heap) resolveInDoubt(ctx context.Context, home message.CompanyID, m *message.Message) error {
 	if proofs.Request(ctx, m) != nil {
 		ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), caller{h}, abortTimeout)
 		defer cancel()
 		send := h.doNumbered
-		if m.Seq == 0 { // only an earlier attempt with the same idempotency key has sent it
+		if m.Seq == 0 { // this call never numbered m: an earlier call with the same idempotency key has committed it
 			send = h.do
 		}
 		reply, err := send(ctx, home, m)

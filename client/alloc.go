@@ -49,6 +49,7 @@ func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (me
 		x, err = h.allocate(ctx, size, o.Acks)
 	}
 	if err == nil {
+		// A name that this operation has looked up may have referred to these addresses before they were reused.
 		byname.From(ctx).ForgetRange(x.Address, x.Size)
 	}
 	return x, err
@@ -59,13 +60,20 @@ func (h *Heap) allocate(ctx context.Context, size uint64, acks message.Acks) (me
 	return h.allocateWith(ctx, size, MallocOptions{Acks: acks})
 }
 
+const (
+	// maxRefreshedTries is how often allocateWith tries single companies again because refreshed estimates show enough space.
+	maxRefreshedTries = 2
+	// lastSpanningTry is the try, counted from 0, after which allocateWith no longer retries a spanning allocation.
+	lastSpanningTry = 4
+)
+
 // allocateWith uses the cheapest way that has the space: a block that the user's node has preallocated, one company, or several.
 func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
 	if size == 0 {
 		return message.Allocation{}, message.Errorf(message.InvalidArgument, "cannot allocate 0 bytes; the minimum size is 1 byte")
 	}
 
-	plain := o == (MallocOptions{}) && !proofs.Requested(ctx)
+	plain := o == (MallocOptions{}) && !proofs.Requested(ctx) // a name, acks and a receipt all need a log entry
 	if plain {
 		if a, ok := h.takePreallocated(ctx, size); ok {
 			return a, nil
@@ -74,7 +82,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 
 	if h.spreadsForHeadroom(ctx, size) {
 		a, again, err := h.mallocSpanning(ctx, size, o)
-		if !again && message.CodeOf(err) != message.Busy {
+		if !again && message.CodeOf(err) != message.Busy { // otherwise the free space has changed, so take the usual way
 			return a, err
 		}
 	}
@@ -86,7 +94,8 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		var alarm error // the first refusal that a nearly full disk has caused
 		for {
 			c, ok := h.chooseCompany(size, tried)
-			if ctx.Value(unspreadKey{}) != nil { // the number of shared memory regions is limited in each company
+			// Shared memory regions go to the emptiest company, because each company allows only a limited number of them.
+			if ctx.Value(unspreadKey{}) != nil {
 				c, ok = h.emptiestCompany(size, tried)
 			}
 			if !ok {
@@ -95,7 +104,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			tried[c] = true
 
 			a, err := h.mallocAt(ctx, c, size, o)
-			if _, final := err.(names.Refusal); final {
+			if _, nameRefused := err.(names.Refusal); nameRefused { // no other company would get the name either
 				return a, err
 			}
 			switch message.CodeOf(err) {
@@ -120,12 +129,12 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			return message.Allocation{}, err
 		}
 		_, fitsInOne := h.chooseCompany(size, nil)
-		if fitsInOne && try < 2 {
+		if fitsInOne && try < maxRefreshedTries {
 			continue
 		}
 
 		a, again, err := h.mallocSpanning(ctx, size, o)
-		if !again || try >= 4 {
+		if !again || try >= lastSpanningTry {
 			return a, err
 		}
 	}
@@ -158,11 +167,12 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 		message.SizeText(size), message.SizeText(largest.Bytes), largest.ID, rpc.NodeList(largest.Nodes))
 }
 
-// sendAllocation is do for a request that other companies could serve, so a company without a leader gets only a part of the
-// caller's time. If the request cannot have been applied, the error is an rpc.Definite.
+// sendAllocation replaces do for a request that any company could serve. It first gives company c only a part of the caller's
+// time, so that time remains for another company if c has no leader. If the request has failed and cannot have been applied, the
+// error is an rpc.Definite, and the caller may try another company. Otherwise the request stays with c for the rest of the time.
 func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	short, cancel := ctx, context.CancelFunc(func() {})
-	if len(h.directory().Companies) > 2 {
+	if len(h.directory().Companies) > 2 { // there is another company besides the directory and c
 		if deadline, ok := ctx.Deadline(); ok {
 			short, cancel = rpc.WithTimeout(ctx, caller{h}, max(time.Second, time.Until(deadline)*2/5))
 		}
@@ -171,14 +181,14 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 
 	h.assignSeq(m)
 	got := h.run(short, c, m)
-	_, fixed := rpc.FixedNode(ctx) // the node's answer is then final
+	_, fixed := rpc.FixedNode(ctx) // the user has confined the request to one node, whose answer is final
 
 	// If the request certainly was not applied, the caller may try another company.
 	code := message.CodeOf(got.err)
 	if !fixed && !got.mayBeApplied {
 		companyFailed := code == message.Unavailable || (code == message.Timeout && ctx.Err() == nil)
 		if companyFailed {
-			h.releaseSeq(c, m, false)
+			h.releaseSeq(c, m, false) // the outcome is not in doubt
 			h.avoid(c, 0)
 			return nil, rpc.Definite(got.err)
 		}
@@ -196,10 +206,11 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 	return got.answer()
 }
 
-// avoidAfterDoubt outlasts several timeouts. Otherwise a client would alternate between two companies that do not answer.
+// avoidAfterDoubt is how long allocations avoid a company that did not answer. It is longer than several request timeouts.
+// Otherwise a client would alternate between two companies that do not answer.
 const avoidAfterDoubt = 30 * time.Second
 
-// avoid makes new allocations prefer other companies for a few seconds, and for the extra time.
+// avoid makes new allocations prefer other companies to c. That lasts for a few seconds plus extra.
 func (h *Heap) avoid(c message.CompanyID, extra time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -217,7 +228,7 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		return message.Allocation{}, err
 	}
 
-	nameRefused := answer.Status != message.Done && answer.AllocReply().Tag != 0
+	nameRefused := answer.Status != message.Done && answer.AllocReply().Tag != 0 // only the refusal of a name has a tag
 	if nameRefused {
 		return message.Allocation{}, names.Refusal{Err: answer.Err()}
 	}
@@ -260,7 +271,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		m := message.New(message.RESERVE)
 		m.Txn = txn
 		m.Size = blocks[i].Size
-		m.Value = uint64(home)
+		m.Value = uint64(home) // the company that the participant asks for the outcome
 		m.SetAcks(o.Acks)
 		answer, err := rpc.Ask(ctx, caller{h}, blocks[i].Company, m)
 		if err != nil {
@@ -271,16 +282,16 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 			h.abort(ctx, txn, home, blocks[1:])
 			return a, again, err
 		}
-		blocks[i].Behind = answer.Address
+		blocks[i].Behind = answer.Address // the block's backing address
 	}
 
 	// The home company allocates the first block, and thereby decides the transaction.
 	m := message.New(message.COMMIT)
 	m.Txn = txn
 	m.Size = size
-	m.Value = blocks[0].Size
+	m.Value = blocks[0].Size // the size of the home's own block
 	m.Blocks = blocks[1:]
-	m.Index = generationStart
+	m.Index = generationStart // lets the home refuse the commit if it has been restored since
 	m.SetAcks(o.Acks)
 	o.setName(m, h.directory())
 	answer, err := h.do(ctx, home, m)
@@ -375,11 +386,13 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	m := message.New(message.FREE)
 	m.Address = a
 	m.Epoch = h.directory().Epoch // this directory may have a name that the company's leader does not know yet
+
+	// If the address came from a name, the company must check that the allocation is still the one that had the name.
 	named, ok := byname.From(ctx).At(a)
 	if ok && named.Address == a {
 		m.Data = []byte(named.Name)
-	} else if named.Tag != 0 {
-		m.NameChecks = []message.NameCheck{named.NameCheck} // a new allocation may start inside the old one
+	} else if named.Tag != 0 { // a is inside the named allocation, where a new one may start by now
+		m.NameChecks = []message.NameCheck{named.NameCheck}
 	}
 	if h.preallocates() {
 		h.prepareRunFree(ctx, m)
@@ -391,7 +404,8 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 
 	h.forgetSpan(a)
 	if len(answer.Blocks) > 1 {
-		// After a restore, the parts may be in use again. If the allocation is still being freed, its leader finishes that.
+		// A spanning allocation also has parts in other companies. After a restore they may be in use again, so the fence stops
+		// their release, with TooOld. If the restored heap is still freeing the allocation, the home's leader finishes that.
 		ctx := multistep.Since(ctx, c, message.GenerationOf(answer.Index))
 		err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:])
 		if err != nil && message.CodeOf(err) != message.TooOld {
@@ -399,6 +413,7 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 		}
 	}
 
+	// Company c has regained only the first block.
 	size := answer.Size
 	if len(answer.Blocks) > 0 {
 		size = answer.Blocks[0].Size

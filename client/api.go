@@ -3,7 +3,11 @@ package client
 import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/registers"
+	"dmalloc/message"
 )
+
+// directoryCompany is the ID of the company that stores the directory.
+const directoryCompany message.CompanyID = 0
 
 // Written is the result of a write.
 type Written struct {

@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file sends the attempts of a request (request.go), and waits for their results. The carrier posts each result as an event
+// to the request's queue. An attempt may ask for an ALIVE: a message with which the node confirms at once that it has the
+// request. That lets the client tell a slow node from a dead one.
+
 // attempt is one transmission of a request to a node. It stays in flight when the request moves on to another node. All attempts
 // have the same sequence number, so a late reply is as good as any other.
 type attempt struct {
@@ -65,11 +69,11 @@ type attemptSet struct {
 	lastDuration time.Duration // of the last attempt that got a reply
 	timePassed   bool          // something was sent or waited for, so request.begin is no longer the current time
 
-	// Storage, so that the usual request allocates nothing.
+	// Storage for the first attempt and for inFlight, so that the usual request allocates nothing.
 	first       attempt
 	inFlightBuf [2]*attempt
 
-	// These outlast the reuse of the request.
+	// These fields are kept when the request is reused for another message.
 	events  eventQueue
 	lastTag uint64
 	timer   *time.Timer // only this request waits for it, so it need not be stopped
@@ -147,7 +151,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 	if r.tooSoonToResend(to) || !r.wanted(ctx) {
 		return nil, message.NoNode
 	}
-	sent := r.send(to, false)
+	sent := r.send(to, false) // ask for an ALIVE only if the node seems unresponsive
 	var w nodeWait
 	delay := r.beginWait(&w, sent)
 	timer := r.attempts.resetTimer(delay)
@@ -183,8 +187,8 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 	}
 }
 
-// wanted reports whether the caller still waits for the request. For an HTTP request the exact check costs a system call. A read
-// from a company skips it, because a late read does no harm.
+// wanted reports whether the caller still waits for the request. If the caller is an HTTP request, stall.CallerWaiting needs a
+// system call to find out. A read from a company therefore checks only ctx: sending it too late does no harm.
 func (r *request) wanted(ctx context.Context) bool {
 	if spec := r.m.Op.Spec(); spec.Target == message.ToCompany && !spec.Logged {
 		return ctx.Err() == nil
@@ -203,11 +207,13 @@ func (r *request) send(to message.NodeID, askAlive bool) *attempt {
 	original := envelopeOf(m)
 	m.Attempt = r.currentAge()
 	m.Target = to
-	if m.Op != message.LEASE && m.Final == message.NoNode { // otherwise Final names the holder of a lease or of a run
+	// Final is normally the node that is asked. A LEASE uses it for the future holder, and a FREE of a preallocated block has
+	// already set it to the node that has the block's run.
+	if m.Op != message.LEASE && m.Final == message.NoNode {
 		m.Final = to
 	}
 	if askAlive || !h.seemsResponsive(to, t.at) {
-		m.Flags |= message.NeedCallback
+		m.Flags |= message.NeedCallback // asks for an ALIVE
 		t.askedAlive = true
 		r.attempts.askedAlive = true
 	}
@@ -252,8 +258,9 @@ func (r *request) abandon(t *attempt) {
 	r.attempts.remove(t)
 }
 
-// probe sends TEST to a node whose attempt did not ask for an ALIVE and may take long, or that has taken long. The reply updates
-// Carrier.Heard, the estimate of the round-trip time and the cluster's slack.
+// probe sends TEST to a node. That happens when the node is silent and was not asked for an ALIVE, and when it has confirmed a
+// request but is slow to reply. The reply to TEST updates Carrier.Heard, the estimate of the round-trip time and the cluster's
+// slack.
 func (r *request) probe(to message.NodeID) {
 	m := message.New(message.TEST)
 	m.Target = to

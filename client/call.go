@@ -26,7 +26,8 @@ type callResult struct {
 // a failed link instead, and the client would retry on other nodes until its deadline.
 func (h *Heap) refuseOversized(m *message.Message) *message.Message {
 	limit := message.MaxData
-	if len(m.Data) > limit && m.Company != 0 && h.directory().Format() >= message.LargeTransactionsFormat {
+	// Newer data formats allow more data in the messages of a transaction, but never in those to the directory.
+	if len(m.Data) > limit && m.Company != directoryCompany && h.directory().Format() >= message.LargeTransactionsFormat {
 		limit = m.Op.DataLimit()
 	}
 	if len(m.Data) <= limit {
@@ -46,13 +47,14 @@ func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.M
 	return func() { h.cfg.Carrier.Forget(id) }
 }
 
-// call sends a request to one node, leader or not, and returns rpc.ErrSilent if there is no reply within limit. A link can lose the
-// request or the reply without any error, so call resends requests that are repeatable.
+// call sends a request to one node, leader or not, and returns rpc.ErrSilent if there is no reply within limit. It adds the
+// slack to limit, and waits at least for nodeTimeout, so a limit of 0 selects the usual wait. A link can lose the request or the
+// reply without any error, so call sends copies of a request that is safe to repeat.
 func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, limit time.Duration) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	if slices.Contains(listing.From(ctx).Outage().Nodes, to) {
+	if slices.Contains(listing.From(ctx).Outage().Nodes, to) { // this listing has already found the node unreachable
 		return nil, rpc.ErrSilent
 	}
 
@@ -60,7 +62,8 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 	trace := h.tracer()
 	timeout := h.nodeTimeout(to)
 	interval := max(firstResendInterval, 2*timeout)
-	local := h.cfg.Runs != nil && to == h.cfg.Home // the node is this process, so no link can lose a message
+	inNode := h.cfg.Runs != nil
+	local := inNode && to == h.cfg.Home // the node is this process, so no link can lose a message
 	var resend <-chan time.Time
 	if limit > interval && !local && m.Repeatable() {
 		m.Client = h.id
@@ -89,7 +92,8 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 	forgetCopy := func() {} // only the original and the newest copy stay open
 	defer func() { forgetCopy() }()
 
-	timer := time.NewTimer(max(limit, timeout, limit+caller{h}.Slack(to))) // the sum overflows if there is no limit
+	// If limit is the largest duration, adding the slack overflows. max then selects limit itself.
+	timer := time.NewTimer(max(limit, timeout, limit+caller{h}.Slack(to)))
 	defer timer.Stop()
 	for {
 		select {
@@ -102,7 +106,8 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 		case <-resend:
 			forgetCopy()
 			forgetCopy = h.start(to, m, func(a *message.Message, err error) {
-				// An older node executes every copy, so it may be busy with the original.
+				// A node of an older release executes every copy, and may reply Busy because it is still working on the
+				// original. Ignore that reply.
 				var status message.Code
 				if err == nil {
 					status = a.Status

@@ -23,7 +23,7 @@ func (c caller) Call(ctx context.Context, n message.NodeID, m *message.Message, 
 }
 
 func (c caller) DoNumbered(ctx context.Context, m *message.Message) (*message.Message, error) {
-	return c.h.doNumbered(ctx, 0, m)
+	return c.h.doNumbered(ctx, directoryCompany, m)
 }
 
 func (c caller) Commit(ctx context.Context, m *message.Message) error {
@@ -44,7 +44,8 @@ func (c caller) WithoutKey() idempotency.Caller                 { return caller{
 func (c caller) WithKey(id message.ClientID) idempotency.Caller { return caller{c.h.Idempotent(id)} }
 
 func (c caller) WithCommitPoint(p *idempotency.CommitPoint) idempotency.Caller {
-	h := c.h.derive(idempotency.NewID(), false)
+	const repeatable = false // the ID is random, so no other process sends the same numbers
+	h := c.h.derive(idempotency.NewID(), repeatable)
 	h.commitPoint = p
 	return caller{h}
 }
@@ -70,7 +71,7 @@ func (c caller) Slack(n message.NodeID) time.Duration {
 	switch carrier := c.h.cfg.Carrier.(type) {
 	case *connCarrier:
 		return max(carrier.slack(n), time.Duration(c.h.latency.slack.Load()))
-	case interface{ Slack() time.Duration }: // a node measures it
+	case interface{ Slack() time.Duration }: // the carrier inside a node, which measures the slack itself
 		return carrier.Slack()
 	}
 	return 0

@@ -33,7 +33,7 @@ func (c *Conn) Close() error {
 	locks.Close(c.LockClient)
 	c.carrier.seeker.close()
 	registers.Close(c.RegisterClient)
-	c.background.tasks.Wait() // two seconds at most
+	c.background.tasks.Wait() // each task is limited to rpc.CleanupTimeout
 	if c.Control != nil {
 		c.Control.Close()
 	}
@@ -123,15 +123,16 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 		return nil, err
 	}
 
-	// Estimate the round trip to the farthest node from ours to this node, and from this node's to the others.
-	toHome := min(entered.Sub(begin), time.Since(entered)) // a pause may have lengthened one of them
+	// Estimate the round trip to the farthest node: ours to the home node, plus the longest that the home node has measured.
+	// Two exchanges with the home node have been timed. Use the shorter, because a pause may have lengthened the other.
+	toHome := min(entered.Sub(begin), time.Since(entered))
 	o.roundTrip = toHome
 	for _, peer := range s.Detector {
 		o.roundTrip = max(o.roundTrip, toHome+time.Duration(peer.RoundTripUS)*time.Microsecond)
 	}
 
 	o.seeds = seeds.Prefer(o.seeds, address)
-	port := ""
+	port := ""                                    // the launcher's address, if it can be reached from here
 	if o.Dial == nil && isLocalAddress(address) { // the launcher listens only on loopback
 		port = s.Control
 	}
@@ -174,7 +175,8 @@ func Connect(
 	faults func(context.Context) ([]Fault, error),
 	o Options,
 ) (*Conn, error) {
-	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // 0 if it is missing; this side then connects as an ordinary client
+	// The ID is 0 if the directory has none. Even the launcher then connects as an ordinary client.
+	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64)
 	cfg := transport.Config{Self: message.NoNode, TLS: o.TLS(), Keys: o.keys(), Dial: o.Dial}
 	if o.Launcher {
 		cfg.Cluster = cluster
@@ -230,8 +232,8 @@ func (c *Conn) SetPeers(nodes []message.Node) {
 	c.setDirectory(d)
 }
 
-// connCarrier is the Carrier of a Conn. If the cluster has a topology, the client connects to only one node, the entry node, and
-// its requests take the same routes as that node's own.
+// connCarrier is the Carrier of a Conn. If the cluster has a topology (a list of the only links that its nodes may use), the
+// client connects to only one node, the entry node. Its requests then take the same routes as that node's own.
 type connCarrier struct {
 	*transport.Transport
 	home       message.NodeID
@@ -248,7 +250,9 @@ func (w *connCarrier) slack(n message.NodeID) time.Duration {
 	if w.Connected(n) {
 		return w.roundTrip * 3 / 2
 	}
-	return 6 * w.roundTrip // TCP, TLS or a token, the hello, a relay's check, the request, and one to spare
+	// A new connection needs six round trips: for TCP, for TLS or a token, for the hello, for a relay's check, for the request,
+	// and one to spare.
+	return 6 * w.roundTrip
 }
 
 // SetDirectory takes the nodes' addresses from a directory. With a topology it takes only that of the entry node.
@@ -329,6 +333,7 @@ type entrySink struct {
 func (e *entrySink) Done(tag uint64, a *message.Message, err error) {
 	w := e.w
 	entryFailed := err != nil && !w.Heard(e.entry).After(e.begin)
+	// Of the requests that fail at the same entry node, only the first moves on.
 	if entryFailed && w.entryMoves.CompareAndSwap(e.moves, e.moves+1) {
 		w.updatePeers()
 	}

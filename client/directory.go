@@ -12,17 +12,19 @@ func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 	m := message.New(message.DIRECTORY)
 	known := h.directory()
 	m.Value = message.DirectoryLinearizable
-	a, err := rpc.Ask(ctx, caller{h}, 0, m)
+	a, err := rpc.Ask(ctx, caller{h}, directoryCompany, m)
 	if err != nil {
 		return nil, err
 	}
 
 	d, err := rpc.DecodeDirectory(a.Data)
-	if err == nil && d.Epoch < known.Epoch { // the cluster has been rolled back to copies of its data directories
+	if err == nil && d.Epoch < known.Epoch {
+		// A linearizable read returns an older directory only if the cluster was restarted from old copies of its data
+		// directories. setDirectory would ignore d, so replace the cached directory here.
 		for x := h; x != nil; x = x.parent {
 			x.dir.CompareAndSwap(known, d)
 		}
-		for c := range h.leaders { // their terms have gone back too
+		for c := range h.leaders { // the cached leaders have terms that would outrank the current ones
 			h.leaders[c].Store(nil)
 		}
 	}
@@ -41,7 +43,7 @@ func (h *Heap) refresh(ctx context.Context) {
 	for _, n := range h.refreshOrder(known) {
 		m := message.New(message.DIRECTORY)
 		m.Epoch = known.Epoch
-		reply, err := h.call(ctx, n, m, 0)
+		reply, err := h.call(ctx, n, m, 0) // wait only for the node's usual timeout
 		if err != nil || reply.Status != message.Done {
 			continue
 		}
@@ -55,8 +57,9 @@ func (h *Heap) refresh(ctx context.Context) {
 
 		h.setDirectory(got)
 		if got.Epoch < known.Epoch && h.confirming.CompareAndSwap(false, true) {
+			// Either that node is behind, or the cluster has been rolled back. A linearizable read shows which.
 			defer h.confirming.Store(false)
-			rpc.CurrentDirectory(ctx, caller{h}) // either that node is behind, or the cluster has been rolled back
+			rpc.CurrentDirectory(ctx, caller{h})
 		}
 		return
 	}
@@ -81,10 +84,10 @@ func (h *Heap) refreshOrder(d *message.Directory) []message.NodeID {
 		}
 	}
 
-	owners := d.Companies[0].Owners
+	owners := d.Companies[directoryCompany].Owners
 	first := 0
 	if h.cfg.HomeFirst && len(d.Nodes) >= largeClusterNodes {
-		first = int(h.cfg.Home)
+		first = int(h.cfg.Home) // each node starts at a different owner
 	}
 	for i := range owners {
 		if o := owners[(first+i)%len(owners)]; o.Node != h.cfg.Home {

@@ -147,14 +147,17 @@
 //
 // The heap is divided into companies. A company is a shard, replicated by one Raft group, and its owners are its replicas. The
 // directory lists the companies, their owners and the tables; each Heap caches a copy. A public method chooses a company, builds a
-// message.Message, and passes both to Heap.do. From there on, all operations take the same path.
+// message.Message, and passes both to Heap.do, which numbers the message and calls Heap.run. A MALLOC is numbered by
+// Heap.sendAllocation instead. From Heap.run on, both take the same path. "Terms", below, defines the words that the source
+// uses.
 //
 // The shell's `m 100` calls [Heap.MallocWith], as [Heap.Malloc] does:
 //
 //  1. Heap.allocateWith (alloc.go) looks for a place. If nodes allocate small blocks themselves, it first asks the user's node once
 //     (Heap.takePreallocated, prealloc.go). Otherwise Heap.chooseCompany (freespace.go) picks a company that seems to have the space.
 //  2. Heap.mallocAt builds a MALLOC. Heap.sendReferable (referral.go) only passes it on, unless it has an idempotency key.
-//  3. Heap.sendAllocation is Heap.do with a shorter deadline, so that time remains for another company. See "The path of a request".
+//  3. Heap.sendAllocation takes the place of Heap.do. It numbers the MALLOC, and calls Heap.run with a shorter deadline, so that
+//     time remains for another company. See "The path of a request", from step 2.
 //  4. Heap.mallocAt updates the estimate of free space, and returns the address from the reply. After OutOfMemory, Heap.allocateWith
 //     tries the next company. If none has the space, Heap.mallocSpanning divides the allocation among several.
 //
@@ -193,6 +196,52 @@
 //	attempt.go    the attempts in flight
 //	outcome.go    what is known about the outcome, and above all whether the request may have been applied
 //	retry.go      the rules: for each kind of reply or failure, whether, where and when the request is sent again
+//
+// # Terms
+//
+// Requests:
+//
+//	logged        of an operation: it changes something, and so goes through the company's Raft log
+//	attempt       one transmission of a request to one node. Under an idempotency key, also one whole try at the caller's request.
+//	round         one pass over the owners of a company
+//	refusal       a reply whose status is not Done. A final reply, which may be a refusal, is one that the request does not retry.
+//	sign of life  any message from a node. A node confirms with ALIVE that it has a request, if the request asks for that.
+//	silent        of a node: it gave no sign of life in time, or its link failed
+//	slack         the extra time that a reply may take because the network or the disks are slow
+//	in doubt      of a change: it may or may not have been applied
+//	age           the time since a request was first sent. It reveals a retry whose stored reply may have been evicted.
+//	home node     the user's node (Config.Home)
+//	listing       a command that may return a partial result during an outage (dmalloc/internal/command/listing)
+//	scope         the transaction or snapshot that a context carries (internal/scope)
+//
+// Idempotency keys:
+//
+//	keyed       of a request or a Heap: it has an idempotency key, which serves as its client ID
+//	repetition  another call with the same key, possibly by another process. It must send the same messages under the same
+//	            sequence numbers as the first call, so that the companies answer with the replies that they have stored.
+//	derived     of a Heap: it has its own client ID, but shares the connections and most caches of a long-lived Heap, its parent
+//	pin         to store a result in the directory under the key, so that every repetition uses the same result
+//
+// Restores:
+//
+//	generation  a counter that increases when a restore or a recovery replaces a company's state
+//	planned     a request is planned with the directory from which the client took its tables, names and companies
+//	fence       to stop a request or a command that was planned before a restore; also the number that identifies the last restore
+//
+// Memory and transactions:
+//
+//	spanning         of an allocation: it has blocks in several companies. Its block list says where each block is.
+//	backing address  the address of a block's bytes within the company that stores them (message.Block.Behind)
+//	home company     the company that has the first block of an allocation, or that coordinates a two-phase commit.
+//	                 The other companies are the participants.
+//	item, part       an item is one check or change of a transaction; a part is all its items for one company
+//	packed           of a cluster: companies with the same owners are filled one after another
+//	run              a range of small blocks that a node has preallocated, and hands out without asking the company
+//	tag              the number that ties a name to one allocation (attempt.go uses the word for the number of an attempt)
+//	absorb           a lease holder absorbs a write when it only caches the bytes, and writes them back later
+//
+// Company 0 is the directory, so Companies[1:] are the companies that store the heap. The meaning of a message's generic fields,
+// such as Value and Index, depends on its operation; package message documents them.
 //
 // # Other files
 //

@@ -46,6 +46,7 @@ func (c caller) Allocate(ctx context.Context, company message.CompanyID, m *mess
 	}
 	a, err := c.h.sendReferable(ctx, company, m, size, c.h.sendAllocation)
 	if err == nil {
+		// The caller has yet to subtract the allocated bytes from the estimate, by calling Took.
 		c.h.noteReply(ctx, company, a, a.Size)
 	}
 	return a, err

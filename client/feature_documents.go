@@ -69,6 +69,9 @@ func ParseSimulated(ns string, options []byte) (far string, delay time.Duration,
 	return documents.ParseSimulated(ns, options)
 }
 
+// A mirrored document is the local copy of a document that a pager keeps elsewhere. Its sync note is stored with it, and records
+// the state of their synchronization.
+
 // Mirror changes a mirrored document and its sync note atomically. See [documents.Mirror].
 func (f ForNodes) Mirror(
 	ctx context.Context,

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// FindJob returns the module of a name. NoSuchJob means that there is none.
+// FindJob returns the job module that has the given name. NoSuchJob means that there is none.
 func (f ForNodes) FindJob(ctx context.Context, name string) (message.Job, error) {
 	return jobs.Find(ctx, f.h.JobClient, name)
 }
@@ -21,7 +21,8 @@ func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error
 	return jobs.Module(ctx, f.h.JobClient, job)
 }
 
-// UnlistedJobPieces returns the registers that seem to hold a piece of a module which d does not list.
+// UnlistedJobPieces returns the registers that seem to hold a piece of a module which d does not list. Modules are stored in
+// registers, one piece in each.
 func (f ForNodes) UnlistedJobPieces(ctx context.Context, d *message.Directory) ([]message.RegisterID, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -35,7 +36,8 @@ func (f ForNodes) UnlistedJobPieces(ctx context.Context, d *message.Directory) (
 	return slices.Collect(maps.Keys(pieces)), ctx.Err()
 }
 
-// EmptyJobPiece empties a register that UnlistedJobPieces has returned. It does not create one that a lying replica has made up.
+// EmptyJobPiece empties a register that UnlistedJobPieces has returned. It reads the register first, because a lying replica may
+// have reported one that does not exist, and the write would create it.
 func (f ForNodes) EmptyJobPiece(ctx context.Context, id message.RegisterID) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err

@@ -33,5 +33,6 @@ func (c caller) Access(
 	m *message.Message,
 	send func(context.Context, message.CompanyID, *message.Message) (*message.Message, error),
 ) (*message.Message, error) {
-	return c.h.accessBy(ctx, a, 0, m, send)
+	const length = 0 // no check that a range stays within one block
+	return c.h.accessBy(ctx, a, length, m, send)
 }

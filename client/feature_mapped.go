@@ -10,9 +10,9 @@ import (
 // SharedPage is what the nodes have seen of one page of a shared memory.
 type SharedPage = mapped.SharedPage
 
-// MapWith is Map with a choice. If only is set, it refuses a name that is taken, and the name may be empty.
-func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, only bool) (message.Mapped, error) {
-	return mapped.MapWith(ctx, f.h.MapClient, name, size, only)
+// MapWith is Map, except that if exclusive is set, it refuses a name that is taken, and the name may be empty.
+func (f ForNodes) MapWith(ctx context.Context, name string, size uint64, exclusive bool) (message.Mapped, error) {
+	return mapped.MapWith(ctx, f.h.MapClient, name, size, exclusive)
 }
 
 // MapStep logs one step of MAP. The mapping that it returns has neither members nor units.
@@ -20,7 +20,7 @@ func (f ForNodes) MapStep(ctx context.Context, x *message.Mapping, step uint64, 
 	return mapped.MapStep(ctx, f.h.MapClient, x, step, s)
 }
 
-// AtAddress sends m to the leader of the company whose window contains m.Address. It returns a refusal as an error.
+// AtAddress sends m to the leader of the company whose address range contains m.Address. It returns a refusal as an error.
 func (f ForNodes) AtAddress(ctx context.Context, m *message.Message) (*message.Message, error) {
 	return mapped.AtAddress(ctx, f.h.MapClient, m)
 }

@@ -9,6 +9,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the methods with which nodes move the slots of tables, and finish changes of tables that a client has left half
+// done.
+
 // BeginMove records a move of a table's slots that was planned with the directory d.
 func (f ForNodes) BeginMove(ctx context.Context, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
 	return kv.BeginMove(ctx, &f.h.keys, d, t, slots, to)
@@ -19,7 +22,8 @@ func (f ForNodes) FinishMove(ctx context.Context, table string) error {
 	return kv.FinishMove(ctx, &f.h.keys, table)
 }
 
-// FinishDrop completes the drop of a table that a company has marked in its generation of d.
+// FinishDrop completes the drop of a table that some company has already marked as dropped. d must have the generation in which
+// that company marked it.
 func (f ForNodes) FinishDrop(ctx context.Context, d *message.Directory, t *message.Table) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -27,7 +31,8 @@ func (f ForNodes) FinishDrop(ctx context.Context, d *message.Directory, t *messa
 	return f.h.keys.FinishDrop(ctx, d, t.Name, t.ID, d.Fence())
 }
 
-// FinishSwitch makes a company refuse or accept the changes of a namespace, as its pager demands. d must have the company's generation.
+// FinishSwitch completes a change of a namespace's pager in the company c: it makes c refuse or accept changes of the
+// namespace's documents, as the pager now demands. d must have the current generation of c.
 func (f ForNodes) FinishSwitch(ctx context.Context, d *message.Directory, namespace string, c message.CompanyID) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err

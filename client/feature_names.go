@@ -29,15 +29,17 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		return x, false, err
 	}
 
+	// Each round looks up the name, and then either checks the existing block or allocates a new one. a is 0 if the name is
+	// free.
 	var previous message.Addr // the result of the last round's lookup
 	var refusal error         // why that round failed
 	for {
-		round := idempotency.Subkey(caller{h}, "make block").h
+		round := idempotency.Subkey(caller{h}, "make block").h // under an idempotency key, each round has its own client ID
 		a, err := round.Named(ctx, o.Name)
 		switch {
 		case err != nil && message.CodeOf(err) != message.NotAllocated:
 			return message.Allocation{}, false, err
-		case refusal != nil && a == previous: // no concurrent creator or free explains it
+		case refusal != nil && a == previous: // the name is unchanged, so no other client has caused the refusal
 			return message.Allocation{}, false, refusal
 		case err == nil:
 			x, err = existingBlock(ctx, round, a, size, o)
@@ -57,7 +59,7 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		freed := (code == message.NotAllocated || code == message.AlreadyFree) && directory.HasTags(h.directory())
 		createdByOther := a == 0 && code == message.Taken
 		if freed || createdByOther {
-			refusal = nil // a lost race, even if the name changes back before the next lookup
+			refusal = nil // this call has certainly lost a race, so retry even if the next lookup returns the same address
 		}
 	}
 }
@@ -119,10 +121,10 @@ func (o MallocOptions) setName(m *message.Message, d *message.Directory) {
 	}
 }
 
-// SetName adds a name to the directory. A cluster of format 5 does not check that the allocation exists. If away is set, SetName
-// removes the name instead, provided that it has the given address or that address is 0.
-func (f ForNodes) SetName(ctx context.Context, n message.Name, away bool) error {
-	return names.Set(ctx, f.h.NameClient, n, away)
+// SetName adds a name to the directory. A cluster of data format 5 does not check that the allocation exists. If remove is set,
+// SetName removes the name instead, provided that it has the given address or that address is 0.
+func (f ForNodes) SetName(ctx context.Context, n message.Name, remove bool) error {
+	return names.Set(ctx, f.h.NameClient, n, remove)
 }
 
 // EndedNames returns those of the names in d whose allocations no longer exist. See [names.Ended].

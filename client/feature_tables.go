@@ -115,7 +115,8 @@ func (c caller) AwaitTx(ctx context.Context, company message.CompanyID, txn mess
 	return c.h.awaitTransaction(ctx, company, txn)
 }
 
-// NewTxn and SendTxPart serve locks that each attempt of a request takes anew, so they ignore its idempotency key.
+// NewTxn returns a new transaction ID. It and SendTxPart serve transactions that only lock keys. Each repetition of a keyed
+// request must take those locks again, so both methods ignore the idempotency key.
 func (c caller) NewTxn() message.Txn {
 	h := c.h.unkeyed()
 	seq, _ := h.seqs.Begin()
@@ -152,5 +153,5 @@ func (l txLog) At(i int) (message.CompanyID, *message.Item) {
 
 func (l txLog) Append(c message.CompanyID, x message.Item) {
 	l.tx.items = append(l.tx.items, txItem{Item: x, company: c})
-	l.tx.planned = cmp.Or(l.tx.planned, l.tx.h.directory())
+	l.tx.planned = cmp.Or(l.tx.planned, l.tx.h.directory()) // only the first key sets it
 }

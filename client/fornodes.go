@@ -23,10 +23,10 @@ func (f ForNodes) Change(ctx context.Context, op message.Op, v any) error {
 
 // changeDirectory sends m to the directory's company, and returns a refusal as an error.
 func (h *Heap) changeDirectory(ctx context.Context, m *message.Message) error {
-	if h.commitPoint.Matches(m) {
+	if h.commitPoint.Matches(m) { // m decides a change that runs under an idempotency key
 		return h.commitPoint.Send(ctx, caller{h}, m)
 	}
-	_, err := rpc.Ask(ctx, caller{h}, 0, m)
+	_, err := rpc.Ask(ctx, caller{h}, directoryCompany, m)
 	return err
 }
 
@@ -60,7 +60,7 @@ func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 func (f ForNodes) Admit(ctx context.Context, n message.Node) (message.NodeID, error) {
 	m := message.New(message.ADMIT)
 	m.Data = message.JSON(n)
-	a, err := rpc.Ask(ctx, caller(f), 0, m)
+	a, err := rpc.Ask(ctx, caller(f), directoryCompany, m)
 	if err != nil {
 		return message.NoNode, err
 	}
@@ -94,7 +94,7 @@ func (f ForNodes) Knows(ctx context.Context, n message.NodeID, d *message.Direct
 func (f ForNodes) RegistersMoved(ctx context.Context, epoch uint64) error {
 	m := message.New(message.REGDONE)
 	m.Value = epoch
-	_, err := rpc.Ask(ctx, caller(f), 0, m)
+	_, err := rpc.Ask(ctx, caller(f), directoryCompany, m)
 	return err
 }
 
@@ -139,8 +139,10 @@ func (f ForNodes) Member(ctx context.Context, company message.CompanyID, replica
 // client's request is applied once whichever route it takes. Forward does not go through other holders, and it returns a Leased
 // reply instead of waiting for the conflicting lease.
 //
-// The flag WriteBack marks a WRITE of dirty bytes. Nothing else can change them meanwhile, so it may be applied twice.
-// Forward resends it once after TooOld. It keeps its sequence number, so that a delayed copy cannot overwrite a later write.
+// The flag WriteBack marks a WRITE with which the holder writes back its cached bytes. Nothing else can change those bytes
+// meanwhile, so the write may safely be applied twice. Forward therefore sends it once more after TooOld, with which a company
+// refuses a retry that it may have applied. The write keeps its sequence number, so that a delayed copy cannot overwrite a later
+// one.
 func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() && m.Seq == 0 {
 		f.h.assignSeq(m)
@@ -177,7 +179,7 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 	if answer.OutcomeReply().Committed {
 		end = message.New(message.CONFIRM)
 		end.Address = answer.Address
-		if end.Address == 0 { // it allocates nothing
+		if end.Address == 0 { // the reply has no allocation, so this is a prepared transaction and not a reservation
 			end.Op = message.COMMITPREPARED
 		}
 	}
@@ -252,7 +254,7 @@ func (f ForNodes) Raise(ctx context.Context) (format int, err error) {
 	}
 	m := message.New(message.UPGRADE)
 	m.Value = directory.Latest
-	a, err := rpc.Ask(ctx, caller(f), 0, m)
+	a, err := rpc.Ask(ctx, caller(f), directoryCompany, m)
 	if err != nil {
 		return 0, err
 	}

@@ -18,7 +18,7 @@ func (h *Heap) chooseCompany(size uint64, except map[message.CompanyID]bool) (me
 	return h.freeSpace.Choose(size, except, time.Now())
 }
 
-// emptiestCompany is chooseCompany without packing.
+// emptiestCompany is like chooseCompany, but prefers the company with the most free space even in a packed cluster.
 func (h *Heap) emptiestCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -45,14 +45,16 @@ func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
 	h.freeSpace.Took(c, size)
 }
 
-// noteReply takes in what a company of a packed cluster adds to its reply to an allocation. pending is the size that the caller
-// has yet to pass to noteAllocated.
+// noteReply updates the estimates from a company's reply to an allocation. In a packed cluster, such a reply has the company's
+// free space and the epoch of its directory. pending is the size that the caller has yet to pass to noteAllocated. The company
+// has already subtracted it, so it is added back here.
 func (h *Heap) noteReply(ctx context.Context, c message.CompanyID, reply *message.Message, pending uint64) {
-	if reply.Length == 0 {
+	free := reply.Length
+	if free == 0 { // the reply has no report
 		return
 	}
 	h.mu.Lock()
-	h.freeSpace.Report(c, reply.Length+pending)
+	h.freeSpace.Report(c, free+pending)
 	h.mu.Unlock()
 	if reply.Epoch > h.directory().Epoch { // more companies are in use now
 		h.refresh(ctx)
@@ -76,7 +78,7 @@ func (h *Heap) refreshFreeSpace(ctx context.Context) error {
 		return err
 	}
 	for _, c := range companies {
-		if c.ID != 0 && c.Leader != nil {
+		if c.ID != directoryCompany && c.Leader != nil {
 			h.setFreeSpace(c.ID, c.Room)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // giveUp returns the error of a request that has no final reply: whether it may have happened, and why it did not finish.
 func (r *request) giveUp(ctx context.Context) error {
 	r.gaveUp = true
-	r.m.Attempt = r.currentAge() // for Again
+	r.m.Attempt = r.currentAge() // Heap.Again continues from this age
 
 	o := &r.outcome
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -44,7 +44,7 @@ func (r *request) giveUp(ctx context.Context) error {
 			"node %s refuses this client's connection (%v); %s; connect again with valid credentials", silent[0], linkErr, state)
 	case o.leased && o.uncertain:
 		return message.Errorf(message.Timeout, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
-	case o.leased: // this code promises that nothing was changed
+	case o.leased: // the code Leased promises that nothing was changed
 		return message.Errorf(message.Leased, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
 	case r.route.hasOnlyNode():
 		return r.giveUpHolder(ctx, state)
@@ -98,7 +98,7 @@ func (r *request) giveUpCompany(ctx context.Context, silent []message.NodeID, st
 
 	var why string
 	switch blocked := r.outcome.blocked; blocked.code {
-	case message.Done, message.Timeout: // no evidence, so the request may only have needed more time
+	case message.Done, message.Timeout: // no refusal, or only a wait for a transaction: more time may have been enough
 		while := "waiting for company " + company.String()
 		if reason := cmp.Or(blocked.text, silenceText(silent)); reason != "" {
 			while += " (" + reason + ")"

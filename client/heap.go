@@ -81,7 +81,8 @@ type Config struct {
 	Hedge time.Duration
 	// Local reads the pages that this process caches under leases; nil if it caches none.
 	Local Local
-	// Runs allocates preallocated small blocks in this process; nil if the process is not a node.
+	// Runs allocates preallocated small blocks in this process; nil if the process is not a node. The client tests
+	// this field to find out whether it runs inside a node.
 	Runs Runs
 	// Pager is told which documents are watched; may be nil.
 	Pager DocumentPager
@@ -135,7 +136,7 @@ type Heap struct {
 	hasSpans     atomic.Bool                    // spans is not empty; changes under mu
 	inDoubt      atomic.Pointer[inDoubtRequest] // the last request with an unknown outcome
 	waitNotified atomic.Bool                    // a request has sent a notice that it is waiting, and has not succeeded since
-	confirming   atomic.Bool                    // refresh is reading the directory, which may call refresh
+	confirming   atomic.Bool                    // refresh is confirming an older directory; this keeps it from recursing
 	homeOverride atomic.Uint32                  // 1 + the ID of the node used instead of cfg.Home, or 0
 
 	keys    kv.Store      // the key-value layer below tables and documents
@@ -148,12 +149,12 @@ type Heap struct {
 
 	// Deduplication, and the idempotency key if there is one.
 	seqs        sequenceNumbers
-	attempt     idempotency.Attempt      // of a keyed request and all its steps
+	attempt     idempotency.Attempt      // the key and age that a keyed request states in all its messages
 	steps       *txSteps                 // set if this Heap serves one attempt of commitOnce
 	key         *idempotency.Key         // of a Heap from Idempotent; nil otherwise
 	commitPoint *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
-	progress    idempotency.Progress     // of commitOnce
+	progress    idempotency.Progress     // how many attempts at each transaction commitOnce has seen fail
 
 	transfers recentTransfers
 
@@ -220,7 +221,8 @@ func (h *Heap) Home() message.NodeID {
 
 // chooseHome makes Home the first live node, starting from cfg.Home. The client inside a node never changes its home.
 func (h *Heap) chooseHome(alive func(message.NodeID) bool) {
-	if h.cfg.Home == message.NoNode || h.cfg.Runs != nil {
+	inNode := h.cfg.Runs != nil
+	if h.cfg.Home == message.NoNode || inNode {
 		return
 	}
 	for _, n := range h.directory().From(h.cfg.Home) {
@@ -274,7 +276,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	if d == nil {
 		return
 	}
-	if h.cfg.Spread && d.Settings.Packed {
+	if h.cfg.Spread && d.Settings.Packed { // this client treats the cluster as not packed
 		d = new(*d)
 		d.Settings.Packed = false
 	}
@@ -288,7 +290,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	}
 	h.mu.Unlock()
 
-	if h.parent != nil { // so that its next request sees what this one has changed
+	if h.parent != nil { // the parent's next request must see what this Heap has changed
 		h.parent.setDirectory(d)
 		return
 	}

@@ -12,8 +12,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file sends requests to a lease holder: the node that caches pages for this client. See "Leases" in the package comment.
+//
+// With write-back, the holder may absorb a write, which means that it caches the bytes without logging them. Only the holder
+// then knows that the write was applied. It knows that only within one session, which ends when the node restarts.
+
 // holder returns the node that holds leases for this client: the user's node or, without one, the node last heard from.
-// The oldest node replaces one that has been removed. That choice survives failures and new nodes, so Sync finds the buffered writes.
+//
+// If the user's node has been removed from the cluster, the oldest node replaces it. That choice does not change when nodes fail
+// or join, so a later Sync goes to the node that has the cached writes.
 func (h *Heap) holder() message.NodeID {
 	if replacesHolder(h, h.cfg.Home) {
 		return h.directory().Present()[0].ID
@@ -37,7 +44,8 @@ func (h *Heap) holder() message.NodeID {
 // never changes its holder.
 func replacesHolder(h *Heap, id message.NodeID) bool {
 	n := h.directory().Node(id)
-	return n != nil && n.Gone && h.cfg.Runs == nil
+	inNode := h.cfg.Runs != nil
+	return n != nil && n.Gone && !inNode
 }
 
 // askHolder sends a message only to the node that holds leases for this client, and retries until that node replies or ctx ends.
@@ -46,7 +54,8 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 	if m.Op.Logged() {
 		h.assignSeq(m)
 		defer h.seqs.End(m.Seq)
-	} else { // the holder reports lost writes to one request, so it must recognize a retry
+	} else {
+		// The holder reports lost writes only once. A random number lets it recognize a retry, and repeat the report.
 		m.Client = h.id
 		m.Seq = rand.Uint64() | 1 // never 0
 	}
@@ -66,7 +75,7 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 // request has ended.
 func (r *request) runAtHolder(ctx context.Context) (end result, over bool) {
 	n, write, ok := accessedBytes(r.m)
-	if !ok || r.m.Token != 0 {
+	if !ok || r.m.Token != 0 { // a request with a token names its lease itself
 		return result{}, false
 	}
 	l, covered := r.h.leases.Covering(r.m.Address, n, write, r.begin)
@@ -109,7 +118,7 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 	if absorb {
 		value := r.m.Value
 		r.m.Flags |= message.WriteBack
-		r.m.Value = l.Session
+		r.m.Value = l.Session // only this session of the holder may absorb the write
 		defer func() {
 			r.m.Flags &^= message.WriteBack
 			r.m.Value = value
@@ -130,11 +139,11 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 		}
 
 		maybeAbsorbed := absorb && r.mayBeApplied()
-		queueFull := message.CodeOf(r.outcome.lastErr) == message.Busy // in this client, so the holder is not at fault
+		queueFull := message.CodeOf(r.outcome.lastErr) == message.Busy // this client's own queue; the holder is not at fault
 		if queueFull && !maybeAbsorbed {
 			return nil, nil
 		}
-		if r.route.isSilent(l.Node) { // the next requests need not wait for it
+		if r.route.isSilent(l.Node) { // for a while, further requests go to the leader without waiting for this holder
 			r.h.leases.Skip(l, time.Now().Add(4*r.h.cfg.Attempt))
 		}
 
@@ -177,7 +186,7 @@ func (r *request) handleHolderReply(l leases.Held, reply *message.Message) *mess
 	r.outcome.record(endRefused)
 
 	switch reply.Status {
-	case message.NotLeader, message.Stale, message.Fenced: // it does not hold this lease, or no longer does
+	case message.NotLeader, message.Stale, message.Fenced: // the node does not hold this lease, or no longer does
 		r.h.leases.Remove(l)
 	}
 	if reply.Status == message.NotLeader && reply.Final != message.NoNode {
@@ -199,7 +208,7 @@ func (r *request) giveUpHolder(ctx context.Context, state string) error {
 	case len(r.route.silent) > 0:
 		advice := r.h.remedy(ctx, []message.NodeID{holder}, "run `status`, or connect to another node")
 		return message.Errorf(message.Unavailable, "node %s, the lease holder for this request, is unreachable; %s; %s", holder, state, advice)
-	case r.outcome.lastRefusal == message.Done:
+	case r.outcome.lastRefusal == message.Done: // the node has refused nothing; it was only slow
 		return rpc.Expired(ctx, "waiting for node "+holder.String(), state)
 	}
 

@@ -35,16 +35,17 @@ type Attempt struct {
 
 // IdempotentAttempt is Idempotent for a caller that knows when it first sent the request, or that serves several users.
 func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
-	k := h.derive(id, true)
+	const repeatable = true
+	k := h.derive(id, repeatable)
 	k.key = &idempotency.Key{ID: id}
-	if !k.attempt.Keyed() { // otherwise it is a step of h's request
+	if !k.attempt.Keyed() { // otherwise h already has a key, and k serves one step of that request
 		k.attempt = idempotency.NewAttempt(id, cmp.Or(a.Caller, string(h.id[:])), a.Timed, a.Age)
 	}
 	return k
 }
 
-// derive returns a Heap with another client id that shares the connections and caches of h. If repeatable, companies keep
-// all its answers, because another process may send the same numbers.
+// derive returns a Heap with another client id that shares the connections and caches of h. If repeatable is set, companies keep
+// all their replies to that Heap, because another process may send the same requests under the same id and sequence numbers.
 func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -75,7 +76,8 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	return k
 }
 
-// unkeyed returns the Heap for steps that must not be replayed.
+// unkeyed returns the long-lived Heap that h is derived from, or h itself. It has no idempotency key, so each repetition of a
+// request really executes the steps that go through it, instead of getting stored replies.
 func (h *Heap) unkeyed() *Heap {
 	if h.parent != nil {
 		return h.parent
@@ -83,11 +85,15 @@ func (h *Heap) unkeyed() *Heap {
 	return h
 }
 
-// sender returns the Heap under whose ID a logged operation is sent. A retry finds the first attempt's replies by their numbers, so
-// only the request's own changes may take numbers of its key. Whether it also has to complete or abort a transaction, its own or one
-// that it meets, differs between attempts. Those operations are safe to repeat, because their transaction identifies them.
+// sender returns the Heap under whose client ID a logged operation is sent.
+//
+// A repetition of a keyed request finds the stored replies by their sequence numbers, so it must number its messages exactly as
+// the first call did. But one call may have to commit or abort a transaction, its own or one that blocks it, and another may
+// not. Such operations therefore go through the unkeyed Heap. They are safe to repeat, because their transaction ID identifies
+// them.
 func (h *Heap) sender(op message.Op) *Heap {
-	// FINISH follows only the request's own change, and format 5 stores the outcome of naming in its reply.
+	// FINISH stays under the key. It only ever follows the request's own change, and in data format 5 its stored reply has the
+	// outcome of naming an allocation.
 	if h.key == nil || evicted.AtMostOnce(op) || op == message.FINISH || op.Spec().Target == message.ToDirectory {
 		return h
 	}
@@ -124,7 +130,7 @@ func (f ForNodes) Pin(ctx context.Context, label string, lookUp func() ([]byte, 
 	return idempotency.Pin(ctx, caller(f), "caller: "+label, lookUp)
 }
 
-// CanRemember checks that a Heap from Idempotent deduplicates changes of the directory or, with register, register writes.
+// CanRemember checks that a Heap from Idempotent deduplicates changes of the directory or, if register is set, register writes.
 // Unsupported means that the cluster needs an upgrade for that, and InvalidArgument that its registers are signed.
 func (f ForNodes) CanRemember(ctx context.Context, register bool) error {
 	if err := scope.Refuse(ctx); err != nil {

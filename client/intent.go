@@ -15,8 +15,9 @@ import (
 //
 //	INTENT1  An intent is complete before the first attempt, and does not change afterwards.
 //
-// The context remains the source of what can change: the deadline, cancellation, and whether a remote caller still waits. Two of its
-// values only mark the message, and do not affect the retries: the wish for a receipt, and the user for whom a node sends it.
+// The request still reads from the context whatever can change: the deadline, cancellation, and whether a remote caller still
+// waits. Two other values of the context are not part of the intent, because they only mark the message and do not affect the
+// retries: whether the caller wants a receipt, and the user for whom a node sends the request.
 type intent struct {
 	scopeErr    error            // not nil if the context carries a transaction or a snapshot; nothing is sent then (SCOPE1)
 	lookups     *byname.Lookups  // the names from which the request's addresses may have come; may be nil
@@ -39,10 +40,11 @@ func (in *intent) read(ctx context.Context, h *Heap) {
 	in.trace = h.tracer()
 }
 
-// commandFence returns the fence of the caller's command if it applies to the request, and otherwise nil. A command depends only on
-// the companies that store the heap, not on the directory. Once it has stopped, it must still release its locks.
+// commandFence returns the fence of the caller's command if it applies to the request, and otherwise nil. It does not apply to
+// the directory, because a command depends only on the companies that store the heap. It does not apply to ABORT either, because
+// a command that the fence has stopped must still release its locks.
 func (r *request) commandFence() *multistep.Fence {
-	if r.route.company == 0 || r.m.Op == message.ABORT {
+	if r.route.company == directoryCompany || r.m.Op == message.ABORT {
 		return nil
 	}
 	return r.intent.command

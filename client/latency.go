@@ -14,17 +14,19 @@ import (
 type latencies struct {
 	liveness rtt.Table    // from a request to the first sign of life: the network round trip
 	reply    rtt.Table    // from a request to its reply: the round trip plus the leader's work
-	slack    atomic.Int64 // the time.Duration by which the cluster has said that it is slow
+	slack    atomic.Int64 // a time.Duration: how much longer than usual the cluster says that its writes may take
 	asked    atomic.Int64 // when RefreshSlack was last called, by coalesce.Now
 }
 
 // learnSlack takes the slack from the reply to a TEST.
 func (l *latencies) learnSlack(reply *message.Message) {
-	slack := time.Duration(reply.Index) * time.Millisecond
+	slack := time.Duration(reply.Index) * time.Millisecond // in this reply, Index is the slack in milliseconds
 	l.slack.Store(int64(min(slack, timing.MaxTimeout)))
 }
 
-// RefreshSlack is called before each command. After a pause, in which no request could reveal a change, it asks the home node.
+// RefreshSlack asks the home node for the cluster's current slack, if the last call was at least a second ago. The cluster may
+// have become slow during such a pause, without any request noticing. The first call asks nothing: Dial has just learned the
+// slack.
 func (c caller) RefreshSlack() {
 	now := int64(coalesce.Now())
 	last := c.h.latency.asked.Swap(now)
@@ -45,7 +47,7 @@ func (c caller) RefreshSlack() {
 
 	select {
 	case <-done:
-	case <-time.After(c.h.cfg.Attempt): // a client that is farther away has slack of its own
+	case <-time.After(c.h.cfg.Attempt): // do not wait for a distant node: the round trip to it is already part of Slack
 	}
 }
 

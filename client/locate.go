@@ -9,8 +9,8 @@ import (
 )
 
 // companyOf returns the company whose window (address range) contains a. New nodes bring new companies, which this client may not
-// know yet. So before it reports an address as outside the heap, it asks all nodes for the newest directory. At least the company's
-// owners know it.
+// know yet. So before it reports an address as outside the heap, it asks all nodes for the newest directory. If the company
+// exists, at least its owners have a directory that lists it.
 func (h *Heap) companyOf(ctx context.Context, a message.Addr) (message.CompanyID, error) {
 	c, ok := a.Company()
 	if ok && h.directory().Company(c) == nil {
@@ -30,7 +30,8 @@ func (h *Heap) find(ctx context.Context, a message.Addr) (span.Place, error) {
 	return h.findNamed(ctx, a, referenceAt(ctx, a))
 }
 
-// findNamed is find for an address that came from the given lookup, which may be nil.
+// findNamed is find for an address that came from looking up a name. named is the result of that lookup, or nil if there was
+// none.
 func (h *Heap) findNamed(ctx context.Context, a message.Addr, named *message.Reference) (span.Place, error) {
 	p, err := h.locateNamed(a, named)
 	if err == nil {

@@ -14,6 +14,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the reads, writes and lookups of memory. An address normally belongs to the company whose address range contains
+// it. But a spanning allocation stores its later blocks in other companies. The client learns such an allocation's block list
+// from a reply with the status Elsewhere, and caches it. A transfer (a read or write of any length) is split into pieces, each
+// of which fits into one message and one block.
+
 // locate returns where the byte at an address is stored, using the cached block lists of spanning allocations.
 func (h *Heap) locate(a message.Addr) (span.Place, error) {
 	if h.hasSpans.Load() { // most clients have none, and skip the lock
@@ -70,6 +75,9 @@ func (h *Heap) access(ctx context.Context, a message.Addr, n uint64, m *message.
 	return answer, err
 }
 
+// maxRelocations is how often accessBy retries a request after a reply has corrected the location of its bytes.
+const maxRelocations = 4
+
 // accessBy is access with a custom send function. It does not recycle m.
 func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *message.Message, send sendFunc) (*message.Message, error) {
 	for try := 0; ; try++ {
@@ -78,16 +86,17 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 			return nil, err
 		}
 
-		crossesBlock := p.Left > 0 && n > p.Left
+		crossesBlock := p.Left > 0 && n > p.Left // Left is 0 if no cached block list covers a
 		if crossesBlock {
 			if try > 0 || !p.Last() {
 				return nil, errCrossesBlock
 			}
-			h.forgetSpan(a) // the allocation may have been replaced by a longer one, so let the company decide
+			// The bytes extend past the cached end of the allocation. A longer one may have replaced it, so ask the company.
+			h.forgetSpan(a)
 			continue
 		}
 
-		p.Address(m)
+		p.Address(m) // fills in the address at which p.Company has the bytes
 		answer, err := send(ctx, p.Company, m)
 		if err != nil {
 			return nil, err
@@ -96,7 +105,7 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 		if answer.Status == message.Elsewhere || answer.Status == message.NotAllocated {
 			again := false
 			h.updateSpans(func(l *span.Lists) { again = l.Heard(a, p, answer) })
-			if again && try < 4 {
+			if again && try < maxRelocations {
 				continue
 			}
 		}
@@ -135,7 +144,7 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do pieceF
 	if err := h.checkSpanBounds(ctx, len(p), a); err != nil {
 		return err
 	}
-	if len(p) <= message.MaxData { // most are one piece, or turn out to be two
+	if len(p) <= message.MaxData { // one piece, or two if it crosses the end of a block: not worth any goroutines
 		return h.transferPiece(ctx, p, a, do)
 	}
 
@@ -167,7 +176,7 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do pieceF
 		h.transfers.reset()
 		return first.err
 	}
-	if len(p) > 0 {
+	if len(p) > 0 { // ctx ended before all pieces were started
 		return message.Errorf(message.Canceled, "canceled")
 	}
 	return nil
@@ -215,7 +224,7 @@ func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do p
 		}
 		n := h.pieceSize(a, len(p))
 		if n < len(p) {
-			ctx = multistep.Begin(ctx)
+			ctx = multistep.Begin(ctx) // a restore between the pieces must fail the transfer
 		}
 		err := do(ctx, p[:n], a)
 		if err == errCrossesBlock {
@@ -246,7 +255,7 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	}
 
 	if len(p) > message.MaxData {
-		ctx = multistep.Begin(ctx)
+		ctx = multistep.Begin(ctx) // a restore between the pieces must fail the read
 		if err := h.checkBoundsCached(ctx, "read", len(p), a); err != nil {
 			return err
 		}
@@ -306,7 +315,7 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 	}
 
 	if len(p) > message.MaxData {
-		ctx = multistep.Begin(ctx)
+		ctx = multistep.Begin(ctx) // a restore between the pieces must fail the write
 		if err := h.checkBoundsCached(ctx, "write", len(p), a); err != nil {
 			return Written{}, err
 		}
@@ -465,12 +474,12 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 	}
 
 	h.reportRuns(ctx)
-	ctx = multistep.Begin(ctx)
+	ctx = multistep.Begin(ctx) // all pages must be from the same side of a restore
 	d := rpc.CurrentDirectory(ctx, caller{h})
 	first := message.CompanyID(1)
 	if c, ok := from.Company(); ok {
 		first = c
-	} else if from >= message.HeapBase {
+	} else if from >= message.HeapBase { // from is beyond the last possible company
 		return nil, nil
 	}
 

@@ -8,12 +8,15 @@ import (
 	"dmalloc/message"
 )
 
-// This file makes the requests of an operation check the names that it has looked up (BYNAME1). There are three cases:
+// An operation may look up a name and then use the address. If the allocation is freed in between, another one may get that
+// address. This file makes sure that the operation's requests reach the allocation that had the name, or fail (BYNAME1, in
+// package byname). There are three cases:
 //
 //   - A request to the allocation's home company carries a message.NameCheck.
-//   - The other companies of a spanning allocation do not know its name. But their requests identify the allocation by the
-//     transaction that created it, so it is enough to use the right block list.
-//   - This node's own cache knows neither, so reads by name bypass Config.Local. The lease holder decides whether it can serve them.
+//   - The other companies of a spanning allocation do not know its name. But a request to them, which has the flag PartOf,
+//     identifies the allocation by the transaction that created it. So it is enough to use the right block list.
+//   - This node's own cache (Config.Local) cannot check a name, so reads by name bypass it. The lease holder decides whether it
+//     can serve them.
 
 // addNameChecks gives m the checks for the addresses that it accesses. A transaction has its own: see Tx.nameChecks.
 func addNameChecks(lookups *byname.Lookups, m *message.Message) {

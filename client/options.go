@@ -30,7 +30,7 @@ type Options struct {
 	// machine's uptime; a test under testing/synctest passes one that follows its virtual clock.
 	Uptime func() time.Duration
 
-	learned   []auth.Key    // from a node of the same Unix user; see Conn.Options
+	learned   []auth.Key    // the keys that a node of the same Unix user has given this client; see Conn.Options
 	seeds     []string      // the addresses that were given to Dial
 	roundTrip time.Duration // to the farthest node, as Dial estimated it
 }
@@ -43,8 +43,8 @@ func (o Options) keys() []auth.Key {
 	return append([]auth.Key{auth.KeyOf(o.Token)}, o.learned...)
 }
 
-// Options returns options for further connections to the same cluster. They include the credentials that a node on this
-// machine gave the Conn for nodes on other hosts.
+// Options returns options for further connections to the same cluster. If the Conn was dialed to a node on this machine, they
+// include the credentials that this node has provided for the nodes on other hosts.
 func (c *Conn) Options() Options { return c.options }
 
 // TLS returns the settings for connections to nodes and between them; nil without certificates.
@@ -61,7 +61,8 @@ func (o Options) TLS() *transport.TLS {
 	}
 }
 
-// LauncherTLS returns the settings for connections to the launcher. There LauncherID means the launcher and no node.
+// LauncherTLS returns the settings for connections to the launcher. On those connections, the launcher's certificate stands for
+// the ID LauncherID.
 func (o Options) LauncherTLS() *transport.TLS {
 	t := o.TLS()
 	if t != nil {

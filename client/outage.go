@@ -12,7 +12,12 @@ import (
 	"dmalloc/message"
 )
 
-// runListed runs a read of a listing, and tells the listing whether the company was available. A survey can miss an outage.
+// A listing is a command that returns a partial result if some companies are down (package listing). When one of its reads finds
+// no leader, the client starts a survey: it asks all nodes for their status, to find the companies that cannot elect a leader.
+// The listing's reads from those companies then fail at once, instead of using up its time.
+
+// runListed runs a read of a listing, and tells the listing whether the company was available, because a survey can miss an
+// outage.
 func (r *request) runListed(ctx context.Context) result {
 	end := r.runWithTimeToSpare(ctx)
 	unavailable := message.CodeOf(end.err) == message.Unavailable && !r.clusterReplaced()
@@ -20,7 +25,8 @@ func (r *request) runListed(ctx context.Context) result {
 	return end
 }
 
-// runWithTimeToSpare is run, but gives up on an unavailable company while the other companies can still be asked.
+// runWithTimeToSpare is run, but gives up on an unavailable company after nine tenths of the time, so that the listing can still
+// ask the other companies. A company that only seems slow gets the rest of the time as well.
 func (r *request) runWithTimeToSpare(ctx context.Context) result {
 	ctx, cancel := wait.Step(ctx)
 	defer cancel()
@@ -55,7 +61,8 @@ func (r *request) suspectOutage(ctx context.Context) {
 		return
 	}
 
-	// An election may never end, as when disks have failed. The last fifth of the time is kept for the other companies.
+	// An election may never end, as when disks have failed. It is overdue once four fifths of the time have passed, and the last
+	// fifth is kept for the other companies.
 	deadline, limited := ctx.Deadline()
 	overdue := limited && time.Since(r.begin) > max(h.electionGrace(), 4*time.Until(deadline))
 	l.Survey(func(ctx context.Context) listing.Outage { return h.findOutage(ctx, overdue) })
@@ -64,13 +71,16 @@ func (r *request) suspectOutage(ctx context.Context) {
 // findOutage returns the companies that cannot elect a leader and, if overdue is set, also those that have not done so.
 func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	d := h.directory()
-	h.setDirectory(d) // ends the backoff from redialing, so that a node that has just restarted counts as reachable
+	// Setting the same directory again lets the transport redial at once, so that a node that has just restarted counts as
+	// reachable.
+	h.setDirectory(d)
 	report, err := h.Status(ctx)
 	if err != nil {
 		return listing.Outage{}
 	}
 
-	// The client may have used old addresses if no node answers although some may be running, or if the directory has changed.
+	// Distrust the report if the client may have used old addresses: if no node answers although some may be running, or if the
+	// directory has changed.
 	mayRun := func(n health.Node) bool { return n.State != "paused" && n.State != "dead" }
 	unexplainedSilence := report.Cluster.Answering == 0 && slices.ContainsFunc(report.Nodes, mayRun)
 	if unexplainedSilence || h.directory().Epoch != d.Epoch {
@@ -88,13 +98,14 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	for _, c := range report.Companies {
 		missing := func(n message.NodeID) bool { return slices.Contains(c.Missing, n) }
 		answering := slices.DeleteFunc(slices.Clone(c.Owners), missing)
+		awaitsLostDirectory := c.Why == health.AwaitsDirectory && found.Companies[directoryCompany] != nil
 		var why string
 		switch {
 		case 2*len(answering) <= len(c.Owners):
 			why = rpc.NoMajority(c.Owners, c.Missing)
 		case len(health.MayLead(answering, len(c.Owners), cuts)) == 0:
 			why = "an injected fault separates its owners"
-		case c.Why == health.AwaitsDirectory && found.Companies[0] != nil, overdue && c.Leader == nil:
+		case awaitsLostDirectory, overdue && c.Leader == nil:
 			why = "it has no leader"
 		default:
 			continue
@@ -104,8 +115,9 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	return found
 }
 
-// mayMatch reports whether an allocation that starts in the company home may have a block in a company that passes the filter only.
-// It does not ask home, which is down, because a company knows the home of each block that it stores.
+// mayMatch reports whether skipping the unavailable company home may hide allocations from a listing. The listing wants only the
+// allocations that have a block in a company that passes the filter only. A spanning allocation is listed by its home, so
+// mayMatch asks the wanted companies whether they store any block whose home is that company.
 func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(message.Company) bool) bool {
 	d := h.directory()
 	if c := d.Company(home); only == nil || c == nil || only(*c) {
@@ -115,11 +127,12 @@ func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(m
 		if !only(c) {
 			return false
 		}
+		// A TABLE with a block asks for the number of extents in c whose home is the block's company.
 		m := message.New(message.TABLE)
 		m.Address = c.Base
-		m.Value = 1
+		m.Value = 1 // list as few allocations as possible
 		m.Blocks = []message.Block{{Company: home}}
 		a, err := rpc.Ask(ctx, caller{h}, c.ID, m)
-		return err != nil || len(a.Blocks) == 0 || a.Blocks[0].Size > 0 // an older node returns no block
+		return err != nil || len(a.Blocks) == 0 || a.Blocks[0].Size > 0 // Size is that number; an older node returns no block
 	})
 }

@@ -26,7 +26,7 @@ type outcome struct {
 	lastErr        error           // of the last attempt that failed, or was refused with an error to show
 	lastRefusal    message.Code    // the code of the last refusal that led to a retry
 	declined       refusalReason   // the most informative refusal of this round
-	blocked        refusalReason   // the same for the last complete round, unless an owner has worked on the request since
+	blocked        refusalReason   // that of the last complete round; cleared when an owner is found to be working on the request
 	leased         bool            // the last reply was Leased
 	blockingLeases []message.Lease // the leases that this reply listed
 }
@@ -102,7 +102,7 @@ type refusalReason struct {
 // noteRefusal records a refusal after which the request is retried. A redirect never replaces the reason that the leader gave.
 func (o *outcome) noteRefusal(code message.Code, text string) {
 	o.lastRefusal = code
-	hasReason := o.declined.code != message.Done
+	hasReason := o.declined.code != message.Done // Done is the zero value
 	if code == message.NotLeader && hasReason {
 		return
 	}

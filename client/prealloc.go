@@ -10,6 +10,11 @@ import (
 	"dmalloc/message"
 )
 
+// In a cluster that preallocates, a node reserves runs of small blocks from the companies, and hands out their blocks without a
+// log entry. It reports those allocations to the companies a little later. The client inside a node takes blocks through
+// Config.Runs; any other client sends TAKE to the user's node. Before a free or a listing, the client makes sure that the
+// company has the report.
+
 // Runs allocates small blocks from the runs (ranges of preallocated blocks) of the node in this process. The companies learn of
 // those allocations later. It must be safe for concurrent use, and only Tell may block.
 type Runs interface {

@@ -9,9 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// Every attempt at a keyed allocation asks the same companies in the same order, so that it finds the reply to an earlier one. To
-// spread such allocations, an attempt that prefers another company has the one that it asks store a referral as its reply. The first
-// attempt to arrive thus decides for all, and only stored replies determine which messages follow.
+// Every repetition of a keyed allocation asks the same companies in the same order, so that it finds the stored reply to an
+// earlier one. On its own, that would put all keyed allocations into the first company. Referrals spread them:
+//
+//  1. The client sends the request to the company whose turn it is, and names the company that it would prefer.
+//  2. The company that was asked allocates nothing. It stores and returns a referral: a reply Elsewhere that names the other
+//     company.
+//  3. The client sends the request to the company in the referral.
+//
+// A repetition may prefer yet another company, but it gets the stored referral, and so follows the first call.
 
 // probeTimeout limits the time that a keyed allocation spends on choosing a company.
 const probeTimeout = time.Second
@@ -19,8 +25,8 @@ const probeTimeout = time.Second
 // sendFunc sends a message to a company and returns the reply, as Heap.do does.
 type sendFunc func(context.Context, message.CompanyID, *message.Message) (*message.Message, error)
 
-// fenceIfKeyed stops a keyed allocation at a restore. That discards the stored replies which have led it to a company, so a retry
-// would not find what it allocates there afterwards.
+// fenceIfKeyed returns a context in which a keyed allocation fails if the heap is restored meanwhile. A restore discards the
+// stored referrals. If the allocation went on in the referred company, a repetition would not find it there.
 func fenceIfKeyed(ctx context.Context, h *Heap) context.Context {
 	if h.seqs.Keyed {
 		return multistep.Begin(ctx)
@@ -28,8 +34,8 @@ func fenceIfKeyed(ctx context.Context, h *Heap) context.Context {
 	return ctx
 }
 
-// sendReferable sends m, which allocates size bytes, to company c. Under a key, another company may serve it, but OutOfMemory is
-// always the reply of c.
+// sendReferable sends m, which allocates size bytes, to company c. Under an idempotency key, c may refer it to another company.
+// If the result is OutOfMemory, it is always the reply of c.
 func (h *Heap) sendReferable(
 	ctx context.Context,
 	c message.CompanyID,
@@ -89,8 +95,8 @@ func lacksSpace(a *message.Message) bool {
 	return a.Status == message.OutOfMemory && a.AllocReply().Tag == 0
 }
 
-// referral returns the blocks of a request that c should refer to a better company, or nil if there is none. Older formats ignore
-// them, so a client need not have heard of an upgrade.
+// referral returns the value of Message.Blocks that asks c to refer a request to a better company, or nil if there is no better
+// one. A cluster with an older data format ignores the field, so the client need not check the format.
 func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) []message.Block {
 	to, ok := h.chooseCompany(size, nil)
 	if to == c {
@@ -99,7 +105,7 @@ func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) [
 
 	ctx, cancel := rpc.WithTimeout(ctx, caller{h}, probeTimeout)
 	defer cancel()
-	if !ok && c == 1 { // one refresh is enough for a request that tries all companies
+	if !ok && c == 1 { // company 1 is asked first, so a request that tries all companies refreshes the estimates only once
 		if err := h.refreshFreeSpace(ctx); err == nil {
 			to, ok = h.chooseCompany(size, nil)
 		}
@@ -108,7 +114,8 @@ func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) [
 		return nil
 	}
 
-	// A referral is final, even during an outage, so check that the company is available.
+	// A stored referral cannot be changed, even if its company is down. So check first, with a read, that the company is
+	// available.
 	if _, err := rpc.Ask(ctx, caller{h}, to, message.New(message.LOOK)); err != nil {
 		h.avoid(to, avoidAfterDoubt)
 		return nil

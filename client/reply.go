@@ -83,8 +83,8 @@ func (r *request) measureReply(from message.NodeID, reply *message.Message, took
 	l := r.h.latency
 	l.reply.Add(from, took)
 
-	committedAtOnce := r.outcome.logged && reply.Index != 0 && r.attempts.started == 1
-	if committedAtOnce && took < timing.SlowSync && l.slack.Load() != 0 { // the cluster is fast again
+	committedAtOnce := r.outcome.logged && reply.Index != 0 && r.attempts.started == 1 // Index is the change's log index
+	if committedAtOnce && took < timing.SlowSync && l.slack.Load() != 0 {              // the cluster is fast again
 		l.slack.Store(0)
 	}
 	if took < l.liveness.Get(from).Mean() { // the round trip cannot have taken longer
@@ -113,7 +113,7 @@ func (r *request) handleReply(ctx context.Context, t *attempt, reply *message.Me
 
 	case thenFollowRedirect:
 		r.noteRetry(reply)
-		r.route.learnLeader(reply.Final, reply.Term)
+		r.route.learnLeader(reply.Final, reply.Term) // in a redirect, Final is the leader
 		return nil, reply.Final
 
 	case thenAskNextOwner:
@@ -159,7 +159,8 @@ func (r *request) noteRetry(reply *message.Message) {
 		o.noteRefusal(reply.Status, reply.Text)
 	}
 
-	// A company refuses a request that is too far ahead of the client's oldest unfinished one. That one may have ended since.
+	// A company replies Busy if a request's number is too far ahead of m.Low, the client's oldest unfinished request. That
+	// request may have ended since, so update Low for the retry.
 	if base := r.h.unkeyed(); reply.Status == message.Busy && r.m.Client == base.id {
 		r.m.Low = min(base.seqs.Low(), r.m.Seq)
 	}
@@ -172,10 +173,15 @@ func (r *request) noteSilence(n message.NodeID, err error) {
 	r.traceNote("node %s: %v", n, err)
 }
 
-// resolveRead handles the reply to a read that overlaps prepared transactions, by asking their home companies. If all are
-// undecided, the bytes in the reply are correct, and it returns them. If one has committed, it commits it in this company and reads
-// again. A nil result makes the caller retry. That also happens once for a transaction that has ended at its home: if it is still
-// prepared in the next read, it was aborted.
+// resolveRead handles the reply a to a read that overlaps prepared transactions. The reply has the bytes without their changes,
+// followed by a list of the transactions. resolveRead asks the home company of each for its state:
+//
+//   - If all are undecided, the bytes are correct, and resolveRead returns them as the final reply.
+//   - If one has committed, resolveRead commits it in this company too, and reads again.
+//   - If one has ended at its home, it may have been committed here since the read, so the caller must retry. If the transaction
+//     is still prepared in the next reply, it was aborted, and is ignored.
+//
+// A nil result makes the caller retry.
 func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.Message {
 	if uint64(len(a.Data)) < a.Size {
 		return nil
@@ -203,7 +209,7 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 
 		switch reply.LookReply().State {
 		case message.TxnCommitted:
-			if r.h.sendTxnOp(ctx, r.route.company, message.COMMITPREPARED, d.Txn) != nil { // its home will complete it
+			if r.h.sendTxnOp(ctx, r.route.company, message.COMMITPREPARED, d.Txn) != nil { // the home will complete the commit
 				return nil
 			}
 			m := *r.m

@@ -37,11 +37,11 @@ type request struct {
 	attempts attemptSet // the attempts in flight (attempt.go)
 	outcome  outcome    // what is known about the outcome (outcome.go)
 
-	timed     bool               // its attempts have carried its age from the start
-	planned   *message.Directory // the directory with which its keys were encoded; nil unless it is fenced
+	timed     bool               // all its attempts state the request's age; see needsAge
+	planned   *message.Directory // the directory that fence last checked it against; nil if a restore cannot change its meaning
 	endedTxns []message.Txn      // prepared transactions that blocked a read, and had ended at their home companies
 	notified  bool               // the user was told that the request is waiting
-	gaveUp    bool               // it has ended without a reply, so that notice still applies
+	gaveUp    bool               // it has ended without a reply, so the next slow request need not repeat that notice
 }
 
 // do sends m to the company's leader, and retries until it has a final reply or ctx ends. A logged message gets its sequence number
@@ -53,7 +53,7 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	if m.Op == message.BOOT || m.Op == message.ADMIT { // a node that starts or joins announces the newest format that it knows
 		m.Value = directory.Latest
 	}
-	if h.steps != nil {
+	if h.steps != nil { // h serves one attempt of commitOnce, which numbers its messages differently
 		return h.steps.do(ctx, h, company, m)
 	}
 
@@ -61,7 +61,7 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 	h.assignSeq(m)
 	end := h.run(ctx, company, m)
 	h.releaseSeq(company, m, end.inDoubt())
-	if end.outdated {
+	if end.outdated { // a restore has stopped the request
 		h.seqs.Reuse(m.Seq)
 	}
 	return end.answer()
@@ -207,11 +207,12 @@ func (r *request) run(ctx context.Context) result {
 	}
 }
 
-// fence tells the company for which restore of the heap the request was planned. It fails if a later one has invalidated the plan.
+// fence writes into the message which restore of the heap the client knows of, so that a node refuses it after a later restore.
+// It fails if the client has already learned of a restore that invalidates the request's names, tables or command.
 func (r *request) fence() error {
 	d := r.h.directory()
 	commandErr := r.commandFence().Check(d)
-	if d == r.planned || !plan.Fenced(r.m, r.intent.lookups, r.intent.command) {
+	if d == r.planned || !plan.Fenced(r.m, r.intent.lookups, r.intent.command) { // already checked, or unaffected by restores
 		return commandErr
 	}
 
@@ -227,7 +228,9 @@ func (r *request) fence() error {
 
 // fenced ends a request for which fence has returned err. The caller gets the error as a refusal.
 func (r *request) fenced(err error) result {
-	outdated := err != multistep.ErrReplaced // a recovered company may still have the reply
+	// An outdated request gives back its sequence number (see Heap.do). After ErrReplaced it must not, because that error may be
+	// due to a recovery, and a recovered company may still have a stored reply under that number.
+	outdated := err != multistep.ErrReplaced
 	if r.mayBeApplied() {
 		err = multistep.Interrupted(err, multistep.OutcomeUnknown)
 	}
@@ -236,17 +239,17 @@ func (r *request) fenced(err error) result {
 
 // runConfined sends a request that the user has confined to one node. It reports whether it was such a request, and has ended.
 func (r *request) runConfined(ctx context.Context) (end result, over bool) {
-	earlier := r.outcome.uncertain
+	earlierInDoubt := r.outcome.uncertain
 	n, err := r.intent.confinement.OnlyNode(r.m)
 	if err != nil {
-		return result{err: err, mayBeApplied: earlier}, true
+		return result{err: err, mayBeApplied: earlierInDoubt}, true
 	}
 	if n == message.NoNode {
 		return result{}, false
 	}
 
-	reply, sent, err := rpc.AskFixedNode(ctx, caller{r.h}, n, r.m, earlier)
-	return result{m: reply, err: err, mayBeApplied: earlier || sent}, true
+	reply, sent, err := rpc.AskFixedNode(ctx, caller{r.h}, n, r.m, earlierInDoubt)
+	return result{m: reply, err: err, mayBeApplied: earlierInDoubt || sent}, true
 }
 
 // askOwners runs one round, and reports whether the request has ended. A Leased reply ends the round early: it comes from the

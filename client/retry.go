@@ -67,8 +67,8 @@ const (
 
 // afterReply returns the step that follows a reply from an owner. It changes nothing.
 func (r *request) afterReply(reply *message.Message) nextStep {
-	// A refusal with a log index is final: a change planned for another directory never becomes valid, and no other owner
-	// supports what the cluster's format lacks.
+	// A refusal that has a log index was decided by the replicated state, so every owner would repeat it. That makes Stale and
+	// Unsupported final, which otherwise describe only the node that replied.
 	fromLog := reply.Index != 0
 
 	switch reply.Status {
@@ -83,14 +83,15 @@ func (r *request) afterReply(reply *message.Message) nextStep {
 
 	case message.Unsupported:
 		// Another owner may support it. That is worth trying if the reply names a node, or comes from an owner of the directory.
-		anotherMayServe := reply.Final != message.NoNode || (r.route.company == 0 && !r.route.hasOnlyNode())
+		anotherMayServe := reply.Final != message.NoNode || (r.route.company == directoryCompany && !r.route.hasOnlyNode())
 		if anotherMayServe && !fromLog {
 			return thenAskNextOwner
 		}
 		return thenFinishRefused
 
 	case message.Fenced:
-		// A write without a token was executed under a lease of the node's own, which had expired. Nothing was changed.
+		// If a write has no lease token, the node has executed it under a lease of its own, which had expired. Nothing was
+		// changed, so the write can be retried.
 		_, write, _ := accessedBytes(r.m)
 		if write && r.m.Token == 0 {
 			return thenAskNextOwner
@@ -247,11 +248,12 @@ func (r *request) afterHolderReply(l leases.Held, reply *message.Message) holder
 	switch reply.Status {
 	case message.NotLeader, message.Stale, message.Fenced,
 		message.Busy, message.Unavailable, message.Unsupported, message.Leased:
-		// A refusal to absorb a write is conclusive if it names the lease's session, which knows the write by its sequence number.
-		// Any other refusal covers only one attempt: an older session may have absorbed an earlier one.
+		// The holder's current session knows the writes that it has absorbed by their sequence numbers. So if a refusal comes
+		// from the session of the lease, no attempt was absorbed. Any other refusal covers only this attempt.
 		writeBack := r.m.Flags&message.WriteBack != 0
 		otherAttempts := r.outcome.uncertain || r.attempts.anyInFlight()
-		if writeBack && otherAttempts && reply.Value != l.Session {
+		fromLeaseSession := reply.Value == l.Session
+		if writeBack && otherAttempts && !fromLeaseSession {
 			return holderInconclusive
 		}
 		return holderAskLeader
@@ -276,8 +278,9 @@ func (r *request) afterHolderAttempt(l leases.Held, maybeAbsorbed bool) holderSt
 	return holderAskAgain
 }
 
-// refreshesAfter reports whether the request reads the directory after a failed round, because the owners may have changed. Rounds
-// count from 0.
+// refreshesAfter reports whether the request reads the directory after a failed round, because the owners may have changed. It
+// does so after the fourth round (they count from 0) and then after every eighth, unless the leader is known and only waits for
+// leases.
 func (r *request) refreshesAfter(round int) bool { return round%8 == 3 && !r.outcome.leased }
 
 // roundBackoff is the wait after a failed round, before jitter is added.

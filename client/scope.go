@@ -10,7 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the memory operations for a context that carries a transaction or a snapshot (SCOPE1).
+// A scope is the transaction or snapshot that a context carries. This file has the memory operations for such a context (SCOPE1,
+// in internal/scope).
 
 // join returns the transaction that ctx carries. It fails if that transaction cannot be used through h, or if ctx carries a
 // snapshot instead.

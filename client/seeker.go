@@ -15,8 +15,10 @@ const (
 )
 
 // seeker finds the cluster again when no node answers at its known address. It dials the addresses that were given to Dial,
-// whose names may lead to other machines by now. It also searches until it finds a node that has finished starting, because an
-// earlier one may not know where the others have moved, and no request would reveal that while this node leads.
+// whose names may lead to other machines by now.
+//
+// It keeps searching until it finds a node that has finished starting. A node that is still starting may have old addresses for
+// the others, and the client would not notice that for as long as this node serves its requests.
 type seeker struct {
 	options Options
 	heap    *Heap

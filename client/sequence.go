@@ -15,8 +15,8 @@ type sequenceNumbers struct {
 	positions uint64 // calls of Position since the last number was issued
 }
 
-// retainFor is after how many further requests a kept number is released. A company refuses requests that are too far ahead of the
-// oldest unfinished one.
+// retainFor is the number of further requests after which a kept number is released. It cannot be kept forever, because a
+// company refuses requests that are too far ahead of the oldest unfinished one.
 const retainFor = 512
 
 // Reset prepares s for its first request.
@@ -57,8 +57,10 @@ func (s *sequenceNumbers) Issued() uint64 {
 	return s.next - 1
 }
 
-// Position returns a pair that no other call gets: issued, and a count that tells concurrent callers apart. The count restarts with
-// each number, so a call that failed before it sent anything does not shift the positions of later requests.
+// Position returns a pair that no other call gets, from which the caller can derive a unique ID that is the same in each
+// repetition of a keyed request. issued is how many numbers have been issued, and nth counts the calls since the last one.
+// Because nth restarts with each number, a call that failed before it sent anything does not shift the positions of later
+// requests.
 func (s *sequenceNumbers) Position() (issued, nth uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,8 +106,8 @@ func (s *sequenceNumbers) finish(seq uint64) {
 	}
 }
 
-// Reuse takes back the number of a request that no company has seen, if it is the newest one. A retry under the same key then finds
-// the next request under the number that it expects.
+// Reuse takes back the number of a keyed request that no company has seen, if it is the newest one. A repetition under the same
+// key does not send that request, so without this the two would number their later requests differently.
 func (s *sequenceNumbers) Reuse(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

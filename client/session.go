@@ -183,12 +183,12 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 	if err != nil {
 		return err
 	}
-	if err := Fits(x, action, a, n); err != nil || len(x.Blocks) != 1 {
+	if err := Fits(x, action, a, n); err != nil || len(x.Blocks) != 1 { // the commit checks the size for a spanning allocation
 		return err
 	}
 
 	c := x.Blocks[0].Company
-	if err := s.h.keys.CheckTxSize(tx.ctx, 0, s.sent[c]+n); err != nil {
+	if err := s.h.keys.CheckTxSize(tx.ctx, 0, s.sent[c]+n); err != nil { // 0 items: only the bytes are checked here
 		return err
 	}
 	s.sent[c] += n
@@ -237,14 +237,14 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		return tx.checkPlan()
 	})
 
-	if s.inDoubt && errors.As(err, new(blockedError)) { // the earlier Commit may have got further
+	if s.inDoubt && errors.As(err, new(blockedError)) { // this call was blocked, but the earlier Commit may still have succeeded
 		err = kv.StillBlocked(err)
 	}
 	s.inDoubt = outcomeUnknown(err)
 	if s.inDoubt {
 		return Committed{}, err
 	}
-	if rpc.IsDefinite(err) { // nothing was done; the next Commit must not repeat this attempt's numbers
+	if rpc.IsDefinite(err) { // nothing was done; a new ID keeps the next Commit from getting this one's stored replies
 		s.id = idempotency.NewID()
 		return Committed{}, err
 	}

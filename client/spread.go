@@ -12,8 +12,9 @@ import (
 // unspreadKey marks the context of an allocation that should stay in one company if it can, such as shared memory.
 type unspreadKey struct{}
 
-// spreadsForHeadroom reports whether size should be spread, because it would nearly fill the company with the most free space
-// and spreading avoids that. For a large size it first asks the companies for their free space.
+// spreadsForHeadroom reports whether an allocation should be spread over several companies although it may fit in one. That is
+// so if it would nearly fill the company with the most free space, and spreading avoids that. A full company would refuse new
+// table keys. For a large size, spreadsForHeadroom first asks the companies for their free space.
 func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 	if size <= message.MaxData || h.seqs.Keyed || ctx.Value(unspreadKey{}) != nil {
 		return false
@@ -30,7 +31,7 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 	}
 	var led []packing.Space // the companies that have a leader
 	for _, c := range companies {
-		if c.ID != 0 && c.Leader != nil {
+		if c.ID != directoryCompany && c.Leader != nil {
 			h.setFreeSpace(c.ID, c.Room)
 			led = append(led, packing.Space{ID: c.ID, Bytes: c.Room, Capacity: c.Capacity})
 		}

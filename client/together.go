@@ -40,8 +40,8 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 				tx.add(message.Item{Kind: message.FreeBlock, Size: sizes[i]}, x.Address)
 			case x.Kind == TxPut && x.TTL == 0:
 				applied[i].Row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
-				results[i].item = len(tx.items)
-				tx.h.steps.awaitParts = true
+				results[i].item = len(tx.items) // the put is the last item so far
+				tx.h.steps.awaitParts = true    // the replies have the key's new version
 			default:
 				err = message.Errorf(message.InvalidArgument, "change %d is not a write, a free, or a put without a TTL", i)
 			}
@@ -59,7 +59,7 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 	for i, x := range changes {
 		applied[i].Row.Version = results[i].Version
 		switch x.Kind {
-		case TxFree: // as Free does, or the next allocation would go to another company
+		case TxFree: // update the caches as Free does; otherwise the next allocation would overlook the freed space
 			c, _ := x.Address.Company()
 			f.h.forgetSpan(x.Address)
 			f.h.noteFreed(c, sizes[i])

@@ -118,8 +118,10 @@ const (
 // errRecalled ends the attempts of a transaction whose result the directory has.
 var errRecalled = errors.New("the transaction has already committed")
 
-// transact runs a transaction. Usually the companies' remembered answers reproduce the result for a repetition. The directory
-// stores it where they do not: after many attempts, and where it depends on reads of key versions or of a spanning allocation.
+// transact runs a transaction. A repetition of a keyed transaction must return the same result as the first call. Usually it
+// rebuilds that result from the replies that the companies have stored. That does not work after many attempts, or if the result
+// depends on reads: of key versions, or of the blocks of a spanning allocation. In those cases the result is pinned in the
+// directory.
 func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult, err error) {
 	id := idempotency.NewID()
 	if h.key != nil {
@@ -156,10 +158,10 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	})
 	spanned = spanned || last.spanned
 
-	failed := tx.failedCheckIndex()
+	failed := tx.failedCheckIndex() // an index into tx.items, which begins with the checks of t.If
 	switch {
 	case err == nil:
-	case errors.Is(err, errRecalled), spanned && recalled():
+	case errors.Is(err, errRecalled), spanned && recalled(): // out has the result of an earlier call
 		return out, nil
 	case h.key != nil && errors.As(err, new(blockedError)):
 		return transactResult{}, kv.StillBlocked(err)
@@ -167,7 +169,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		return transactResult{}, err
 	case failed < len(t.If):
 		return transactResult{}, &FailedCheck{failed, tx.checkFailure(ctx, t.If[failed])}
-	case slots.IsMarker(tx.items[failed].Key):
+	case slots.IsMarker(tx.items[failed].Key): // the check that the table still exists
 		if h.key == nil && rpc.CurrentDirectory(ctx, caller{h}).Epoch > epoch { // the name may belong to a new table
 			return h.transact(ctx, t)
 		}
@@ -198,9 +200,9 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	return out, nil
 }
 
-// fillVersions fills in the versions of the keys that were set. Each company reports the version of its last key, and the earlier
-// keys have the preceding numbers. Without that report, as in format 5, the key is read back. If it has been changed since, its
-// version is unknown.
+// fillVersions fills in the versions of the keys that were set. Each company reports the version of the last key that it has
+// set, and its earlier keys have the preceding numbers. Without that report, as in data format 5, the key is read back. If its
+// value has been changed since, its version is unknown.
 func (tx *Tx) fillVersions(results []TxResult) {
 	tx.h.steps.mu.Lock()
 	newest := maps.Clone(tx.h.steps.lastVersion)
@@ -225,7 +227,7 @@ func (tx *Tx) fillVersions(results []TxResult) {
 			continue
 		}
 		stored, err := tx.h.keys.ReadKey(tx.ctx, x.company, x.Key)
-		unchanged := err == nil && stored.Kind == x.Value && string(stored.Data) == string(x.Data)
+		unchanged := err == nil && stored.Kind == x.Value && string(stored.Data) == string(x.Data) // x.Value is the value's kind
 		if unchanged {
 			r.Version = stored.Version
 		}
@@ -346,14 +348,14 @@ func (tx *Tx) changeKey(x TxChange, k kv.Key) (err error) {
 	case TxIncrement:
 		return k.BufferIncrement(tx, int64(x.Delta), x.TTL)
 	case TxPersist:
-		return k.Expire(tx, AnyVersion, 0)
+		return k.Expire(tx, AnyVersion, 0) // no deadline
 	case TxExpire:
 		_, err = message.TTLMillis(x.TTL) // only to validate it
 		if err == nil {
 			err = k.Expire(tx, AnyVersion, x.TTL)
 		}
-	default:
-		_, err = tx.h.keys.Put(tx, k.Schema, k.Stored, nil, 0, AnyVersion)
+	default: // TxRemove
+		_, err = tx.h.keys.Put(tx, k.Schema, k.Stored, nil, 0, AnyVersion) // a nil value removes the key
 	}
 	return err
 }
@@ -365,7 +367,7 @@ func (tx *Tx) checkFailure(ctx context.Context, c TxCheck) error {
 	}
 	if c.Table != "" {
 		row, err := tx.h.TableGet(ctx, c.Table, c.Key)
-		if err == nil && c.Version == 0 {
+		if err == nil && c.Version == 0 { // NoVersion: the key must not exist
 			return message.Errorf(message.Conflict, "%s/%s already exists, with version %s; nothing was changed", c.Table, c.Key, message.IndexText(row.Version))
 		}
 		is := "has version " + message.IndexText(row.Version)

@@ -22,6 +22,17 @@ import (
 	"dmalloc/message"
 )
 
+// This file implements optimistic transactions. A transaction takes no locks while it runs. It records each read as a check, and
+// buffers each change; both are items. The commit groups the items into one part for each company, and then has three forms:
+//
+//   - With one company, a single CHANGE validates and applies the part. If there are only checks, a LOOK validates them without
+//     a log entry.
+//   - With several companies and only checks, rounds of LOOK validate them (validateReadOnly).
+//   - Otherwise it is a two-phase commit. The home company, which has the lowest ID, is the coordinator. The others get PREPARE,
+//     then the home decides with a CHANGE, and then the others get COMMITPREPARED.
+//
+// A transaction with an idempotency key is always logged, even if it has only checks. txsteps.go retries such transactions.
+
 // Tx is an optimistic transaction while its function runs: see Heap.Atomically. It records its reads and buffers its changes, and
 // the commit validates the reads. Only that function's goroutine may use it.
 //
@@ -42,14 +53,15 @@ type Tx struct {
 type txItem struct {
 	message.Item
 	at      message.Addr
-	company message.CompanyID  // of a key
+	company message.CompanyID  // where a key is stored; 0 for an item about memory
 	named   *message.Reference // the lookup from which at came, or nil
 }
 
 // txBackoff limits the random pause before a transaction is tried again.
 var txBackoff = backoff.Exponential{First: time.Millisecond, Max: 100 * time.Millisecond}
 
-// txRefreshDelay is the step of txBackoff at which the directory is refreshed too: a namespace may have become read-only.
+// txRefreshDelay is the step of txBackoff at which Atomically also refreshes the directory. Repeated conflicts may mean that a
+// namespace has become read-only, which the client learns only from the directory.
 const txRefreshDelay = 8 * time.Millisecond
 
 // Atomically runs f, which reads and changes the heap through tx. It applies all of f's changes atomically, and only if everything
@@ -65,9 +77,9 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 
 	for delay := txBackoff.First; ; delay = txBackoff.Next(delay) {
 		tx := &Tx{h: h, ctx: ctx}
-		failed := f(tx)
+		userErr := f(tx)
 		tx.ended = true
-		if failed != nil { // keep only the checks
+		if userErr != nil { // keep only the checks
 			tx.releaseReservations()
 			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
 			tx.index = txIndex{}
@@ -75,7 +87,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 
 		err := tx.commit() // validate even if f failed: its error means nothing if its reads were inconsistent
 		if err == nil {
-			return failed
+			return userErr
 		}
 		tx.releaseReservations()
 
@@ -143,7 +155,7 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 // add appends a check or change of the memory at the address at.
 func (tx *Tx) add(x message.Item, at message.Addr) {
 	item := txItem{Item: x, at: at}
-	if x.Kind != message.TakeBlock {
+	if x.Kind != message.TakeBlock { // a new allocation cannot have come from a name
 		item.named = referenceAt(tx.ctx, at)
 	}
 	tx.items = append(tx.items, item)
@@ -294,14 +306,17 @@ func (tx *Tx) commit() error {
 		return err
 	}
 	if tx.h.steps != nil {
-		tx.h.steps.refusal = nil
+		tx.h.steps.refusal = nil // the refusal was for the outdated plan, so commitOnce must not treat it as final
 	}
 	return message.Errorf(message.Aborted, "%v", err)
 }
 
+// maxSendTries is how often send tries a transaction whose bytes turn out to be in other companies.
+const maxSendTries = 3
+
 // send commits the transaction's parts, and divides it again if keys or bytes turn out to be in other companies.
 func (tx *Tx) send() error {
-	var trail kv.Trail
+	var trail kv.Trail // the redirects that have been followed
 	for try := 0; ; {
 		all, err := tx.parts()
 		if err != nil || len(all) == 0 {
@@ -320,7 +335,7 @@ func (tx *Tx) send() error {
 		}
 
 		try++
-		if message.CodeOf(err) != message.Elsewhere || try == 3 {
+		if message.CodeOf(err) != message.Elsewhere || try == maxSendTries {
 			return err
 		}
 		for _, x := range tx.items { // reading an item's last byte teaches the client where its allocation continues
@@ -376,19 +391,19 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 	defer h.seqs.End(seq)
 	m.Txn = message.Txn{Client: h.id, Seq: seq}
 	m.Index = h.generationStart(home)
-	for _, c := range others {
+	for _, c := range others { // Blocks lists the participants
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
 
 	// Phase one: the other companies prepare, and then the home decides.
 	var everyOwner atomic.Bool // every owner must apply the commit before it is acknowledged
-	allByDefault := message.Acks(0).All(h.directory().Settings.Acks)
-	everyOwner.Store(allByDefault || names.RemovedLate(h.directory(), all))
+	allByDefault := message.AcksDefault.All(h.directory().Settings.Acks)
+	everyOwner.Store(allByDefault || names.RemovedLate(h.directory(), all)) // RemovedLate is true only in data format 5
 	errs := make([]error, len(others))
 	_ = wait.Each(others, func(c message.CompanyID) error {
 		p := tx.request(message.PREPARE, c, all[c])
 		p.Txn = m.Txn
-		p.Value = uint64(home)
+		p.Value = uint64(home) // the company that the participant asks for the outcome
 		a, err := h.sendPart(ctx, c, p)
 		if err == nil && a.PrepareReply().Acks == message.AcksAll {
 			everyOwner.Store(true)
@@ -408,7 +423,9 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		err = h.resolveInDoubt(ctx, home, m) // only the reply was lost, so the second phase runs even without a receipt
 	}
 
-	// Phase two. The transaction has committed. Until a participant learns that, its readers ask the home.
+	// Phase two. The transaction has committed. Until a participant learns that, its readers ask the home, so this phase can
+	// usually run in the background. If it is awaited, only lagging owners are reported: the cluster completes the commit after
+	// other errors.
 	needsVersions := h.steps != nil && h.steps.awaitParts
 	allocatesOrFrees := func(c message.CompanyID) bool { return changesAllocations(all[c]) }
 	if everyOwner.Load() || needsVersions || slices.ContainsFunc(others, allocatesOrFrees) {
@@ -443,6 +460,7 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 			h.steps.noteValidation(c, a)
 		}
 		err = kv.RefusalOf(c, a)
+		// In a Conflict, a.Txn is the prepared transaction that is in the way, if there is one.
 		blockedByOther := message.CodeOf(err) == message.Conflict && !a.Txn.IsZero() && a.Txn != m.Txn
 		if !blockedByOther || h.steps != nil { // commitOnce waits for its blockers itself
 			return a, err
@@ -481,7 +499,7 @@ func (tx *Tx) validateReadOnly(companies []message.CompanyID, all map[message.Co
 				a, err := tx.h.do(tx.ctx, c, tx.request(message.LOOK, c, all[c]))
 				if err == nil {
 					tx.h.steps.noteValidation(c, a)
-					now[i] = a.Index
+					now[i] = a.Index // grows whenever the checked data changes
 					err = kv.RefusalOf(c, a)
 				}
 				errs[i] = err

@@ -18,7 +18,7 @@ func snapshotOf(ctx context.Context) *Past { return kv.SnapshotOf(ctx) }
 
 var errSnapshot = kv.ErrSnapshot
 
-// A Tx is a context. It wraps the context of Atomically, and adds the transaction as its scope.
+// A Tx is a context. It wraps the context of Atomically, and returns itself as the value of scope.Key.
 
 func (tx *Tx) Deadline() (time.Time, bool) { return tx.ctx.Deadline() }
 func (tx *Tx) Done() <-chan struct{}       { return tx.ctx.Done() }

@@ -10,8 +10,8 @@ import (
 // txIndex lets each step of a transaction find the earlier items that concern it without visiting the others. Its lists hold
 // indexes into Tx.items.
 type txIndex struct {
-	length int // the number of items that it covers
-	keys   map[string][]int
+	length int                    // the number of items that it covers
+	keys   map[string][]int       // checks and changes of keys, by key
 	pages  map[message.Addr][]int // writes and additions, by page number
 	blocks []int                  // allocations and frees, by address; a company refuses ones that overlap
 }
@@ -26,7 +26,7 @@ func (tx *Tx) indexed() *txIndex {
 	for ; index.length < len(tx.items); index.length++ {
 		x := &tx.items[index.length]
 		switch {
-		case x.company != 0:
+		case x.company != 0: // a key
 			index.keys[string(x.Key)] = append(index.keys[string(x.Key)], index.length)
 		case x.Kind == message.TakeBlock || x.Kind == message.FreeBlock:
 			index.blocks = slices.Insert(index.blocks, tx.blocksBefore(x.at), index.length)

@@ -20,15 +20,19 @@ import (
 	"dmalloc/message"
 )
 
-// txSteps sends the logged messages of one attempt at a transaction that must commit at most once, even if several processes retry
-// it. The messages that determine the outcome (stepOps) get deterministic sequence numbers, computed from the operation and from
-// how many such messages the company was sent before. A company therefore answers a retry with its first reply. All other messages
-// are safe to repeat, and go through base.
+// This file commits a transaction at most once, even if several processes repeat it under the same ID. It relies on companies
+// storing their replies by client ID and sequence number. commitOnce makes attempts until one is not blocked by other
+// transactions. It derives each attempt's client ID from the transaction's ID, and txSteps derives the sequence numbers. A
+// repetition therefore sends the same numbers, gets the stored replies, and reaches the same outcome.
+
+// txSteps sends the logged messages of one attempt. The messages that determine the outcome (stepOps) get deterministic sequence
+// numbers, computed from the operation and from how many such messages the company was sent before. All other messages are safe
+// to repeat, and go through base, the long-lived Heap.
 type txSteps struct {
 	base *Heap
 
-	mu          sync.Mutex // guards what follows, because companies are asked concurrently
-	sent        map[stepKey]uint64
+	mu          sync.Mutex                        // guards what follows, because companies are asked concurrently
+	sent        map[stepKey]uint64                // how many messages of each operation each company was sent
 	lastVersion map[message.CompanyID]uint64      // the version of the last key that was set in each company
 	blockers    map[message.CompanyID]message.Txn // the prepared transactions that blocked this one
 	refusal     *message.Message                  // the final refusal of the lowest company that gave one
@@ -37,7 +41,7 @@ type txSteps struct {
 
 	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
 	maybeDecided bool                         // the home may have applied a CHANGE
-	inOrder      bool                         // use base's sequence numbers, so that its later messages fence off a delayed attempt
+	inOrder      bool                         // use base's sequence numbers, so that its later requests fence off a delayed step
 	awaitParts   bool                         // the commit waits for all companies, whose replies have the versions of keys
 }
 
@@ -65,8 +69,8 @@ func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *messa
 		s.mu.Lock()
 		x := stepKey{c, m.Op}
 		m.Client = h.id
-		m.Seq = s.sent[x]*uint64(len(stepOps)) + uint64(kind+1)
-		m.Low = 1 // the company keeps all replies
+		m.Seq = s.sent[x]*uint64(len(stepOps)) + uint64(kind+1) // RESERVE gets 1, 4, 7...; PREPARE 2, 5, 8...; CHANGE 3, 6, 9...
+		m.Low = 1                                               // the company keeps all replies
 		s.sent[x]++
 		s.mu.Unlock()
 	}
@@ -81,12 +85,12 @@ func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *messa
 func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maybe := r.mayBeApplied || errors.As(r.err, new(laggingError))
+	mayBeApplied := r.mayBeApplied || errors.As(r.err, new(laggingError))
 	if r.err == nil {
-		maybe = r.m.Status == message.Done || !idempotency.IsCertain(r.m.Err())
+		mayBeApplied = r.m.Status == message.Done || !idempotency.IsCertain(r.m.Err())
 		s.logged[c] = r.m.Index
 	}
-	if maybe && op == message.CHANGE {
+	if mayBeApplied && op == message.CHANGE {
 		s.maybeDecided = true
 	}
 }
@@ -110,7 +114,7 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 		s.spanned = true
 	case a.Status == message.Conflict && !a.Txn.IsZero():
 		s.blockers[c] = a.Txn
-	case !isFinalRefusal(a):
+	case !isFinalRefusal(a): // the next attempt may succeed
 	case s.refusal == nil || c < s.refusedBy:
 		s.refusal = a
 		s.refusedBy = c
@@ -140,8 +144,9 @@ func (s *txSteps) noteValidation(c message.CompanyID, a *message.Message) {
 // them few, commitOnce polls a blocking transaction with reads, which are not remembered. If ctx ends meanwhile, it returns a
 // blockedError.
 //
-// After long contention, the replay alone would outlast every retry. So a repetition skips the attempts that this process has
-// already seen fail, once the log indexes in the first replies show that the companies have not forgotten the transaction.
+// After long contention there are so many attempts that a repetition would time out while it replays them. So it skips the
+// attempts that this process has already seen fail (h.progress). That is safe only if the companies still have their replies.
+// They do if the first replies carry the same log indexes as before, so those indexes are part of the key for h.progress.
 func (h *Heap) commitOnce(
 	ctx context.Context,
 	id message.ClientID,
@@ -150,7 +155,7 @@ func (h *Heap) commitOnce(
 ) (*Tx, error) {
 	key := h.key
 	h = h.unkeyed()   // for the messages that may be applied any number of times
-	var origin string // identifies the transaction and the history in which it began
+	var origin string // the key for h.progress: the transaction's ID and the log indexes of its first replies
 	var delay time.Duration
 	for try := uint64(0); ; try++ {
 		if origin != "" && try > maxReplayedAttempts {
@@ -158,7 +163,8 @@ func (h *Heap) commitOnce(
 		}
 
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
-		k := h.derive(message.ClientID(sum[:len(id)]), true)
+		const repeatable = true
+		k := h.derive(message.ClientID(sum[:len(id)]), repeatable)
 		k.key = key
 		k.attempt = attempt
 		k.steps = &txSteps{
@@ -182,7 +188,7 @@ func (h *Heap) commitOnce(
 		if outcomeUnknown(err) {
 			return tx, err
 		}
-		if k.steps.refusal != nil { // of several refusals, commit returns the one that arrived first
+		if k.steps.refusal != nil { // err depends on which refusal arrived first, but every repetition must return the same one
 			return tx, k.steps.refusal.Err()
 		}
 		code := message.CodeOf(err)
@@ -191,7 +197,9 @@ func (h *Heap) commitOnce(
 		}
 
 		if origin == "" && len(k.steps.logged) > 0 {
-			period := time.Now().Truncate(message.ClientExpiry / 4) // a full replay in each period keeps the attempts from expiring
+			// Companies forget a client ID that is idle for ClientExpiry. The key changes with the period, which forces a full
+			// replay often enough to prevent that.
+			period := time.Now().Truncate(message.ClientExpiry / 4)
 			origin = fmt.Sprint(id, try, k.steps.logged, period)
 		}
 
@@ -209,8 +217,11 @@ func (h *Heap) commitOnce(
 }
 
 // refuseRetryAfterRecovery fails with TooOld if one of a transaction's companies has been recovered since its key was first used.
-// That company may have lost a part that the others have applied. It recognizes such a retry only by its age, so without one, the
-// directory stores the generations that the first attempt saw. The transaction depends on the directory only after a recovery.
+// That company may have lost a part that the others have applied.
+//
+// If the request states its age, the company recognizes such a repetition itself. Otherwise the first call pins the companies'
+// generations in the directory, and each repetition compares them with the current ones. A failure to reach the directory fails
+// the transaction only if one of its companies has been recovered.
 func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message.CompanyID) error {
 	if !h.attempt.Ageless() || !idempotency.CanPin(caller{h}) {
 		return nil
@@ -218,7 +229,7 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 
 	recovered := func(id message.CompanyID) bool {
 		c := h.directory().Company(id)
-		return c != nil && c.Generation > c.Restored
+		return c != nil && c.Generation > c.Restored // its current generation did not come from a restore
 	}
 	if !slices.ContainsFunc(companies, recovered) { // the transaction can do without the directory, so do not wait long for it
 		limit := resultWait + rpc.Slack(caller{h})
@@ -287,6 +298,8 @@ func (tx *Tx) failedCheckIndex() int {
 		return -1
 	}
 
+	// The refusal numbers the check within the company's encoded part. Find that encoded check, and then the item that produces
+	// it.
 	all, err := tx.parts()
 	if err != nil {
 		return -1

@@ -61,18 +61,18 @@ func (c Confinement) OnlyNode(m *message.Message) (message.NodeID, error) {
 	return n, nil
 }
 
-// UsesFixedNode reports whether a request goes to the fixed node. That excludes the lookups of names and tables that lead to a
-// request, because the node need not lead their companies too.
+// UsesFixedNode reports whether a request goes to the fixed node. The lookups of names and tables that precede a request do not,
+// because the fixed node need not lead the companies that answer them.
 func UsesFixedNode(m *message.Message) bool {
-	lookup := m.Company == 0 || m.Op == message.TAGS
+	lookup := m.Company == 0 || m.Op == message.TAGS // in the directory, or of the tag that ties a name to its allocation
 	return m.Op.Logged() || !lookup
 }
 
-// fixedNodeRetryDelay is how long AskFixedNode waits after a refusal that the same node can lift.
+// fixedNodeRetryDelay is how long AskFixedNode waits before it asks the node again after a temporary refusal.
 const fixedNodeRetryDelay = 20 * time.Millisecond
 
 // AskFixedNode is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error
-// explains that. sent is whether the request may have been applied.
+// explains that. sentBefore is whether an earlier attempt may have been applied, and sent is whether this one may have been.
 func AskFixedNode(
 	ctx context.Context,
 	c Caller,
@@ -89,7 +89,7 @@ func AskFixedNode(
 	}
 
 	for {
-		a, err := c.Call(ctx, n, new(*m), 24*time.Hour)
+		a, err := c.Call(ctx, n, new(*m), 24*time.Hour) // in effect, only ctx limits the wait
 		switch {
 		case errors.Is(err, context.Canceled):
 			return nil, true, err
@@ -107,7 +107,7 @@ func AskFixedNode(
 		case a.Status == message.Retry, a.Status == message.NotLeader:
 			replica := raftState(ctx, c, n, m.Company)
 			return nil, false, message.Errorf(message.Unavailable, "%s; %s", notLeaderText(replica, m.Company, a), outcome)
-		case a.Status == message.Stale && a.Index == 0: // it has no replica
+		case a.Status == message.Stale && a.Index == 0: // the refusal is not from the log: the node has no replica of the company
 			return nil, false, message.Errorf(message.Unavailable, "%s; %s", a.Text, outcome)
 		default:
 			return a, true, nil
@@ -119,7 +119,7 @@ func AskFixedNode(
 // transaction is committing the data that m reads.
 func isTemporary(m, reply *message.Message) bool {
 	if reply.Status == message.Retry {
-		return !m.Op.Logged() && len(reply.Data) > 0
+		return !m.Op.Logged() && len(reply.Data) > 0 // the data lists the prepared transactions that block the read
 	}
 	return reply.Status == message.Leased || reply.Status == message.Busy
 }

@@ -24,10 +24,11 @@ func Slack(c Caller) time.Duration {
 
 // WithTimeout is context.WithTimeout for a limit that was chosen for a nearby cluster. It adds the [Slack] of c.
 func WithTimeout(ctx context.Context, c Caller, limit time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, max(limit, limit+Slack(c)))
+	return context.WithTimeout(ctx, max(limit, limit+Slack(c))) // max guards against an overflow of the sum
 }
 
-// CallTwice asks a node, and once more if it was silent: a message may have been lost with its connection.
+// CallTwice sends a node the message that ask builds. If the node is silent, it sends a second one, because the first may have
+// been lost with its connection. It returns a refusal as an error.
 func CallTwice(ctx context.Context, c Caller, n message.NodeID, ask func() *message.Message) (*message.Message, error) {
 	a, err := c.Call(ctx, n, ask(), StatusRetry)
 	if err != nil && ctx.Err() == nil {

@@ -20,8 +20,8 @@ type Caller interface {
 	Do(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error)
 	// Call sends m to one node, leader or not. It returns [ErrSilent] if there is no reply within wait.
 	Call(ctx context.Context, n message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error)
-	// Commit has the directory log m, and returns a refusal as an error. Unlike Do, it recognises the commit point of a
-	// change that runs under an idempotency key.
+	// Commit sends the change m to the directory, and returns a refusal as an error. Unlike Do, it recognizes the message that
+	// decides a change under an idempotency key (idempotency.CommitPoint), and makes sure that only one attempt commits.
 	Commit(ctx context.Context, m *message.Message) error
 	// Directory returns the cached directory, which must not be modified. It sends nothing.
 	Directory() *message.Directory
@@ -81,12 +81,12 @@ func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message
 	return a, err
 }
 
-// Change has the directory log an operation whose argument is v, encoded as JSON.
+// Change commits an operation to the directory. Its argument is v, encoded as JSON.
 func Change(ctx context.Context, c Caller, op message.Op, v any) error {
 	m := message.New(op)
 	m.Data = message.JSON(v)
 	if op == message.KEEP || op == message.RESTORE {
-		m.Size = message.KnowsSlots
+		m.Size = message.KnowsSlots // declares that this client has preserved the tables' slot maps, which older clients drop
 	}
 	return c.Commit(ctx, m)
 }
@@ -156,7 +156,7 @@ func updateDirectory(ctx context.Context, c Caller) (answered bool) {
 // ListDirectory is [Caller.Decided], but a listing gets the newest reachable copy while the directory is down.
 func ListDirectory(ctx context.Context, c Caller) (*message.Directory, error) {
 	d, err := c.Decided(ctx)
-	if l := listing.From(ctx); err != nil && l.Skip(0) {
+	if l := listing.From(ctx); err != nil && l.Skip(0) { // company 0 is the directory
 		l.MarkStale(0)
 		return c.Directory(), nil
 	}
@@ -185,7 +185,7 @@ func PublishDirectory(ctx context.Context, c Caller) {
 	ctx, cancel := WithTimeout(ctx, c, 2*time.Second)
 	defer cancel()
 	d := c.Directory()
-	_ = wait.Each(d.Nodes, func(n message.Node) error { // the others hear of it later
+	_ = wait.Each(d.Nodes, func(n message.Node) error { // a node that does not answer learns of the directory later
 		for !n.Gone {
 			m := message.New(message.DIRECTORY)
 			m.Epoch = d.Epoch
@@ -207,8 +207,8 @@ func Knows(ctx context.Context, c Caller, n message.NodeID, d *message.Directory
 	return err == nil && a.Status == message.Done && a.Epoch >= d.Epoch
 }
 
-// Supports checks that the cluster's format has a feature. The cached directory may be from before an upgrade, so only the
-// current one can refuse.
+// Supports checks that the cluster's data format has a feature; check returns an error for a directory whose format lacks it.
+// The cached directory may be from before an upgrade, so Supports refuses only after it has fetched the current one.
 func Supports(ctx context.Context, c Caller, check func(*message.Directory) error) error {
 	if check(c.Directory()) == nil {
 		return nil

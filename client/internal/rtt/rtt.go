@@ -7,7 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// Estimate is a smoothed mean and mean deviation, in which a new sample has a weight of 1/8 and 1/4. The zero value has no samples.
+// Estimate is a smoothed mean and a smoothed mean deviation. A new sample has a weight of 1/8 in the mean, and of 1/4 in the
+// deviation. The zero value has no samples.
 type Estimate struct {
 	mean, deviation time.Duration
 	known           bool

@@ -8,7 +8,14 @@
 //	lookup ──▶ Lookups.Add ──▶ request ──▶ Lookups.At ──▶ name check in the message ──▶ company
 //
 //	BYNAME1  A request for an address that a name stood for reaches the allocation that had the name then, or fails.
-//	BYNAME2  The ranges of one operation do not overlap. A lookup that displaces another allocation's range is remembered.
+//	BYNAME2  The ranges of one operation do not overlap. If a lookup finds another allocation in the range of an earlier lookup,
+//	         it replaces that range, and [Lookups.Displaced] reports it.
+//
+// # Terms
+//
+//	reference  the result of one lookup: a name, its range of addresses and its tag
+//	tag        the number that ties a name to one allocation; 0 if it is unknown, as in older data formats
+//	fence      a number that identifies the last restore of the heap (message.Directory.Fence)
 //
 // A nil *Lookups remembers nothing, so callers need not ask whether their context has one. docs/design/names.md explains the design.
 package byname

@@ -21,14 +21,15 @@ type Gaps struct {
 // Listing is the state of one listing, across all its pages. It is safe for concurrent use. A nil Listing knows of no outage and
 // records nothing.
 type Listing struct {
-	// Only, if set before the first request, says that the caller wants only the allocations with a block in these companies.
+	// Only, if set before the first request, says that the caller wants only the allocations that have a block in a company for
+	// which it returns true.
 	Only func(message.Company) bool
 
 	surveyor *surveyor
 
 	mu     sync.Mutex // guards what follows
 	gaps   Gaps
-	failed map[message.CompanyID]bool // whether the last read ended as Unavailable
+	failed map[message.CompanyID]bool // for each company, whether the last read from it ended as Unavailable
 }
 
 type contextKey struct{}
@@ -85,8 +86,9 @@ func (l *Listing) OmitNode(n message.NodeID) {
 	l.update(func(g *Gaps) { insert(&g.Nodes, n) })
 }
 
-// EndAt forgets the missing companies after the last address of a full page, which the caller met only by reading ahead. It returns
-// the base of the first of them, or 0. The next page must not start later than that.
+// EndAt is called when a page of results is full, with the page's last address. Companies after that address are not missing
+// from this page, because the caller met them only by reading ahead, so EndAt removes them from Gaps.Missing. It returns the
+// base address of the first one removed, or 0. The next page must not start later than that.
 func (l *Listing) EndAt(last message.Addr) (next message.Addr) {
 	l.update(func(g *Gaps) {
 		i := slices.IndexFunc(g.Missing, func(c message.CompanyID) bool { return c.Base() > last })

@@ -66,7 +66,8 @@ func (l *Listing) Down(c message.CompanyID) (down bool) {
 	return down || l.Outage().Companies[c] != nil
 }
 
-// NoteRead records whether a read found its company available. Later reads still try it, because this one may have had little time.
+// NoteRead records whether a read found its company available. Unlike the result of a survey, a failure does not stop later
+// reads from trying the company, because this read may have had little time.
 func (l *Listing) NoteRead(c message.CompanyID, ok bool) {
 	l.update(func(*Gaps) { l.failed[c] = !ok })
 }

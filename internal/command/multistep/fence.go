@@ -13,12 +13,13 @@ type key struct{}
 // Fence records the generations on which a command depends. A restore or a recovery starts a new generation of a company.
 type Fence struct {
 	mu     sync.Mutex
-	newest *message.Directory           // of those that Check has seen
+	newest *message.Directory           // the newest directory that Check has seen
 	used   map[message.CompanyID]uint64 // the generation of each company that has replied
-	err    error                        // ErrReplaced, once one of them has ended
+	err    error                        // ErrReplaced, once one of those generations has ended
 }
 
-// Begin fences a command from its first reply on, so an outdated cached directory does not fail it. It keeps an enclosing fence.
+// Begin returns a context with a new fence, or ctx itself if it already has one. The command depends on no generation until its
+// first reply, so a cached directory that is outdated at the start does not fail it.
 func Begin(ctx context.Context) context.Context {
 	if From(ctx) != nil {
 		return ctx
@@ -31,7 +32,8 @@ func Since(ctx context.Context, c message.CompanyID, generation uint64) context.
 	return context.WithValue(ctx, key{}, &Fence{used: map[message.CompanyID]uint64{c: generation}})
 }
 
-// At fences a command that has been planned with d, which must have been current.
+// At fences a command that has been planned with d, which must have been current. Depending on company 1 is enough to detect a
+// restore, because a restore ends the generations of all companies.
 func At(ctx context.Context, d *message.Directory) context.Context {
 	first := cmp.Or(d.Company(1), new(message.Company))
 	return Since(ctx, 1, first.Generation)
@@ -43,7 +45,7 @@ func From(ctx context.Context) *Fence {
 	return f
 }
 
-// ErrReplaced ends a command. Its code is one that no client retries by itself.
+// ErrReplaced ends a command. Its code is TooOld, because no client retries that code by itself.
 var ErrReplaced = message.Errorf(message.TooOld, "the heap was restored, or a company recovered, while the request was running, so it has stopped, and its changes may be gone; check the data before you repeat it")
 
 // Check returns ErrReplaced unless the command may send a request that is planned with d. f may be nil.
@@ -79,8 +81,8 @@ func (f *Fence) Accept(id message.CompanyID, term uint64) bool {
 	if f.err != nil || c == nil {
 		return false
 	}
-	hasTerm := term != 0 // a reply from a cache has none
-	if hasTerm && term>>message.TermBits != c.Generation {
+	hasTerm := term != 0                                   // a reply from a cache has none
+	if hasTerm && term>>message.TermBits != c.Generation { // the high bits of a term are the company's generation
 		return false
 	}
 	f.used[id] = c.Generation

@@ -20,14 +20,14 @@ func HadNoEffect(err error) bool {
 	case message.Timeout, message.Unavailable:
 		return strings.Contains(err.Error(), "nothing was changed")
 	case message.Canceled:
-		return strings.HasSuffix(err.Error(), "canceled") // otherwise the outcome follows
+		return strings.HasSuffix(err.Error(), "canceled") // if the step may have had an effect, the text goes on to say so
 	}
 	return false
 }
 
 // Interrupted rewords the timeout, outage or cancellation that stopped one step of a longer change. That step's "nothing was changed"
-// is not true of the whole, so state replaces it. A code that makes the same promise, such as Busy, is replaced too. Other errors, and
-// nil, are returned unchanged.
+// is not true of the whole change, so Interrupted replaces those words with state. The codes Busy, Leased and PagerUnavailable
+// also promise that nothing was changed, so it replaces them too. Other errors, and nil, are returned unchanged.
 func Interrupted(err error, state string) error {
 	code := message.CodeOf(err)
 	if code == message.Canceled || errors.Is(err, context.Canceled) {
