@@ -20,6 +20,7 @@ func (w *world) addAllocation(h *allocation) {
 		}
 		for _, b := range h.blocks {
 			for _, y := range x.blocks {
+				// Behind is the address at which a block is stored in its company.
 				if b.Company == y.Company && overlap(b.Behind, b.Size, y.Behind, y.Size) {
 					w.fail("SIM3", h.name, "%d bytes at %s of %s share storage with %d bytes at %s of %s",
 						b.Size, b.Behind, h.name, y.Size, y.Behind, x.name)
@@ -32,7 +33,7 @@ func (w *world) addAllocation(h *allocation) {
 
 // audit reads everything once more, frees everything, and checks that nothing is left.
 func (w *world) audit() {
-	c := w.newClient("the auditor", 0)
+	c := w.newClient("the auditor", 0) // it starts no random operations
 	if w.faults&Documents != 0 {
 		if !w.drain() { // abandoned edits may still arrive
 			return
@@ -50,10 +51,10 @@ func (w *world) audit() {
 		if !w.settle("the final read") {
 			return
 		}
-		final[x] = w.history[len(w.history)-1].out
+		final[x] = w.history[len(w.history)-1].out // the result of the read that has just completed
 	}
 	for i := range numRegisters {
-		c.register(registerAt(i), 0, finishTimeout/2)
+		c.register(registerAt(i), 0, finishTimeout/2) // the value 0 selects a read
 		if !w.settle("the final read") {
 			return
 		}
@@ -131,6 +132,7 @@ func (w *world) freeAll(c *client) {
 	for _, x := range w.liveExtents() {
 		h := w.allocationAt(x)
 		if h == nil {
+			// No client knows of this allocation, so it must come from an unanswered malloc. Only the size of those is known.
 			i := slices.IndexFunc(lost, func(l *allocation) bool { return l.size == x.Size })
 			if i < 0 {
 				w.fail("SIM5", w.companyName(x.HomeCompany),
@@ -160,7 +162,7 @@ func (w *world) freeAll(c *client) {
 
 // liveExtents lists the allocations in all companies. The cluster must be idle.
 func (w *world) liveExtents() (all []company.Extent) {
-	for _, g := range w.groups[1:] {
+	for _, g := range w.groups[1:] { // group 0 is the directory
 		for o := range g.replicas {
 			for _, x := range o.heap.Extents(0, 1<<20) {
 				if x.State == message.Allocated {
@@ -173,7 +175,9 @@ func (w *world) liveExtents() (all []company.Extent) {
 	return all
 }
 
-// allocationAt returns the client's record of an extent: one that is still held, or else one whose free has an unknown outcome.
+// allocationAt returns the client's record of the allocation x, or nil if there is none. Addresses are reused, so several
+// records may match. It prefers one that a client still holds, and otherwise takes the first of the same size whose free has an
+// unknown outcome.
 func (w *world) allocationAt(x company.Extent) *allocation {
 	var found *allocation
 	for _, h := range w.allocations {
@@ -198,7 +202,7 @@ func (w *world) checkSameState() {
 			_, _ = o.state().WriteTo(&b) // a bytes.Buffer does not fail
 
 			verify := o.heap.Verify
-			if g.id == 0 {
+			if g.id == 0 { // the directory
 				verify = o.dir.Check
 			}
 			switch err := verify(); {

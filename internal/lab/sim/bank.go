@@ -43,6 +43,7 @@ const (
 // openBank creates the accounts, before the faults start and before other allocations take the space.
 func (w *world) openBank() bool {
 	w.bank = &bank{txns: map[message.Txn]bool{}}
+	// Invent a previous transfer, from account 0 to account 1, because the first transaction may already reverse the last one.
 	w.bank.last.to = 1
 	w.bank.last.n = 1
 	if w.faults&Bank == 0 {
@@ -60,7 +61,7 @@ func (w *world) openBank() bool {
 			key := &account{number: word.number + 1, company: id, key: []byte{'k', byte(id)}}
 			w.bank.accounts = append(w.bank.accounts, word, key)
 
-			deposit := withItems(message.CHANGE, word.set(0, initialBalance), key.set(0, initialBalance))
+			deposit := withItems(message.CHANGE, word.set(0, initialBalance), key.set(0, initialBalance)) // both start from 0
 			s.do(id, deposit, noTimeout, func(a *message.Message, _ bool) {
 				if a.Status != message.Done {
 					w.fail("SIM9", aboutBank, "cannot open the accounts in company %s: %s", id, a.Text)
@@ -75,7 +76,7 @@ func (w *world) openBank() bool {
 // closeBank removes the keys. The words are freed with the other allocations.
 func (w *world) closeBank(c *client) {
 	for _, x := range w.bank.accounts {
-		if x.at == 0 {
+		if x.at == 0 { // the account is a key
 			c.dropKeys(x.company, c.begin(nil), x.key)
 		}
 	}
@@ -108,7 +109,7 @@ func (x *account) read() *message.Message {
 	return getKey(x.key)
 }
 
-// concerns reports whether a message is about the bank.
+// concerns reports whether a message is about the bank. It is used only to filter the story.
 func (b *bank) concerns(m *message.Message) bool {
 	switch m.Op {
 	case message.CHANGE, message.PREPARE, message.COMMITPREPARED, message.LOOK, message.GET:

@@ -12,8 +12,8 @@ import (
 // read, write and compare-and-swap.
 type cell struct {
 	name      string
-	h         *allocation
-	which     int // 0 for the allocation's first 8 bytes, 1 for its last
+	h         *allocation // the allocation that contains it
+	which     int         // 0 for the allocation's first 8 bytes, 1 for its last
 	counter   bool
 	company   message.CompanyID
 	at        message.Addr   // the address within its company
@@ -32,7 +32,7 @@ type cell struct {
 // allocateShared allocates the shared cells before the faults start: two small allocations, and one that spans companies.
 func (w *world) allocateShared() bool {
 	c := w.newClient("the setup client", 0)
-	sizes := []uint64{64, 128, slices.Max(c.freeSpace) + message.PageSize}
+	sizes := []uint64{64, 128, slices.Max(c.freeSpace) + message.PageSize} // the last one fits into no single company
 	for i, size := range sizes {
 		w.allocateSharedOne(c, i, size)
 		if !w.run(func() bool { return len(w.shared) > i }) {
@@ -50,7 +50,8 @@ func (w *world) allocateShared() bool {
 	return true
 }
 
-// allocateSharedOne allocates shared allocation i. It retries, because the client's view of free space may be stale.
+// allocateSharedOne allocates shared allocation i, and adds its cells. Allocation 0 holds a counter, allocation 1 a word, and
+// allocation 2 one of each. It retries after a failure, because the client's view of free space may be stale.
 func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 	c.malloc(size, finishTimeout/2, func(h *allocation) {
 		if h == nil {
@@ -78,7 +79,7 @@ func (x *cell) locate() {
 
 	b := x.h.blocks[0]
 	x.block = cache.Extent{Address: x.h.at, Size: b.Size}
-	if m.Flags&message.PartOf != 0 {
+	if m.Flags&message.PartOf != 0 { // the cell is in the last block of a spanning allocation
 		b = x.h.blocks[len(x.h.blocks)-1]
 		x.block = cache.Extent{Address: b.Behind, Size: b.Size, Txn: m.Txn}
 	}
@@ -142,14 +143,14 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 	case opSwap:
 		message.Set(m, message.CASRequest{Old: r.old, New: r.in})
 	case opAdd:
-		m.Size = 0
-		m.Value = r.in
+		m.Size = 0     // bytesAt has set a size, but an ADD has none
+		m.Value = r.in // the amount to add
 	}
 
 	r.call = w.stamp()
 	x.uses++
 	recordUnknown := func() {
-		if r.kind != opRead {
+		if r.kind != opRead { // an unanswered read has no effect, so the history does not need it
 			x.unknown++
 			w.addRecord(r)
 		}
@@ -162,7 +163,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 	w.say(x.name, "%s begins: %s", c.name, r.describe())
 	c.s.doViaHolder(x, company, m, timeout, func(a *message.Message, sent bool) {
 		switch {
-		case a == nil && !sent: // it certainly had no effect
+		case a == nil && !sent: // the request certainly had no effect, so it stays out of the history
 		case a == nil:
 			w.unknown++
 			w.say(x.name, "%s gives up: %s", c.name, r.describe())

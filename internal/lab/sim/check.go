@@ -97,7 +97,7 @@ func (w *world) checkLinearizable() {
 	for _, name := range slices.Sorted(maps.Keys(parts)) {
 		if got := history.CheckCell(parts[name], checkTimeout); got != history.Legal {
 			check := "SIM2"
-			if name[0] == 'r' { // "register ..."
+			if name[0] == 'r' { // the name is "register N", and not "word N" or "counter N"
 				check = "SIM1"
 			}
 			w.fail(check, name, "the %d operations on %s are not linearizable: %s", len(parts[name]), name, got)

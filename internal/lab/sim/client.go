@@ -14,20 +14,20 @@ type client struct {
 	w          *world
 	name       string
 	s          *session
-	freeSpace  []uint64 // estimated, by company
+	freeSpace  []uint64 // the estimated free bytes, indexed by company
 	left       int      // operations still to start
 	busy       bool
 	abandon    func() // records the running operation's outcome if the client crashes
 	held       []*allocation
 	allocCount int
 	focus      int   // how many of the next operations use the leased cell
-	leased     *cell // the cell that the client last had a node lease
+	leased     *cell // the cell of the client's latest lease request
 }
 
 // newClient adds a client that will perform ops operations once it is started with workSoon.
 func (w *world) newClient(name string, ops int) *client {
 	c := &client{w: w, name: name, left: ops, s: w.newUser(name), freeSpace: make([]uint64, len(w.groups))}
-	for i := range min(len(c.freeSpace), len(w.plan.Companies)) - 1 {
+	for i := range min(len(c.freeSpace), len(w.plan.Companies)) - 1 { // skips company 0, the directory
 		c.freeSpace[i+1] = w.plan.Companies[i+1].Capacity
 	}
 	w.clients = append(w.clients, c)
@@ -64,21 +64,22 @@ func (c *client) workSoon() {
 	}
 	s := c.s
 	c.w.after(1+c.w.rng.Int64N(20), func() {
-		if c.s == s && !c.busy && c.left > 0 {
+		if c.s == s && !c.busy && c.left > 0 { // a different session means that the client has crashed meanwhile
 			c.left--
 			c.work()
 		}
 	})
 }
 
-// begin marks the client as busy, and returns the function that ends the operation.
+// begin marks the client as busy, and returns the function that ends the operation. If the client crashes before that, abandon
+// is called to record the unknown outcome. abandon may be nil.
 func (c *client) begin(abandon func()) (end func()) {
 	s := c.s
 	c.w.ops++
 	c.busy = true
 	c.abandon = abandon
 	return func() {
-		if c.s != s {
+		if c.s != s { // the client has crashed since the operation began
 			return
 		}
 		c.busy = false
@@ -153,7 +154,7 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 
 	var run *quorumRun
 	recordUnknown := func() {
-		// A write can take effect only once it has chosen its tag.
+		// A write first chooses its tag, which orders it among the register's writes. It cannot take effect before that.
 		if run != nil && run.op.Chosen() && r.kind == opWrite {
 			w.addRecord(r)
 		}
@@ -209,7 +210,7 @@ func (c *client) useOwn() {
 func (c *client) chooseSize() uint64 {
 	w := c.w
 	switch roll := w.rng.IntN(10); {
-	case w.has(Wide) && roll < 5: // a spanning allocation instead of a small one
+	case w.has(Wide) && roll < 5: // continue below, to choose a spanning allocation instead of a small one
 	case roll < 5:
 		return 16 + w.rng.Uint64N(300)
 	case roll < 7:
@@ -218,7 +219,7 @@ func (c *client) chooseSize() uint64 {
 
 	// Exceed every company's estimated free space, so that the allocation must span companies.
 	pages := slices.Max(c.freeSpace)/message.PageSize + 1 + w.rng.Uint64N(3)
-	return pages*message.PageSize - 40
+	return pages*message.PageSize - 40 // so the last block ends in the middle of a page
 }
 
 func (c *client) allocate(size uint64) {
@@ -258,6 +259,8 @@ func (h *allocation) bytesAt(which int, op message.Op) (message.CompanyID, *mess
 		return home, m
 	}
 
+	// The last word of a spanning allocation is in another company. There it is addressed by its place in that company's own
+	// address range (Behind), and by the transaction that created the allocation.
 	last := h.blocks[len(h.blocks)-1]
 	m.Flags |= message.PartOf
 	m.Txn = h.txn
@@ -277,11 +280,12 @@ func (h *allocation) addressOf(which int) message.Addr {
 // lastWordOffset returns the offset of the last aligned word that fits in a block.
 func lastWordOffset(b message.Block) uint64 { return (b.Size - 8) &^ 7 }
 
-// access reads or writes 8 bytes at an address. It routes the request by the client's cached block lists, and follows redirects.
+// access reads or writes 8 bytes at an address. It routes the request by the client's cached block lists, which say where the
+// blocks of spanning allocations are stored, and it follows redirects. try counts the previous attempts.
 func (c *client) access(a message.Addr, request message.Message, timeout int64, try int, end func(*message.Message)) {
 	s := c.s
 	p, ok := s.spans.Find(a)
-	if !ok {
+	if !ok { // no cached list covers the address, so ask the company whose range contains it
 		p.Backing = a
 		p.Company, _ = a.Company()
 	}
@@ -292,7 +296,7 @@ func (c *client) access(a message.Addr, request message.Message, timeout int64, 
 	}
 
 	m := new(request)
-	p.Address(m)
+	p.Address(m) // fills in the address and related fields of m
 	until := c.w.now + timeout
 	s.do(p.Company, m, timeout, func(answer *message.Message, _ bool) {
 		redirected := answer != nil && c.learnPlacement(a, p, answer)
@@ -310,7 +314,7 @@ func (c *client) learnPlacement(a message.Addr, p span.Place, answer *message.Me
 	old := c.s.spans
 	again = c.s.spans.Heard(a, p, answer)
 	if c.w.cfg.planted == staleBlockLists && answer.Status == message.Elsewhere && old.Len() > 0 {
-		c.s.spans = old
+		c.s.spans = old // the planted bug discards the update
 	}
 	return again
 }
@@ -345,7 +349,7 @@ func (c *client) accessEdge(
 		case a == nil:
 			c.w.unknown++
 			unknown()
-		case h.freeRequested: // by another client, so its addresses may have been reallocated
+		case h.freeRequested: // another client has freed it, so its addresses may have been reallocated and any reply is valid
 		case a.Status != message.Done:
 			c.w.fail("SIM9", h.name, "%s sent %s for %s at %s and got %s: %s", c.name, m.Op, h.name, h.at, a.Status, a.Text)
 		default:
@@ -357,7 +361,8 @@ func (c *client) accessEdge(
 
 func edgeName(which int) string { return [...]string{"begin", "end"}[which] }
 
-// readEdge checks that an edge word holds what the client wrote, or zero (SIM7).
+// readEdge checks that an edge word holds what the client wrote, or zero (SIM7). It also accepts the value of a write with an
+// unknown outcome, either to this word or to a freed allocation (see world.lateWrites).
 func (c *client) readEdge(h *allocation, which int, timeout int64) {
 	w := c.w
 	e := &h.edges[which]

@@ -9,6 +9,10 @@ import (
 )
 
 // device edits a local copy of the shared document, even while it is offline, and synchronizes it with the cluster.
+//
+// Outgoing changes are sent as edits, one at a time. Incoming changes arrive through a watch: the device polls an owner's change
+// feed and passes the rows to a watch.Board. The Board does no I/O. It produces the events for the copy, and tells the device
+// when to read the whole document or to check its version.
 type device struct {
 	doc      *sharedDoc
 	name     string
@@ -16,10 +20,10 @@ type device struct {
 	s        *session
 	copy     localCopy
 	saved    localCopy                 // the copy on disk, which survives a crash
-	reported map[string][]document.Met // by edit ID
+	reported map[string][]document.Met // the conflicts that replies have reported, by edit ID
 
 	online    bool
-	sending   bool
+	sending   bool   // an edit is waiting for its reply
 	unackedID string // the ID of the edit sent last, to recognize a retry
 
 	board   watch.Board
@@ -98,7 +102,9 @@ func (v *device) goOffline() {
 	v.disconnect()
 
 	duration := 50 + w.rng.Int64N(500)
-	if v.sending && v.doc.away == nil && w.oneIn(2) { // stay offline so long that the document forgets the edit
+	// One device per history may stay offline until the faults end, with an edit in flight. Sometimes other clients then make
+	// more edits than the document remembers, so that it has forgotten the device's edit when the device sends it again.
+	if v.sending && v.doc.away == nil && w.oneIn(2) {
 		v.doc.away = v
 		duration = faultsEndAt - w.now
 		if w.oneIn(3) {
@@ -167,7 +173,7 @@ func (v *device) send() {
 	v.sending = true
 	id := e.ID
 	e.Of = documentID
-	if v.unackedID == id && w.cfg.planted == editRenamed {
+	if v.unackedID == id && w.cfg.planted == editRenamed { // the planted bug gives a retry a new ID
 		e.ID = w.newID("g")
 	}
 	v.unackedID = id
@@ -184,7 +190,7 @@ func (v *device) send() {
 		case a.Status != message.Done:
 			w.fail("SIM9", aboutDocument, "edit %s of %s failed with %s: %s", e.ID, v.name, a.Status, a.Text)
 			return
-		case len(a.Data) == 0: // the company remembers the request, but the document has forgotten the edit
+		case len(a.Data) == 0: // the edit was applied earlier, and the document no longer has its report
 			v.recoverReply(id, e.ID)
 			return
 		}
@@ -198,10 +204,10 @@ func (v *device) send() {
 	})
 }
 
-// editMessage returns the CHANGE request for an edit.
+// editMessage returns the CHANGE request for an edit. The request first checks that goneKey does not exist.
 func editMessage(e *document.Edit) *message.Message {
 	return withItems(message.CHANGE, message.Item{Kind: message.CheckKey, Key: goneKey},
-		message.Item{Kind: message.EditKey, Key: documentKey, Value: 1, Data: document.AppendEdit(nil, e)})
+		message.Item{Kind: message.EditKey, Key: documentKey, Value: 1, Data: document.AppendEdit(nil, e)}) // Value is the type
 }
 
 // answered handles the reply to edit id. The cluster knows the edit as sentID, which differs only with a planted bug.
@@ -220,7 +226,7 @@ func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 	v.reported[sentID] = append(v.reported[sentID], r.Met...)
 	v.copy = v.copy.answered(id, rev, r)
 	if v.copy.needsFullRead() {
-		v.read(nil)
+		v.read(nil) // for the copy, and not for the Board
 	}
 }
 
@@ -238,7 +244,7 @@ func (v *device) recoverReply(id, sentID string) {
 			v.doc.w.fail("SIM9", aboutDocument, "%s cannot read the document: %v", v.name, err)
 			return
 		}
-		v.doc.edits[sentID].unseen = nil
+		v.doc.edits[sentID].unseen = nil // the report is lost, so checkFinal must not expect the device to know it
 		report := &document.Report{Hash: document.Hash(&s.Document), Repeated: true}
 		v.answered(id, sentID, a.ChangeReply().Version, report)
 	})
@@ -277,7 +283,7 @@ func (v *device) disconnect() {
 func (v *device) poll() {
 	w := v.doc.w
 	known := v.s.dir.Company(v.doc.company)
-	if known == nil || w.oneIn(5) {
+	if known == nil || w.oneIn(5) { // the session's directory may be stale, so sometimes use the current one
 		known = w.directory().Company(v.doc.company)
 	}
 	isPolled := func(o message.Owner) bool { return o.Node == v.from }
@@ -289,7 +295,7 @@ func (v *device) poll() {
 	seq := v.pollSeq
 	cursor := v.cursor
 	from := v.from
-	v.after(attemptTimeout, func() {
+	v.after(attemptTimeout, func() { // if there is no reply by then, poll a random owner
 		if v.pollSeq == seq {
 			v.from = message.NoNode
 			v.poll()
@@ -308,7 +314,7 @@ func (v *device) poll() {
 			}
 			v.pollSeq++
 			v.cursor = next
-			if cursor == 0 || lost {
+			if cursor == 0 || lost { // this is the first poll, or rows are missing, so the Board must revalidate the document
 				v.board.Begin(v.doc.company, next)
 			} else {
 				v.board.Heard(v.doc.company, rows, next)
@@ -316,7 +322,7 @@ func (v *device) poll() {
 			v.drive()
 
 			v.after(2+w.rng.Int64N(v.interval)+v.idleDelay(), func() {
-				if v.online && v.pollSeq == seq+1 {
+				if v.online && v.pollSeq == seq+1 { // no other poll or disconnection has happened since this reply
 					v.poll()
 				}
 			})
@@ -326,7 +332,7 @@ func (v *device) poll() {
 
 // drive delivers the Board's events and runs its reads and checks, as package client does.
 func (v *device) drive() {
-	v.board.Woken()
+	v.board.Woken() // clears the list of woken watchers; the result is not needed, because there is only one watcher
 	for e, ok := v.board.Next(&v.watcher); ok; e, ok = v.board.Next(&v.watcher) {
 		if e.Kind != watch.Reachability {
 			v.onEvent(&e)
@@ -343,26 +349,26 @@ func (v *device) drive() {
 // read fetches the document for the Board or, if c is nil, for the device's own copy.
 func (v *device) read(c *watch.Copy) {
 	v.s.do(v.doc.company, getKey(documentKey), backgroundTimeout, func(a *message.Message, _ bool) {
-		var s *watch.State
+		var s *watch.State // stays nil if the read has failed
 		switch {
 		case a == nil:
 		case a.Status != message.Done:
 			v.doc.w.fail("SIM9", aboutDocument, "%s read the document and got %s: %s", v.name, a.Status, a.Text)
-		case a.GetReply().Version == 0:
+		case a.GetReply().Version == 0: // the document does not exist
 			s = watch.Missing(a.Index, a.GetReply().Newest)
 		default:
 			s, _ = watch.Read(a.GetReply().Version, a.Data)
 		}
 
 		switch {
-		case v.doc.w.failure != nil:
+		case v.doc.w.failure != nil: // the history has already failed
 		case c == nil && s != nil && !s.Gone:
 			v.updateCopy(&watch.Event{Kind: watch.Whole, State: s, Hash: s.Hash})
-		case c == nil:
+		case c == nil: // the read has found nothing for the device's copy
 		case s == nil:
 			v.board.Failed(c)
 		case v.doc.w.cfg.planted == staleWatchRead:
-			v.board.Got(c, a.Index+100, s)
+			v.board.Got(c, a.Index+100, s) // the planted bug overstates how recent the reply is
 		default:
 			v.board.Got(c, a.Index, s)
 		}
@@ -372,7 +378,8 @@ func (v *device) read(c *watch.Copy) {
 	})
 }
 
-// check asks whether the document has changed.
+// check asks whether the document still has the version k.Rev, and reports the answer to the Board. The first request only
+// fetches the current log index. If the LOOK that follows finds the version unchanged, then it was unchanged at that index too.
 func (v *device) check(k watch.Check) {
 	v.s.do(v.doc.company, getKey(goneKey), backgroundTimeout, func(now *message.Message, _ bool) {
 		if now == nil {
@@ -426,6 +433,7 @@ func (v *device) updateCopy(e *watch.Event) {
 	}
 	v.copy = v.copy.heard(e, s)
 
+	// A copy without a reliable revision has missed a change. Reconnecting makes the watch deliver the whole document.
 	missedChange := v.copy.rev() == 0 && e.Kind != watch.Gone
 	if missedChange && v.online {
 		v.disconnect()

@@ -16,6 +16,30 @@
 // and the network are models, and so are the packages client, owner, quorum and node, which the simulator follows step by step.
 // A history therefore tests the core and the protocols, but not the code of those packages. Drills test that with real processes.
 //
+// # Terms
+//
+//   - A history is one simulated run, from the setup to the final checks. Its story is its event log.
+//   - The world is the state of a history. Its times and timeouts are in simulated milliseconds. A stamp is a logical time,
+//     which orders the calls and returns of operations.
+//   - A session is one instance of a client, with a client ID and sequence numbers. A call is one request with all its attempts.
+//   - A cell is 8 bytes of memory that all clients share. It is either a word or a counter.
+//   - An edge is the first or the last word of an allocation. Clients read and write only the edges of their allocations.
+//   - A spanning allocation has blocks in several companies. Its blocks outside the first company are called parts.
+//   - The home of a transaction is the company whose log records the commit decision.
+//   - A holder is a node that has a lease. It absorbs a write when it stores the write in its cache, and writes it back to the
+//     log later.
+//   - A device is a client that edits a local copy of a document, even while it is offline.
+//   - A fault class is one kind of fault or workload that a seed can enable (Faults). world.has reports whether a class is
+//     active.
+//   - A planted bug is a deliberate mistake that a test switches on (plant.go). Code that tests cfg.planted exists only for that
+//     purpose, and normal histories skip it.
+//
+// Nothing blocks in a simulation. An operation takes a callback, usually named end, which a later event calls with the result. A
+// request is usually named m or q, and its reply a. A nil reply means that the caller gave up waiting.
+//
+// The calls w.say, w.count and w.trace only record an event, in the story, the statistics and the trace hash respectively.
+// w.fail reports a violated invariant.
+//
 // # Invariants
 //
 //	SIM1  Each register is linearizable.

@@ -49,7 +49,8 @@ func (p *editedDoc) editMessage(e *document.Edit) *message.Message {
 	return withItems(message.CHANGE, message.Item{Kind: message.EditKey, Key: p.key, Data: document.AppendEdit(nil, e)})
 }
 
-// concerns reports whether a message is about one of the documents.
+// concerns reports whether a message is about one of the documents, whose keys start with 'd'. It is used only to filter the
+// story.
 func (d *editWorkload) concerns(m *message.Message) bool {
 	switch m.Op {
 	case message.GET:
@@ -74,7 +75,7 @@ func (c *client) useEdits() {
 
 	w.edits.edits++
 	e := &document.Edit{ID: fmt.Sprintf("g%d", w.edits.edits), Of: "d"}
-	var result *outcome
+	var result *outcome // the field of the note that records this edit's outcome
 	removable := func(n *note) bool { return n.inserted == applied && n.removed == notApplied }
 	if i := slices.IndexFunc(p.notes, removable); i >= 0 && w.oneIn(2) {
 		n := p.notes[i]
@@ -88,7 +89,7 @@ func (c *client) useEdits() {
 	}
 	*result = maybeApplied
 
-	seen := p.version
+	seen := p.version // the edit must create a later version than any that was known before it began
 	end := c.begin(nil)
 	c.s.do(p.company, p.editMessage(e), c.timeout(), func(a *message.Message, _ bool) {
 		if a == nil {

@@ -7,6 +7,9 @@ import (
 	"dmalloc/message"
 )
 
+// maxNodes is the number of nodes at which no more join. Nodes that have left still count.
+const maxNodes = 8
+
 // injectFault injects a random fault, schedules its end, and reschedules itself.
 func (w *world) injectFault() {
 	if w.faultFree {
@@ -52,7 +55,7 @@ func (w *world) injectFault() {
 			w.changeRegisterMembers()
 		}
 	case 8:
-		if w.has(Join) && len(w.nodes) < 8 {
+		if w.has(Join) && len(w.nodes) < maxNodes {
 			w.join()
 		}
 	case 9:
@@ -75,7 +78,8 @@ func (n *node) crash(duration int64) {
 	w.after(duration, n.unlessRestarted(n.revive))
 }
 
-// revive starts a stopped node, unless it waits for the directory or has left the cluster.
+// revive starts a stopped node. It does nothing if the node has left the cluster, or if another step will start it: after the
+// directory has recorded its new incarnation (retiring) or its admission (admitted).
 func (n *node) revive() {
 	if !n.up && !n.retiring && !n.admitted && !n.gone() {
 		n.w.say("", "node %s restarts", n.id)
@@ -153,7 +157,9 @@ func (w *world) mayLoseDisk(n *node) bool {
 		return false
 	}
 
-	// A company may be created before the directory knows of a lost disk, so it must tolerate one missing founder.
+	// While nodes join, new companies are created. The directory may choose this node as an initial owner (a founder) before it
+	// knows of the lost disk. The new company survives that only if it has at least three owners, and no other disk loss is
+	// unreported.
 	if w.faults&Join != 0 {
 		retiring := func(x *node) bool { return x.retiring }
 		if w.plan.Settings.Replicas < 3 || slices.ContainsFunc(w.nodes, retiring) {
@@ -164,7 +170,7 @@ func (w *world) mayLoseDisk(n *node) bool {
 	c := w.directory().Registers
 	for i := range numRegisters {
 		groups := w.replicasOf(c, registerAt(i))
-		for k, g := range groups {
+		for k, g := range groups { // group 0 has the old replicas, and group 1, during a membership change, the new ones
 			need := registers.IntersectionSize(len(g))
 			if k > 0 {
 				need = registers.Quorum(len(g))

@@ -24,7 +24,8 @@ func (o *owner) recordFeed(a *company.Applied) {
 	}
 }
 
-// feedSince returns the changes after entry cursor, and the next cursor. lost means that the feed does not reach back that far.
+// feedSince returns the changes after the log entry cursor, and the next cursor. A cursor of 0 starts a new feed at the current
+// entry. lost means that the feed does not reach back to cursor.
 func (o *owner) feedSince(cursor uint64) (rows []message.FeedRow, next uint64, lost bool) {
 	if cursor == 0 || cursor < o.feedStart {
 		return nil, o.applied, cursor != 0
@@ -79,5 +80,5 @@ func (o *owner) acknowledgeEdit(q *request) {
 	a.Data = report
 	message.Set(a, message.ChangeReply{Version: version + 1})
 	q.reply(a)
-	q.reply = func(*message.Message) {}
+	q.reply = func(*message.Message) {} // suppress the real reply
 }

@@ -12,7 +12,7 @@ import (
 const (
 	tickEvery           = 35 // interval of a group's heartbeats and elections
 	minSnapshotInterval = 12 // entries between two snapshots of an owner
-	aliasEvery          = 12 // entries after which a planted bug forgets the stored replies
+	aliasEvery          = 12 // entries after which a planted bug forgets the stored replies; see owner.applyPlantedBug
 )
 
 // group models a company's Raft group as a single log that is correct by construction, plus every anomaly that Raft allows. An
@@ -36,8 +36,8 @@ type group struct {
 	learners     map[uint64]message.NodeID // non-voting replicas
 	gone         map[uint64]bool           // removed replicas
 	endedTokens  map[uint64]bool           // tokens of leases that have ended
-	newest       int64                     // the latest start time of any applied request
-	waited       map[uint64]bool           // entries that waited for a quorum, and so may follow newer ones
+	newest       int64                     // the latest start time of any applied request, for SIM13
+	waited       map[uint64]bool           // indexes of entries that waited for a quorum, which SIM13 allows to follow newer ones
 
 	truth *directory.State // directory group only: the state with every entry applied immediately
 }
@@ -52,7 +52,7 @@ func newGroup(w *world, c *message.Company) *group {
 		endedTokens: map[uint64]bool{},
 		waited:      map[uint64]bool{},
 	}
-	if g.id == 0 {
+	if g.id == 0 { // the directory
 		g.truth = directory.New(w.plan)
 	}
 
@@ -135,14 +135,15 @@ func (g *group) lead(o *owner) {
 	}
 }
 
-// arrive appends a proposed batch to the log, or drops it. try counts how often it has waited for a quorum.
+// arrive appends a batch that o has proposed to the log, or drops it. boot is o's boot count at the time of the proposal. try
+// counts how often the batch has waited for a quorum.
 func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 	w := g.w
 	alive := o.boot == boot && o.up() // the proposer has not crashed since
 	deposed := b.Term != g.term
 
 	switch {
-	case alive && o.n.cutOff, !alive && w.oneIn(2):
+	case alive && o.n.cutOff, !alive && w.oneIn(2): // a proposer that crashed may or may not have sent the batch first
 		g.lose(b, "it reached no other node")
 	case w.has(Proposals) && w.oneIn(14):
 		g.lose(b, "Raft dropped it")
@@ -203,7 +204,7 @@ func (g *group) append(b *message.Batch) {
 	}
 	w.trace(traceAppend, uint64(w.now), uint64(g.id), b.Number, b.Term, uint64(len(b.Messages)))
 
-	if g.truth != nil {
+	if g.truth != nil { // this is the directory's group
 		g.truth.Apply(g.length(), b)
 		w.syncWithDirectory()
 	}
@@ -238,7 +239,8 @@ func (g *group) ownerOn(n message.NodeID) *owner {
 	return found
 }
 
-// checkSameResults compares an entry's results with those of the first owner that applied it (SIM4).
+// checkSameResults compares a hash of an entry's results with that of the first owner that applied it (SIM4). If o is the first,
+// it records the hash and runs the checks that see each entry once.
 func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *company.Applied) {
 	sum := uint64(index + 1)
 	for i := range a.Results {
@@ -247,7 +249,7 @@ func (g *group) checkSameResults(o *owner, index uint64, b *message.Batch, a *co
 		sum = (sum ^ uint64(r.Address)) * fnvPrime
 		sum = (sum ^ r.Size) * fnvPrime
 		sum = (sum ^ r.Value) * fnvPrime
-		if len(r.Data) > 0 { // DOCUMENT6
+		if len(r.Data) > 0 { // includes the report of a document edit, on which all owners must agree (DOCUMENT6)
 			sum = (sum ^ uint64(crc32.ChecksumIEEE(r.Data)) ^ r.Length) * fnvPrime
 		}
 		sum ^= sum >> 31

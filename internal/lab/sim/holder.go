@@ -12,19 +12,22 @@ import (
 
 // holder is a node's side of the leases that it holds. It models what package holder does around package cache.
 //
-//	client ──▶ read:  copy ─▶ clock ─▶ reply, or READ with the token ─▶ Filled ─▶ the same again
-//	       ──▶ write: Begin ─▶ pieces ─▶ WRITE with the token ─▶ End ─▶ reply, or Absorb ─▶ reply
-//	leader ──▶ relinquish: Revoke ─▶ pieces ─▶ Gone ─▶ reply
+//	client ──▶ read:  copy the bytes ─▶ check the clock ─▶ reply; after a miss, READ with the token ─▶ fill the cache ─▶ try again
+//	       ──▶ write: Begin ─▶ flush dirty bytes ─▶ WRITE with the token ─▶ End ─▶ reply; or, with write-back, Buffer ─▶ reply
+//	leader ──▶ relinquish: Revoke ─▶ flush dirty bytes ─▶ wait until Gone ─▶ reply
 //
-// If it cannot serve a request, it says so immediately, and the client sends the request to the leader with the same sequence
-// number.
+// Begin, End, Buffer, Revoke and Gone are methods of the cache, which does no I/O. It returns the dirty ranges ("pieces") that
+// the holder must write back. The write path is in holderwrite.go.
+//
+// If the holder cannot serve a request, it says so immediately, and the client sends the request to the leader with the same
+// sequence number.
 type holder struct {
 	n         *node
 	cache     *cache.Cache
-	session   uint64
+	session   uint64                                 // identifies the node's process to the companies; see node.session
 	maxIndex  map[message.CompanyID]uint64           // the highest log index in any reply
 	running   map[requestID][]func(*message.Message) // reply functions of a running request and its duplicates
-	tried     map[requestID]bool                     // requests that could be cached, and whether they were
+	tried     map[requestID]bool                     // writes that were offered to the cache, and whether it absorbed them
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
 	syncing   []pendingSync                          // syncs that wait for a write-back
 	released  []message.Lease                        // released leases, whose writes must not be lost any more
@@ -108,11 +111,11 @@ func (n *node) requestLease(x *cell, exclusive, writeBack, all bool, length uint
 	m.Address = x.at
 	m.Size = 8
 	m.Txn = x.txn
-	m.Final = n.id
-	m.Value = h.session
-	m.Length = length
+	m.Final = n.id      // the holder
+	m.Value = h.session // the holder's process
+	m.Length = length   // the lease's duration in milliseconds
 	if all {
-		m.Size = 0
+		m.Size = 0 // means the rest of the block
 	}
 	mode := "r"
 	if exclusive {
@@ -128,12 +131,13 @@ func (n *node) requestLease(x *cell, exclusive, writeBack, all bool, length uint
 		if ready && n.holder == h {
 			h.lease(x, m, mode, q)
 		} else {
-			h.cache.EndRequest(q, true)
+			h.cache.EndRequest(q, true) // the outcome is known, because nothing was sent
 		}
 	})
 }
 
-// flushForLease writes back the dirty data in the range of a new lease request (CACHE9).
+// flushForLease writes back the dirty data in the range of a new lease request (CACHE9), and calls then once the range is clean.
+// If that takes more than 20 retries, it calls then with false.
 func (h *holder) flushForLease(q *cache.LeaseRequest, try int, then func(ready bool)) {
 	pieces, ready := h.cache.ReadyToRequest(q)
 	if len(pieces) > 0 {
@@ -153,7 +157,7 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseR
 	writeBack := m.Flags&message.WriteBack != 0
 	sent := h.clock()
 	h.do(x.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
-		defer func() { h.cache.EndRequest(q, a != nil) }()
+		defer func() { h.cache.EndRequest(q, a != nil) }() // without a reply, the outcome is unknown
 		if !succeeded(a) {
 			return
 		}
@@ -174,7 +178,7 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseR
 		}
 		ok, lost := h.cache.Granted(l, sent, h.clock())
 		h.recordLosses(lost)
-		if !ok {
+		if !ok { // the cache cannot use the lease
 			h.release(l)
 			return
 		}
@@ -214,7 +218,7 @@ func (h *holder) handle(x *cell, m *message.Message, writeBack bool, reply func(
 
 	key := requestID{m.Client, m.Seq}
 	absorbed, isRetry := h.tried[key]
-	if writeBack && absorbed {
+	if writeBack && absorbed { // this is a retry of a write that the cache already has
 		reply(writeAnswer(m))
 		return
 	}
@@ -252,8 +256,8 @@ func (h *holder) read(x *cell, m *message.Message, reply func(*message.Message))
 	})
 }
 
-// readCached reads from the cache. The read may be paused between copying the bytes and checking the clock, and then finishes
-// later.
+// readCached reads from the cache, and passes the reply to end, or nil after a miss. With the class Pause, it may suspend the
+// read between copying the bytes and checking the clock. That tests whether the cache notices a lease that has ended meanwhile.
 func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 	w, n := h.n.w, h.n
 	data := make([]byte, 8)
@@ -274,7 +278,7 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 	if pause && w.oneIn(2) {
 		n.freeze(1 + w.rng.Int64N(400)) // the whole process
 	}
-	if w.cfg.planted == noClockCheck {
+	if w.cfg.planted == noClockCheck { // the planted bug uses the time of the last tick instead of the clock
 		finish(h.cache.Read(m.Address, m.Txn, data, func() time.Duration { return h.ticked }))
 		return
 	}
@@ -293,9 +297,9 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 		})
 	})
 	w.paused = append(w.paused, stop)
-	next()
+	next() // runs the read up to the yield
 	n.later(1+w.rng.Int64N(3), func() {
-		next()
+		next() // runs the rest of the read
 		finish(ok)
 	})
 }
@@ -326,7 +330,7 @@ func (h *holder) fill(x *cell, end func()) {
 // relinquish calls gone once the lease is no longer used and never will be (LEASE15).
 func (h *holder) relinquish(l message.Lease, gone func()) {
 	if h.n.w.cfg.planted == revokeDrops {
-		h.cache.Abandon(l) // without reporting the loss
+		h.cache.Abandon(l) // the planted bug drops the dirty bytes, and does not report their loss
 	}
 	pieces := h.cache.Revoke(l)
 	if h.n.w.cfg.planted == flushAfterRevoke {
@@ -353,7 +357,8 @@ func (h *holder) finishPending() {
 	}
 }
 
-// recordReleased remembers a lease that was released before the log ended it.
+// recordReleased remembers a lease that the holder has released before the log ended it. From now on, losing a write that was
+// cached under this lease violates SIM11.
 func (h *holder) recordReleased(l message.Lease) {
 	if !h.n.w.groups[l.Company].endedTokens[l.Token] {
 		h.released = append(h.released, l)
@@ -388,7 +393,7 @@ func (h *holder) release(l message.Lease) {
 	h.relinquish(l, func() {
 		q := message.New(message.RELEASE)
 		q.Token = l.Token
-		q.Final = h.n.id
+		q.Final = h.n.id // the holder
 		q.Address = l.Address
 		q.Size = l.Size
 		h.n.self.do(l.Company, q, backgroundTimeout, func(*message.Message, bool) {})

@@ -5,6 +5,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the write path of a lease holder (see holder.go). With write-back caching, the holder absorbs a write: it stores
+// the write in its cache, and flushes it to the log later. Otherwise it writes through: the write goes to the log first, with
+// the lease's token, and the cache is updated afterwards.
+
 // absorb caches a write if possible, and otherwise writes it through to the log.
 func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message)) {
 	if h.tryToCache(x, m, end) {
@@ -17,7 +21,7 @@ func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message))
 	})
 }
 
-// tryToCache offers a write to the cache, and reports whether the cache took it. Only then may it call end.
+// tryToCache offers a write to the cache, and reports whether the cache took it. It never calls end if it returns false.
 func (h *holder) tryToCache(x *cell, m *message.Message, end func(*message.Message)) bool {
 	token := h.tokenOf(x)
 	outcome := h.cache.Buffer(m.Address, x.txn, m.Data, h.clock)
@@ -36,7 +40,8 @@ func (h *holder) tryToCache(x *cell, m *message.Message, end func(*message.Messa
 		return true
 	}
 
-	// The write must reach the log before it is acknowledged. If that fails, its outcome is unknown, so there is no reply.
+	// The cache took the write, but requires it to reach the log before it is acknowledged. If the flush fails, the outcome is
+	// unknown, so the holder sends no reply.
 	h.flush(h.cache.Flush(x.at, 8), func(all bool) {
 		if all {
 			end(writeAnswer(m))
@@ -53,10 +58,11 @@ func writeAnswer(m *message.Message) *message.Message {
 	return a
 }
 
-// writeThrough sends a write to the log with the lease's token, and then updates the cache.
+// writeThrough sends a write to the log with the lease's token, and then updates the cache. It first flushes the dirty ranges
+// that the cache says must precede the write. The reply Unavailable tells the client to send the write to the leader itself.
 func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Message)) {
 	h.begin(m, 0, func(u *cache.Write, pieces []cache.DirtyRange) {
-		if u == nil {
+		if u == nil { // the node has no suitable lease, or the cache stayed busy
 			end(unavailable(m))
 			return
 		}
@@ -72,13 +78,13 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 			q := *m
 			q.Token = u.Token
 			if h.n.w.cfg.planted == readUnderWrite {
-				h.cache.End(u, cache.Refused, nil)
+				h.cache.End(u, cache.Refused, nil) // the planted bug ends the write early, so that reads are served during it
 			}
 			h.n.self.forward(x.company, &q, 300, func(a *message.Message, sent bool) {
 				h.observeIndex(x.company, a)
 				h.end(u, m, a, sent, before)
 				switch {
-				case a == nil && sent:
+				case a == nil && sent: // the outcome is unknown
 					end(m.Answer(message.Retry, ""))
 				case a == nil || a.Status == message.Fenced:
 					end(unavailable(m))
@@ -90,7 +96,8 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 	})
 }
 
-// begin calls cache.Begin, and retries while it has to wait.
+// begin starts a write in the cache, and passes the results of cache.Begin to then. While the cache tells it to wait, it
+// retries, up to 20 times.
 func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []cache.DirtyRange)) {
 	u, pieces, wait := h.cache.Begin(m.Address, 8, h.clock())
 	if wait && try < 20 {
@@ -100,7 +107,8 @@ func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []ca
 	then(u, pieces)
 }
 
-// end reports a write's outcome to the cache. before is the highest log index that the holder had seen when it sent the write.
+// end reports the outcome of the write m to the cache. a is the reply or nil, and sent says whether an unanswered write may have
+// taken effect. before is the highest log index that the holder had seen when it sent the write.
 func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before uint64) {
 	outcome := cache.Written
 	var bytes []byte
@@ -112,14 +120,16 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	case a.Status == message.Fenced:
 		outcome = cache.Fenced
 	case a.Status == message.TooOld && h.n.w.cfg.planted != tooOldRefused:
-		outcome = cache.Unknown
+		outcome = cache.Unknown // the company no longer has the stored reply, so an earlier attempt may have been applied
 	case a.Status != message.Done || a.Index <= before:
-		outcome = cache.Refused // an error, or a stored reply to a duplicate: the cache may hold newer data
+		// Either the write failed, or this is the stored reply to a duplicate that was applied earlier. In the second case the
+		// cache may already hold newer data, so it must not take these bytes.
+		outcome = cache.Refused
 	default:
 		bytes = cache.WrittenBytes(m, a)
 	}
 
-	if h.n.w.cfg.planted == readUnderWrite {
+	if h.n.w.cfg.planted == readUnderWrite { // writeThrough has already ended the write, so begin another
 		u, _, _ = h.cache.Begin(m.Address, 8, h.clock())
 		if u == nil {
 			return
@@ -129,7 +139,7 @@ func (h *holder) end(u *cache.Write, m, a *message.Message, sent bool, before ui
 	h.finishPending()
 }
 
-// flush writes pieces back, and tells end whether all succeeded.
+// flush writes dirty ranges back to the log concurrently, and tells end whether all succeeded.
 func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 	if len(pieces) == 0 {
 		end(true)
@@ -146,6 +156,7 @@ func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 		q.Txn = p.Txn
 		h.do(p.Company, q, backgroundTimeout, func(a *message.Message, sent bool) {
 			outcome := cache.Written
+			// The planted bug sends a fenced write-back again, without its token.
 			if h.n.w.cfg.planted == unfencedFlush && a != nil && a.Status == message.Fenced {
 				again := *q
 				again.Token = 0

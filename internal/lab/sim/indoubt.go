@@ -6,9 +6,13 @@ import (
 	"dmalloc/message"
 )
 
+// A read may meet data that a prepared transaction is about to change. Such a transaction is in doubt: only its home company
+// knows whether it has committed. The reply then has the old value, followed by a list of these transactions ("doubts"), and the
+// reader must ask their homes before it can use the value.
+
 // resolveRead handles the reply to a read that met prepared transactions, as package client does.
 func (c *call) resolveRead(from message.NodeID, a *message.Message) {
-	doubts, err := message.ParseDoubts(a.Data[a.Size:])
+	doubts, err := message.ParseDoubts(a.Data[a.Size:]) // the first a.Size bytes are the value
 	if err != nil {
 		c.s.w.fail("SIM9", aboutBank, "%v", err)
 	}
@@ -20,7 +24,7 @@ func (c *call) resolveRead(from message.NodeID, a *message.Message) {
 // commits its prepared part and reads again.
 func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []message.Doubt) {
 	w := c.s.w
-	for len(doubts) > 0 && slices.Contains(c.ended, doubts[0].Txn) {
+	for len(doubts) > 0 && slices.Contains(c.ended, doubts[0].Txn) { // skip those that had ended before this read was sent
 		doubts = doubts[1:]
 	}
 	if len(doubts) == 0 || w.cfg.planted == homeNotAsked {
@@ -44,9 +48,10 @@ func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []messag
 			here := []message.CompanyID{c.company}
 			c.s.sendAll(message.COMMITPREPARED, m.Txn, here, c.timeLeft(), func(bool) { readAgain() })
 		case reply.LookReply().State == message.TxnEnded && w.cfg.planted != noRereadAfterFinish:
+			// The transaction was aborted, or it has committed everywhere since the read. Only another read can tell which.
 			c.ended = append(c.ended, m.Txn)
 			readAgain()
-		default:
+		default: // the transaction has not committed, so it does not affect the value
 			c.askHomes(from, a, doubts[1:])
 		}
 	})

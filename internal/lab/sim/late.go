@@ -6,17 +6,19 @@ import (
 )
 
 const (
-	minStall  = 30 // a process notices a stall that is longer than this
-	lateSlack = 60 // allows for the latency to the log, and for an unnoticed stall
+	minStall  = 30 // a process notices that it was frozen if the freeze lasted longer than this
+	lateSlack = 60 // how late a request may still be: the latency to the log, plus a stall that is too short to notice
 )
 
 // requestTimes holds when a user's request began and when the user abandoned it; gaveUp is 0 until then.
 type requestTimes struct{ began, gaveUp int64 }
 
-// lateTracker tracks abandoned requests, to check that none is applied after newer ones (SIM13). It is nil if a request can be late
-// without a stalled process: with long message delays, entries from deposed leaders, or requests through lease holders. The same
-// applies to duplicated entries combined with snapshots, because the first copy may be refused during a freeze and the second
-// accepted.
+// lateTracker tracks abandoned requests, to check that none is applied after newer ones (SIM13).
+//
+// The check is valid only if a frozen node is the only thing that can delay a request. So the tracker is nil in histories with
+// long message delays, entries from deposed leaders, or requests through lease holders. It is also nil if entries are duplicated
+// while snapshots are taken: a company may refuse the first copy during the snapshot's write freeze, and accept the second much
+// later.
 type lateTracker map[requestID]*requestTimes
 
 func newLateTracker(f Faults) lateTracker {
@@ -55,7 +57,7 @@ func (g *group) checkNotLate(index uint64, b *message.Batch, a *company.Applied)
 		}
 
 		overtaken := x.gaveUp != 0 && g.newest > x.gaveUp+lateSlack
-		if overtaken && !g.waited[index] {
+		if overtaken && !g.waited[index] { // an entry that had to wait for a quorum may be late
 			g.w.fail("SIM13", g.w.subject(g.id, m), "%s was abandoned at t=%d but applied at t=%d, after a request that began at t=%d",
 				describe(m), x.gaveUp, g.w.now, g.newest)
 		}
@@ -63,8 +65,9 @@ func (g *group) checkNotLate(index uint64, b *message.Batch, a *company.Applied)
 	}
 }
 
-// sendRequest delivers a request to a node. If the node stalls while a logged request waits there, it refuses the request, which
-// may have been abandoned.
+// sendRequest delivers a request to a node, and runs do there. If the node is frozen while a logged request waits there, the
+// node refuses the request afterwards, because its sender may have abandoned it. The result says whether the network duplicated
+// it.
 func (w *world) sendRequest(
 	to message.NodeID,
 	m *message.Message,

@@ -31,7 +31,7 @@ func (c *client) useLease() {
 
 	exclusive := w.oneIn(2)
 	writeBack := exclusive && w.has(Back) && !w.oneIn(4)
-	all := w.oneIn(6)
+	all := w.oneIn(6) // lease the rest of the block instead of one page
 	length := uint64(200 + w.rng.Int64N(3000))
 	w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, writeBack, length)
 	x.leaseNode = id
@@ -60,7 +60,7 @@ func (s *session) doViaHolder(
 			id = message.NodeID(w.rng.IntN(len(w.nodes)))
 		}
 		c.x = x
-		c.via = w.nodes[id].holder
+		c.via = w.nodes[id].holder // nil if the node has no holder, and then the call goes to the company
 		c.mayCache = m.Op == message.WRITE && w.has(Back) && !w.oneIn(4)
 	}
 	c.attempt(s.leader(company))
@@ -78,7 +78,7 @@ func (s *session) forward(
 		company: company,
 		m:       m,
 		until:   s.w.now + timeout,
-		turn:    s.w.rng.IntN(8),
+		turn:    s.w.rng.IntN(8), // start at a random owner
 		foreign: true,
 		end:     end,
 	}
@@ -109,7 +109,7 @@ func (c *call) askHolder() {
 			return
 		}
 		if !writeBack {
-			c.via = nil
+			c.via = nil // the next attempt goes to the company
 		}
 		c.attempt(message.NoNode)
 	})

@@ -8,6 +8,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the leader's side of leases, the lessor. Each owner times its company's leases in owner.watch. The leader
+// proposes EXPIRE for a lease that is over, and asks a holder to give up a lease that blocks a request.
+
 // leaseClockRate is how much faster than simulated time the lease clocks run, so that many leases start and end in one history.
 const leaseClockRate = 4
 
@@ -26,7 +29,7 @@ func (w *world) driftOf(id message.NodeID) int64 {
 	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100 // from -100 to 100, without a random draw
 }
 
-// updateLeaseWatch passes an entry's lease events to the watch, as package lessor does around leases.Timers.
+// updateLeaseWatch passes an entry's lease events to the owner's lease timers, as package lessor does with leases.Timers.
 func (o *owner) updateLeaseWatch(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return
@@ -41,7 +44,7 @@ func (o *owner) updateLeaseWatch(a *company.Applied) {
 		}
 	}
 
-	if a.Term != 0 {
+	if a.Term != 0 { // the entry begins a new term
 		o.watch.SteppedDown()
 		if a.Leader == o.n.id {
 			all := o.heap.AllLeases()
@@ -68,8 +71,8 @@ func (o *owner) scheduleExpiry() {
 		return
 	}
 
-	at := o.g.w.now + 1 + int64(next/(time.Millisecond*leaseClockRate))
-	if o.alarmAt > o.g.w.now && o.alarmAt <= at { // an earlier timer is already set
+	at := o.g.w.now + 1 + int64(next/(time.Millisecond*leaseClockRate)) // converts lease time to simulated time, rounding up
+	if o.alarmAt > o.g.w.now && o.alarmAt <= at {                       // an earlier timer is already set
 		return
 	}
 	o.alarmAt = at
@@ -133,7 +136,9 @@ func (o *owner) revoke(l leases.Lease) {
 		o.n.id, o.g.id, l.Node, l.Token)
 
 	w.sendTo(l.Node, func(n *node) {
-		n.leaseHolder().relinquish(shown, func() { // a holder is needed to remember the revoked token
+		// leaseHolder creates a holder if there is none, so that the node remembers the revoked token even if the grant arrives
+		// later.
+		n.leaseHolder().relinquish(shown, func() {
 			w.sendTo(o.n.id, func(*node) {
 				if o.up() {
 					o.watch.Released(l.Token)

@@ -38,7 +38,8 @@ func newLocalCopy(w *world, rebased bool) localCopy {
 	return &offlineCopy{w, offline.New(documentID)}
 }
 
-// newID returns a unique ID with the given prefix.
+// newID returns a unique ID with the given prefix. By convention, "g" is for edits, "e" for entries and "s" for their
+// signatures.
 func (w *world) newID(kind string) string {
 	w.doc.ids++
 	return kind + strconv.Itoa(w.doc.ids)
@@ -50,6 +51,7 @@ type offlineCopy struct {
 	c *offline.Copy
 }
 
+// do returns the copy after one step. Package offline changes a copy only through such steps.
 func (p *offlineCopy) do(s *offline.Step) localCopy { return &offlineCopy{p.w, p.c.Do(s)} }
 
 func (p *offlineCopy) shown() *document.Document { return p.c.Shown() }
@@ -71,10 +73,10 @@ func (p *offlineCopy) send() (localCopy, *document.Edit) {
 	if !p.c.Ready() {
 		return p, nil
 	}
-	if p.c.Sent == nil {
+	if p.c.Sent == nil { // no edit is in flight, so turn the unsent changes into one
 		p = p.do(&offline.Step{Kind: offline.Taken, ID: p.w.newID("g")}).(*offlineCopy)
 	}
-	return p, p.c.Sent.Edit(0)
+	return p, p.c.Sent.Edit(0) // with the time 0, no change counts as old
 }
 
 func (p *offlineCopy) answered(id string, rev uint64, r *document.Report) localCopy {
@@ -91,7 +93,7 @@ func (p *offlineCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 		x.Document = &s.Document
 		x.Edits = s.Edits()
 	}
-	if e.Kind == watch.Changes {
+	if e.Kind == watch.Changes { // give the copy only the difference from the previous revision
 		if from, err := document.ParseStored(e.From.Stored); err == nil {
 			x.Document = nil
 			x.From = e.FromRev
@@ -101,8 +103,11 @@ func (p *offlineCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 	return p.do(x)
 }
 
-// rebasedCopy implements localCopy as an application would with Commit, Rebase and MarkSynced. One change set is in flight, and
-// later changes are based on it.
+// rebasedCopy implements localCopy as an application would with the functions Commit, Rebase and MarkSynced of package document.
+//
+// The document d carries its unsynced changes as a change set, named by d.ChangesID. At most one change set is in flight. If the
+// user has edited since, that set is in d.Base, and d has the later changes. The edit in flight is complete once it is
+// acknowledged and a received revision includes it, in either order.
 type rebasedCopy struct {
 	w        *world
 	d        *document.Document
@@ -127,14 +132,14 @@ func (p rebasedCopy) edit(next *document.Document) localCopy {
 func (p rebasedCopy) send() (localCopy, *document.Edit) {
 	if p.sent == nil {
 		set := cmp.Or(p.d.Base, p.d)
-		if set.ChangesID == "" {
+		if set.ChangesID == "" { // there are no unsynced changes
 			return p, nil
 		}
 		p.sent = &document.Edit{ID: set.ChangesID, Rev: p.seen, Changes: set.Changes}
 		p.included = false
 		p.ackedRev = 0
 	}
-	if p.ackedRev != 0 {
+	if p.ackedRev != 0 { // the edit is acknowledged, and only waits for a revision that includes it
 		return p, nil
 	}
 	return p, new(*p.sent)

@@ -7,13 +7,14 @@ import (
 	"dmalloc/message"
 )
 
-// mallocCall is an allocation in progress, modeled on package client's Malloc. It moves to another company only if it certainly had
-// no effect at the previous one.
+// mallocCall is an allocation in progress, modeled on package client's Malloc. It tries the companies in the order of their
+// estimated free space, and moves to the next only if the request certainly had no effect at the previous one. If none has room,
+// it refreshes the estimates. If that does not help, it spreads the allocation over several companies.
 type mallocCall struct {
 	c       *client
 	s       *session
 	size    uint64
-	tried   []message.CompanyID // since the last refresh of the estimates
+	tried   []message.CompanyID // the companies tried since the last refresh of the estimates
 	try     int                 // how often the estimates were refreshed
 	until   int64               // the deadline
 	unknown bool                // a request has an unknown outcome
@@ -31,10 +32,10 @@ type allocation struct {
 	size          uint64
 	at            message.Addr
 	blocks        []message.Block
-	txn           message.Txn
-	shared        bool // it holds cells, or is otherwise not one client's own
-	freeRequested bool // the client has asked to free it
-	freed         bool // the free was acknowledged
+	txn           message.Txn // the transaction that created it, if it spans companies
+	shared        bool        // it holds cells, or is otherwise not one client's own
+	freeRequested bool        // the client has asked to free it
+	freed         bool        // the free was acknowledged
 	edges         [2]edgeWord
 }
 
@@ -92,7 +93,8 @@ func (m *mallocCall) next() {
 	})
 }
 
-// refreshFreeSpace updates the estimates of free space before the allocation is spread over several companies.
+// refreshFreeSpace asks a random owner of each company for its largest free range. Then it tries single companies again if one
+// seems to have room, but only after the first two refreshes. Otherwise it spreads the allocation over several companies.
 func (m *mallocCall) refreshFreeSpace() {
 	m.c.w.after(m.c.w.delay(), func() {
 		if m.s.closed {
@@ -130,7 +132,7 @@ func (m *mallocCall) span() {
 
 	seq, _ := m.s.begin()
 	m.txn = message.Txn{Client: m.s.id, Seq: seq}
-	m.reserve(1)
+	m.reserve(1) // block 0 is the home's, which COMMIT allocates
 }
 
 // reserve reserves the blocks from i on, one at a time, and then commits.
@@ -143,7 +145,7 @@ func (m *mallocCall) reserve(i int) {
 	q := message.New(message.RESERVE)
 	q.Txn = m.txn
 	q.Size = b.Size
-	q.Value = uint64(m.blocks[0].Company)
+	q.Value = uint64(m.blocks[0].Company) // the home
 	m.s.do(b.Company, q, m.timeout(), func(a *message.Message, _ bool) {
 		if !succeeded(a) {
 			if a != nil && a.Status == message.OutOfMemory {
@@ -153,7 +155,7 @@ func (m *mallocCall) reserve(i int) {
 			m.abort()
 			return
 		}
-		b.Behind = a.Address
+		b.Behind = a.Address // where the block is stored in its company
 		m.reserve(i + 1)
 	})
 }
@@ -163,9 +165,9 @@ func (m *mallocCall) commit() {
 	home := m.blocks[0]
 	q := message.New(message.COMMIT)
 	q.Txn = m.txn
-	q.Size = m.size
-	q.Value = home.Size
-	q.Blocks = m.blocks[1:]
+	q.Size = m.size         // of the whole allocation
+	q.Value = home.Size     // of the home's block
+	q.Blocks = m.blocks[1:] // the reserved blocks
 	m.s.do(home.Company, q, m.timeout(), func(a *message.Message, _ bool) {
 		switch {
 		case succeeded(a):
@@ -182,7 +184,8 @@ func (m *mallocCall) commit() {
 	})
 }
 
-// abort aborts the transaction, first at its home. It may turn out to have committed.
+// abort sends OUTCOME to the home, which aborts the transaction unless it has already committed. If it has committed, abort
+// completes the allocation. Otherwise it releases the reservations, and starts again if a wrong estimate caused the failure.
 func (m *mallocCall) abort() {
 	q := message.New(message.OUTCOME)
 	q.Txn = m.txn
@@ -290,7 +293,7 @@ func (c *client) free(h *allocation, timeout int64, end func()) {
 		case a == nil:
 			c.w.unknown++
 			end()
-		case len(a.Blocks) < 2:
+		case len(a.Blocks) < 2: // it has no parts in other companies
 			end()
 		default:
 			s.conclude(message.DROP, home, h.at, a.Txn, companiesOf(a.Blocks[1:]), timeout, func(bool) { end() })

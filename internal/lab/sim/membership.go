@@ -9,8 +9,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file models changes of the cluster's layout. The directory's leader decides which replicas move (proposeChange). Each
+// node starts and stops its replicas accordingly (applyAssignments). Each company's leader then adds, promotes and removes the
+// members of its Raft group (reconcileMembers).
+
+// These are the times, in milliseconds, for which a node must be down before the cluster reacts.
 const (
-	suspectAfter = 30  // milliseconds of silence after which membership changes wait
+	suspectAfter = 30  // membership changes of its companies wait
 	deadAfter    = 60  // the node is considered dead
 	replaceAfter = 300 // its replicas are reassigned
 )
@@ -41,7 +46,7 @@ func (w *world) syncWithDirectory() {
 	for i := len(w.groups); i < len(d.Companies); i++ {
 		c := d.Companies[i]
 		c.Capacity = 0 // set by an entry in the company's own log
-		c.Owners = nil // start from the founders; other owners may have been added in the same entry
+		c.Owners = nil // the group starts with the founders, its initial owners; the same entry may have added others
 		for _, f := range c.Founders {
 			c.Owners = append(c.Owners, message.Owner{Node: f.Node, Replica: f.Replica})
 		}
@@ -50,7 +55,7 @@ func (w *world) syncWithDirectory() {
 		w.groups = append(w.groups, g)
 		w.count(statCompanyCreated)
 		for k, o := range g.owners {
-			if o.n.incarnation != c.Founders[k].Incarnation { // its disk was lost before the planner knew
+			if o.n.incarnation != c.Founders[k].Incarnation { // the node had lost its disk before the directory chose it
 				o.lost = true
 			} else if o.n.up {
 				o.start()
@@ -73,7 +78,7 @@ func (w *world) join() {
 			return
 		}
 
-		n := w.nodes[a.Value]
+		n := w.nodes[a.Value] // Value is the ID that the directory gave the node
 		w.after(1+w.rng.Int64N(60), func() {
 			n.admitted = false
 			n.revive()
@@ -82,7 +87,7 @@ func (w *world) join() {
 	})
 }
 
-// removeNode asks the directory to remove a node, if enough nodes remain.
+// removeNode asks the directory to remove a node, if at least three nodes remain.
 func (w *world) removeNode(n *node) {
 	if w.removingNode {
 		return
@@ -188,7 +193,7 @@ func (o *owner) updateCapacity() {
 	m := message.New(message.CAPACITY)
 	m.Company = o.g.id
 	m.Value = c.Capacity
-	o.handle(request{m, func(*message.Message) {}})
+	o.handle(request{m, func(*message.Message) {}}) // the next tick tries again if this fails
 }
 
 // members returns the group's Raft configuration.
@@ -251,6 +256,7 @@ func (o *owner) reconcileMembers() {
 			g.lead(g.replica(s.Replica))
 			return
 		case ring.Record, ring.Forget:
+			// Tell the directory that the replica now votes (Record), or that it has left without a replacement (Forget).
 			m := message.New(message.REPLACE)
 			voters := slices.Sorted(maps.Keys(g.members().Voting))
 			move := message.Move{Company: g.id, Node: s.Node, Replica: s.Replica, Voters: voters}
@@ -296,7 +302,7 @@ func (o *owner) follows() bool {
 // applyAssignments starts the replicas that the directory assigns to this incarnation, and stops those that it no longer lists.
 func (n *node) applyAssignments() {
 	me := n.dir.Node(n.id)
-	if me.Incarnation != n.incarnation {
+	if me.Incarnation != n.incarnation { // this view of the directory is about the node's previous disk
 		return
 	}
 	if me.Leaving && n.holder != nil {
@@ -305,7 +311,8 @@ func (n *node) applyAssignments() {
 
 	for _, o := range n.owners {
 		c := n.dir.Company(o.g.id)
-		// A replica ID from c.Next on is newer than this node's view of the directory.
+		// c.Next is the next unused replica ID. A replica with that ID or a higher one is missing only because this view is
+		// stale.
 		unlisted := c != nil && o.replica < c.Next && c.Owner(o.replica) == nil
 		if unlisted && !o.lost {
 			n.w.say("", "node %s drops replica %d of company %s", n.id, o.replica, o.g.id)

@@ -9,8 +9,13 @@ import (
 
 const listPage = 2 // registers per page of a listing
 
-// registerMover carries out a change of the registers' membership: fence the old replicas, list their registers, copy them, and
-// report completion. It runs on the directory's leader. Two concurrent movers are harmless.
+// registerMover carries out a change of the registers' membership. It runs on the directory's leader, and two concurrent movers
+// are harmless. The steps are:
+//
+//  1. Fence the old replicas: send them the new configuration, after which they refuse requests of older epochs (step).
+//  2. Once enough are fenced that no old quorum can accept a write, ask them which registers they store (onAdopted).
+//  3. Copy each register that moves from its old replicas to its new ones (list).
+//  4. Report completion to the directory (finishIfCopied).
 type registerMover struct {
 	n       *node
 	config  message.Registers
@@ -24,7 +29,7 @@ type registerMover struct {
 // moveRegisters advances the membership change in progress, if there is one.
 func (n *node) moveRegisters() {
 	c := n.dir.Registers
-	if len(c.Next) == 0 {
+	if len(c.Next) == 0 { // no change is in progress
 		n.mover = nil
 		return
 	}
@@ -61,7 +66,7 @@ func (m *registerMover) current() bool { return m.n.mover == m && !m.done }
 
 // onAdopted records that a member is in an epoch. Once enough members are fenced, it asks them to list their registers.
 func (m *registerMover) onAdopted(x message.Member, epoch uint64) {
-	if !m.current() || epoch != m.config.Epoch || m.copies != nil {
+	if !m.current() || epoch != m.config.Epoch || m.copies != nil { // once copies exist, this step is over
 		return
 	}
 	if !slices.Contains(m.adopted, x) {
@@ -76,7 +81,7 @@ func (m *registerMover) onAdopted(x message.Member, epoch uint64) {
 			continue
 		}
 		m.n.w.sendTo(x.Node, func(n *node) {
-			if n.registers.replica.Self == x {
+			if n.registers.replica.Self == x { // the node has not lost its disk since
 				rows := n.registers.list()
 				m.n.deliver(func() { m.list(x, rows) })
 			}
@@ -91,7 +96,7 @@ func (m *registerMover) fenced(some []message.Member) bool {
 	}
 	for i := range numRegisters {
 		g := m.n.w.replicasOf(m.config, registerAt(i))
-		moves := len(g) == 2
+		moves := len(g) == 2 // it has an old and a new group of replicas
 		if moves && !registers.Fenced(g[0], some) {
 			return false
 		}
@@ -113,7 +118,8 @@ func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 	w := m.n.w
 	m.copies = []*registers.Operation{}
 	for i, r := range m.listedRegisters() {
-		if g := w.replicasOf(m.config, r); len(g) == 2 {
+		if g := w.replicasOf(m.config, r); len(g) == 2 { // the register moves
+			// The sequence number combines the epoch and the position, so that each copy has its own ID.
 			id := registers.OpID{Client: m.n.self.id, Seq: 1<<32 + m.config.Epoch<<8 + uint64(i)}
 			call := registers.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}
 			m.copies = append(m.copies, registers.NewCopy(call))
@@ -136,10 +142,11 @@ func (m *registerMover) listedRegisters() (all []message.RegisterID) {
 			beforePage := func(e registers.Entry) bool { return e.Register.Less(p.From) }
 			rows := slices.DeleteFunc(slices.Clone(m.rows[p.Member]), beforePage)
 			n := min(len(rows), listPage)
-			lists.Add(p.Member, rows[:n], n == listPage)
+			mayHaveMore := n == listPage
+			lists.Add(p.Member, rows[:n], mayHaveMore)
 		}
 		id, tags := lists.Next()
-		if tags == nil {
+		if tags == nil { // all listings are exhausted
 			return all
 		}
 		all = append(all, id)

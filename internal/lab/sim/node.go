@@ -20,10 +20,10 @@ type node struct {
 	registers   *registerReplica
 	holder      *holder            // nil before its first lease
 	drift       int64              // of its clock, in hundredths of a percent
-	dir         *message.Directory // this node's view
+	dir         *message.Directory // this node's view of the directory, which may be stale
 	self        *session           // for the node's own requests
 	mover       *registerMover
-	run         int // incremented at each start and stop
+	run         int // incremented at each start and stop, which cancels its pending events
 	downAt      int64
 	frozenAt    int64
 	frozenFor   int64 // total time spent frozen
@@ -131,7 +131,7 @@ func (n *node) learn(d *message.Directory) {
 	if d.Epoch > n.dir.Epoch {
 		n.dir = d
 	}
-	if n.dir.Node(n.id).Incarnation == n.incarnation {
+	if n.dir.Node(n.id).Incarnation == n.incarnation { // otherwise the view is from before the node lost its disk
 		n.registers.adopt(n.dir.Registers)
 	}
 	if n.dir.Node(n.id).Gone {
@@ -153,7 +153,7 @@ func (n *node) tick() {
 	for _, o := range n.owners {
 		switch {
 		case !o.leading || !o.up():
-		case o.g.id == 0:
+		case o.g.id == 0: // the directory
 			n.moveRegisters()
 			o.reconcileMembers()
 			n.proposeChange(o)
@@ -189,8 +189,8 @@ func (n *node) askDirectory() {
 func (n *node) loseDisk() {
 	w := n.w
 	n.stop()
-	if w.cfg.planted == sameMember {
-		clear(n.registers.disk) // but the member keeps its identity
+	if w.cfg.planted == sameMember { // the planted bug loses the registers, but keeps the member's identity
+		clear(n.registers.disk)
 		w.after(1+w.rng.Int64N(60), n.start)
 		return
 	}
@@ -208,7 +208,7 @@ func (n *node) loseDisk() {
 	m := message.New(message.RETIRE)
 	m.Data = message.JSON(message.Node{ID: n.id, Incarnation: n.incarnation})
 	w.admin.do(0, m, noTimeout, func(a *message.Message, _ bool) {
-		if a.Status == message.NoSuchNode && n.gone() {
+		if a.Status == message.NoSuchNode && n.gone() { // the node was removed from the cluster meanwhile
 			n.retiring = false
 			return
 		}

@@ -44,12 +44,12 @@ type owner struct {
 	inFlight    []*proposal // proposed batches that it has not applied yet
 	busy        bool        // a batch is being collected
 	origin      uint64      // identifies this boot's batches uniquely
-	number      uint64      // of its last batch
+	number      uint64      // the number of its last batch
 	last        int64       // when the last batch was made
 	readers     []pendingRead
 	pendingTxns map[company.PendingKey]*pendingTxn
-	watch       *leases.Timers
-	alarmAt     int64 // when the lease timer fires next
+	watch       *leases.Timers // tracks when the company's leases end
+	alarmAt     int64          // when the lease timer fires next
 	treeCache   company.ChunkCache
 	feed        []message.FeedRow // the shared document's change feed
 	feedStart   uint64            // the feed is complete after this entry
@@ -91,7 +91,7 @@ func (o *owner) start() {
 
 	o.g.w.lastOrigin++
 	o.origin = o.g.w.lastOrigin
-	if o.boot > 2 {
+	if o.boot > 2 { // boot is 1 after the first start, and at least 3 after a stop and another start
 		o.g.w.count(statOwnerRestarted)
 	}
 	o.watch = leases.NewWatch()
@@ -149,7 +149,7 @@ func (o *owner) load() {
 	}
 	if err != nil {
 		o.g.w.fail("SIM4", "", "company %s: node %s cannot load its snapshot: %v", o.g.id, o.n.id, err)
-		o.heap = company.New(o.g.cfg)
+		o.heap = company.New(o.g.cfg) // an empty state lets the current event finish; the history then ends
 		o.dir = directory.New(o.g.w.plan)
 	}
 }
@@ -227,7 +227,7 @@ func (o *owner) setLeader(leader *owner, term uint64) {
 func (o *owner) proposeTerm(term uint64) {
 	m := message.New(message.TERM)
 	m.Term = term
-	m.Final = o.n.id
+	m.Final = o.n.id // the leader
 	m.Company = o.g.id
 	retryIfLost := func(a *message.Message) {
 		if a.Status != message.Done && o.g.w.cfg.planted != termOnce {
@@ -254,7 +254,7 @@ func (o *owner) notLeader(m *message.Message) *message.Message {
 	a := m.Answer(message.NotLeader, "")
 	a.Term = o.term
 	if o.leader != nil {
-		a.Final = o.leader.n.id
+		a.Final = o.leader.n.id // the node to ask instead
 	}
 	return a
 }
@@ -270,6 +270,7 @@ func (o *owner) handle(q request) {
 	case w.has(Proposals) && w.oneIn(30):
 		q.reply(q.m.Answer(message.Busy, "")) // simulates a full queue: nothing was done
 	default:
+		// Two planted bugs reply before the log has the request.
 		if w.cfg.planted == acknowledgeEarly && q.m.Op == message.WRITE {
 			q.reply(writeAnswer(q.m))
 			q.reply = func(*message.Message) {}
@@ -277,7 +278,7 @@ func (o *owner) handle(q request) {
 		if w.cfg.planted == editEarly {
 			o.acknowledgeEdit(&q)
 		}
-		if q.m.Op == message.LEASE {
+		if q.m.Op == message.LEASE { // it carries the leader's term, so that the company refuses it once a newer term has begun
 			m := *q.m
 			m.Term = o.term
 			q.m = &m
@@ -377,7 +378,7 @@ func (o *owner) installSnapshot(from *owner) {
 // apply applies one entry, checks its results, and replies to its requests if this owner proposed it.
 func (o *owner) apply(index uint64, b *message.Batch) {
 	var a company.Applied
-	if o.dir != nil {
+	if o.dir != nil { // this is a replica of the directory
 		a = o.dir.Apply(index, b)
 		o.n.learn(o.dir.Current())
 	} else {
@@ -386,7 +387,7 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 	}
 
 	o.applied = index
-	o.buildTrees(a.Cuts)
+	o.buildTrees(a.Cuts) // if the entry has captured the company for a snapshot of the heap
 	o.g.checkSameResults(o, index, b, &a)
 	o.recordFeed(&a)
 	if o.heap != nil {
@@ -394,10 +395,10 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 	}
 
 	for i, q := range o.takeProposal(b) {
-		if a.Results[i].Index != index {
+		if a.Results[i].Index != index { // the result was stored by an earlier entry
 			o.g.w.count(statDeduplicated)
 		}
-		if a.Results[i].Code == message.Leased {
+		if a.Results[i].Code == message.Leased { // leases have blocked the request
 			var tokens []uint64
 			for _, l := range a.Results[i].Leases {
 				tokens = append(tokens, l.Token)
@@ -420,8 +421,8 @@ func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 	}
 
 	term, _, _ := o.heap.Leader()
-	alias := uint8(index / aliasEvery) // becomes part of the client ID, so that the company does not recognize a later retry
-	if planted == applyDeposedTwice && b.Term >= term {
+	alias := uint8(index / aliasEvery)                  // becomes part of the client ID, so that the company does not recognize a later retry
+	if planted == applyDeposedTwice && b.Term >= term { // this bug affects only the entries of deposed leaders
 		return b
 	}
 
@@ -431,7 +432,7 @@ func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 		n := *m
 		switch {
 		case planted == applyDeposedTwice:
-			n.Client = message.ClientID{}
+			n.Client = message.ClientID{} // a request without a client is not deduplicated
 		case planted == forgetAnswers, planted == forgetChange && m.Op == message.CHANGE:
 			n.Client[14] = alias
 		case planted == editForgotten && m.Op == message.CHANGE:

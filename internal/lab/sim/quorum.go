@@ -17,7 +17,9 @@ func decodeWord(value []byte) uint64 {
 	return binary.LittleEndian.Uint64(value)
 }
 
-// quorumRun drives one operation on a register, as package client does.
+// quorumRun drives one operation on a register, as package client does. The protocol itself is in registers.Operation, which
+// does no I/O. It first asks a quorum of replicas for their values (Get), and then stores a value at a quorum (Put). A read
+// needs the second phase only to write back a value that not enough replicas have.
 type quorumRun struct {
 	s        *session
 	op       *registers.Operation
@@ -49,7 +51,8 @@ func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64
 	return r
 }
 
-// send sends requests to the replicas. During faults it withholds some until the next resend.
+// send sends requests to the replicas, and ends the run if the operation is done. During faults it withholds some requests until
+// the next resend, so that replicas receive them at very different times.
 func (r *quorumRun) send(out []registers.Request) {
 	w := r.s.w
 	for _, q := range out {
@@ -59,6 +62,7 @@ func (r *quorumRun) send(out []registers.Request) {
 		w.askRegisterReplica(q, r.onReply)
 	}
 
+	// The planted bug noWriteBack returns a read's value without waiting for the write-back.
 	_, kind := r.op.Phase()
 	writesBack := !r.write && kind == registers.Put && len(out) > 0
 	if w.cfg.planted == noWriteBack && writesBack && !r.op.Done() {
@@ -104,9 +108,9 @@ func (r *quorumRun) onReply(a registers.Reply) {
 			w.count(statReadWroteBack)
 		}
 		r.send(out)
-	case a.Config != nil:
+	case a.Config != nil: // the replica has sent its configuration, which may be newer
 		r.s.follow(*a.Config)
-	case a.Epoch < r.s.config.Epoch:
+	case a.Epoch < r.s.config.Epoch: // the replica's configuration is older
 		c := r.s.config
 		w.sendTo(a.From.Node, func(n *node) { n.registers.adopt(c) })
 	}

@@ -5,8 +5,8 @@ import (
 	"dmalloc/message"
 )
 
-// read models ReadIndex: a leader with a quorum supplies the commit index, and the owner reads once it has applied that far.
-// Followers serve reads only with the class Near.
+// read models Raft's ReadIndex protocol: a leader with a quorum supplies the commit index, and the owner reads once it has
+// applied that far. Followers serve reads only if the fault class Near is active.
 func (o *owner) read(q request) {
 	w := o.g.w
 	if !o.leading && !w.has(Near) && w.cfg.planted != staleRead {
@@ -14,6 +14,7 @@ func (o *owner) read(q request) {
 		return
 	}
 
+	// Two planted bugs answer from the local state at once.
 	skipsReadIndex := w.cfg.planted == staleRead || (w.cfg.planted == removedCounts && o.removed)
 	if skipsReadIndex {
 		q.reply(o.answer(q.m))

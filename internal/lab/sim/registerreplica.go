@@ -50,7 +50,7 @@ func (r *registerReplica) adopt(c message.Registers) {
 	}
 	w := r.n.w
 	w.say(aboutRegisters, "register replica %s adopts epoch %d", r.replica.Self, c.Epoch)
-	if len(c.Next) == 0 {
+	if len(c.Next) == 0 { // the membership change is complete
 		r.n.later(100+w.rng.Int64N(200), r.sweep)
 	}
 }
@@ -58,7 +58,7 @@ func (r *registerReplica) adopt(c message.Registers) {
 // sweep deletes the registers that the current configuration places elsewhere.
 func (r *registerReplica) sweep() {
 	c := r.replica.Config
-	if len(c.Next) > 0 {
+	if len(c.Next) > 0 { // another membership change has begun
 		return
 	}
 	maps.DeleteFunc(r.disk, func(id message.RegisterID, _ storedRegister) bool {
@@ -79,7 +79,7 @@ func (r *registerReplica) handle(q registers.Request, reply func(registers.Reply
 		reply(replica.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
 	case registers.Store:
 		r.pending = append(r.pending, pendingPut{q, reply})
-		if len(r.pending) == 1 {
+		if len(r.pending) == 1 { // otherwise a sync is already scheduled
 			r.syncSoon()
 		}
 	default:

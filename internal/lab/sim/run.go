@@ -23,7 +23,7 @@ func Run(c Config) Result {
 func play(c Config) Result {
 	w := newWorld(c)
 	w.simulate()
-	for _, stop := range w.paused {
+	for _, stop := range w.paused { // end the coroutines of reads that never resumed
 		stop()
 	}
 	if w.failure == nil {
@@ -129,7 +129,7 @@ func (w *world) pendingWork() string {
 	if slices.ContainsFunc(w.nodes, down) {
 		return "a node is down"
 	}
-	if c := w.nextChange(d, 0); w.dynamicMembership() && c.Op != message.NONE {
+	if c := w.nextChange(d, 0); w.dynamicMembership() && c.Op != message.NONE { // 0: no node is dead
 		return fmt.Sprintf("the directory has a pending %s: %v", c.Op, c)
 	}
 	return ""

@@ -47,15 +47,15 @@ func (s *session) finished(seq uint64) {
 	s.open = slices.DeleteFunc(s.open, func(x uint64) bool { return x == seq })
 }
 
-// call is a request with all its attempts. It calls end at most once, with the reply or with nil after a timeout. In that case,
-// sent reports whether the request may have taken effect.
+// call is a request with all its attempts. It calls end at most once, either with the reply or, after a timeout, with nil. After
+// a timeout, the argument sent reports whether the request may have taken effect.
 type call struct {
 	s        *session
 	company  message.CompanyID
 	m        *message.Message
 	until    int64 // the deadline
 	turn     int   // selects the next owner to try
-	try      int   // the number of the current attempt
+	try      int   // the number of the current attempt; a timer or a refusal with another number is out of date
 	sent     bool  // an attempt may have taken effect
 	finished bool
 	ended    []message.Txn // prepared transactions that a read met, and that had finished at their homes
@@ -66,7 +66,8 @@ type call struct {
 	end      func(a *message.Message, sent bool)
 }
 
-// do sends a request and retries until the timeout. A logged request keeps its sequence number in all attempts.
+// do sends a request and retries until the timeout. A logged request, which is one that goes into the log, keeps its sequence
+// number in all attempts, so that the company can deduplicate it.
 func (s *session) do(
 	company message.CompanyID,
 	m *message.Message,
@@ -88,7 +89,7 @@ func (s *session) newCall(
 		m.Client = s.id
 		m.Seq, m.Low = s.begin()
 	}
-	if s.user {
+	if s.user { // track the request for SIM13
 		s.w.late.recordStart(m, s.w.now)
 	}
 	return &call{s: s, company: company, m: m, until: s.w.now + timeout, turn: s.w.rng.IntN(8), end: end}
@@ -127,6 +128,7 @@ func (c *call) attempt(hint message.NodeID) {
 		return
 	}
 
+	// The planted bug newNumberOnRetry gives each retry a new sequence number.
 	if w.cfg.planted == newNumberOnRetry && !c.foreign && c.try > 0 && c.m.Op.Logged() {
 		n := *c.m
 		c.s.lastSeq++
@@ -160,8 +162,8 @@ func (c *call) attempt(hint message.NodeID) {
 		o.handle(request{m, reply})
 	})
 
-	// The real network never duplicates a request, so there a refusal proves that nothing was done. Here the other copy may still
-	// be in flight.
+	// The real network never duplicates a request, so in a real cluster a refusal proves that nothing was done. In the
+	// simulation, one copy may be refused while the other is still in flight, so a duplicated request may always take effect.
 	if duplicated {
 		c.markSent()
 	}
@@ -190,7 +192,9 @@ func (c *call) isFinal(a *message.Message) bool {
 	case message.Leased, message.Unavailable, message.NotLeader, message.Retry, message.Busy:
 		return false
 	case message.Stale:
-		return c.m.Op == message.SNAP && a.Index != 0 // it comes from the state machine, not from a node without a replica
+		// Stale usually means that the node has no replica, so another node is tried. But if the reply to a SNAP has a log
+		// index, it comes from the company itself, and means that the write freeze has expired.
+		return c.m.Op == message.SNAP && a.Index != 0
 	}
 	return true
 }
@@ -215,8 +219,8 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 
 	switch a.Status {
 	case message.NotLeader:
-		if a.Final != message.NoNode && a.Final != from {
-			c.later(3, a.Final)
+		if leader := a.Final; leader != message.NoNode && leader != from {
+			c.later(3, leader)
 		} else {
 			c.later(15, message.NoNode)
 		}
@@ -236,7 +240,8 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 		c.via = nil
 		c.attempt(message.NoNode)
 	case message.Busy, message.Stale:
-		// A company that is frozen for a snapshot does not store its refusal either.
+		// A token shows that the company is frozen for a snapshot. That refusal is not stored either, so a duplicate may succeed
+		// later.
 		if a.Token != 0 {
 			c.markSent()
 		}
@@ -248,7 +253,7 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 // accept ends the call with a final reply.
 func (c *call) accept(from message.NodeID, a *message.Message) {
 	w := c.s.w
-	if c.via == nil {
+	if c.via == nil { // a lease holder need not be the leader
 		c.s.leaders[c.company] = from
 	}
 	w.trace(traceReply, uint64(w.now), uint64(a.Status), uint64(a.Address), a.Value)

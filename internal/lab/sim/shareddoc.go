@@ -10,7 +10,11 @@ import (
 	"dmalloc/message"
 )
 
-// sharedDoc is a document that several devices edit, each in its own copy. It records every version that the log produces.
+// sharedDoc is a document that several devices edit, each in its own copy. It records every version that the log produces, and
+// checks the edits and the copies against those versions (SIM17 to SIM20).
+//
+// An entry of the document has an ID, and a signature (Sig) that identifies its content. An edit's report lists the conflicts
+// that the edit met (Met) and the changes that could not be applied (Dropped).
 //
 //	device: copy ─▶ EditKey ─▶ owners: company.Apply ─▶ change feed ─▶ watch.Board ─▶ copy
 //	                                         └─▶ versions, against which everything else is checked
@@ -21,7 +25,7 @@ type sharedDoc struct {
 	ids      int // how many IDs newID has issued
 	versions []docVersion
 	edits    map[string]*appliedEdit // by edit ID
-	sigs     map[string]bool         // every entry that ever existed, and whether it still does
+	sigs     map[string]bool         // every entry that ever existed, by entryName, and whether it still does
 	away     *device                 // the device that stays offline until the faults end
 	stopped  bool                    // the devices no longer edit or watch
 	healed   int64                   // when the faults ended
@@ -52,7 +56,7 @@ const (
 
 var (
 	documentKey = []byte(documentID)
-	goneKey     = []byte("gone") // would exist if the namespace were being removed
+	goneKey     = []byte("gone") // never exists here; in a real cluster, such a key marks a namespace that is being removed
 )
 
 // openDoc chooses the document's company, and reserves space there before other allocations take it.
@@ -206,12 +210,14 @@ func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 		w.fail("SIM18", aboutDocument, "cannot parse the document or a report: %v, %v", err, err2)
 		return
 	}
-	e.ID, _, _ = strings.Cut(e.ID, "/") // see editForgotten
+	// The planted bug editForgotten appends "/" and a log index to the ID. Remove that suffix to recognize the edit.
+	e.ID, _, _ = strings.Cut(e.ID, "/")
 
 	w.count(statDeviceEdit)
 	d.versions = append(d.versions, docVersion{k.Version, next, r.Hash, s})
 
-	// An edit may be applied a second time only if the document has forgotten the first.
+	// An edit may be applied a second time only if the document has forgotten the first. A document remembers only its latest
+	// edits, and may have forgotten those up to the version was.Forgotten.
 	edit := &appliedEdit{version: k.Version}
 	forgotten := false
 	if earlier := d.edits[e.ID]; earlier != nil {
@@ -224,6 +230,7 @@ func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 	}
 	d.edits[e.ID] = edit
 
+	// Check each entry of the previous version, and then check that no entry of the new version has come back after its removal.
 	if was.Stored != nil {
 		for i := range was.Entries {
 			d.checkReplaced(e, r, edit, &was.Entries[i], s)
@@ -242,10 +249,11 @@ func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 	}
 }
 
+// entryName identifies an entry together with its content, as "id:sig".
 func entryName(e *document.Entry) string { return e.ID + ":" + e.Sig }
 
-// checkReplaced checks an entry of the previous version. If it is gone, the edit's writer must have seen it, or the report must
-// name it.
+// checkReplaced checks the entry x of the previous version against s, the version after the edit e. If the edit has replaced or
+// removed x, then either its writer must have seen x, or the report r must name x.
 func (d *sharedDoc) checkReplaced(
 	e *document.Edit,
 	r *document.Report,
@@ -273,7 +281,8 @@ func (d *sharedDoc) checkReplaced(
 	edit.unseen = append(edit.unseen, name)
 }
 
-// checkPresent checks that the edit's changes are in the document, except those that its report names.
+// checkPresent checks that s, the version after the edit e, has the entries that e inserted or modified. It exempts the changes
+// that the report r lists as dropped or refused.
 func (d *sharedDoc) checkPresent(e *document.Edit, r *document.Report, s *document.Stored) {
 	for i := range e.Changes {
 		c := &e.Changes[i]
@@ -306,7 +315,7 @@ func (d *sharedDoc) at(version uint64) *docVersion {
 	return nil
 }
 
-// concerns reports whether a message is about the document.
+// concerns reports whether a message to company id is about the document. It is used only to filter the story.
 func (d *sharedDoc) concerns(id message.CompanyID, m *message.Message) bool {
 	if d.company != id {
 		return false

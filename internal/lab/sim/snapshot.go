@@ -9,8 +9,12 @@ import (
 	"dmalloc/message"
 )
 
-// snapshotWorkload has one client take snapshots while another increments a word in each company in turn. At any instant, no word
-// is greater than the one before it or more than 1 below the first, and the same must hold in each snapshot.
+// snapshotWorkload checks that a snapshot captures all companies at one instant (SIM14). One client increments a word in each
+// company in turn, while another takes snapshots. At any instant, no word is greater than the one before it or more than 1 below
+// the first, so the same must hold in each snapshot.
+//
+// A snapshot first freezes the writes of all companies, and then cuts each: a log entry captures the company's state, from which
+// every owner builds a content-addressed tree of chunks. Here each company is cut twice, to check that both cuts agree.
 //
 //	freeze all ─▶ all are frozen ─▶ cut all, twice ─▶ each owner builds its chunk tree ─▶ SIM14
 type snapshotWorkload struct {
@@ -72,7 +76,7 @@ func (s *snapshotWorkload) allocate(id int) {
 	})
 }
 
-// count adds 1 to a word, and then to the next.
+// count adds 1 to word i, and then continues with the next word, in a loop until the faults end.
 func (s *snapshotWorkload) count(i int) {
 	finished := s.w.now > faultsEndAt && i == 0 // stop only between two rounds
 	if len(s.words) < 2 || finished {
@@ -102,7 +106,8 @@ func (s *snapshotWorkload) scheduleTake() {
 	})
 }
 
-// take follows the steps of Heap.Snap. If a step fails in any company, the attempt fails.
+// take follows the steps of Heap.Snap. It freezes all companies (SnapHold), cuts them while they stay frozen (SnapCaptureHeld),
+// and cuts them again, which also unfreezes them (SnapCapture). If a step fails in any company, the attempt fails.
 func (s *snapshotWorkload) take() {
 	s.attempts++
 	token := s.attempts
@@ -116,7 +121,7 @@ func (s *snapshotWorkload) take() {
 		s.scheduleTake()
 	}
 
-	if s.w.cfg.planted == cutEarly { // cut each company as soon as it is frozen, without waiting for the others
+	if s.w.cfg.planted == cutEarly { // the planted bug cuts each company as soon as it is frozen, without waiting for the others
 		captured := gather(len(s.words), done)
 		for _, at := range s.words {
 			s.step(at, token, message.SnapHold, func(ok bool) {
@@ -164,7 +169,7 @@ func (s *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok
 	}
 	s.taker.do(id, m, snapStepTimeout, func(r *message.Message, _ bool) {
 		holdExpired := r != nil && r.Status == message.Stale && step != message.SnapRelease
-		if holdExpired && s.w.cfg.planted == cutLate {
+		if holdExpired && s.w.cfg.planted == cutLate { // the planted bug freezes the company again, and carries on
 			s.step(at, token, message.SnapHold, func(bool) { s.step(at, token, step, end) })
 			return
 		}

@@ -88,7 +88,7 @@ func (w *world) subject(id message.CompanyID, m *message.Message) string {
 		return aboutStarts
 	case m.Op == message.REGCHANGE || m.Op == message.REGDONE:
 		return aboutRegisters
-	case id == 0:
+	case id == 0: // any other change of the directory is relevant to all failures
 		return ""
 	case w.edits.concerns(m):
 		return aboutEdits
@@ -99,7 +99,7 @@ func (w *world) subject(id message.CompanyID, m *message.Message) string {
 	}
 
 	if m.Address != 0 || !m.Txn.IsZero() {
-		for _, h := range slices.Backward(w.allocations) {
+		for _, h := range slices.Backward(w.allocations) { // newest first, because addresses are reused
 			if !m.Txn.IsZero() && h.txn == m.Txn {
 				return w.cellAt(h, m)
 			}
@@ -151,7 +151,7 @@ func (w *world) story() []string {
 	return out
 }
 
-// isRelevant reports whether a line with one subject belongs in the story of a failure with another.
+// isRelevant reports whether a line belongs in the story of a failure. Both arguments are subjects, and "" matches any subject.
 func isRelevant(line, failure string) bool {
 	switch {
 	case failure == "", line == "", line == failure:

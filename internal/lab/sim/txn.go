@@ -9,6 +9,9 @@ import (
 )
 
 // bankTxn is a client's optimistic transaction. It follows the steps of Heap.Atomically, and the client may crash between any two.
+//
+// It reads its accounts, and then commits with checks that they are unchanged. After a conflict it starts again. If several
+// companies take part, the one with the lowest ID is the home, whose log records the commit decision.
 type bankTxn struct {
 	c                *client
 	s                *session
@@ -30,7 +33,7 @@ type bankTxn struct {
 // accountOp is what a transaction does with one account.
 type accountOp struct {
 	x            *account
-	reads        bool
+	reads        bool   // the transaction reads the account, and checks at the commit that it is unchanged
 	add          uint64 // wraps around for a withdrawal
 	saw, version uint64 // the balance that it read, and a key's version
 }
@@ -43,7 +46,7 @@ func (c *client) useBank() {
 
 	from := c.w.rng.IntN(len(b.accounts))
 	to := c.w.rng.IntN(len(b.accounts) - 1)
-	if to >= from {
+	if to >= from { // skip the source account
 		to++
 	}
 	n := 1 + c.w.rng.Uint64N(50)
@@ -54,20 +57,20 @@ func (c *client) useBank() {
 	}
 
 	switch c.w.rng.IntN(7) {
-	case 0:
+	case 0: // read one account
 		t.singleRead = true
 		t.ops = []accountOp{{x: b.accounts[from], reads: true}}
 	case 1:
 		t.readAll()
 	case 2, 3:
 		t.checkOneChangeOther(n)
-	default:
+	default: // transfer n
 		b.last.from = from
 		b.last.to = to
 		b.last.n = n
 		t.ops = []accountOp{
 			{x: b.accounts[from], reads: true, add: -n},
-			{x: b.accounts[to], reads: b.accounts[to].at == 0, add: n}, // a word can be incremented without a read
+			{x: b.accounts[to], reads: b.accounts[to].at == 0, add: n}, // a key must be read, but a word can be incremented blindly
 		}
 		t.chooseAllocs()
 	}
@@ -215,7 +218,8 @@ func (t *bankTxn) groupByCompany() (changes bool) {
 	return changes
 }
 
-// commit chooses the protocol: validation rounds or two-phase commit for several companies, and one request for a single one.
+// commit chooses the protocol. A transaction in one company needs a single request. One in several companies needs two-phase
+// commit if it changes anything, and otherwise only validates its reads.
 func (t *bankTxn) commit() {
 	changes := t.groupByCompany()
 	if len(t.order) > 1 && !changes {
@@ -229,7 +233,7 @@ func (t *bankTxn) commit() {
 
 	m := message.New(message.CHANGE)
 	if !changes {
-		m.Op = message.LOOK
+		m.Op = message.LOOK // validates the checks without a log entry
 	}
 	m.Data = t.parts[t.order[0]]
 	t.mayHaveCommitted = changes
@@ -254,8 +258,9 @@ func (t *bankTxn) commit() {
 
 const maxValidationRounds = 3
 
-// validateReads commits a read-only transaction. It validates at all companies repeatedly until two rounds return the same indexes,
-// which proves that the reads held at one instant. Under constant contention it falls back to two-phase commit.
+// validateReads commits a read-only transaction. In each round, every company validates the reads and returns a log index, which
+// advances whenever the data that was read changes. Two rounds with the same indexes prove that the reads held at one instant.
+// before has the indexes of the previous round. Under constant contention, the transaction falls back to two-phase commit.
 func (t *bankTxn) validateReads(try int, before []uint64) {
 	if try == maxValidationRounds {
 		t.twoPhaseCommit()
@@ -312,7 +317,7 @@ func (t *bankTxn) twoPhaseCommit() {
 
 	m := message.New(message.PREPARE)
 	m.Txn = t.txn
-	m.Value = uint64(t.order[0])
+	m.Value = uint64(t.order[0]) // the home
 	t.askAll(t.order[1:], m, func(_ []uint64, refused *message.Message, all bool) {
 		switch {
 		case all:
@@ -336,14 +341,15 @@ func (t *bankTxn) refused(id message.CompanyID, a *message.Message) {
 // decide sends the home its part. Applying that entry is the commit point.
 func (t *bankTxn) decide() {
 	m := message.New(message.CHANGE)
-	// Index tells the home in which generation the transaction began. 1 is the first log index of the home's generation.
 	m.Txn = t.txn
 	m.Data = t.parts[t.order[0]]
+	// Index is a log index of the home from when the transaction began, by which the home detects a restore since then. The
+	// simulation never restores a snapshot of the heap, so the first index will do.
 	m.Index = 1
 	if t.c.w.cfg.planted == checksLeftOut {
 		m.Data = withoutChecks(m.Data)
 	}
-	for _, id := range t.order[1:] {
+	for _, id := range t.order[1:] { // Blocks lists the other participants
 		m.Blocks = append(m.Blocks, message.Block{Company: id})
 	}
 
@@ -353,6 +359,7 @@ func (t *bankTxn) decide() {
 			t.committed()
 			return
 		}
+		// The home has refused or has not answered. Abort, which also reveals whether the transaction has committed after all.
 		t.abort(func(committed bool) {
 			switch {
 			case committed:

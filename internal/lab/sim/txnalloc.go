@@ -34,7 +34,7 @@ func (t *bankTxn) chooseAllocs() {
 		return
 	}
 	i := c.w.rng.IntN(len(c.held))
-	if h := c.held[i]; len(h.blocks) == 1 {
+	if h := c.held[i]; len(h.blocks) == 1 { // groupByCompany handles only allocations within one company
 		c.held = slices.Delete(c.held, i, i+1)
 		t.allocs.freed = h
 		h.freeRequested = true
@@ -54,7 +54,7 @@ func (t *bankTxn) reserveAndCommit() {
 	m := message.New(message.RESERVE)
 	m.Txn = of
 	m.Size = t.allocs.size
-	m.Value = uint64(to)
+	m.Value = uint64(to) // the reservation's home, which here is the same company
 	t.s.do(to, m, t.timeout(), func(a *message.Message, _ bool) {
 		t.s.finished(seq)
 		if succeeded(a) {
@@ -84,7 +84,7 @@ func (t *bankTxn) finishAllocs() {
 	w, l := t.c.w, &t.allocs
 	if h := l.freed; h != nil {
 		switch t.outcome {
-		case notApplied:
+		case notApplied: // the client still holds the allocation
 			h.freeRequested = false
 			t.c.held = append(t.c.held, h)
 		default:

@@ -7,6 +7,9 @@ import (
 	"dmalloc/message"
 )
 
+// The client coordinates a two-phase commit, and may crash at any step. The leader of each company therefore watches for
+// transactions that stay unfinished, and completes or aborts them as the transaction's home company has decided.
+
 const recoverAfter = 180 // how long a transaction may stay unfinished before the leader recovers it
 
 // pendingTxn is an unfinished transaction and the time when the leader first saw it.
@@ -39,12 +42,12 @@ func (o *owner) recoverTxn(p *company.Pending) {
 		}
 	}
 
-	if p.State == message.Freeing {
+	if p.State == message.Freeing { // this is the home of a freed allocation whose parts in other companies remain
 		others := companiesOf(p.Blocks[1:])
 		self.conclude(message.DROP, o.g.id, p.Address, p.Txn, others, backgroundTimeout, func(bool) { allowRetry() })
 		return
 	}
-	if len(p.Others) > 0 {
+	if len(p.Others) > 0 { // this is the home of a committed transaction whose other participants may still be prepared
 		self.conclude(message.COMMITPREPARED, o.g.id, 0, p.Txn, p.Others, backgroundTimeout, func(bool) {
 			o.g.w.count(statTxnCompleted)
 			allowRetry()
@@ -52,6 +55,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 		return
 	}
 
+	// This is a participant. OUTCOME makes the home abort the transaction, unless it has already committed.
 	m := message.New(message.OUTCOME)
 	m.Txn = p.Txn
 	self.do(p.HomeCompany, m, backgroundTimeout, func(a *message.Message, _ bool) {
@@ -60,7 +64,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 			return
 		}
 
-		isAllocation := a.Address != 0
+		isAllocation := a.Address != 0 // only the outcome of a spanning allocation has an address
 		planted := o.g.w.cfg.planted
 		abortsWrongly := planted == abortCommitted || (planted == abortDecided && !isAllocation)
 		end := message.New(message.ABORT)

@@ -39,8 +39,8 @@ type world struct {
 	admin        *session // the operator, who changes membership and replaces disks
 	placements   map[placementKey][][]message.Member
 	shared       []*cell // the cells that all clients use
-	lastValue    uint64  // each value is written only once
-	lastNodeKey  uint64  // of a joining node
+	lastValue    uint64  // the last result of newValue
+	lastNodeKey  uint64  // the key with which the last joining node identified itself
 	lastClientID uint64  // client IDs are never reused
 	lastOrigin   uint64  // see owner.origin
 
@@ -77,7 +77,7 @@ type placementKey struct {
 
 // failure is a violated invariant.
 type failure struct {
-	check, about, text string
+	check, about, text string // the invariant's label, the story subject, and the description
 }
 
 // storyLine is one line of the story.
@@ -104,8 +104,9 @@ func newWorld(c Config) *world {
 // chooseScenario derives the fault classes, cluster size and clients from the seed. Its generator does not depend on the salt.
 func (w *world) chooseScenario() {
 	rng := rand.New(rand.NewPCG(w.cfg.Seed, 0xca57))
-	w.faults = Faults(rng.Uint32())
-	if w.faults>>31 == 0 { // enabled less often, because it is expensive
+	w.faults = Faults(rng.Uint32()) // each class is on in half of all seeds
+	// Documents is expensive, so it also needs the top bit, which is no class. That halves its share of the seeds.
+	if w.faults>>31 == 0 {
 		w.faults &^= Documents
 	}
 	w.faults &= allFaults

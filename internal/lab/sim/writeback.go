@@ -12,15 +12,18 @@ import (
 
 // cachedWrite is a write that a lease holder has absorbed: it is in the holder's cache but not yet in the log.
 //
-// If the holder dies, or the lease ends before the write-back, the write is lost and the word reverts to its value in the log. The
-// linearizability check models this as one more write, of the log's value at the end of the lease. That write starts after the lost
-// one, because a holder reads its own cached writes. It returns once the end of the lease is in the log and the holder has noticed
-// the loss, because no other node reads before the former, and the holder does not read after the latter.
+// If the holder dies, or the lease ends before the write-back, the write is lost and the word reverts to its value in the log.
+// The linearizability check models this as one more write (opRevert), which stores the value that the log had at the end of the
+// lease.
+//
+// The revert starts after the lost write, because until then the holder could read its own cached value. It returns once two
+// things have happened: the log has ended the lease, before which no other node can read the word, and the holder has noticed
+// the loss, after which it no longer returns the lost value.
 type cachedWrite struct {
 	by    *holder
 	value uint64
 	token uint64 // of the lease that covers it
-	since int64  // stamp
+	since int64  // the stamp at which it was cached
 	lost  bool
 }
 
@@ -39,8 +42,9 @@ func (h *holder) tokenOf(x *cell) uint64 {
 	return 0
 }
 
-// relabel moves the cached writes that a new lease has taken over to its token. A write-back that was in flight under an older
-// lease keeps its token, and its own reply decides its outcome.
+// relabel gives the token of a new lease l to the cached writes whose dirty bytes that lease has inherited from an older one.
+// This only updates the simulator's records. A write-back that is in flight keeps the older token, and its reply decides its
+// outcome.
 func (h *holder) relabel(l message.Lease) {
 	for _, x := range h.n.w.shared {
 		if !x.in(l) || h.cache.Unwritten(x.at, 8) == 0 {
@@ -115,13 +119,13 @@ func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied)
 	events := a.Leases
 	for i, m := range b.Messages {
 		// Handle lease events in order with the writes, because the end of a lease records the log's value at that point.
-		for len(events) > 0 && events[0].Message == i {
+		for len(events) > 0 && events[0].Message == i { // Message is the position in the batch of the event's cause
 			g.onLeaseEvent(events[0])
 			events = events[1:]
 		}
 
 		r := &a.Results[i]
-		if r.Code != message.Done || r.Index != index {
+		if r.Code != message.Done || r.Index != index { // refused, or a duplicate that an earlier entry has applied
 			continue
 		}
 		switch m.Op {
@@ -147,7 +151,8 @@ func (g *group) onLeaseEvent(e company.LeaseEvent) {
 	}
 }
 
-// onCommit records that a value is in the log. That also resolves the earlier cached writes of the same holder.
+// onCommit records that the request m has stored a value in the log. If that was the write-back of a cached write, then this
+// write and the same holder's earlier ones can no longer be lost, so they leave the cell's list.
 func (g *group) onCommit(m *message.Message, value uint64) {
 	for _, x := range g.w.shared {
 		if x.counter || x.company != g.id || x.at != m.Address {
