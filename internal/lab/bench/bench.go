@@ -130,7 +130,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 		workers[i] = newWorker(&cfg, i, shared)
 	}
 
-	run(ctx, workers, cfg.Warmup, false)
+	run(ctx, workers, cfg.Warmup, false) // the warm-up is not recorded
 	begin := time.Now()
 	run(ctx, workers, cfg.Length, true)
 	length := time.Since(begin)
@@ -200,7 +200,8 @@ func ForEach(goroutines, n int, f func(i int) error) (first error) {
 	return first
 }
 
-// Collect is like ForEach, but also returns the results of the calls that succeeded, in any order.
+// Collect is like ForEach, but also returns the results of the calls that succeeded. They are in the order in which the calls
+// finished, which is the order of the indexes only if goroutines is 1.
 func Collect[T any](goroutines, n int, f func(i int) (T, error)) (all []T, err error) {
 	var mu sync.Mutex // guards all
 	err = ForEach(goroutines, n, func(i int) error {
@@ -347,7 +348,8 @@ func report(cfg Config, workers []*worker, length time.Duration) Report {
 	return r
 }
 
-// Sum summarizes latencies as a Row. It sorts took in place.
+// Sum summarizes a measurement as a Row. took has the latencies of the successful operations, which Sum sorts in place. errors
+// counts the failed ones, bytes is the amount of data moved, and length is the duration of the measurement.
 func Sum(name string, took []time.Duration, errors, bytes int, length time.Duration) Row {
 	slices.Sort(took)
 	quantile := func(q float64) (microseconds float64) {

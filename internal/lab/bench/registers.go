@@ -27,8 +27,9 @@ type Breaker struct {
 	Repair func(ctx context.Context, id message.NodeID) error
 }
 
-// Lost measures how long a client stalls when a register replica fails. In each round, it takes one replica down for the duration
-// away, writes and reads the register continuously, and restores the replica. Each round contributes its slowest operation.
+// Lost measures how long a client stalls when a register replica fails. In each round, it uses b to take one replica down,
+// writes and reads the register continuously for the duration away, and then restores the replica. The row summarizes the
+// slowest operation of each round.
 func Lost(
 	ctx context.Context,
 	h Heap,

@@ -70,15 +70,16 @@ func Failover(ctx context.Context, h *client.Heap, k Killer, rounds int) (Row, e
 			return Row{}, fmt.Errorf("read %q (%v) after %q was written", got, err, want)
 		}
 
-		if err := k.Revive(ctx, node, false, func(string) {}); err != nil {
+		if err := k.Revive(ctx, node, false, func(string) {}); err != nil { // false: keep its files
 			return Row{}, fmt.Errorf("revive node %s: %w", node, err)
 		}
 	}
 	return Sum("kill of the leader to the next write", took, 0, 0, time.Since(begin)), nil
 }
 
-// Allocations makes total allocations of size bytes, clients at a time, and measures malloc latency with few and with all of them live. It
-// leaves them allocated, so that the caller can measure memory use.
+// Allocations measures how the latency of malloc depends on the number of live allocations. It makes allocations of size bytes,
+// clients at a time. It measures early when few of them exist, and late when total exist. It leaves them allocated, so that the
+// caller can measure memory use.
 func Allocations(
 	ctx context.Context,
 	h Heap,

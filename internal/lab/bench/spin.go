@@ -14,8 +14,9 @@ const (
 	maxSpinSamples = 1 << 20
 )
 
-// Spin calls f in a loop on several goroutines, for operations that are too fast to time individually. f receives the goroutine's index and
-// the iteration number. The latencies in the row are averages over batches of calls.
+// Spin calls f in a loop on several goroutines, for operations that are too fast to time individually. f receives the
+// goroutine's index and the iteration number, and size is the number of bytes that one call moves. The latencies in the row are
+// averages over batches of calls.
 func Spin(
 	ctx context.Context,
 	name string,

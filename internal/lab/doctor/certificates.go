@@ -50,7 +50,7 @@ func certificates(f Facts) (out []Finding) {
 		}
 	}
 	if !first.Authority { // if the authority expires first, renewing the others would not help
-		out = append(out, c.finding(first, due-1, health.RenewAdvice))
+		out = append(out, c.finding(first, due-1, health.RenewAdvice)) // if any is due, first is among them
 	}
 	return out
 }

@@ -59,9 +59,9 @@ type Disk struct {
 	Dir         string
 	Err         string // why nothing can be written there
 	Free, Total uint64
-	Temporary   bool // no --data was given, so Dir is the system's temporary directory
-	InMemory    bool // it is on tmpfs or ramfs
-	Syncs       []time.Duration
+	Temporary   bool            // no --data was given, so Dir is the system's temporary directory
+	InMemory    bool            // it is on tmpfs or ramfs
+	Syncs       []time.Duration // how long each of a series of synced appends took
 }
 
 // SnapshotStore describes the snapshot store on a stopped node's disk.
@@ -108,12 +108,12 @@ type Host struct {
 
 // Cluster is the status that a running cluster reported.
 type Cluster struct {
-	Err      string // why the query failed
-	Denied   bool   // Err is about certificates or tokens
-	Verdict  string
-	State    string // of package health
-	Own      string // version of this program
-	Versions map[message.NodeID]string
+	Err      string                    // why the query failed
+	Denied   bool                      // Err is about certificates or tokens
+	Verdict  string                    // the cluster's one-line summary of its health
+	State    string                    // as in package health, such as "healthy" or "degraded"
+	Own      string                    // version of this program
+	Versions map[message.NodeID]string // of each node
 	Clocks   map[message.NodeID]Offset
 	Warnings []string
 
@@ -128,17 +128,17 @@ type Offset struct{ Ahead, Within time.Duration }
 const LittleDisk = 1 << 30
 
 const (
-	slowSync        = 20 * time.Millisecond
-	noDisk          = 64 << 20  // with fewer free bytes, the check fails
-	nodeMemory      = 128 << 20 // bytes of memory that a nearly empty node uses
-	nodeDisk        = 512 << 10 // the most disk space that such a node uses
-	diskTimes       = 4         // disk use relative to the data: a log of twice its size, and two snapshots
-	logsDisk        = 512 << 20 // bytes: four uncompacted logs of two files each
-	filesBase       = 256       // open files needed regardless of the number of nodes
-	filesPerNode    = 8         // connections, logs and pipes that grow with the number of nodes
-	maxClockOffset  = 500 * time.Millisecond
-	maxNodesPerCore = 8 // nodes per core
-	maxClockStep    = 100 * time.Millisecond
+	slowSync        = 20 * time.Millisecond  // a higher 99th percentile of fsync times gives a warning
+	noDisk          = 64 << 20               // with fewer free bytes, the check fails
+	nodeMemory      = 128 << 20              // bytes of memory that a nearly empty node uses
+	nodeDisk        = 512 << 10              // the most disk space that such a node uses
+	diskTimes       = 4                      // disk use relative to the data: a log of twice its size, and two snapshots
+	logsDisk        = 512 << 20              // bytes: four uncompacted logs of two files each
+	filesBase       = 256                    // open files needed regardless of the number of nodes
+	filesPerNode    = 8                      // connections, logs and pipes that grow with the number of nodes
+	maxClockOffset  = 500 * time.Millisecond // between a node's clock and this machine's
+	maxNodesPerCore = 8
+	maxClockStep    = 100 * time.Millisecond // of the wall clock against the monotonic clock
 )
 
 // Judge evaluates the facts and returns the findings.

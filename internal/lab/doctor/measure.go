@@ -175,7 +175,7 @@ func MeasureTools(ctx context.Context) []Tool {
 		_, err := exec.LookPath(program)
 		all[i].Found = err == nil
 	}
-	all[0].Problem = graphviz.Try(ctx, "nop") // nop2 is in the same plugin
+	all[0].Problem = graphviz.Try(ctx, "nop") // the graphs use the layouts nop and nop2, which are in the same plugin
 	return all
 }
 

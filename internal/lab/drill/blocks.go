@@ -24,8 +24,8 @@ type blockSet struct {
 	held    []message.Addr
 }
 
-// take allocates a block of each size, and skips the sizes for which there is no space. The caller cannot choose the company of a
-// block, because that depends on the malloc's random idempotency key.
+// take allocates a block of each size, and skips the sizes for which there is no space. The caller cannot choose the company of
+// a block, because that depends on the malloc's random idempotency key.
 func (b *blockSet) take(ctx context.Context, sizes []uint64) error {
 	got := make([]message.Addr, len(sizes))
 	err := b.each(ctx, len(sizes), func(ctx context.Context, h *client.Heap, i int) error {

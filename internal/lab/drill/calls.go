@@ -29,8 +29,8 @@ type Heap interface {
 // errRecorderFull refuses a call that could not be recorded.
 var errRecorderFull = message.Errorf(message.Busy, "the recorder is full")
 
-// unanswered returns err if the call got no answer. It returns nil for an error that is itself an answer, such as "already free",
-// because the check of the history decides whether that answer is correct.
+// unanswered returns err if the call got no answer. It returns nil for an error that is itself an answer, such as "already
+// free", because the check of the history decides whether that answer is correct.
 func unanswered(err error) error {
 	if history.Classify(err) == history.Answered {
 		return nil

@@ -15,8 +15,8 @@ const (
 	skewLinger = 2 * time.Second
 )
 
-// standingSkew returns how far clocks may differ throughout a drill, given the commands of the faults that were active before it.
-// One node may set a deadline and another node check it, so all offsets add up, whatever their signs.
+// standingSkew returns how far clocks may differ throughout a drill, given the commands of the faults that were active before
+// it. One node may set a deadline and another node check it, so all offsets add up, whatever their signs.
 func standingSkew(active []string) time.Duration {
 	sum := clockTolerance
 	for _, line := range active {

@@ -17,9 +17,9 @@ const (
 	slackPasses     = 3               // passes of blockSet.fill for the slack
 )
 
-// filler keeps the heap nearly full, and makes it completely full every few seconds. It holds most of the free space in base. The
-// small remainder is called the slack, which the filler takes and releases in each cycle. It never writes to its blocks, so they
-// take address space and quota but no memory.
+// filler keeps the heap nearly full, and makes it completely full every few seconds. It holds most of the free space in base.
+// The small remainder is called the slack, which the filler takes and releases in each cycle. It never writes to its blocks, so
+// they take address space and quota but no memory.
 type filler struct {
 	companies int
 	base      blockSet // all of the heap but the slack

@@ -242,9 +242,10 @@ func storedBytes(companies []client.Company) (inBlocks, inTables uint64) {
 	return inBlocks, inTables
 }
 
-// onlyArenasChanged reports whether a change in the used bytes can be explained without a leak. Table values are stored in blocks
-// called arenas, which compaction can resize at any time. Also, the user's keys may have expired, and the workloads' last locks
-// may not have expired yet. So the bytes in allocations must be the same as before, but those in tables may differ a little.
+// onlyArenasChanged reports whether a change in the used bytes can be explained without a leak. Table values are stored in
+// blocks called arenas, which compaction can resize at any time. Also, the user's keys may have expired, and the workloads'
+// last locks may not have expired yet. So the bytes in allocations must be the same as before, but those in tables may
+// differ a little.
 func onlyArenasChanged(e *history.Evidence, companies []client.Company) bool {
 	const arena = 64 << 10
 	inBlocks, inTables := storedBytes(companies)

@@ -17,9 +17,9 @@ const (
 	idlePolls = 40
 )
 
-// idleDetector tells checkLeaks when to stop waiting for the remaining allocations to disappear: once the cluster has not changed
-// for idleDuration. It can only make a drill fail sooner, because checkLeaks tests for success first. The detector is correct if
-// all pending work has a visible effect within idleDuration, which holds for these reasons:
+// idleDetector tells checkLeaks when to stop waiting for the remaining allocations to disappear: once the cluster has not
+// changed for idleDuration. It can only make a drill fail sooner, because checkLeaks tests for success first. The detector is
+// correct if all pending work has a visible effect within idleDuration, which holds for these reasons:
 //
 //   - No client has a call in flight: all have stopped, and each call has returned or timed out.
 //   - A node rejects a request or appends it to the log within 3 s, and a healthy company with a stable leader applies its

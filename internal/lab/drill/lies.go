@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// In a cluster with signed registers, the fault `lie` makes a replica give false answers. Because answers are signed, a false one
-// can be kept as evidence against its node. This file checks that only nodes that really lied are accused.
+// In a cluster with signed registers, the fault `lie` makes a replica give false answers. Because answers are signed, a false
+// one can be kept as evidence against its node. This file checks that only nodes that really lied are accused.
 
 // EvidenceStore holds the evidence against replicas of signed registers. client.Heap implements it.
 type EvidenceStore interface {
@@ -42,8 +42,8 @@ func (r *run) liars(ctx context.Context) []client.Liar {
 	return all
 }
 
-// checkLiars reports evidence against a node that the script did not make lie, and removes the evidence that the drill has caused
-// (DRILL81). known lists the nodes that had been caught before the drill; their evidence is left alone.
+// checkLiars reports evidence against a node that the script did not make lie, and removes the evidence that the drill has
+// caused (DRILL81). known lists the nodes that had been caught before the drill; their evidence is left alone.
 func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 	if r.cluster.Evidence == nil {
 		return

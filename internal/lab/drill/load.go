@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// loadSlowdown is how many times less often a workload sends requests than one of the main clients. Workloads do not wait for
-	// replies, so at a higher rate they would crowd out the main clients on a busy machine.
+	// loadSlowdown is how many times less often a workload sends requests than one of the main clients. Workloads do not wait
+	// for replies, so at a higher rate they would crowd out the main clients on a busy machine.
 	loadSlowdown = 40
 	// maxLoadRate limits a workload's requests per second. A request may be repeated after longestDelay, and by then its company
 	// must not have received so many other idempotency keys that it has forgotten this one.
@@ -175,9 +175,9 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 		wg.Go(func() { l.moveSlots(ctx, stop) })
 	}
 
-	// MayLoseLeader opens a window: a period in which the workloads excuse the losses that a deposed leader or an ended lease can
-	// cause. A busy machine can cause those at any time, so one window is always open. But Settle can check and discard only the
-	// history before the open window, so each round replaces the window with a new one.
+	// MayLoseLeader opens a window: a period in which the workloads excuse the losses that a deposed leader or an ended lease
+	// can cause. A busy machine can cause those at any time, so one window is always open. But Settle can check and discard only
+	// the history before the open window, so each round replaces the window with a new one.
 	endWindow := l.set.MayLoseLeader()
 	for sleepUnlessStopped(ctx, stop, settleEvery) {
 		endNextWindow := l.set.MayLoseLeader()

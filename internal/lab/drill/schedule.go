@@ -12,9 +12,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file generates a plan: a script of random faults that depends only on its seed and parameters. Plan.Steps repeatedly draws
-// a duration and a kind of fault. If the fault would take too many nodes out (down, paused or cut off) together with the ongoing
-// faults, Steps advances the time and tries again. Otherwise the kind's method in schedule_kinds.go adds the commands.
+// This file generates a plan: a script of random faults that depends only on its seed and parameters. Plan.Steps repeatedly
+// draws a duration and a kind of fault. If the fault would take too many nodes out (down, paused or cut off) together with the
+// ongoing faults, Steps advances the time and tries again. Otherwise the kind's method in schedule_kinds.go adds the commands.
 
 // Kind is a kind of fault, named as in --faults.
 type Kind string

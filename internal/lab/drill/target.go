@@ -177,8 +177,8 @@ func (r *keyPool) put(i int, t *target) {
 	r.slots[i].making = false
 }
 
-// done ends the use that pick began. unknown says that it was a write with an unknown outcome. done retires a target that has had
-// too many calls or unknown outcomes.
+// done ends the use that pick began. unknown says that it was a write with an unknown outcome. done retires a target that has
+// had too many calls or unknown outcomes.
 func (r *keyPool) done(i int, t *target, readOnly, unknown bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -143,7 +143,8 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 		return s.each(pageState.commit), true
 	}
 
-	// The holder flushes before another node accesses the cell. An unanswered swap may never have arrived, so it proves no flush.
+	// The holder flushes before another node accesses the cell. An unanswered swap may never have arrived, so it
+	// proves no flush.
 	unansweredSwap := o.Unknown && o.Do == Swap
 	if !holderHasPending && !unansweredSwap {
 		s = s.each(pageState.commit)

@@ -7,8 +7,8 @@
 //
 //   - A history is a list of calls (Op), each with its result and the times at which it began and returned. Those times are
 //     stamps: nanoseconds on the recorder's clock.
-//   - A key names an object whose calls are checked on their own: a cell (a few bytes of an allocation), a register, or a part of
-//     the allocation table.
+//   - A key names an object whose calls are checked on their own: a cell (a few bytes of an allocation), a register, or a part
+//     of the allocation table.
 //   - A model is a sequential specification: a function from a state and a call to the next state. A history is legal, or
 //     linearizable, if its calls have an order that agrees with real time and with the model. Porcupine is the library that
 //     searches for such an order.

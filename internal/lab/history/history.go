@@ -50,8 +50,8 @@ const (
 	Lease // the client's node was granted a lease
 	Loss  // a node may have lost absorbed writes; added by Losses, not called by a client
 
-	// Save takes snapshot number Old, in which the object has the value Got. If the call is Blind, that value was not read. If it
-	// is Unknown, the snapshot may hold anything.
+	// Save takes snapshot number Old, in which the object has the value Got. If the call is Blind, that value was not read. If
+	// it is Unknown, the snapshot may hold anything.
 	Save
 	// Restore restores snapshot number Arg. At the same instant it takes an undo snapshot, which Old and Got describe
 	// as for Save.

@@ -154,9 +154,9 @@ func unflushed(ops []Op, w Window, at int64) (open []Op) {
 	return open
 }
 
-// lossEnd returns the latest time for a loss that began at from: the return of the next call that proves a flush, or else the end
-// of the window. open holds the unflushed writes. lost is false if that call shows that nothing was lost, because it read the
-// last absorbed value, or was a successful sync before the window.
+// lossEnd returns the latest time for a loss that began at from: the return of the next call that proves a flush, or else the
+// end of the window. open holds the unflushed writes. lost is false if that call shows that nothing was lost, because it read
+// the last absorbed value, or was a successful sync before the window.
 func lossEnd(ops, open []Op, w Window, from int64) (at int64, lost bool) {
 	at = w.To
 	lost = true

@@ -85,10 +85,10 @@ func (s *orderSearch) check(name string, ops []Op) *Finding {
 	}
 }
 
-// explain looks for a few optional calls that make the history legal up to the stamp at. It returns them as needed, and the other
-// optional calls as rest. check tests the history with the given calls added; without is its result with none added. explain
-// first tries each call alone, and then growing sets of the latest ones. result is Ok if it succeeded, and otherwise the result
-// of the last check.
+// explain looks for a few optional calls that make the history legal up to the stamp at. It returns them as needed, and the
+// other optional calls as rest. check tests the history with the given calls added; without is its result with none added.
+// explain first tries each call alone, and then growing sets of the latest ones. result is Ok if it succeeded, and otherwise the
+// result of the last check.
 func explain(
 	optional []Op, at int64, without porcupine.CheckResult, check func(more []Op) porcupine.CheckResult,
 ) (needed, rest []Op, result porcupine.CheckResult) {

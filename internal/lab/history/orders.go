@@ -10,9 +10,9 @@ import (
 )
 
 // This file searches for a legal order of the calls to one object. The calls are numbered in the order of their returns. The
-// search builds the order from the front. Each of its nodes is a prefix: the state after some calls, together with the calls that
-// could come next. Those are the calls that began before the earliest outstanding return, since real time forbids any other. A
-// prefix is skipped if a known one covers it, that is, allows every continuation that it allows.
+// search builds the order from the front. Each of its nodes is a prefix: the state after some calls, together with the calls
+// that could come next. Those are the calls that began before the earliest outstanding return, since real time forbids any
+// other. A prefix is skipped if a known one covers it, that is, allows every continuation that it allows.
 
 // The check of an object limits its work and not its time, so the verdict is the same on a busy machine and on a virtual clock.
 const (
@@ -40,8 +40,8 @@ type prefixKey struct {
 type orderSearch struct {
 	// apply is the specification: it returns the states that a call can lead to.
 	apply func(objectState, Op) []objectState
-	// passive selects calls such as reads. If such a call is legal now and leaves the content unchanged, the search applies it at
-	// once and tries no alternative, because postponing it cannot help. passive may be nil.
+	// passive selects calls such as reads. If such a call is legal now and leaves the content unchanged, the search applies it
+	// at once and tries no alternative, because postponing it cannot help. passive may be nil.
 	passive func(Op) bool
 
 	deadline time.Time // zero for none
@@ -57,8 +57,8 @@ type orderSearch struct {
 	stack    []prefix               // those that are not extended yet
 }
 
-// run checks the calls that returned by the stamp end. If the result is not Ok, at is the stamp of the first return that no order
-// has explained.
+// run checks the calls that returned by the stamp end. If the result is not Ok, at is the stamp of the first return that no
+// order has explained.
 func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at int64) {
 	ops = byReturn(ops)
 	s.ops = ops

@@ -13,9 +13,9 @@ const maxUndivided = 64
 // pieces divides the allocator's history into parts that are all legal if and only if the whole is (HISTORY6). The checker's work is
 // quadratic in a history's length, and a long run reuses every address many times.
 //
-// The history is cut in time where no call is in flight, because only one state is possible there. The mallocs of the allocations
-// that are live at the cut are copied into the later part. Each part is also divided by address range, since allocations that do
-// not overlap are independent.
+// The history is cut in time where no call is in flight, because only one state is possible there. The mallocs of the
+// allocations that are live at the cut are copied into the later part. Each part is also divided by address range, since
+// allocations that do not overlap are independent.
 func pieces(ops []Op) [][]Op {
 	var out [][]Op
 	for _, part := range neighbours(settled(ops)) {
@@ -152,9 +152,9 @@ func settled(ops []Op) []Op {
 // maxTried bounds how many later allocations are looked at to settle one free.
 const maxTried = 16
 
-// endOf returns a time by which the unanswered free ops[i] must have happened, if it can prove one. here holds the indexes of all
-// calls to the freed address. The proof is a later malloc that overlaps the block: if the other frees are too few to have freed
-// all earlier allocations at the address, this free must have happened before that malloc returned.
+// endOf returns a time by which the unanswered free ops[i] must have happened, if it can prove one. here holds the indexes of
+// all calls to the freed address. The proof is a later malloc that overlaps the block: if the other frees are too few to have
+// freed all earlier allocations at the address, this free must have happened before that malloc returned.
 func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
 	from := ops[i].Addr
 	tried := 0

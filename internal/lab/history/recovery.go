@@ -7,8 +7,8 @@ import (
 )
 
 // back measures the recovery after the heal, whose stamp is since. For each group of calls (see Op.group), it returns the time
-// until the first success, counted from since or from the group's first attempt, whichever is later. A group without a success is
-// measured to the end of its last call, and listed in never.
+// until the first success, counted from since or from the group's first attempt, whichever is later. A group without a success
+// is measured to the end of its last call, and listed in never.
 func back(tries []try, since int64) (took map[string]time.Duration, never []string) {
 	type group struct {
 		begin int64 // the start of the first attempt, but not before since

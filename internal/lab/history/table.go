@@ -85,9 +85,9 @@ func holdings(ops []Op) (must, may, freed map[Extent]Op) {
 	return must, may, freed
 }
 
-// unaccounted compares the table e.After with the calls. It finds acknowledged allocations that are missing, and allocations that
-// no call explains. Each malloc with an unknown outcome explains one allocation of its size. before holds the addresses that were
-// allocated when the run began.
+// unaccounted compares the table e.After with the calls. It finds acknowledged allocations that are missing, and allocations
+// that no call explains. Each malloc with an unknown outcome explains one allocation of its size. before holds the addresses
+// that were allocated when the run began.
 func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 	lost := map[uint64]int{} // by size, the unanswered mallocs that have not explained an allocation yet
 	for _, size := range e.Lost {

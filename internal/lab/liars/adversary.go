@@ -15,14 +15,14 @@ type adversary struct {
 	key  key   // of the client
 	lies []lie // the replicas' strategies in this history
 
-	// These are by register.
-	records [registers][]signed.Record // that any client has tried to store
-	answers [registers][]signed.Reply  // of honest replicas
+	// The next fields are indexed by register number.
+	records [registers][]signed.Record // every record that any client has tried to store
+	answers [registers][]signed.Reply  // the replies of honest replicas to REGSHOW and REGSTORE
 	reserve [registers][]signed.Record // certified writes of the Byzantine client, for later use
 	last    [registers]*attempt        // the attempt that equivocate repeats
 }
 
-// lie is one Byzantine strategy for answering a REGSHOW request.
+// lie is one Byzantine strategy for answering a REGSHOW request q, which asks replica r for its record. say sends a reply.
 type lie func(p *adversary, r *replica, q *signed.Request, say func(signed.Reply))
 
 // lies returns the strategies to draw from. One that is listed twice is drawn twice as often.
@@ -30,7 +30,7 @@ func lies() []lie {
 	return []lie{
 		func(*adversary, *replica, *signed.Request, func(signed.Reply)) {}, // silence
 		func(_ *adversary, r *replica, q *signed.Request, say func(signed.Reply)) {
-			say(r.judge().Shown(q, signed.Record{}))
+			say(r.judge().Shown(q, signed.Record{})) // claims that the register was never written
 		},
 		(*adversary).showAny,
 		(*adversary).showAny,
@@ -51,6 +51,7 @@ func (p *adversary) begin(w *world) {
 		p.lies = append(p.lies, all[w.rng.IntN(len(all))])
 	}
 
+	// Most attacks of a history are of one kind.
 	choices := attacks()
 	favourite := choices[w.rng.IntN(len(choices))]
 	for range w.rng.IntN(6) {
@@ -62,7 +63,8 @@ func (p *adversary) begin(w *world) {
 	}
 }
 
-// observe records a request, and the reply of an honest replica. The reply is zero while the request is being sent.
+// observe lets the adversary see a message. It is called with a zero reply when request q is sent, and again with each reply of
+// an honest replica.
 func (p *adversary) observe(q *signed.Request, a signed.Reply) {
 	at := q.Register.Address
 	if a.Claim == signed.Shown || a.Claim == signed.Stored {
@@ -87,7 +89,7 @@ func (p *adversary) answer(r *replica, q *signed.Request, say func(signed.Reply)
 		a := r.judge().Stored(q)
 		say(a)
 		say(a) // a duplicate must not count twice
-	default:
+	default: // REGPERMIT
 		say(r.judge().Permitted(q))
 	}
 }
@@ -143,8 +145,9 @@ func (p *adversary) replay(r *replica, q *signed.Request, say func(signed.Reply)
 	}
 }
 
-// end checks LIARS3. The Byzantine client hoards certified writes, and its key is revoked. Its accomplices then store the writes one by
-// one, and c reads the register after each.
+// end runs the last phase of a history, which checks LIARS3 on register 0. The Byzantine client hoards certified writes, and its
+// key is revoked. Its accomplices then store the writes one by one, and the honest client c reads the register after each.
+// w.Left counts how many of them took effect.
 func (p *adversary) end(c *client) {
 	w := p.w
 	readRegister := func() (r signed.Record) {
@@ -178,10 +181,10 @@ func (p *adversary) end(c *client) {
 		x := p.reserve[0][i]
 		i++
 		if x.Tag.Compare(seen.Tag) < 0 {
-			continue
+			continue // it is older than the register's value, so it cannot take effect
 		}
 
-		p.store(0, x, 100)
+		p.store(0, x, 100) // on all replicas
 		next := readRegister()
 		if next.Digest != seen.Digest && next.Writer.By == p.key.Public() {
 			w.Left++

@@ -24,12 +24,12 @@ func attacks() []func(p *adversary, number int) {
 	}
 }
 
-// attempt is a tag for which the Byzantine client requests permits, and the record that it claims as its base.
+// attempt is a write for which the Byzantine client requests permits: the signatures of replicas that together certify a write.
 type attempt struct {
-	base signed.Record
-	ts   uint64
+	base signed.Record     // the record that it claims to build on
+	ts   uint64            // the timestamp that it asks for; an honest writer uses that of base plus 1
 	name message.PublicKey // the writer that it claims to be
-	bare bool              // only liars have signed the base
+	bare bool              // it sends no valid proof that a quorum has stored base
 }
 
 // ask sends a request to the register's replicas, the Byzantine ones first, until take returns true. Each honest replica receives it
@@ -42,6 +42,7 @@ func (p *adversary) ask(number int, q signed.Request, share int, take func(signe
 	q.MaxSize = message.MaxSigned
 	p.observe(&q, signed.Reply{})
 
+	// During a membership change, a register has an old and a new group of replicas. Permits are requested from the first only.
 	groups := w.trust.Groups(q.Register)
 	if q.Op == message.REGPERMIT {
 		groups = groups[:1]
@@ -65,7 +66,7 @@ func (p *adversary) ask(number int, q signed.Request, share int, take func(signe
 			case !lying:
 				a, err = r.answer(&q)
 			case q.Op == message.REGSHOW:
-				continue
+				continue // the client wants the true record, so it does not ask its accomplices
 			default:
 				p.answer(r, &q, func(reply signed.Reply) { a = reply })
 			}
@@ -98,7 +99,8 @@ func (p *adversary) next(number int) *attempt {
 	return x
 }
 
-// certify requests permits from as few honest replicas as possible. It keeps a certified write in reserve for later use.
+// certify creates a new value for an attempt, and requests permits for it from as few honest replicas as possible. ok reports
+// whether they form a valid certificate. If so, certify also keeps the write in reserve for later use.
 func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	w := p.w
 	t := w.trust
@@ -117,6 +119,7 @@ func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	q.Write.By = x.name
 	r.Writer = signed.Mark{By: x.name, Sig: q.Write.Sig}
 
+	// Attach the proof that a quorum has the base: an unsigned statement, or real acknowledgements.
 	switch {
 	case x.bare:
 		base := signed.Statement{
@@ -140,6 +143,7 @@ func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	}
 
 	w.trace("the lying client obtains a certificate for %q with tag %s in register %d", r.Value, r.Tag, number)
+	// Two certificates for one tag are allowed only once a greater tag is on a quorum, which a replica records as its Floor.
 	outdated := func(x *replica) bool { return x.promises[number].Floor.Compare(r.Tag) > 0 }
 	sameTag := func(o signed.Record) bool { return o.Tag == r.Tag }
 	if slices.ContainsFunc(p.reserve[number], sameTag) && !slices.ContainsFunc(w.replicas, outdated) {
@@ -168,7 +172,7 @@ func (p *adversary) equivocate(number int) {
 		p.last[number] = p.next(number)
 	}
 	for range 2 {
-		p.try(number, p.last[number], 35)
+		p.try(number, p.last[number], 35) // each value reaches about a third of the honest replicas
 	}
 }
 
@@ -194,7 +198,7 @@ func (p *adversary) forge(number int) {
 // no permits.
 func (p *adversary) storeUncertified(number int) {
 	x := p.next(number)
-	x.ts += 1000
+	x.ts += 1000 // honest replicas refuse to permit this timestamp, so only Byzantine ones sign
 	r, _ := p.certify(number, x)
 	if len(r.Permits) > 0 {
 		copies := p.w.rng.IntN(2) * signed.Quorum(p.w.trust.Registers.Replicas)
@@ -203,7 +207,8 @@ func (p *adversary) storeUncertified(number int) {
 	p.store(number, r, 100)
 }
 
-// frame tries to fabricate evidence from the replies of honest replicas (LIARS5).
+// frame tries to fabricate evidence against honest replicas from their real replies, by combining those in several ways.
+// checkEvidence fails the history if any combination is accepted (LIARS5).
 func (p *adversary) frame(number int) {
 	w := p.w
 	all := p.answers[number]

@@ -111,7 +111,7 @@ func (c *client) resend(op *signed.Operation) {
 	default:
 		if w.chance(50) {
 			c.trust = w.trust
-			op.Follow(c.trust)
+			op.Follow(c.trust) // the client has learned the newest membership
 		}
 		c.send()
 		w.after(resendIn, func() { c.resend(op) })
@@ -125,6 +125,7 @@ func (c *client) send() {
 	q := *op.Request()
 	hear := func(a signed.Reply) { c.receive(op, a) }
 	to := op.Waiting()
+	// A client that is to crash does so when it stores its own write. Then only one replica may receive that write.
 	if c.dies && q.Op == message.REGSTORE && q.Record.Writer.By == c.key.Public() {
 		w.trace("%s crashes while storing %s", c.name, q.Record.Tag)
 		only := w.rng.IntN(len(to)) // the one replica that it still sends the write to
@@ -138,7 +139,7 @@ func (c *client) send() {
 		if r.lies {
 			w.adversary.answer(r, &q, func(a signed.Reply) {
 				w.Lies++
-				w.after(1, func() { hear(a) })
+				w.after(1, func() { hear(a) }) // lies are never delayed or lost
 			})
 			continue
 		}
@@ -157,7 +158,7 @@ func (c *client) receive(op *signed.Operation, a signed.Reply) {
 		return
 	}
 
-	ended := op.Step(a)
+	ended := op.Step(a) // the reply has completed a round
 	for _, e := range op.Evidence() {
 		w.Convicted++
 		if !w.checkEvidence(e) {

@@ -4,6 +4,19 @@
 //
 //	honest clients read, write and audit ──▶ the Byzantine client hoards writes ──▶ its key is revoked ──▶ accomplices store them
 //
+// Terms (package signed describes the protocol):
+//
+//   - A history is one simulated run, selected by a seed. Time is counted in ticks. Registers are identified by a number.
+//   - A tag is the version of a write: its timestamp, its writer and an epoch. A record is a value with its tag and certificate.
+//   - REGSHOW asks a replica for its record, REGPERMIT for a permit, and REGSTORE makes it store a record.
+//   - A permit is a replica's signature that allows one value under one tag. A quorum of permits is a certificate, without which
+//     no honest replica stores the value. A replica's promises record the permits that it has given.
+//   - The base of a write is the record whose timestamp it increments. The writer must prove that a quorum has that record.
+//   - To hoard a write is to obtain its certificate, but not to store it yet. The Byzantine client keeps such writes in reserve.
+//   - Evidence is a set of signed replies that proves that a replica has lied, and so convicts it. An audit is an operation that
+//     tries to obtain evidence against one replica.
+//   - Trust is a participant's view of the membership and of the registered keys.
+//
 // A history passes if these invariants hold:
 //
 //	LIARS1  The honest clients' history is linearizable, and each value was written by the key that it is attributed to.

@@ -53,7 +53,8 @@ func (h *recorder) write(number int, text string, writer message.ClientID) (ende
 	}
 }
 
-// read does the same for a read, which joins the history only when it returns.
+// read records the call of a read, and returns a function that records its result. A read joins the history only when
+// it returns.
 func (h *recorder) read(number int) (ended func(signed.Record)) {
 	o := h.begin(number, history.Read)
 	return func(r signed.Record) {

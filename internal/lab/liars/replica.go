@@ -10,11 +10,11 @@ type replica struct {
 	w    *world
 	self message.Member
 	key  key
-	lies bool
+	lies bool // it is Byzantine, so the adversary answers in its place
 
-	trust    *signed.Trust
-	records  [registers]signed.Record
-	promises [registers]signed.Promises
+	trust    *signed.Trust              // its view of the membership and the keys, which may be stale
+	records  [registers]signed.Record   // the stored value of each register
+	promises [registers]signed.Promises // the permits to write that it has given, for each register
 }
 
 // learn gives the replica the newest membership and keys.
@@ -41,7 +41,7 @@ func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
 			r.records[at] = q.Record
 		}
 		a = j.Stored(q)
-	default:
+	default: // REGPERMIT
 		r.promises[at], err = j.Promise(q, r.promises[at])
 		if err != nil {
 			return a, err

@@ -15,8 +15,8 @@ import (
 // Config selects a history.
 type Config struct {
 	Seed    uint64
-	Without signed.Rule
-	Tell    bool // record a trace in Result.Story
+	Without signed.Rule // a rule of the protocol to disable, so that a test can show that it is needed
+	Tell    bool        // record a trace in Result.Story
 }
 
 // Result is the verdict on a history.
@@ -62,7 +62,7 @@ type world struct {
 	queue  engine.Queue
 
 	directory *directory.State
-	trust     *signed.Trust // the newest
+	trust     *signed.Trust // the newest membership and keys; replicas and clients may have older ones
 	moves     int           // membership changes started
 	replicas  []*replica    // by node
 	adversary adversary
@@ -71,7 +71,7 @@ type world struct {
 
 // Run simulates one history.
 func Run(cfg Config) Result {
-	w := &world{Result: Result{Config: cfg}, rng: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
+	w := &world{Result: Result{Config: cfg}, rng: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))} // "liars" in ASCII
 	w.history.numbers = map[value]uint64{}
 	sizes := []int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}
 	w.createCluster(sizes[w.rng.IntN(len(sizes))])
@@ -117,6 +117,7 @@ func (w *world) createCluster(n int) {
 	}
 	d := ring.Plan(settings, nil)
 	for id := range message.NodeID(n + spares) {
+		// The first byte of a key is 1 for a replica and 2 for a writer, so that they never collide.
 		r := &replica{w: w, self: message.Member{Node: id}, key: key{0: 1, 1: byte(id)}}
 		w.replicas = append(w.replicas, r)
 		if int(id) >= n { // a spare node, which the plan does not have
@@ -133,7 +134,8 @@ func (w *world) createCluster(n int) {
 	}
 }
 
-// decide applies a change to the directory. Replicas learn of a new key at once, and of other changes after individual delays.
+// decide applies a change to the directory, and reports whether it succeeded. value is the message's Value: the kind of change
+// for REGKEY, and the epoch for REGDONE. Replicas learn of a new key at once, and of other changes after individual delays.
 func (w *world) decide(op message.Op, value uint64, payload any) bool {
 	m := message.New(op)
 	m.Value = value
@@ -214,12 +216,14 @@ func (w *world) register() int {
 
 func (w *world) chance(percent int) bool { return w.rng.IntN(100) < percent }
 
+// nonce returns a nonce that is unique in this history.
 func (w *world) nonce() (n signed.Nonce) {
 	w.events++
 	copy(n[:], fmt.Sprint(w.events))
 	return n
 }
 
+// after schedules do to run after the given number of ticks.
 func (w *world) after(ticks int, do func()) {
 	w.events++
 	w.queue.Push(int64(w.now+ticks), do)

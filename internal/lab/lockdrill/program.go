@@ -24,9 +24,9 @@ type Object interface {
 	UnlockFile() error
 }
 
-// Serve is the main function of one of the competing programs. lock says which lock of the named object it uses, the mutex or the
-// flock, or that it only initializes the mutex (setup). The program takes the lock repeatedly, and prints each event with its id.
-// Once its standard input is closed, it releases the lock and returns.
+// Serve is the main function of one of the competing programs. lock says which lock of the named object it uses, the mutex or
+// the flock, or that it only initializes the mutex (setup). The program takes the lock repeatedly, and prints each event with
+// its id. Once its standard input is closed, it releases the lock and returns.
 func Serve(object Object, name, lock, id string) {
 	runtime.LockOSThread() // a mutex belongs to a thread
 	must("open the object", object.Open(name))

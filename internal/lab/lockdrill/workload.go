@@ -162,8 +162,8 @@ func (w *Workload) start(ctx context.Context, n int, seed uint64) error {
 	return nil
 }
 
-// keepRunning runs one program after another, each on the next node, until one exits successfully. A program does that only after
-// Finish has closed its input.
+// keepRunning runs one program after another, each on the next node, until one exits successfully. A program does that only
+// after Finish has closed its input.
 func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 	for ; ; turn++ {
 		p := &program{lock: lock, node: w.nodes[turn%len(w.nodes)]}

@@ -22,8 +22,8 @@ import (
 
 const (
 	pageSize    = message.PageSize
-	requestSize = 44 // bytes, the same as a mapd worker's request for a page
-	goroutines  = 8  // of Touch and Acquire
+	requestSize = 44 // bytes of a request in trips, the same as a paging daemon's (mapd's) request for a page
+	goroutines  = 8  // that read concurrently for Touch and Acquire
 )
 
 // page is a page of shared memory, as 64-bit words.
@@ -34,9 +34,10 @@ func pagesOf(b []byte) []page {
 	return unsafe.Slice((*page)(unsafe.Pointer(&b[0])), len(b)/pageSize)
 }
 
-// measure runs a command that has no address, and so is not an operation on a single word.
+// measure runs a command that works on the whole memory, or measures a baseline. The verbs are described in probe.go.
 func (s *server) measure(o Command) (r Result, err error) {
 	pages := pagesOf(s.Bytes())
+	// read checks that the first word of page i has the value that an earlier Fill stored, which the caller passes in o.Arg.
 	read := func(i int) error {
 		if o.Verb == Acquire {
 			if err := s.Acquire(context.Background(), uint64(i)*pageSize, 8, mem.Read); err != nil {
@@ -81,7 +82,8 @@ func (s *server) measure(o Command) (r Result, err error) {
 	case Listen:
 		r.Value, err = listen()
 	case Trips:
-		return trips(o.Arg, len(pages))
+		port := o.Arg
+		return trips(port, len(pages))
 	default:
 		err = fmt.Errorf("unknown probe command %q", o.Verb)
 	}
@@ -134,7 +136,8 @@ func spin(p *page, length time.Duration) (loads uint64) {
 	return loads
 }
 
-// listen serves the round trips that trips makes. Both ends use one CPU, as mapd workers do.
+// listen starts a server for the round trips that trips makes, and returns its port. Both ends use one CPU, as mapd's
+// workers do.
 func listen() (port uint64, err error) {
 	runtime.GOMAXPROCS(1)
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -30,11 +30,11 @@ const (
 	Scan    Verb = "scan"    // reads in order
 	Skip    Verb = "skip"    // reads in random order, and times each read
 	Touch   Verb = "touch"   // reads from eight goroutines on one processor
-	Acquire Verb = "acquire" // likewise, each page after Acquire
+	Acquire Verb = "acquire" // like Touch, but calls mem.Region.Acquire on each page before reading it
 
 	// Operations that repeat for Length. Result.Value is the number of repetitions.
 	Spin      Verb = "spin"       // loads from the first page
-	SpinLocal Verb = "spin local" // the same on the kernel's own shared memory
+	SpinLocal Verb = "spin local" // like Spin, but on ordinary shared memory, as a baseline
 	Count     Verb = "count"      // adds 1 on random pages
 
 	// Baselines that do not use shared memory.
@@ -67,7 +67,7 @@ type Probe struct {
 	busy     bool        // a command was sent, and its result has not been received
 }
 
-// Start starts a probe process, which maps the allocation at an address through a node on this machine.
+// Start starts a probe process, which maps the allocation at address a through a node. That node must run on this machine.
 func Start(ctx context.Context, cluster string, node message.NodeID, a message.Addr) (*Probe, error) {
 	socket, err := ctlsock.Find(cluster, node)
 	if err != nil {

@@ -57,7 +57,7 @@ func (s *server) do(o Command) (r Result, err error) {
 	case o.Verb == open:
 		s.Region, err = mem.Open(context.Background(), o.Address.String(), 0)
 		if err == nil {
-			err = s.Explicit()
+			err = s.Explicit() // fails if plain loads and stores do not work here without Acquire and Release
 		}
 		return r, err
 	case s.Region == nil:

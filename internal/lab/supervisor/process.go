@@ -45,7 +45,7 @@ func Start(argv, env []string, out *os.File) (*Process, error) {
 	cmd.Stdout = out
 	cmd.Stderr = out
 	cmd.ExtraFiles = []*os.File{statusOut}                // becomes statusFD
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the caller decides what Ctrl-C means
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C then reaches only the caller, which decides what to do
 	control, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()

@@ -16,8 +16,8 @@ import (
 // statusFD is the descriptor of the status pipe. The control pipe is standard input.
 const statusFD = 3
 
-// Serve is the supervisor process. Only its own goroutine reaps children and signals them, so it never signals a process id that
-// has been reused.
+// Serve is the main function of the supervisor process, and runs the program argv. Only the goroutine that calls Serve reaps
+// children and signals them, so it never signals a process ID that has been reused.
 func Serve(argv []string) error {
 	syscall.CloseOnExec(statusFD)
 	status := json.NewEncoder(os.NewFile(statusFD, "status"))
@@ -30,7 +30,7 @@ func Serve(argv []string) error {
 	if err != nil {
 		return status.Encode(report{Error: err.Error()})
 	}
-	_ = status.Encode(report{}) // if the caller is gone, the control pipe is closed too
+	_ = status.Encode(report{}) // reports the start; if the caller is gone, the closed control pipe ends the loop below
 
 	terminate := make(chan struct{})
 	go readControl(terminate) // ends with the process
@@ -43,7 +43,7 @@ func Serve(argv []string) error {
 			for more := true; more; {
 				more = c.reap(syscall.WNOHANG)
 			}
-		case _, running = <-terminate:
+		case _, running = <-terminate: // a value asks for SIGTERM, and a close ends the loop
 			if running {
 				_ = syscall.Kill(-pid, syscall.SIGTERM) // fails only if the program has left its group; SIGKILL follows
 			}
@@ -95,7 +95,8 @@ type children struct {
 	status  syscall.WaitStatus // how the program ended
 }
 
-// reap collects one child that has ended, and reports whether there may be more.
+// reap collects one child that has ended, and reports whether there may be more. With options 0 it waits for a child to end, and
+// with WNOHANG it does not.
 func (c *children) reap(options int) bool {
 	var status syscall.WaitStatus
 	pid, err := syscall.Wait4(-1, &status, options, nil)

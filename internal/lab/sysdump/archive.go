@@ -79,8 +79,8 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 	return a.sum, a.finish(o)
 }
 
-// eachNode queries the nodes concurrently, and passes their results to f in node order. A node is queried only once f has consumed
-// an earlier result, so at most width results are in memory.
+// eachNode queries the nodes concurrently, and passes their results to f in node order. At most width nodes are being queried or
+// waiting for f at any time, which bounds the memory for results.
 func eachNode(ctx context.Context, s Source, d *message.Directory, limit time.Duration, f func(*part) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup

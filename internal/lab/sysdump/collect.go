@@ -122,7 +122,8 @@ func collectCluster(ctx context.Context, s Source, limit time.Duration) (*part, 
 	return p, d
 }
 
-// filterWarnings filters the errors of failed backups, which are the only error texts that warnings repeat.
+// filterWarnings redacts the warnings of a status report. A warning about a failed backup ends with the backup's error text,
+// which could quote user data. No other warning includes an error text.
 func filterWarnings(r *health.Report) {
 	if r.Backup == nil {
 		return
@@ -200,7 +201,7 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 		p.fail("status.json", err)
 		maybeStarting := message.CodeOf(err) == message.Unavailable && firstCtx.Err() == nil
 		if maybeStarting {
-			p.takeIfStarting(firstCtx, s, n, requests[:2])
+			p.takeIfStarting(firstCtx, s, n, requests[:2]) // GOROUTINES and JOURNAL
 		}
 		return p
 	}
@@ -253,7 +254,7 @@ func (p *part) addLog(name string, data []byte) {
 
 	var b bytes.Buffer
 	for _, l := range lines {
-		l.Key = "" // not requested, but String would print it
+		l.Key = "" // the request did not ask for keys, but if a node sent one, formatting l would print it
 		fmt.Fprintf(&b, "%d %s", l.Index, l)
 		if l.Size > 0 {
 			fmt.Fprintf(&b, " %d", l.Size)

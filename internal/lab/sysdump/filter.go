@@ -49,7 +49,8 @@ func filterJSON(data []byte) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// filterMember returns what the archive may contain of the value v of a JSON member. It modifies objects and arrays in place.
+// filterMember returns what the archive may contain of the value v of a JSON member. name is the member's name, and parent is
+// the name of the member that contains it. filterMember modifies objects and arrays in place.
 func filterMember(parent, name string, v any) any {
 	if secretName.MatchString(name) || slices.Contains(opaqueMembers, name) {
 		return removed

@@ -11,6 +11,9 @@ import (
 	"dmalloc/message"
 )
 
+// A node's journal is its diagnostic log, as opposed to a company's Raft log. Each line is a record of named attributes, in text
+// or JSON form. This file keeps an attribute's value only if a list below shows that it cannot contain user data.
+
 // safeAttributes are the log attributes that never hold user data. Numbers must be listed too, because a key can be a number.
 var safeAttributes = strings.Fields(`
 	time level part repeated omitted unsaid version pid exit_status did_you_mean
@@ -21,7 +24,7 @@ var safeAttributes = strings.Fields(`
 	snapshot scheduled allocations dir file offset doing disk_full
 	size bytes new_bytes used_bytes free_bytes total_bytes memory_bytes capacity_bytes largest_free_bytes`)
 
-// safeErrors are the messages of tasks that handle no user data, so their error texts are kept in full.
+// safeErrors lists log messages that come from tasks that handle no user data. The error text of such a record is kept in full.
 var safeErrors = []string{
 	"waiting for peers", "cannot form a cluster", "no reply from a peer address", "cannot start the failure detector",
 	"removing a replaced node", "failed to remove a replaced node", "failed to leave a company",
@@ -39,7 +42,7 @@ var safeTargets = []message.Op{
 	message.TABLEADD, message.TABLEDROP,
 }
 
-// safePath matches the start of a URL path that names a part of the API. A caller can put anything in any segment.
+// safePath matches the start of a URL path, as far as it names a part of the API. Any other text in a path may be user data.
 var safePath = regexp.MustCompile(`^/(read|write|registers|metrics|v1/(` +
 	`(nodes|companies)/\d{1,4}/(kill|revive|pause|resume|corrupt|lead|recover)|` +
 	`allocations|batch|companies|documents|export|faults|import|jobs|leases|locks|malloc|master|memory|monkey|names|namespaces|nodes|` +
@@ -85,7 +88,7 @@ func filterTextRecord(line string) string {
 	return strings.Join(attributes, " ")
 }
 
-// filterJSONRecord reads the members one by one, to keep their order.
+// filterJSONRecord filters a line in JSON form. It reads the members one by one, to keep their order.
 func filterJSONRecord(line string) string {
 	var r record
 	var members []string

@@ -3,6 +3,11 @@ package compare
 import "dmalloc/internal/lab/bench/peer"
 
 // featureRows measure the cost of individual features, mostly against dmalloc without the feature.
+//
+// The arguments of newRow are the row's name, descriptions of the workload and of the baseline, the unit, the target ratio
+// (0 for none), the task on dmalloc, and the baseline's task. Those of newTask are the system, the workload, the size of an
+// operation, the connections, and the operations in flight. many and one are tasks of 16 bytes with 256 operations in
+// flight, and with one.
 func featureRows() []Row {
 	const page = 4096
 	return []Row{

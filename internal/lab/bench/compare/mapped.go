@@ -44,13 +44,15 @@ func mappedRows(bulk uint64) []Row {
 	)
 	size := message.SizeText(bulk)
 
+	// ours and plain return a task of a program with and without dmalloc. row takes the arguments of newRow: the name,
+	// descriptions of the workload and of the baseline, the unit, the target ratio, and the two tasks.
 	ours := func(work string, size uint64) Task { return newTask(Mapped, work, size, 1, 1) }
 	plain := func(work string, size uint64) Task { return newTask(Plain, work, size, 1, 1) }
 	row := func(name, work, against string, u Unit, aim float64, ours, theirs Task) Row {
 		r := newRow(name, work, against, u, aim, ours, theirs)
 		r.Group = "mapped"
 		r.Heap = peer.HeapOne
-		if ours.Size == bulk {
+		if ours.Size == bulk { // a slow workload
 			r.Rounds = fewRounds
 		}
 		return r

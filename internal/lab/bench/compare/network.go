@@ -24,7 +24,7 @@ func NetworkRows(roundTrips []time.Duration, sync time.Duration) (rows []Row) {
 			ours := newTask(peer.HeapNodes, ourWork, word, connections, clients)
 			theirs := newTask(peer.Etcd, theirWork, word, connections, clients)
 
-			r := newRow(name, text, "etcd "+verb, PerSecond, 1, ours, theirs)
+			r := newRow(name, text, "etcd "+verb, PerSecond, 1, ours, theirs) // the target is at least etcd's rate
 			r.Group = Network
 			r.Conditions = delay.Conditions{RoundTrip: trip, Sync: sync}
 			return r
@@ -36,7 +36,8 @@ func NetworkRows(roundTrips []time.Duration, sync time.Duration) (rows []Row) {
 			gets = append(gets, row("get", peer.TableGet, "read", clients))
 		}
 
-		// Clients that never pause can fall into step, which hides how long a write waits for the entry in flight.
+		// Add a row that compares latencies, with clients that pause at random. Clients that never pause can fall into step with
+		// the log's entries, which hides how long a write has to wait for an entry that is already being replicated.
 		random := row("put", peer.TablePut, "write", 150)
 		random.Name = fmt.Sprintf("put-%v-random", trip)
 		random.Work += " at random times"
@@ -93,7 +94,7 @@ func (o *Outcome) networkCells(samples []Sample) []string {
 	return []string{rate, fmt.Sprintf("%s (%.2f)", Number(latency), roundTrips)}
 }
 
-// measuredText formats the conditions that the probes measured.
+// measuredText formats the round-trip and sync times that were really measured with the delays in place.
 func (o *Outcome) measuredText() string {
 	both := slices.Concat(o.Us, o.Them)
 	if len(both) == 0 {

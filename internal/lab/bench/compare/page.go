@@ -58,7 +58,7 @@ func (r *Report) Details(w io.Writer) error {
 	return b.Flush()
 }
 
-// parameters writes each pair of loads once, with the names of the rows that use it.
+// parameters writes the table of workload parameters. Rows whose tasks have the same parameters share one line of it.
 func (r *Report) parameters(b *bufio.Writer) {
 	rows := [][]string{{"benchmarks", "dmalloc", "baseline"}}
 	for _, o := range r.Outcomes {
@@ -85,7 +85,8 @@ func (r *Report) parameters(b *bufio.Writer) {
 	Markdown(b, rows)
 }
 
-// hasBaseline is false for a row that is compared with a constant, which is a target and so has no place on a page.
+// hasBaseline reports whether a row is compared with a real measurement. The alternative, the constant Second, is only a target,
+// and the pages show no targets.
 func (r *Row) hasBaseline() bool { return r.Theirs.Work != Second }
 
 // outcomes returns the outcomes of the rows in a space-separated list, in that order. It skips rows that the report lacks.

@@ -55,7 +55,8 @@ func (o *Outcome) result() string {
 	return o.verdict("no target", "met (missed in some rounds)", "missed (met in some rounds)", "missed")
 }
 
-// verdict picks the wording that describes how the rounds compare with the target, and appends the row's failures.
+// verdict describes how the rounds compare with the target, and appends the row's failures. Its arguments are the wordings for a
+// row without a target, for a median that meets or misses it although some rounds do not, and for a miss in every round.
 func (o *Outcome) verdict(noAim, mostlyMet, mostlyMissed, missed string) string {
 	text := missed
 	r := o.Ratio()

@@ -119,7 +119,8 @@ var groupOf = map[string]string{
 	peer.PouchDB:       "pouchdb",
 }
 
-// newRow derives a row's group, servers and rounds from its tasks.
+// newRow returns a row, and derives its group, servers and rounds from its tasks. work and against describe the workload and the
+// baseline. aim is the target for the ratio of the two results, or 0 for none.
 func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Task) Row {
 	r := Row{
 		Name:       name,
@@ -135,6 +136,7 @@ func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Tas
 		Asked:      theirs.Peer == peer.PouchDB,
 	}
 
+	// The baseline needs no server if it uses the same cluster as our task, or runs in the client's process.
 	needNoServer := []string{ours.Peer, peer.RawInside, peer.Disk, peer.TCP, Plain}
 	if !slices.Contains(needNoServer, theirs.Peer) {
 		r.Server = theirs.Peer

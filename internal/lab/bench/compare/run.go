@@ -27,8 +27,8 @@ type Sample struct {
 	Errors int     `json:"errors"` // operations that failed; they do not count
 	Error  string  `json:"first_error,omitempty"`
 
-	P50      float64          `json:"p50_us,omitempty"` // median latency, if the task has one
-	Measured delay.Conditions `json:"measured,omitzero"`
+	P50      float64          `json:"p50_us,omitempty"`  // median latency, if the task has one
+	Measured delay.Conditions `json:"measured,omitzero"` // the real round-trip and sync times, if delays were added
 	Warning  string           `json:"warning,omitempty"` // why the value may mislead
 }
 
@@ -71,8 +71,9 @@ func Run(
 	return all, nil
 }
 
-// sharesServers reports whether two rows may run on the same servers. Batches get their own, because they leave millions of
-// revisions in etcd. They also enlarge its read buffer, which etcd 3.4.16 copies for every read, even when it is empty.
+// sharesServers reports whether two rows may run on the same servers. Rows with batches get their own, because they would slow
+// etcd down for other rows. They leave millions of revisions in it, and they enlarge its read buffer, which etcd 3.4.16 copies
+// for every read even when the buffer is empty.
 func (r *Row) sharesServers(other *Row) bool {
 	sameServers := r.Heap == other.Heap && r.Server == other.Server
 	return sameServers && r.Conditions == other.Conditions && r.Theirs.Batch == other.Theirs.Batch
@@ -100,7 +101,7 @@ func runServers(
 	}
 	defer closeAll()
 
-	// openAll starts the servers that are not running, at first and after a failure.
+	// openAll starts the servers that are not running. That is needed before the first row, and again after a failure.
 	openAll := func() error {
 		for _, s := range []string{heap, server} {
 			if s == "" || slices.Contains(running, s) {

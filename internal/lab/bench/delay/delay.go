@@ -33,7 +33,7 @@ func New(c Conditions) (_ *Injector, err error) {
 	in := &Injector{Conditions: c, calls: make(chan func())}
 	in.ctx, in.stop = context.WithCancel(context.Background())
 	in.tasks.Go(func() {
-		runtime.LockOSThread() // a filter cannot be removed, so the thread must end with this goroutine
+		runtime.LockOSThread() // a seccomp filter cannot be removed, so the thread must end with this goroutine
 		for {
 			select {
 			case call := <-in.calls:
@@ -99,7 +99,7 @@ func (in *Injector) listen(serve func(net.Conn)) (string, error) {
 	return l.Addr().String(), nil
 }
 
-// forward copies one direction of a connection, and then closes the destination.
+// forward copies one direction of a connection with a delay of half a round trip, and then closes the destination.
 func (in *Injector) forward(to, from net.Conn) {
 	buf := make([]byte, 64<<10)
 	in.postpone(in.RoundTrip/2, to, func() (func(), error) {
@@ -113,8 +113,9 @@ func (in *Injector) forward(to, from net.Conn) {
 // maxPending bounds the actions that wait in one call of postpone. Beyond it, their source has to wait.
 const maxPending = 4096
 
-// postpone runs each action that next returns after a delay, in order, until next fails. It closes out after the last action,
-// or when the Injector is closed.
+// postpone is a delay line. It calls next repeatedly until that fails, and runs each action that next returns when delay has
+// passed, in order. next runs in a goroutine of its own, so that the delays overlap (DELAY2). postpone closes out after the last
+// action, or when the Injector is closed.
 func (in *Injector) postpone(delay time.Duration, out io.Closer, next func() (func(), error)) {
 	defer out.Close()
 	cancelClose := context.AfterFunc(in.ctx, func() { _ = out.Close() })

@@ -10,6 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// This file delays syncs with seccomp. A filter makes the kernel suspend each sync call, and send a notification to a listener
+// in this process. After the delay, the listener responds that the call may continue.
+
 // notification and response are struct seccomp_notif and struct seccomp_notif_resp; see seccomp_unotify(2).
 type notification struct {
 	id uint64
@@ -87,8 +90,9 @@ func (in *Injector) interceptSyncs() error {
 	return nil
 }
 
-// await waits for a notification. It fails only if the listener is closed. Read also fails, until the next notification, after a
-// signal has made the kernel report POLLERR to Go's poller.
+// await waits for a notification, and fails only if the listener is closed. It normally waits in Go's poller, through Read. But
+// a signal can make the kernel report POLLERR to the poller, and Read then fails until the next notification. So after a failed
+// Read, await checks the descriptor directly.
 func (n *notification) await(listener syscall.RawConn) error {
 	for {
 		if err := listener.Read(n.receive); err == nil {

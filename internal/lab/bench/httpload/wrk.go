@@ -43,8 +43,9 @@ func newGenerator(dir string, requests []request, expected string) (*generator, 
 	return g, errors.Join(scriptErr, requestsErr)
 }
 
-// run loads all servers at once, and returns their total replies per second. Each server has a process of its own, because
-// wrk gives all of its threads the same number of connections, and 64 do not divide by 3.
+// run loads all servers at once, and returns their total replies per second. It starts one wrk process per server instead of one
+// thread per server, because wrk gives each thread the same number of connections, and 64 connections do not divide
+// by 3 servers.
 func (g *generator) run(
 	ctx context.Context, addresses []string, connections int, length time.Duration,
 ) (total float64, err error) {

@@ -10,6 +10,9 @@ import (
 	"dmalloc/internal/lab/bench"
 )
 
+// This file drives the backup tools restic and borg, which are the baselines for snapshots. Their Server has no processes. Each
+// operation runs the tool once for each of several repositories, which correspond to dmalloc's replicas.
+
 // launchRepositories starts nothing, because a backup tool has no server processes. Renew creates one full repository per replica.
 func launchRepositories(*Server, Config) error { return nil }
 
@@ -52,7 +55,8 @@ func (s *Server) Backup(ctx context.Context, file string) error {
 func (s *Server) RemoveOldest(ctx context.Context) error {
 	err := s.forEachRepository(func(dir string) error {
 		if s.kind.name == Restic {
-			return s.tool(ctx, dir, "forget", "--prune", "--keep-last", fmt.Sprint(s.newest-s.oldest))
+			remaining := s.newest - s.oldest // all backups but the oldest
+			return s.tool(ctx, dir, "forget", "--prune", "--keep-last", fmt.Sprint(remaining))
 		}
 		if err := s.tool(ctx, dir, "delete", fmt.Sprintf("repository::%d", s.oldest)); err != nil {
 			return err

@@ -55,6 +55,7 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	rng.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 
+	// Measure each batch as one write of package bench. The batch ignores the address of that write, and picks its own targets.
 	r, err := measure(ctx, o, "write", conns, func(c *adapter) {
 		c.useKeys(func(context.Context, []byte, message.Addr) error { return nil }) // the targets exist already
 		c.access = func(ctx context.Context, p []byte, _ message.Addr) error {
@@ -71,7 +72,7 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 func PrepareBatches(ctx context.Context, o *Order, c Conn) (send SendBatch, targets []message.Addr, release func(), err error) {
 	cleanup := context.WithoutCancel(ctx)
 	h, ours := c.(*client.Conn)
-	if ours && o.Work == BatchWrite {
+	if ours && o.Work == BatchWrite { // the targets are real allocations
 		for len(targets) < BatchTargets && err == nil {
 			var some []message.Addr
 			some, err = h.MallocBatch(ctx, slices.Repeat([]uint64{o.Size}, mallocBatch))
@@ -80,6 +81,7 @@ func PrepareBatches(ctx context.Context, o *Order, c Conn) (send SendBatch, targ
 		return writeBatch, targets, func() { _ = h.FreeBatch(cleanup, targets) }, err
 	}
 
+	// Otherwise the targets are keys, which are derived from made-up addresses.
 	numbers := newKeys()
 	for range BatchTargets {
 		targets = append(targets, numbers.take(o.Size).Address)

@@ -11,6 +11,13 @@
 //	slower networks    network.go runs dmalloc and etcd with TLS under package delay
 //	shared workloads   batch.go for batches, event.go for watches, lock.go for locks (with etcd's recipe in etcd_lock.go)
 //
+// Terms: a peer is a system under test, including dmalloc itself. A Server is a running peer, and a member is one of its
+// processes. An Order describes one measurement.
+//
+// Package bench can measure only mallocs, frees, writes and reads of addresses. So every other operation is disguised as one of
+// those. An adapter (peer.go) replaces a connection's malloc with the creation of a key or document, and its write with the
+// operation to measure.
+//
 // A Conn maps an allocation to a key, and a free to its deletion. An operation that a peer lacks fails with Unsupported.
 //
 //	PEER1  A Server's processes end with Close. If this process ends first, for any reason, the kernel kills them.

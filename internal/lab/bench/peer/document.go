@@ -9,12 +9,12 @@ import (
 	"dmalloc/message"
 )
 
-// Workloads that edit one entry of a document in place of each write.
+// Workloads that edit one entry of a document. Package bench measures each edit as if it were a write.
 const (
-	DocumentEdit      = "document edit"       // of 10 entries
-	DocumentEditLarge = "large document edit" // of 1000 entries
-	DocumentEditLive  = "live document edit"  // of 10 entries, with the live pager
-	DocumentEditFar   = "mirrored document edit"
+	DocumentEdit      = "document edit"          // of 10 entries
+	DocumentEditLarge = "large document edit"    // of 1000 entries
+	DocumentEditLive  = "live document edit"     // of 10 entries, with the live pager
+	DocumentEditFar   = "mirrored document edit" // of 10 entries, with a pager that mirrors them to a second namespace
 )
 
 const measuredDocuments = "measured-documents" // name of the namespace
@@ -41,7 +41,7 @@ func documents(ctx context.Context, conns []Conn, work string) (adapt func(*adap
 	release = func() {
 		_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments)
 		if pager.Mirrors() {
-			_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments+"-far")
+			_ = h.DropNamespace(context.WithoutCancel(ctx), measuredDocuments+"-far") // the mirror
 		}
 	}
 	return adapt, release, nil
@@ -54,7 +54,7 @@ func editDocuments(c *adapter, entries int) {
 		return err
 	})
 	c.access = func(ctx context.Context, p []byte, a message.Addr) error {
-		entry := entryOf(int(p[0])%entries, p)
+		entry := entryOf(int(p[0])%entries, p) // p[0] differs between the clients of package bench
 		e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entry}}}
 		done, err := c.heap.EditDocument(ctx, measuredDocuments+"/"+hexName(a), e, client.AnyVersion)
 		if err == nil && len(done.Dropped) > 0 {

@@ -21,8 +21,8 @@ import (
 
 // etcdConn is one HTTP/2 connection to one member. It multiplexes concurrent calls.
 type etcdConn struct {
-	*keys
-	conn *grpc.ClientConn
+	*keys // makes up the addresses that Malloc returns; each is stored as a key
+	conn  *grpc.ClientConn
 }
 
 func dialEtcd(ctx context.Context, o *Order, i int) (Conn, error) {
@@ -136,7 +136,7 @@ func launchEtcd(s *Server, cfg Config) error {
 		return err
 	}
 	clients, peers := ports[:cfg.Replicas], ports[cfg.Replicas:]
-	advertised, err := s.advertise(peers)
+	advertised, err := s.advertise(peers) // with added delays, these are the addresses of proxies
 	if err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ func (s *Server) withoutLeader(
 		return 0, message.Errorf(message.Unsupported, "failover is not supported for %s", s.kind.name)
 	}
 
+	// With one goroutine, conns is in the order of the members.
 	conns, err := bench.Collect(1, len(s.Addresses), func(i int) (*etcdConn, error) {
 		return dialMember(ctx, s.Addresses[i], s.certs)
 	})

@@ -62,7 +62,7 @@ func (l *etcdLocker) lock(ctx context.Context, name string) (unlock func(context
 		return nil, err
 	}
 	responses := slices.Collect(fields(answer, txnResponses))
-	if len(responses) != 2 {
+	if len(responses) != 2 { // the Txn ran neither of its two operations, so the key exists
 		return nil, message.Errorf(message.Conflict, "this connection already holds or waits for the etcd lock %s", name)
 	}
 
@@ -80,7 +80,7 @@ func (l *etcdLocker) lock(ctx context.Context, name string) (unlock func(context
 	return unlock, err
 }
 
-// awaitOlder returns when the lock has no key that was created before a revision.
+// awaitOlder waits until the lock has no key that is older than this contender's, which was created at the revision created.
 func (l *etcdLocker) awaitOlder(ctx context.Context, name string, created uint64) error {
 	for {
 		// Wait for the contender just ahead of this one.

@@ -177,7 +177,8 @@ func (h *notifications) await(ctx context.Context, rev uint64) (time.Time, error
 	}
 }
 
-// listen starts a watcher, and waits until the watch is established.
+// listen creates the target with a first change, starts a watcher, and waits until the watch is established. end
+// stops the watcher.
 func listen(ctx context.Context, s watchTarget) (h *notifications, end func(), err error) {
 	h = &notifications{signal: make(chan struct{}, 1)}
 	if _, err := s.change(ctx, 0); err != nil {
@@ -187,7 +188,7 @@ func listen(ctx context.Context, s watchTarget) (h *notifications, end func(), e
 
 	ready, stop := context.WithTimeout(ctx, eventTimeout)
 	defer stop()
-	_, err = h.await(ready, 1)
+	_, err = h.await(ready, 1) // any revision will do
 	if err != nil {
 		end()
 	}
@@ -210,7 +211,7 @@ func events(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	return follow(ctx, o, s)
 }
 
-// follow is the measurement of events, on a given target.
+// follow runs the measurement that events describes, on a given target.
 func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 	h, end, err := listen(ctx, s)
 	if err != nil {
@@ -288,8 +289,9 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 		return 0, err
 	}
 	for {
+		// The dmalloc client fails over by itself. An attempt on etcd needs a time limit, so that the loop can try again.
 		try, cancel := ctx, func() {}
-		if _, ours := s.(*documentTarget); !ours { // the dmalloc client fails over by itself
+		if _, ours := s.(*documentTarget); !ours {
 			try, cancel = context.WithTimeout(ctx, tryFor)
 		}
 		rev, err := s.change(try, 1)

@@ -30,7 +30,7 @@ func newFanOutTarget(ctx context.Context, o *Order, conns []Conn) (s watchTarget
 		return nil, nil, err
 	}
 
-	if t, ok := s.(*documentTarget); ok {
+	if t, ok := s.(*documentTarget); ok { // dmalloc; otherwise the peer is etcd
 		d, err := t.writer.Directory(ctx)
 		if err != nil {
 			release()
@@ -91,6 +91,7 @@ func (s *httpFanOut) watch(ctx context.Context, notify func(rev uint64)) error {
 		return message.Errorf(message.Unavailable, "the node returned %s", reply.Status)
 	}
 
+	// Extract the revision from each event without decoding its JSON.
 	lines := bufio.NewScanner(reply.Body)
 	for lines.Scan() {
 		if _, after, ok := bytes.Cut(lines.Bytes(), []byte(`"rev":"`)); ok {

@@ -12,12 +12,12 @@ import (
 // Workloads that each exercise one dmalloc feature.
 const (
 	WriteAll      = "write acknowledged by all owners"
-	WriteProvable = "provable write"
-	WriteProved   = "write with receipt"
+	WriteProvable = "provable write"     // asks for a receipt, but does not fetch it
+	WriteProved   = "write with receipt" // also fetches the signed receipt
 	Lookup        = "name lookup"
-	HashThere     = "job sha256"
-	HashHere      = "read and SHA-256"
-	Picture       = "picture"
+	HashThere     = "job sha256"       // hashes a block on the node that stores it
+	HashHere      = "read and SHA-256" // hashes it in the client
+	Picture       = "picture"          // the query of the cluster's state that the web page and top use
 	Status        = "status"
 	ReadWritten   = "read of written pages"
 	ReadSnapshot  = "snapshot read"
@@ -79,7 +79,8 @@ func proving(fetch bool) operation {
 	}
 }
 
-// onBlocks measures an operation on blocks that were written, because reading pages that were never written costs nothing.
+// onBlocks adapts a connection so that package bench measures do in place of its writes. Each new block is first filled with
+// data, because reading pages that were never written costs nothing.
 func onBlocks(options client.MallocOptions, do operation) func(*adapter) {
 	return func(c *adapter) {
 		c.access = func(ctx context.Context, p []byte, a message.Addr) error {
@@ -99,7 +100,8 @@ func onBlocks(options client.MallocOptions, do operation) func(*adapter) {
 // nameOf returns the name that lookups gives to an allocation.
 func nameOf(a message.Addr) string { return measured + "-" + hexName(a) }
 
-// lookups names each allocation, and looks that name up. Lookups therefore use as many names as etcd's gets use keys.
+// lookups adapts a connection to measure name lookups. Each allocation gets a name, so there are as many names as the baseline,
+// etcd, has keys.
 func lookups(c *adapter) {
 	c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
 		a, err := c.heap.Malloc(ctx, size)
@@ -117,8 +119,8 @@ func lookups(c *adapter) {
 	}
 }
 
-// snapshotReads adapts connections to read from a snapshot. The first read takes the snapshot, when all blocks exist.
-// Each read reopens it, so that its chunks come from the nodes.
+// snapshotReads adapts connections to read from a snapshot. The snapshot is taken at the first read, because all blocks exist by
+// then. Each read opens the snapshot again, so that its data comes from the nodes and not from the client's cache.
 func snapshotReads(ctx context.Context, h *client.Conn) (adapt func(*adapter), release func()) {
 	take := sync.OnceValues(func() (client.CreatedSnapshot, error) { return h.Snap(ctx, "") })
 	adapt = onBlocks(client.MallocOptions{}, func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {

@@ -26,6 +26,7 @@ func dialHeap(ctx context.Context, o *Order, i int) (_ Conn, err error) {
 			return nil, err
 		}
 	}
+	// With added delays, each node's address is that of a proxy. A client that runs next to a node bypasses that node's proxy.
 	if o.Direct != "" {
 		options.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			if address == o.Addresses[0] {
@@ -37,7 +38,7 @@ func dialHeap(ctx context.Context, o *Order, i int) (_ Conn, err error) {
 	return client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], options)
 }
 
-// places hands out addresses within a block, wrapping around at its end.
+// places stands in for the allocator in leasedReads. It hands out addresses within the leased block, wrapping around at its end.
 type places struct {
 	block message.Addr
 	next  atomic.Uint64

@@ -53,7 +53,8 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 		return handoffs(ctx, o, lockers, hexName(names.take(0).Address))
 	}
 
-	// Each operation in flight has a lock of its own. free holds the names of the unused locks, as numbers.
+	// Each operation in flight has a lock of its own. free holds the unused locks, as made-up addresses that hexName
+	// turns into names.
 	free := make(chan message.Addr, o.InFlight)
 	for range o.InFlight {
 		free <- names.take(0).Address

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// memcachedConn uses memcached's meta commands, one at a time.
+// memcachedConn uses memcached's meta commands, one at a time: ms (set), mg (get) and md (delete).
 type memcachedConn struct {
 	*keys
 	net.Conn
@@ -30,7 +30,8 @@ func dialMemcached(ctx context.Context, o *Order, _ int) (Conn, error) {
 	return &memcachedConn{keys: newKeys(), Conn: c, in: bufio.NewReader(c)}, nil
 }
 
-// do sends a command. If the reply carries a value, it reads the value into the buffer.
+// do sends a command and reads the reply. If a value is expected, into receives it and must have its exact size.
+// Otherwise into is nil.
 func (c *memcachedConn) do(into []byte, format string, args ...any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

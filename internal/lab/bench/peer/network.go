@@ -15,7 +15,8 @@ import (
 	"dmalloc/message"
 )
 
-// applyConditions prepares the delays and the certificates of a server, if it has conditions.
+// applyConditions prepares a server to run with added network and disk delays, and with mutual TLS. It does nothing unless
+// Config.Conditions is set.
 func (s *Server) applyConditions() (err error) {
 	if s.cfg.Conditions == (delay.Conditions{}) {
 		return nil
@@ -33,7 +34,7 @@ func (s *Server) applyConditions() (err error) {
 	return certs.Make(s.certs, nil, s.cfg.Replicas)
 }
 
-// advertise returns the addresses at which the members reach each other's listeners.
+// advertise returns the addresses at which the members reach each other's listeners. With delays, those belong to new proxies.
 func (s *Server) advertise(listeners []string) ([]string, error) {
 	if s.Delays == nil {
 		return listeners, nil
@@ -46,7 +47,7 @@ func (s *Server) advertise(listeners []string) ([]string, error) {
 func (s *Server) Beside(member int, o Order) Order {
 	o.Addresses = s.Addresses[member : member+1]
 	o.Certs = s.certs
-	if s.listeners != nil {
+	if s.listeners != nil { // dmalloc, whose Addresses are proxies; clients reach etcd without one anyway
 		o.Direct = s.listeners[member]
 	}
 	return o

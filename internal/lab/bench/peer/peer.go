@@ -149,7 +149,8 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	return run(ctx, &o, conns)
 }
 
-// run runs an order's workload. Most workloads are measured as the writes of adapted connections.
+// run runs an order's workload. Most workloads use the load generator of package bench: an adapter replaces each connection's
+// write with the workload's operation, and measure then measures "write".
 func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	var adapt func(*adapter)
 	release := func() {}
@@ -187,7 +188,7 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	case WriteAll:
 		adapt = onBlocks(client.MallocOptions{Acks: message.AcksAll}, write)
 	default:
-		if features[o.Work] == nil {
+		if features[o.Work] == nil { // one of bench.Kinds, which needs no adapter
 			return measure(ctx, o, o.Work, conns, nil)
 		}
 		adapt = onBlocks(client.MallocOptions{}, features[o.Work])
@@ -231,7 +232,8 @@ func (c *adapter) useKeys(create func(ctx context.Context, p []byte, a message.A
 
 func freeNothing(context.Context, message.Addr) error { return nil }
 
-// measure runs one of bench.Kinds on the connections. Unless adapt is nil, it first replaces operations of each.
+// measure runs one of bench.Kinds on the connections. If adapt is not nil, it wraps each connection in an adapter, and lets
+// adapt replace the adapter's operations.
 func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt func(*adapter)) (Result, error) {
 	if !slices.Contains(bench.Kinds, work) {
 		return Result{}, message.Errorf(message.InvalidArgument, "unknown workload %s", message.Quote(work))

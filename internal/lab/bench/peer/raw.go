@@ -10,6 +10,9 @@ import (
 	"dmalloc/message"
 )
 
+// Raw Dragonboat is dmalloc's Raft library without dmalloc on top. As a baseline, it shows how much of an operation's
+// cost is Raft's.
+
 // group is the interface that in-process and multi-process raw Dragonboat share.
 type group interface {
 	Write(ctx context.Context, p []byte) error

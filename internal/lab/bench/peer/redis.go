@@ -103,7 +103,8 @@ func (c *redisConn) answer() (a answer, err error) {
 	return a, err
 }
 
-// do sends a command and reads the reply. If there are replicas, a write is followed by WAIT in the same packet.
+// do sends a command and reads the reply. write says whether the command changes data. If there are replicas, such a command is
+// followed in the same packet by WAIT, which returns when the replicas have received it.
 func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

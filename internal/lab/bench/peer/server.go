@@ -155,7 +155,7 @@ type Server struct {
 	Addresses []string         // where clients connect
 	Started   time.Duration    // from its first process until it could be used
 	Delays    *delay.Injector  // nil without conditions
-	Measured  delay.Conditions // by probes, before the first process started
+	Measured  delay.Conditions // the delays that Delays really produced, measured before the first process started
 
 	kind      kind
 	cfg       Config
@@ -185,7 +185,8 @@ func (s *Server) Processes() (pids []int) {
 	return pids
 }
 
-// start retries if a process exits during startup, because another program may have taken a port that was free.
+// start starts the peer. It retries if a process exits during startup, because another program may have taken a port
+// that was free.
 func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 	version, err := k.installed(ctx)
 	if err != nil {
@@ -245,7 +246,7 @@ func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) 
 
 // await polls ready until it succeeds, one of the peer's processes exits, or startLimit has passed.
 func (s *Server) await(ctx context.Context, ready func(context.Context) error) error {
-	// The time limits grow with the added delays.
+	// The time limits grow with the added delays, in multiples of the least time that a durable write takes.
 	commit := s.cfg.Conditions.RoundTrip + s.cfg.Conditions.Sync
 	ctx, cancel := context.WithTimeout(ctx, startLimit+300*commit)
 	defer cancel()

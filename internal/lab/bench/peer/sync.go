@@ -127,7 +127,7 @@ func syncCopy(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	if err == nil && o.Work == SyncNext {
 		took, err = syncOnce(ctx, h, dir)
 	}
-	return Result{Count: 1, P50: float64(took.Microseconds())}, err
+	return Result{Count: 1, P50: float64(took.Microseconds())}, err // a single measurement is its own median
 }
 
 // syncOnce times opening the local copy in dir, which it creates if necessary, and synchronizing it.

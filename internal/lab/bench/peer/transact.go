@@ -27,7 +27,7 @@ func measuredTable(ctx context.Context, h *client.Conn) (release func(), err err
 	return func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }, err
 }
 
-// transactions measures optimistic read-modify-write transactions.
+// transactions adapts a connection to measure optimistic read-modify-write transactions.
 func transactions(c *adapter) {
 	if e, ok := c.Conn.(*etcdConn); ok {
 		c.access = e.change
@@ -43,10 +43,10 @@ func transactions(c *adapter) {
 	}
 }
 
-// twoCompanies measures atomic writes to an address and to one in another company.
+// twoCompanies adapts connections to measure transactions that write both to the given address and to one in another company.
 func twoCompanies() func(*adapter) {
-	var mu sync.Mutex // guards known during the mallocs, which all precede the first write
-	known := map[message.CompanyID]message.Addr{}
+	var mu sync.Mutex                             // guards known during the mallocs, which all precede the first write
+	known := map[message.CompanyID]message.Addr{} // one allocation of each company
 	return func(c *adapter) {
 		c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
 			a, err := c.heap.Malloc(ctx, size)

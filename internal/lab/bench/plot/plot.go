@@ -36,7 +36,7 @@ const (
 	legendStep = 18 // height of a line of the legend
 )
 
-// style is the CSS for light and dark mode.
+// style is the CSS for light and dark mode. The class cN colours the line of a series with colour N, and pN its points.
 const style = `
 text { font: 12px system-ui, sans-serif; fill: #24292f; }
 .title { font-weight: 600; font-size: 14px; }
@@ -170,7 +170,8 @@ func (p *Panel) legend(b *bytes.Buffer, xLeft, yTop float64) {
 	}
 }
 
-// grid draws the axes, with grid lines at 1, 2 and 5 times each power of ten on y, and a tick at each value of x.
+// grid draws the axes, with grid lines at 1, 2 and 5 times each power of ten on y, and a tick at each value of x. across is the
+// x axis, and up is the y axis.
 func (p *Panel) grid(b *bytes.Buffer, xs []float64, across, up axis, xLeft, xRight float64) {
 	labelAll := up.to-up.from <= 2 // with more decades, only the powers of ten get labels
 	for exponent := up.from; exponent <= up.to; exponent++ {

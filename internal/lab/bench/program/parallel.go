@@ -100,7 +100,8 @@ func compile(ctx context.Context, dir string, cluster bool, files ...string) (pr
 	return filepath.Join(dir, "program"), nil
 }
 
-// stencil returns the time of the steps under prefix, or with threads if prefix is nil. The threads always run, for their checksum.
+// stencil runs the workload Stencil, and returns its seconds. With a command prefix, that is the time of two ranks on the
+// cluster. If prefix is nil, it is the time of two threads. The threads run in either case, to provide the expected checksum.
 func stencil(ctx context.Context, prefix []string, dir, size string) (float64, error) {
 	run := func(prefix []string, cluster bool, files ...string) (seconds float64, checksum []byte, err error) {
 		program, err := compile(ctx, dir, cluster, files...)

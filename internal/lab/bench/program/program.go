@@ -77,7 +77,8 @@ func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length 
 	}
 
 	// RedisForks: fill Redis, make it fork for a background save, and ask how long the fork took.
-	if _, err := rate(float64(size>>10), "-t", "set", "-r", "1000000000", "-d", "1000", "-P", "16"); err != nil {
+	values := float64(size >> 10) // of about 1 KiB each
+	if _, err := rate(values, "-t", "set", "-r", "1000000000", "-d", "1000", "-P", "16"); err != nil {
 		return 0, err
 	}
 	cli := []string{"redis-cli", "-h", host, "-p", port}
@@ -86,7 +87,7 @@ func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length 
 		return 0, fmt.Errorf("redis-cli could not start a background save: %.500s", out)
 	}
 	us, err := runForNumber(ctx, `latest_fork_usec:(\d+)`, append(cli, "info", "stats")...)
-	_ = peer.Command(ctx, append(cli, "shutdown", "nosave")...).Run() // ends the child, too
+	_ = peer.Command(ctx, append(cli, "shutdown", "nosave")...).Run() // also ends the child process that is saving
 	return us / 1e6, err
 }
 

@@ -19,7 +19,9 @@ import (
 	"dmalloc/message"
 )
 
-// bulk runs a file transfer task, and returns the time from the start of its process to its exit.
+// bulk runs a file transfer task, and returns the time from the start of its process to its exit. On dmalloc, that
+// process is the shell, which uploads the file to the heap or downloads it. The baselines copy the file on the disk,
+// or receive it over TCP.
 func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Duration, err error) {
 	if c.file == "" {
 		name := filepath.Join(c.dir, "file")
@@ -100,14 +102,15 @@ func (c *Comparison) upload(ctx context.Context) (time.Duration, error) {
 	return took, err
 }
 
-// put writes a file of the comparison's directory into a new allocation, through the shell.
+// put writes a file of the comparison's directory into a new allocation, through the shell. It returns the allocation's address
+// and the time that the shell took.
 func (c *Comparison) put(ctx context.Context, name string, size uint64) (message.Addr, time.Duration, error) {
-	out, took, err := c.shell(ctx, fmt.Sprintf("m %d; w _ ./%s", size, filepath.Base(name)))
+	out, took, err := c.shell(ctx, fmt.Sprintf("m %d; w _ ./%s", size, filepath.Base(name))) // _ is the new allocation
 	if err != nil {
 		return 0, 0, err
 	}
 
-	var first struct {
+	var first struct { // the output of the first command, m
 		Address message.Addr `json:"address"`
 	}
 	if err := json.NewDecoder(bytes.NewReader(out)).Decode(&first); err != nil {
@@ -158,7 +161,7 @@ func compareFiles(name, other string) error {
 	}
 }
 
-// failover kills the leader, once.
+// failover kills a system's leader once, and measures the time until the next write is acknowledged.
 func (c *Comparison) failover(ctx context.Context, t compare.Task) (time.Duration, error) {
 	if t.Peer != peer.Heap {
 		return c.servers[t.Peer].Failover(ctx)
@@ -176,7 +179,7 @@ func (c *Comparison) failover(ctx context.Context, t compare.Task) (time.Duratio
 // nextEvent kills a system's leader, and measures the time until a watcher on another node is notified of a change.
 func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Duration, error) {
 	heap := c.heaps[t.Peer]
-	if heap == nil {
+	if heap == nil { // the peer is not dmalloc
 		return c.servers[t.Peer].NextEvent(ctx)
 	}
 	leader, err := bench.Leader(ctx, heap.Heap(), message.CompanyID(1).Base()) // there is one company, which has all documents

@@ -22,7 +22,7 @@ func (p Program) tempDir() (dir string, remove func(), err error) {
 
 	cmd := exec.Command(string(p), "bench", "tidy", dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it must not receive the terminal's Ctrl-C, and must outlive this process
-	alive, err := cmd.StdinPipe()
+	alive, err := cmd.StdinPipe()                         // nothing is written; the helper only waits for the pipe to close
 	if err == nil {
 		err = cmd.Start()
 	}

@@ -35,7 +35,7 @@ type Comparison struct {
 	file         string                    // input of the transfer benchmarks; "" until it is created
 	fileAt       message.Addr              // its address on the heap, or 0
 	snapshotters map[string]*snapshotState // by peer name
-	filled       bool                      // the heap has the documents that are synced
+	filled       bool                      // the heap already holds the documents of the synchronization benchmarks
 }
 
 // Compare prepares a comparison and creates its temporary directory. The caller must call End.
@@ -68,7 +68,7 @@ func (c *Comparison) End() {
 	c.tidy()
 }
 
-// Open starts a peer, or a heap.
+// Open starts the named peer, which is a dmalloc cluster or another system, and returns its version.
 func (c *Comparison) Open(ctx context.Context, server string, under delay.Conditions) (string, error) {
 	if shape, ours := c.shape(server); ours {
 		h, err := c.cfg.Start(ctx, shape)
@@ -120,7 +120,7 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 		s.RegisterReplicas = signed.MinReplicas
 		s.Signed = true
 	case peer.HeapRuns:
-		s.Runs = 64
+		s.Runs = 64 // preallocated blocks
 	case peer.HeapSpill:
 		s.Spill = c.dir
 	default:
@@ -129,7 +129,7 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 	return s, true
 }
 
-// Close stops a peer or a heap.
+// Close stops the named peer.
 func (c *Comparison) Close(server string) {
 	delete(c.snapshotters, server)
 	if h := c.heaps[server]; h != nil {
@@ -182,10 +182,10 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 
 // measure dispatches a task to its measurement. Those that need no special treatment run in a client process.
 func (c *Comparison) measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
-	if s := c.servers[t.Peer]; s != nil && s.Delays != nil {
+	if s := c.servers[t.Peer]; s != nil && s.Delays != nil { // it runs with added network and disk delays
 		return c.delayed(ctx, s, t, u)
 	}
-	if t.Peer == compare.Mapped || t.Peer == compare.Plain {
+	if t.Peer == compare.Mapped || t.Peer == compare.Plain { // a program with or without cluster memory
 		value, err := c.programs(ctx, t, u)
 		return compare.Sample{Value: value}, err
 	}
@@ -256,7 +256,7 @@ func (c *Comparison) overHTTP(ctx context.Context, t compare.Task) (perSecond fl
 
 // sync times the first synchronization of the documents to a local copy, or a second one with no changes.
 func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, error) {
-	if s := c.servers[t.Peer]; s != nil {
+	if s := c.servers[t.Peer]; s != nil { // PouchDB
 		first, next, err := s.Sync(ctx)
 		if t.Work == peer.SyncNext {
 			return next, err

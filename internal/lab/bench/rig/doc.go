@@ -7,6 +7,10 @@
 //	Sizing       bench scale --keys and --heap: runs scale's steps through the shell
 //	Program      this executable, which runs each measurement in a child process
 //
+// Terms: a peer is a system under test, named as in package peer. A heap is a peer that is a dmalloc cluster, and a server is
+// any other. A task is one measurement on one peer, and a row compares two tasks (package compare). An order describes a task to
+// a client process.
+//
 //	RIG1  However a measurement ends, its processes exit and its files are deleted.
 //
 // The package starts no cluster itself. Callers supply a Start function, or a Cluster, which the package then closes.

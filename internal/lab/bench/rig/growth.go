@@ -23,8 +23,8 @@ const (
 	growthStall  = 300 * time.Millisecond  // slower operations count as stalls
 )
 
-// growth adds, removes and replaces nodes. It first adds one to an idle cluster to count the bytes moved, and then makes each change under
-// load to measure the effect on clients.
+// growth measures changes of membership. It first adds a node to an idle cluster, to count the bytes moved. Then it adds,
+// removes and replaces a node under load, to measure the effect on clients.
 func (s *Session) growth(ctx context.Context) error {
 	if s.cluster == nil {
 		return message.Errorf(message.Unsupported,
@@ -182,6 +182,7 @@ func (s *Session) addNodeIdle(ctx context.Context, nodes int, data []message.Add
 		return err
 	}
 
+	// sent returns how much a counter grew while the node was added, without the background traffic.
 	sent := func(counter string) float64 {
 		backgroundRate := (before[counter] - idle[counter]) / samplePeriod.Seconds()
 		return max(0, after[counter]-before[counter]-backgroundRate*seconds)

@@ -19,7 +19,7 @@ import (
 const (
 	leasedBytes = 1 << 20 // size of the allocation that is read
 	renewEvery  = message.MaxLease * time.Millisecond / 3
-	Readers     = 4 // the most nodes whose leases one write must revoke
+	Readers     = 4 // the most nodes whose read leases a write has to revoke in the benchmark
 )
 
 // leases measures reads of leased pages from an embedded node, over a connection and over HTTP. The baselines are memory copies and
@@ -147,6 +147,7 @@ func (s *Session) overConnections(ctx context.Context) error {
 		return err
 	}
 
+	// Give the clients' node a read lease, and measure again.
 	for _, c := range s.conns {
 		stopRenewing := s.renew(ctx, c.Heap, a.Address)
 		defer stopRenewing()
@@ -197,7 +198,7 @@ func (s *Session) revoking(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var others []*client.Heap
+	var others []*client.Heap // clients of other nodes, through which those nodes take read leases
 	for _, n := range nodes {
 		if n.Address == s.Address || n.State != "alive" || len(others) == Readers {
 			continue

@@ -20,10 +20,10 @@ import (
 func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Unit) (value float64, err error) {
 	h := c.heaps[peer.HeapOne]
 	if t.Work == compare.Second {
-		return 1, nil
+		return 1, nil // a constant baseline of one second
 	}
 
-	var under program.Launcher
+	var under program.Launcher // stays nil for the baseline, which runs without dmalloc
 	if t.Peer == compare.Mapped {
 		under = program.Launcher{string(c.Program), "run", "--connect", addresses(h)[0]}
 	}
@@ -49,7 +49,8 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 	return c.measureSharing(ctx, h, t, u)
 }
 
-// measureSharing runs a task with probes that share a new allocation.
+// measureSharing runs a task with probes that share a new allocation. A probe is a helper process that accesses shared memory on
+// command.
 func (c *Comparison) measureSharing(ctx context.Context, h Cluster, t compare.Task, u compare.Unit) (value float64, err error) {
 	s := &sharing{Comparison: c, cluster: h}
 	a, err := h.Heap().Malloc(ctx, max(t.Size, message.PageSize))
@@ -124,9 +125,9 @@ func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err e
 		}
 		port := r.Value
 		return reader.Do(ctx, probe.Command{Verb: probe.Trips, Arg: port})
-	case compare.Handover:
+	case compare.Handover: // the pages come from a node that is not the memory's home
 		writer = s.probes[2]
-	case compare.Held:
+	case compare.Held: // the pages are already on the reader's node
 		writer = reader
 	}
 	if _, err := writer.Do(ctx, probe.Command{Verb: probe.Fill, Arg: mark}); err != nil {
@@ -137,7 +138,7 @@ func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err e
 	// Some tasks read under an injected fault.
 	switch t.Work {
 	case compare.Takeover:
-		home, err := s.cluster.Heap().Mapd(ctx, 0, true, 0)
+		home, err := s.cluster.Heap().Mapd(ctx, 0, true, 0) // the paging daemon of node 0, which is the memory's home
 		if err != nil {
 			return r, err
 		}

@@ -31,7 +31,8 @@ func (c *Comparison) delayed(ctx context.Context, s *peer.Server, t compare.Task
 	}
 	syncs := s.Delays.Syncs.Load() - syncsBefore
 
-	// Each write takes at least one commit, and one sync can cover at most the writes in flight.
+	// Check that the delays took effect. Each write must take at least the time commit, and one sync can cover at most the
+	// writes that are in flight.
 	if t.Writes() && r.Count > 0 {
 		median := time.Duration(r.P50 * float64(time.Microsecond))
 		if median < commit || syncs < int64(r.Count/t.InFlight) {

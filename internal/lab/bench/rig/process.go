@@ -61,7 +61,8 @@ func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error
 	if o.Work == compare.Inside {
 		do = start.readLeased
 	} else if o.Peer != peer.RawInside {
-		runtime.GOMAXPROCS(1) // keep the client from competing with the servers for every CPU
+		// Keep the client from competing with the servers for every CPU. Inside and RawInside run their servers in this process.
+		runtime.GOMAXPROCS(1)
 	}
 
 	r, err := do(ctx, o)

@@ -37,7 +37,8 @@ func (s *Session) registers(ctx context.Context) error {
 
 // printOneRoundShare prints the percentage of register reads that took one round trip.
 func (s *Session) printOneRoundShare(ctx context.Context) error {
-	for _, c := range s.conns { // makes each client report its own reads
+	// Clients count their reads themselves. Stats makes each one report its counts, so that the nodes' counters include them.
+	for _, c := range s.conns {
 		if _, err := c.Stats(ctx); err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ type Scaling struct {
 	Start  Start
 
 	cluster Cluster
-	empty   usage // when nothing was allocated
+	empty   usage // the reading when nothing was allocated
 	live    int   // allocations that Fill has made
 }
 
@@ -79,7 +79,7 @@ func (s *Scaling) MeasureIdle(ctx context.Context) (scale.Idle, error) {
 	}, nil
 }
 
-// Fill allocates until live allocations exist, and returns the memory per allocation and replica.
+// Fill allocates until the number of allocations is live, and returns the memory per allocation and replica.
 func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 	var heaps []bench.Heap
 	for _, n := range s.cluster.Directory().Present() {
@@ -155,7 +155,7 @@ func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, erro
 		sample.Frames = float64(to.frames-from.frames) / operations
 	}
 	entries := float64(to.entries - from.entries)
-	if entries > 0 && t.Work != "read" {
+	if entries > 0 && t.Work != "read" { // reads do not go through the log
 		sample.PerEntry = float64(to.changes-from.changes) / entries
 	}
 	return sample, nil

@@ -214,7 +214,7 @@ func (s *Session) allocations(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	replicas := len(d.Companies[1].Owners)
+	replicas := len(d.Companies[1].Owners) // company 0 is the directory, which holds no allocations
 	perReplica := grown(before, after) / float64(s.Total) / float64(replicas)
 	slowdown := late.P50 / early.P50
 	fmt.Fprintf(s.Err,

@@ -20,13 +20,14 @@ import (
 )
 
 const (
-	quietCPU       = 30               // percent of a core, below which the nodes do little but serve the steady writer
-	minQuietLimit  = 10 * time.Second // see settle
-	snapshotDelay  = 21               // a multiple of Sizing.Quiet; nodes take a Raft snapshot within 20 s of a bulk load
+	quietCPU       = 30               // percent of a core; below it, the nodes do little more than serve the steadyWriter
+	minQuietLimit  = 10 * time.Second // the shortest limit that measure passes to settle
+	snapshotDelay  = 21               // in units of Sizing.Quiet; nodes take a Raft snapshot within 20 s of a bulk load
 	settleInterval = 200 * time.Millisecond
 )
 
-// Sizing runs the steps of package scale on data sets, with real processes.
+// Sizing measures how the cost of operations grows with the amount of data. It runs the steps of package scale, such as a load,
+// a restart and a backup, on clusters of real processes. Meanwhile a steadyWriter shows how each step affects other clients.
 type Sizing struct {
 	Program
 	Start    Start
@@ -53,7 +54,8 @@ type sizeRun struct {
 	writer  *steadyWriter
 }
 
-// run returns the costs up to the first step that fails. It returns an error if it cannot start, or if ctx ends.
+// run starts a cluster, runs the steps on data set d, and returns their costs up to the first step that fails. It returns an
+// error only if it cannot start, or if ctx ends.
 func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs []scale.Cost, err error) {
 	dir, remove, err := s.tempDir()
 	if err != nil {

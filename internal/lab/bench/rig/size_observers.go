@@ -22,7 +22,8 @@ const (
 	meterInterval = 50 * time.Millisecond
 )
 
-// steadyWriter is a client that writes alternately to an allocation and to a table.
+// steadyWriter is a client that writes alternately to an allocation and to a table, at a steady rate. Its errors and its slowest
+// request show whether a step of the benchmark disturbs other clients.
 type steadyWriter struct {
 	conn *client.Conn
 	at   message.Addr
@@ -71,7 +72,8 @@ func (w *steadyWriter) run(ctx context.Context) (seen scale.Writer) {
 	}
 }
 
-// meter adds to c the resource use of processes, which may start and exit, until stop is called.
+// meter adds the resource use of some processes to c, until stop is called. It calls pids at each reading, because processes may
+// start and exit meanwhile.
 func meter(ctx context.Context, pids func() []int, c *scale.Cost) (stop func()) {
 	last := map[int]platform.Usage{}
 	read := func(c *scale.Cost) {

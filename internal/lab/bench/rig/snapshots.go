@@ -41,7 +41,7 @@ type snapshotState struct {
 	snapshots int    // snapshots that exist
 }
 
-// do runs one task, after any setup that it needs. The setup is not timed.
+// do runs one task, which is compare.SnapFirst, SnapNext or SnapRemove, after any setup that it needs. The setup is not timed.
 func (k *snapshotState) do(ctx context.Context, work string) (took time.Duration, err error) {
 	if work == compare.SnapFirst || k.snapshots == 0 {
 		k.snapshots = 0

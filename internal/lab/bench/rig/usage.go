@@ -28,7 +28,7 @@ type usage struct {
 // readUsage reads the counters. It reads CPU time last, because the queries themselves use some.
 func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 	h := s.cluster.Heap()
-	for _, c := range s.cluster.Directory().Companies[1:] {
+	for _, c := range s.cluster.Directory().Companies[1:] { // all but the directory
 		owner := c.Owners[0]
 		err := retryQuery(ctx, fmt.Sprintf("the log length of company %s", c.ID), func() bool {
 			applied := h.Applied(ctx, owner.Node, c.ID, owner.Replica)

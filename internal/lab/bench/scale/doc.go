@@ -3,6 +3,9 @@
 //	Sweeps ──▶ Run: each point: a cluster of its shape, idle, filled, under load ──▶ Results ──▶ Table, JSON
 //	              └─ Bench: starts clusters, measures one Task in one               └──▶ Page (Markdown), Pictures (SVG)
 //
+// A sweep varies one parameter, and a point is one value of that parameter. A point's shape is the configuration of its cluster.
+// Its loads are the workloads that are measured there, and each load has one or two tasks, which are single measurements.
+//
 //	SCALE1  The points of a sweep differ in one parameter. Only points with the same shape share a cluster, and only one
 //	    cluster runs at a time.
 //	SCALE2  A failed measurement shows the reason in place of its result, and the others continue.

@@ -43,7 +43,8 @@ func cpu(s *Sample) float64      { return s.CPU }
 func frames(s *Sample) float64   { return s.Frames }
 func perEntry(s *Sample) float64 { return s.PerEntry }
 
-// latencySamples returns the samples from which latency is reported (SCALE3).
+// latencySamples returns the samples from which latency is reported: those with one operation in flight, if the load has such a
+// task (SCALE3).
 func (row *Row) latencySamples() []Sample {
 	if row.Lone == (Task{}) {
 		return row.Many

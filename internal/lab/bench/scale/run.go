@@ -16,7 +16,7 @@ type Bench interface {
 	Close()
 	// MeasureIdle measures the idle cluster.
 	MeasureIdle(ctx context.Context) (Idle, error)
-	// Fill allocates until live allocations exist, and returns the memory per allocation and replica.
+	// Fill allocates until the number of allocations is live, and returns the memory per allocation and replica.
 	Fill(ctx context.Context, live int) (Memory, error)
 	Measure(ctx context.Context, t Task) (Sample, error)
 }
@@ -173,7 +173,7 @@ func (row *Row) measure(ctx context.Context, b Bench) error {
 	var got []Sample
 	for _, t := range []Task{row.Busy, row.Lone} {
 		if t == (Task{}) {
-			break
+			break // the load has no separate task for latency
 		}
 		s, err := b.Measure(ctx, t)
 		if err != nil {

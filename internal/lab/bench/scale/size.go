@@ -16,7 +16,7 @@ const (
 
 // Files in the directory in which the steps run.
 const (
-	InputFile  = "input.csv" // random bytes for a heap
+	InputFile  = "input.csv" // the data to load: CSV for a table, but random bytes for a heap
 	ExportFile = "export.csv"
 	backupFile = "backup.snap"
 )
@@ -44,7 +44,7 @@ func (d Dataset) String() string {
 type Step struct {
 	Name     string
 	Commands string // for the shell
-	// Blocks is set if the step blocks writes by design, so that the writer's requests may fail.
+	// Blocks is set if the step blocks writes by design. The requests of the client that writes during every step may then fail.
 	Blocks bool
 	// Lingers is set if the step causes background work that begins with a delay: Raft snapshots, or moves of slots.
 	Lingers bool
@@ -94,7 +94,7 @@ type Cost struct {
 	Failed  string  `json:"failed,omitempty"` // why the step failed; the steps after it were not run
 }
 
-// Writer is what a steady writer saw during a step.
+// Writer holds the results of the client that writes at a steady rate during each step.
 type Writer struct {
 	Requests int     `json:"requests"`
 	Errors   int     `json:"errors"`

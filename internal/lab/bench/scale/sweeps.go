@@ -129,8 +129,8 @@ func pointsAt(values []int, point func(value int) Point) (points []Point) {
 	return points
 }
 
-// Select returns the named sweeps, or all of them if names is empty. It drops the points whose value exceeds maxNodes.
-func Select(all []Sweep, names []string, maxNodes int) (some []Sweep, err error) {
+// Select returns the named sweeps, or all of them if names is empty. It drops the points whose value exceeds maxValue.
+func Select(all []Sweep, names []string, maxValue int) (some []Sweep, err error) {
 	for _, n := range names {
 		if !slices.ContainsFunc(all, func(s Sweep) bool { return s.Name == n }) {
 			return nil, message.Errorf(message.InvalidArgument, "unknown row %s; choose from %s",
@@ -142,13 +142,13 @@ func Select(all []Sweep, names []string, maxNodes int) (some []Sweep, err error)
 		if len(names) > 0 && !slices.Contains(names, s.Name) {
 			continue
 		}
-		s.Points = slices.DeleteFunc(slices.Clone(s.Points), func(p Point) bool { return p.Value > maxNodes })
+		s.Points = slices.DeleteFunc(slices.Clone(s.Points), func(p Point) bool { return p.Value > maxValue })
 		if len(s.Points) > 0 {
 			some = append(some, s)
 		}
 	}
 	if len(some) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "--most %d excludes every point of the selected rows", maxNodes)
+		return nil, message.Errorf(message.InvalidArgument, "--most %d excludes every point of the selected rows", maxValue)
 	}
 	return some, nil
 }
