@@ -32,8 +32,8 @@ type backupTarget struct {
 	snapshot message.Snapshot
 }
 
-// startBackup writes the newest scheduled snapshot as a file, unless this node has done so. The work follows from the
-// directory alone, so a node that was down catches up with one file. The caller holds s.plan.mu.
+// startBackup writes the newest scheduled snapshot as a file, unless this node has already done so. It keeps no queue of missed
+// backups, so a node that was down writes only the newest one. The caller holds s.plan.mu.
 func (s *Service) startBackup() {
 	p := &s.plan
 	t := backupTarget{p.schedule, p.newest}
@@ -137,7 +137,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 		if sameDisk(dir.path, s.host.Dir()) {
 			w = &reserveGuard{w: w, cfg: &s.cfg}
 		}
-		f, err := s.host.Heap().SaveSnapshot(ctx, w, t.snapshot.ID, "", nil)
+		f, err := s.host.Heap().SaveSnapshot(ctx, w, t.snapshot.ID, "", nil) // a full file, with no base
 		written = f.Bytes
 		return err
 	})
@@ -151,7 +151,8 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 	return written, nil
 }
 
-// cause reduces an error of the file system to its reason, which is the same on all nodes and at every attempt.
+// cause reduces an error of the file system to its reason, without paths or operations. The text is then the same on all nodes
+// and at every attempt.
 func cause(err error) error {
 	var errno syscall.Errno
 	if errors.As(err, &errno) {

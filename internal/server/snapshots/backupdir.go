@@ -80,8 +80,8 @@ func (b backupDir) store(ctx context.Context, name string, write func(io.Writer)
 		return err
 	}
 
-	// The lock only saves nodes that share the directory from all writing the same file. Its holder may be paused, and the
-	// file system may have no locks, so a node goes on without it.
+	// The lock is only an optimization: it keeps nodes that share the directory from all writing the same file. Its holder may
+	// be paused, and the file system may have no locks, so a node that cannot get the lock continues without it.
 	lock := flock.New(b.path, flock.SetFlag(os.O_RDONLY))
 	defer lock.Close()
 	b.waitForLock(ctx, lock)
@@ -128,7 +128,7 @@ func (b backupDir) tempBytes() (sum int64) {
 // writeAtomically writes this node's temporary file, and renames it to final when it is complete.
 func (b backupDir) writeAtomically(final string, write func(io.Writer) error) error {
 	temp := filepath.Join(b.path, b.tempPrefix()+b.node.String()+".tmp")
-	_ = os.Remove(temp) // left by a crash; O_EXCL reports a failure, and does not follow a link
+	_ = os.Remove(temp) // a crash may have left it; if this fails, O_EXCL reports that, and does not follow a link
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
@@ -136,8 +136,9 @@ func (b backupDir) writeAtomically(final string, write func(io.Writer) error) er
 	return atomicfile.Replace(final, temp, f, atomicfile.Options{Remove: os.Remove}, write)
 }
 
-// prune removes this cluster's files that are older than the complete file newest, except for keep-1 of them. Files with a later
-// time neither count nor are removed: a faster node has written them, or a clock was wrong (SNAPSHOTS4).
+// prune removes this cluster's old files, so that the complete file newest and the keep-1 files before it remain. It also
+// removes abandoned temporary files. It ignores files with a later time than newest, which a faster node has written, or which
+// come from a wrong clock (SNAPSHOTS4).
 func (b backupDir) prune(newest string, keep int) error {
 	files, remove, err := b.list()
 	if err != nil {

@@ -37,7 +37,7 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 		err = s.recheckWithHeap(ctx, st, id, &c)
 	}
 	if message.CodeOf(err) == message.Corrupt { // the index is damaged, not just chunks
-		c.Anew = true
+		c.Anew = true // tells the client that the node fetches everything again
 		return c, s.resetStore(ctx, st, err)
 	}
 	return c, err
@@ -45,7 +45,7 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 
 // checkChunks reads the local chunks of a snapshot, repairs them from other nodes, and counts them in c.
 func (s *Service) checkChunks(ctx context.Context, st *chunkstore.Store, id string, c *message.Checked) (err error) {
-	others := s.peerSource(ctx, s.host.Directory(), 0)
+	others := s.peerSource(ctx, s.host.Directory(), noPreferredCompany)
 	c.Pieces, err = st.Check(ctx, snapshotPrefix+id, func(name image.Name) error {
 		p, err := others.Get([]image.Name{name})
 		if code := message.CodeOf(err); code == message.Missing || code == message.Corrupt {
@@ -79,6 +79,7 @@ func (s *Service) recheckWithHeap(ctx context.Context, st *chunkstore.Store, id 
 // resetStore empties a store whose index is corrupt, so that reconcile fetches everything again. Unless other nodes hold
 // every snapshot in full, it sets the store aside instead (SNAPSHOTS3). st is nil if the store could not be opened.
 func (s *Service) resetStore(ctx context.Context, st *chunkstore.Store, why error) error {
+	// Have the other nodes read their copies, so that the counts below include only intact ones.
 	if err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots); err != nil {
 		return err
 	}

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// copyGrace is how long a running node may lack a new snapshot. A snapshot is listed once a majority has it, so without this
-// time, taking one would degrade the cluster.
+// copyGrace is how long a running node may lack a new snapshot before that counts as a problem. A snapshot is listed as soon as
+// a majority has it, so without this delay, every new snapshot would briefly make the cluster's status degraded.
 const copyGrace = 30 * time.Second
 
 // localCopy is what this node has of one snapshot. It is kept in memory, because every STATUS needs it.
@@ -44,7 +44,7 @@ func (c *localCopy) damaged() bool {
 func (s *Service) localCopy(id string) *localCopy {
 	if s.copies[id] == nil {
 		s.copies[id] = new(localCopy)
-		if s.current {
+		if s.current { // the snapshot is new; one from before this node's start gets no grace period
 			s.copies[id].due = time.Now().Add(copyGrace)
 		}
 	}
@@ -65,7 +65,8 @@ func (s *Service) trackList() {
 	s.current = admitted
 }
 
-// survey records what the store has, before a long fetch can delay that.
+// survey records which parts of each listed snapshot the store has. It runs before the missing parts are fetched, which can take
+// long, so that STATUS is accurate in the meantime.
 func (s *Service) survey(st *chunkstore.Store, d *message.Directory) {
 	for _, x := range d.Snapshots {
 		l, _, _ := st.Label(snapshotPrefix + x.ID) // what is unreadable counts as missing, and the fetch reports why
@@ -85,7 +86,8 @@ func intactParts(st *chunkstore.Store, parts []message.CompanyID, names, roots [
 	return intact
 }
 
-// noteStored records the parts of a manifest, with their names, and the roots of its label.
+// noteStored records which parts of a snapshot are stored here. parts and names are the manifest's parts and their root chunks,
+// and roots are those that the snapshot's label retains.
 func (s *Service) noteStored(st *chunkstore.Store, id string, parts []message.CompanyID, names, roots []image.Name) {
 	stored := map[message.CompanyID]image.Name{}
 	for i, n := range names {
@@ -133,7 +135,7 @@ func (s *Service) missing() (all []message.MissingCopies) {
 			Companies: s.lacking(d, x, c),
 			Error:     c.fetch.Error,
 			Lost:      c.fetch.Lost,
-			Discard:   "snap rm ID",
+			Discard:   "snap rm ID", // the command that the status suggests for giving up the snapshot
 		}
 		if len(m.Companies) == 0 {
 			continue

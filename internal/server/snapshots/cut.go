@@ -51,7 +51,7 @@ type cutResult struct {
 func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 	for _, m := range applied.Cuts {
 		if !s.cfg.Open() { // log replay at start must not write old cuts again
-			m.End()
+			m.End() // releases the captured state
 			continue
 		}
 
@@ -85,7 +85,7 @@ func (s *Service) writeCut(c pendingCut) (message.Kept, error) {
 	if err != nil || replacement == st {
 		return kept, cmp.Or(err, failure)
 	}
-	delete(s.previous, c.company)
+	delete(s.previous, c.company) // the cache describes chunks in the old store
 	return s.writeCutTo(replacement, c)
 }
 
@@ -111,7 +111,7 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 			Added:       d.Added(),
 			Tree:        c.ReceiptTree(),
 		}
-		s.protectLabel(c.label(), never)
+		s.protectLabel(c.label(), never)                          // no directory lists a cut, so only cutTTL ends its protection
 		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // STORE syncs it
 	}
 	if err != nil {
@@ -120,8 +120,9 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 	return kept, nil
 }
 
-// readBack reads the suspect chunks of a new image. A restore takes one cut before it blocks writes, so the cut that it takes while
-// they are blocked has only the last changes left to read.
+// readBack verifies a new image by reading those of its chunks that are suspect. This does not block writes for long during a
+// restore. A restore takes one cut before it blocks writes, which reads most chunks. The second cut, which it takes while writes
+// are blocked, then has only the latest changes left to read.
 func (s *Service) readBack(st *chunkstore.Store, root image.Name) error {
 	intact, err := st.Intact(s.host.Context(), root)
 	if err == nil && !intact {
@@ -146,9 +147,9 @@ func (s *Service) noteManifest(token uint64, id string, parts []message.CompanyI
 	}
 }
 
-// removeLateCuts removes the labels of the cuts that this node has written after it stored their snapshot's manifest, because it was
-// slower than the majority. Otherwise they would retain their chunks for cutTTL, even after the snapshot's removal. The snapshot's
-// label must have taken over their roots.
+// removeLateCuts removes the labels of the cuts that this node wrote after it had stored their snapshot's manifest. That happens
+// if the node is slower than the majority. The labels would otherwise retain their chunks for cutTTL, even after the snapshot
+// has been removed. The caller must first have added the roots of those cuts to the snapshot's own label.
 func (s *Service) removeLateCuts(st *chunkstore.Store, id string) error {
 	var labels []string
 	s.mu.Lock()
@@ -163,7 +164,7 @@ func (s *Service) removeLateCuts(st *chunkstore.Store, id string) error {
 	s.mu.Unlock()
 
 	for _, label := range labels {
-		_, found, err := st.Label(label) // Remove would also start a compaction
+		_, found, err := st.Label(label) // check first, because Remove starts a compaction even if the label is absent
 		if found && err == nil {
 			_, err = st.Remove(label)
 		}
@@ -206,7 +207,7 @@ func (s *Service) finishCut(id cutID, kept message.Kept, err error) {
 	m.err = err
 	waiting := m.waiters
 	m.waiters = nil
-	s.renewCuts(id.token) // older clients do not ask for this
+	s.renewCuts(id.token) // for older clients, which do not call for keepAlive
 	s.mu.Unlock()
 
 	for _, tell := range waiting {

@@ -2,9 +2,22 @@
 // and replicates, scrubs and garbage-collects that store. Package client/snapshots coordinates taking and restoring a
 // snapshot.
 //
-// A cut is one company's frozen state. The service writes it as a tree of chunks (image.Piece), each named by its hash.
-// A manifest lists the root of each company, and its hash is the snapshot's ID. Labels are the store's garbage
-// collection roots.
+// # Terms
+//
+//   - A chunk (image.Piece) is a unit of storage that is named by its hash. An image is the tree of chunks of one company.
+//   - A cut is one company's state, captured while its writes are frozen. The service writes it as an image. Until a snapshot
+//     has an ID, the token that its client has chosen identifies the snapshot and its cuts.
+//   - A part of a snapshot is one company's image, or the registers. A node owns the parts of the companies of which it has a
+//     replica, and must store those parts.
+//   - A manifest is the chunk that lists the root of each part. Its hash is the snapshot's ID.
+//   - A snapshot is listed once the cluster's directory has it in its list of snapshots.
+//   - A label is a named entry in the store that refers to root chunks. The store keeps only the chunks that a label leads to. A
+//     label is protected while garbage collection must spare it although its snapshot is not listed.
+//   - The index is the store's database of chunks and labels. A chunk is suspect if the store must read it before relying on it.
+//   - To reconcile is to make the store match the directory's list.
+//   - KEPT asks what a node has stored, STORE gives it a manifest or chunks, and FETCH reads chunks from it.
+//
+// # Overview
 //
 //	SNAP is applied ─▶ enqueueCuts ─▶ writeCut ─▶ label "cut TOKEN COMPANY" ─▶ KEPT returns the root     cut.go
 //	STORE manifest ─▶ commitSnapshot ─▶ label "snap ID" replaces the labels of the cuts                 handlers.go
@@ -14,6 +27,7 @@
 // The service also receives snapshots from files (upload.go), serves `snap check` (check.go), supplies the initial
 // state of restored companies (initialstate.go), takes scheduled snapshots (schedule.go), writes them to files (backup.go) and
 // reports their failures (report.go). [Offline] and [Inspect] read the stores of stopped nodes.
+// # Invariants
 //
 //	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.
 //	SNAPSHOTS2  A snapshot is deleted only after a linearizable read of the directory shows that it is not listed,

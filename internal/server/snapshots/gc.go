@@ -20,14 +20,15 @@ const (
 	reconcileRetry = 2 * time.Second // after a failed fetch or collection
 
 	directoryTimeout = 5 * time.Second        // for a linearizable read of the directory
-	epochTimeout     = 500 * time.Millisecond // for one that only shortens a protection
+	epochTimeout     = 500 * time.Millisecond // for the read in unlistedAt, which can only shorten a protection
 )
 
 // protection keeps a label that this process has written from garbage collection, until cutTTL after its last use.
 type protection struct {
 	since time.Time
-	// unlistedAt is an epoch at which the snapshot was not listed. An older directory may list it from before it was removed and
-	// loaded again, so only a newer one ends the protection.
+	// unlistedAt is an epoch (version) of the directory in which the snapshot was not listed. The protection ends early when a
+	// directory of a later epoch lists the snapshot. An older directory does not count, because it may still list the snapshot
+	// from before it was removed and loaded again.
 	unlistedAt uint64
 }
 
@@ -47,7 +48,8 @@ func (s *Service) onDirectory(d *message.Directory) {
 	}
 	s.trackList()
 
-	// Names and tables may change many times a second, and reconcile reads every manifest.
+	// Reconcile only if something that it depends on has changed. It reads every manifest, and the fields that are cleared here
+	// may change many times a second.
 	relevant := *d
 	relevant.Epoch = 0
 	relevant.VersionFloor = 0
@@ -122,7 +124,9 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool {
 		return strings.HasPrefix(l.Name, initialStatePrefix) || labelsListedSnapshot(d, l)
 	})
-	removals := s.planRemovals(labels) // before the check for protection, so that no new upload escapes both
+	// Plan the removals before checking for protection. A label that is written concurrently is then either protected already,
+	// or protectLabel finds its planned removal and cancels it.
+	removals := s.planRemovals(labels)
 	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return s.isProtected(l.Name) })
 	if len(labels) == 0 {
 		return nil
@@ -131,12 +135,12 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 	// The cached directory may be stale, and a snapshot that a newer one lists may have no other copy.
 	ctx, cancel := wait.Within(s.host.Context(), directoryTimeout)
 	defer cancel()
-	if d, err = s.host.Heap().Decided(ctx); err != nil {
+	if d, err = s.host.Heap().Decided(ctx); err != nil { // a linearizable read
 		return err
 	}
 	for _, l := range labels {
 		if !labelsListedSnapshot(d, l) {
-			removals[l.Name].Do(func() { _, err = st.Remove(l.Name) })
+			removals[l.Name].Do(func() { _, err = st.Remove(l.Name) }) // does nothing if protectLabel has canceled it
 		}
 		if err != nil {
 			return err
@@ -156,8 +160,9 @@ func isListed(d *message.Directory, id string) bool {
 	return slices.ContainsFunc(d.Snapshots, func(x message.Snapshot) bool { return x.ID == id })
 }
 
-// planRemovals records the labels that a garbage collection may delete. A removed snapshot can be loaded again under the
-// same label meanwhile, and the collector's read of the directory would not show that.
+// planRemovals records the labels that a garbage collection may delete, so that protectLabel can cancel their removal. That is
+// necessary because a client can load a removed snapshot again, under the same label, while the collection runs. The directory
+// that the collector has read would not show that.
 func (s *Service) planRemovals(labels []chunkstore.Label) map[string]*sync.Once {
 	removals := make(map[string]*sync.Once, len(labels))
 	for _, l := range labels {
@@ -221,7 +226,7 @@ func (s *Service) resumeProtection(st *chunkstore.Store) error {
 	}
 	for _, l := range labels {
 		if id, pending := strings.CutPrefix(l.Name, pendingPrefix); pending {
-			s.protectSnapshot(id, never) // the directory is still being replayed
+			s.protectSnapshot(id, never) // the directory is still being replayed, so its epoch proves nothing
 		}
 	}
 	s.resumed = true
@@ -252,6 +257,6 @@ func (s *Service) protectLabel(label string, unlistedAt uint64) {
 	removal := s.removals[label]
 	s.mu.Unlock()
 	if removal != nil {
-		removal.Do(func() {}) // see Service.removals
+		removal.Do(func() {}) // uses up the Once, so that the collector skips this label
 	}
 }

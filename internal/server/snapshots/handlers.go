@@ -18,16 +18,22 @@ import (
 // elsewhere, so on a slow disk a full reply would never arrive in time.
 const fetchBudget = 200 * time.Millisecond
 
-// handleKept serves KEPT. With a token, it waits for that cut. Without one, it lists what this node stores, either of all
-// snapshots or of the one whose ID is m.Data. A nonzero m.Value is then the token of a snapshot to keep alive.
+// handleKept serves KEPT, which has three forms:
+//
+//   - With m.Token, it waits until this node has written the cut with that token.
+//   - With a snapshot's ID in m.Data, it reports which parts of that snapshot this node stores.
+//   - With neither, it reports that for all snapshots.
+//
+// In the last two forms, m.Value may be the token of a snapshot that is still being taken, which the request keeps alive.
 func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 	if m.Token == 0 {
-		if m.Value != 0 {
+		keepsAlive := m.Value != 0
+		if keepsAlive {
 			s.keepAlive(m.Value, string(m.Data))
 		}
 		service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
 			if len(m.Data) > 0 {
-				return s.copyOf(string(m.Data), m.Value == 0)
+				return s.copyOf(string(m.Data), !keepsAlive)
 			}
 			return s.listCopies()
 		})
@@ -75,7 +81,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 		parts, names := past.Parts(record, images)
 		c.Companies = intactParts(st, parts, names, l.Roots)
 		sizes, known := measured[l.Name]
-		c.Alone = sizes.alone
+		c.Alone = sizes.alone // the bytes that removing the snapshot would free
 		c.AloneUnknown = !known
 		c.ValueSizes = sizes.values
 		all = append(all, c)
@@ -83,8 +89,8 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 	return all, nil
 }
 
-// copyOf returns what this node stores of one snapshot. Unlike listCopies, it reads only that snapshot's label. With verify, which
-// is set unless the request only keeps a new snapshot alive, it lists no part before it has read them all (SNAPSHOTS8).
+// copyOf returns what this node stores of one snapshot. Unlike listCopies, it reads only that snapshot's label. If verify is
+// set, it lists no part before it has read the chunks of all of them (SNAPSHOTS8).
 func (s *Service) copyOf(id string, verify bool) (c message.Copy, err error) {
 	c = message.Copy{ID: id, Companies: []message.CompanyID{}, Work: new(s.work.Load())}
 	if id == "-" { // a snapshot that has no ID yet
@@ -157,7 +163,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	}
 	var roots []image.Name
 	for i, n := range names {
-		s.rescue(d, n)
+		s.rescue(d, n) // copies the part from a store that was set aside, if one has it
 		intact, err := d.Have(n)
 		if err != nil {
 			return c, errors.Join(err, d.Abort())
@@ -216,7 +222,7 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 		answer.Data = make([]byte, 0, min(len(names)*(message.PageSize+16), message.MaxData))
 		for p, err := range st.Chunks(names) {
 			if err != nil {
-				if other, found := s.findElsewhere(st, names[answer.Value]); found {
+				if other, found := s.findElsewhere(st, names[answer.Value]); found { // Value is the index of this chunk
 					p, err = other, nil
 				}
 			}

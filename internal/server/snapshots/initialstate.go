@@ -13,8 +13,9 @@ import (
 	"dmalloc/message"
 )
 
-// The initial state of a restored company's replica is an image. A founder (one of the company's first replicas) needs it
-// locally before it can start. The label "seat COMPANY REPLICA" keeps the image until a Raft snapshot contains all of it.
+// A restored company starts a new Raft log from an initial state, which is the company's image in the snapshot. Each founder
+// (one of the company's first replicas) needs that image in its local store before it can start. The label "seat COMPANY
+// REPLICA" keeps the image until a Raft snapshot contains all of it. The label's value is the company's receipt tree.
 
 const initialStatePrefix = "seat "
 
@@ -109,7 +110,8 @@ func (s *Service) AttachInitialState(assignment *owner.Assignment) {
 			return nil, err
 		}
 		r, w := io.Pipe()
-		go func() { w.CloseWithError(im.WriteTo(w, src, true)) }() // ends when r is closed, if not before
+		// true includes the memory. The goroutine ends when r is closed, if not before.
+		go func() { w.CloseWithError(im.WriteTo(w, src, true)) }()
 		return r, nil
 	}
 }
@@ -127,7 +129,7 @@ func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
 	}
 	host := x.service.host
 	host.Log().Warn("read a snapshot", "error", err)
-	peers := x.service.peerSource(host.Context(), host.Directory(), 0)
+	peers := x.service.peerSource(host.Context(), host.Directory(), noPreferredCompany)
 	return peers.Get(names)
 }
 

@@ -23,7 +23,7 @@ const (
 // result, so listings share one measurement for as long as the store does not change. Service.mu guards the fields.
 type measurement struct {
 	store    *chunkstore.Store
-	version  uint64 // of the store
+	version  uint64 // the store's Version when the measurement began
 	cancel   context.CancelFunc
 	done     chan struct{}
 	bytes    map[string]snapshotSizes // by label; incomplete until done
@@ -59,7 +59,9 @@ func (s *Service) measuredSizes(st *chunkstore.Store) (map[string]snapshotSizes,
 func (s *Service) measureInAdvance(st *chunkstore.Store) time.Duration {
 	labels, err := st.Labels()
 	taking := slices.ContainsFunc(labels, func(l chunkstore.Label) bool { return strings.HasPrefix(l.Name, cutPrefix) })
-	if err != nil || taking || st.Version() == 0 { // a cut is followed by another change; a restart should not read the store
+	// Do not measure while a snapshot is being taken, because the store is about to change again. Version 0 means that the store
+	// has not changed since it was opened, and a restart alone should not make the node read it.
+	if err != nil || taking || st.Version() == 0 {
 		return 0
 	}
 
@@ -115,7 +117,8 @@ func (s *Service) measure(st *chunkstore.Store) *measurement {
 // measureLabels adds the sizes of each snapshot to m as soon as they are known.
 func (s *Service) measureLabels(ctx context.Context, st *chunkstore.Store, m *measurement) error {
 	labels, err := st.Labels()
-	// After a restart, the replay of the log may write the cuts of a listed snapshot again. They share all of it until they expire.
+	// Ignore the references from cuts. After a restart, the replay of the log may write the cuts of a listed snapshot again.
+	// Until those expire, they share all of its chunks, so removing the snapshot would seem to free nothing.
 	cuts := keepWithPrefix(slices.Clone(labels), cutPrefix)
 
 	for _, l := range keepWithPrefix(labels, snapshotPrefix) {

@@ -15,8 +15,8 @@ const (
 	fileCheckInterval = 5 * time.Second
 
 	scrubRate = 8 << 20 // bytes a second
-	// A scrub is followed by a pause of scrubPauseFactor times its duration. The pause is at least scrubInterval, or at least
-	// suspectScrubDelay if the store has suspect files, which make snapshots slower.
+	// A scrub reads all chunks to find damage. It is followed by a pause of scrubPauseFactor times its duration. The pause is at
+	// least scrubInterval. If the store has suspect files, which make snapshots slower, the minimum is only suspectScrubDelay.
 	scrubPauseFactor  = 20
 	scrubInterval     = time.Hour
 	suspectScrubDelay = 5 * time.Second

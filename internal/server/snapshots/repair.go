@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// A repair from the heap hashes all of it. It is repeated because a replica may have been loading, but ever more rarely.
+	// A repair from the heap is expensive, because it hashes the whole heap. If it fails, it is still repeated, because a
+	// replica may not have been loaded yet. The pause between attempts grows by the factor heapRepairBackoff.
 	heapRepairBackoff  = 8
 	maxHeapRepairPause = 24 * time.Hour
 )
@@ -20,7 +21,7 @@ const (
 // repairState is what reconcile remembers about damage to the store. Only run uses it.
 type repairState struct {
 	store  *chunkstore.Store
-	losses uint64 // of the store, at the last audit
+	losses uint64 // the store's count of discoveries of damage, at the last audit
 
 	heapPause   time.Duration // after the last repair from the heap
 	heapRetryAt time.Time
@@ -72,7 +73,7 @@ func (s *Service) repair(st *chunkstore.Store, d *message.Directory) (failures m
 	pause := max(heapRepairBackoff*s.repairs.heapPause, reconcileRetry)
 	s.repairs.heapPause = min(pause, maxHeapRepairPause)
 	s.repairs.heapRetryAt = time.Now().Add(s.repairs.heapPause)
-	return s.repairFromPeers(st, d)
+	return s.repairFromPeers(st, d) // repairing a tree chunk may have made its children reachable
 }
 
 // repairFromPeers fetches the damaged chunks under each broken root from other nodes. Its result is that of repair.
@@ -91,10 +92,10 @@ func (s *Service) repairFromPeers(st *chunkstore.Store, d *message.Directory) (f
 	}
 
 	ctx := s.host.Context()
-	peers := s.peerSource(ctx, d, 0)
+	peers := s.peerSource(ctx, d, noPreferredCompany)
 	failures = map[image.Name]error{}
 	for _, root := range broken {
-		if len(s.queue) > 0 { // a snapshot must not wait for all of this
+		if len(s.queue) > 0 { // cuts are queued, and this goroutine must write them first
 			failures[root] = errCutsWaiting
 		} else if err := st.RepairTree(ctx, root, peers); err != nil {
 			failures[root] = err

@@ -52,12 +52,13 @@ func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complet
 	return complete
 }
 
-// owns reports whether this node should store a company's part of each snapshot. The registers count as the directory's part.
-// A new owner begins before it votes, so that it never looks complete without its copies.
+// owns reports whether this node should store a company's part of each snapshot. The registers count as the directory's part. An
+// owner that is still a learner counts too, so that it has begun to fetch its copies by the time it votes.
 func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
 	if c := d.Company(id); c != nil {
 		return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() })
 	}
+	// The snapshot has a company that this cluster lacks.
 	return ring.StoresForeignPart(d, id, s.host.ID())
 }
 
@@ -80,7 +81,7 @@ func (s *Service) fetchOwned(
 		return err
 	}
 	if !found { // fetch the manifest
-		p, err := s.peerSource(ctx, d, 0).Get([]image.Name{name})
+		p, err := s.peerSource(ctx, d, noPreferredCompany).Get([]image.Name{name})
 		if err != nil {
 			return err
 		}
@@ -121,6 +122,10 @@ func (s *Service) fetchOwned(
 	}
 	return failed
 }
+
+// noPreferredCompany is passed to peerSource for chunks that may belong to any company. It is the ID of the directory, so the
+// directory's owners are asked first.
+const noPreferredCompany message.CompanyID = 0
 
 // peerSource reads chunks from the other nodes, beginning with the owners of company id. Each read fails soon if no node
 // answers, so a transfer needs no timeout of its own. If this node has set a store aside, it finally asks itself.

@@ -102,7 +102,7 @@ func (s *Service) gauges() []message.Counter {
 		return all
 	}
 	if b.Error != "" {
-		all[0].Value = 1
+		all[0].Value = 1 // backup_failing
 	}
 	return append(all, message.Counter{Name: "backup_last_success_seconds", Value: uint64(max(b.LastMS, 0) / 1000)})
 }

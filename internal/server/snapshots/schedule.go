@@ -79,7 +79,7 @@ func (s *Service) runSchedule() {
 	}
 
 	d := s.host.Directory()
-	r := s.host.Replica(0)
+	r := s.host.Replica(0) // the replica of the directory
 	leads := r != nil && r.Leads()
 	s.logSnapshots(d, leads)
 
@@ -91,15 +91,18 @@ func (s *Service) runSchedule() {
 	}
 	s.startBackup()
 
+	// A restore writes the snapshot's registers last. If its client dies before that, the directory's leader writes them
+	// instead. The directory records such a restore in Restoring. Older formats lack that field, so the leader checks once after
+	// each restore, which changes the Fence. Signed registers are excluded; see directory.FinishesRestores.
 	mayHaveNote := d.Format() < message.RestoringFormat && s.plan.finishedFence != d.Fence()
 	mayBeUnfinished := d.Restoring != nil || mayHaveNote
-	if leads && mayBeUnfinished && !d.Settings.Signed && s.plan.restore.ready() { // see directory.FinishesRestores
+	if leads && mayBeUnfinished && !d.Settings.Signed && s.plan.restore.ready() {
 		s.plan.restore.running = s.host.Go(func() { s.finishRestore(d) })
 	}
 }
 
 // finishRestore writes the registers of an unfinished restore, if there is one. It does not wait to see whether the client has
-// died, because writing them twice is harmless, and a late restore would overwrite more of what applications have written since.
+// died. Writing the registers twice is harmless, whereas a delay would overwrite more of what applications have written since.
 func (s *Service) finishRestore(d *message.Directory) {
 	ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
 	r, err := snapshots.UnfinishedRestore(ctx, s.host.Heap().SnapshotClient, d)
@@ -175,8 +178,8 @@ func (s *Service) runScheduledSnapshot(schedule message.Schedule, leads bool) {
 	p.dueSince = time.Time{}
 }
 
-// verifyBeforeRetention has the nodes verify the newest scheduled snapshot. The next one then shares no damaged chunk, and so does not
-// displace an older snapshot that is the last to be intact.
+// verifyBeforeRetention has the nodes verify the newest scheduled snapshot, before the next one is taken. Otherwise the next one
+// could share its damaged chunks. Each new snapshot displaces the oldest one, so the last intact snapshot could be deleted.
 func (s *Service) verifyBeforeRetention(ctx context.Context) {
 	p := &s.plan
 	p.mu.Lock()
@@ -238,7 +241,7 @@ func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wa
 	// There is no new snapshot.
 	case !t.observed: // it is from before this process started
 		t.last = uptime - max(wall.Sub(time.UnixMilli(newest.TakenMS)), 0)
-	case t.began != 0: // so that the time it took does not add to the interval
+	case t.began != 0: // this node took it; count from its start, so that its duration does not add to the interval
 		t.last = t.began
 	default:
 		t.last = uptime

@@ -34,11 +34,11 @@ type Service struct {
 	damaged         []*chunkstore.Store // those that have been set aside
 	searchedDamaged bool                // openSetAside has run
 
-	work atomic.Uint64 // of the store; read without storeMu, which is held while it opens
+	work atomic.Uint64 // the store's progress counter; read without storeMu, which is held while the store opens
 
 	mu      sync.Mutex // guards what follows
 	results map[cutID]*cutResult
-	recent  map[string]protection // by label
+	recent  map[string]protection // the labels that garbage collection must spare
 	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
 	// protectLabel uses a label's Once first decides whether it is deleted.
 	removals      map[string]*sync.Once

@@ -14,9 +14,9 @@ import (
 	"dmalloc/message"
 )
 
-// A store whose index is corrupt can take no new snapshot, but may have the only copies of old ones. The node therefore renames
-// it, and starts an empty one (SNAPSHOTS3). FETCH still serves what can be read of it, so reconcile rescues that like any other
-// missing copy.
+// A store whose index is corrupt cannot take a new snapshot, but may have the only copies of old ones. The node therefore sets
+// it aside: it renames the store's directory, and starts an empty store (SNAPSHOTS3). FETCH still serves the chunks that can be
+// read from the old store, so reconcile copies them to the new one as it would copy them from another node.
 
 // setAsidePrefix begins the name of such a store, in the node's directory. The time follows.
 const setAsidePrefix = storeDir + ".damaged-"
@@ -114,7 +114,8 @@ func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Pi
 		}
 	}
 
-	// Nothing is ever deleted from a store that has been set aside, so it also has the snapshots that were removed since.
+	// Look for a manifest. Nothing is ever deleted from a store that has been set aside, so it also has the snapshots that were
+	// removed since. Search those stores only for a snapshot that is still listed.
 	isThis := func(x message.Snapshot) bool { return x.ID == name.String() }
 	if !slices.ContainsFunc(s.host.Directory().Snapshots, isThis) {
 		damaged = nil

@@ -12,8 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// valueSizes measures the tables, documents and registers of snapshots. The released formats record no size for the first two,
-// and a new field would change the hashes that nodes of different versions must agree on.
+// valueSizes measures the tables, documents and registers of snapshots. The released formats do not record the size of tables
+// and documents, so it must be computed. Adding a field would change the hashes that nodes of different versions must agree on.
 type valueSizes struct {
 	mu    sync.Mutex // a canceled measurement may overlap with the next
 	trees keytree.Sizes
@@ -22,7 +22,7 @@ type valueSizes struct {
 // of returns message.Copy.ValueSizes for a snapshot. It omits what it cannot read; the scrubber reports damage.
 func (v *valueSizes) of(ctx context.Context, st *chunkstore.Store, l chunkstore.Label) map[message.CompanyID]uint64 {
 	record, images, err := past.Parse(manifestChunk(l.Value))
-	if err != nil || record.Format == 0 { // format 5 has no trees of keys
+	if err != nil || record.Format == 0 { // Format is 0 for format 5, which has no trees of keys
 		return nil
 	}
 

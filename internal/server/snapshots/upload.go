@@ -48,7 +48,7 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 		if err != nil {
 			return nil, err
 		}
-		u, err := s.openUpload(q.Token, q.Sent == 0)
+		u, err := s.openUpload(q.Token, q.Sent == 0) // only the first message may start an upload
 		if err != nil {
 			return nil, err
 		}
@@ -126,7 +126,7 @@ func (s *Service) appendChunks(
 		return 0, message.Errorf(message.Stale, "the node has received %d chunks of the snapshot, not %d", u.received, before)
 	}
 
-	others := s.peerSource(ctx, s.host.Directory(), 0)
+	others := s.peerSource(ctx, s.host.Directory(), noPreferredCompany)
 	for _, p := range pieces {
 		names, err := p.Names()
 		if err != nil {

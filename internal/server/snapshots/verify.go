@@ -9,11 +9,11 @@ import (
 )
 
 // A client that is about to rely on a snapshot, as a restore does, asks each node which parts of it the node has. The node reads
-// those parts before it answers (SNAPSHOTS8). Clients of every release ask again while an owner lacks its part and makes progress,
-// and pause no writes until then.
+// those parts before it answers (SNAPSHOTS8). This works with clients of every release, because they all keep asking while an
+// owner lacks its part but makes progress, and they do not pause writes until then.
 //
-// The node also distrusts the rest of its store. So the undo snapshot reads each chunk that it shares, and rewrites a damaged one
-// from the heap.
+// The node also marks the rest of its store as suspect. A restore next takes an undo snapshot of the current heap. That snapshot
+// therefore reads each chunk that it shares with older ones, and rewrites a damaged chunk from the heap.
 
 const (
 	// verifyWait is how long a request waits for a verification. Its client waits less than a second.
@@ -27,7 +27,7 @@ const (
 
 // verification reads the local parts of one snapshot, or of all, in the background. Service.mu guards the fields.
 type verification struct {
-	fence uint64        // of the directory; each restore needs a verification of its own
+	fence uint64        // the Directory.Fence at its start; it changes with each restore, which needs a verification of its own
 	done  chan struct{} // closed after err and lasts are set
 	err   error
 	lasts time.Duration // how long it stays valid after its last use; zero until done

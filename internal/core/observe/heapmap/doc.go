@@ -3,6 +3,9 @@
 //
 //	|100 B|hole|100 B|100 B|tables|4 KiB|     merged into three:     |3 blocks, 1 hole|tables|4 KiB|
 //
+// An extent is a range of addresses that the company's allocator has handed out. An arena, here, is an extent that holds the
+// values of tables, documents and locks.
+//
 //	HEAPMAP1  A Map has at most MaxRanges ranges, however many extents the company has.
 //	HEAPMAP2  Merging preserves the order of the ranges, the addresses that they cover, and the sum of their Contents.
 //

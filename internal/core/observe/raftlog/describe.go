@@ -31,7 +31,7 @@ func (seen Requests) Describe(d *message.Directory, index uint64, b *message.Bat
 		text := ""
 		if first, ok := seen[id]; ok {
 			text = " (duplicate of entry " + message.IndexText(first) + ")"
-		} else if m.Client != (message.ClientID{}) && m.Seq != 0 {
+		} else if m.Client != (message.ClientID{}) && m.Seq != 0 { // a request without an ID cannot be recognized again
 			seen[id] = index
 		}
 		if len(parts) < maxDescribed {
@@ -59,7 +59,7 @@ func describe(d *message.Directory, m *message.Message) string {
 	case message.COMMITPREPARED:
 		return "commit a prepared transaction"
 	case message.MAP:
-		return cmp.Or(mapSteps[m.Value], "update") + " the shared memory at " + m.Address.String()
+		return cmp.Or(mapSteps[m.Value], "update") + " the shared memory at " + m.Address.String() // Value is the step
 	case message.TAG:
 		return "update the names of allocations"
 	case message.FREE, message.CAS, message.ADD, message.LEASE:
@@ -110,7 +110,7 @@ func describeItems(d *message.Directory, data []byte) string {
 	for _, x := range items[:min(len(items), maxDescribed)] {
 		verb := itemVerbs[x.Kind]
 		switch t := TableOf(d, string(x.Key)); {
-		case x.Length() > 0:
+		case x.Length() > 0: // the item concerns bytes of memory
 			verb += fmt.Sprintf(" %s at %s", message.SizeText(x.Length()), x.Address)
 		case t != nil:
 			verb += " in " + t.Name

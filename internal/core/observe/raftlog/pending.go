@@ -2,7 +2,8 @@ package raftlog
 
 import "dmalloc/message"
 
-// Message is a Raft message that a hold has queued at its sender. Kind is that of a trace event, and says which numbers apply.
+// Message is a Raft message that the fault `raft hold` has queued at its sender. Kind is a trace.Kind, whose documentation says
+// which of the numbers apply.
 type Message struct {
 	ID       uint64         `json:"id"` // 0 until it is first listed
 	From     message.NodeID `json:"from"`

@@ -115,8 +115,9 @@ func (v View) Held() bool {
 	return slices.ContainsFunc(v.Replicas, func(r Replica) bool { return r.Held && r.Answered() })
 }
 
-// Assemble builds a view from one Replica for each owner. An owner that did not report has only Node and State. It gets its last
-// known state, from the previous view or from the other replicas (RAFTLOG1). electionMS is the election timeout.
+// Assemble builds a view from one Replica for each owner. For an owner that did not report, the caller sets only Node and State.
+// Assemble fills in its last known state, from the previous view or from the other replicas (RAFTLOG1). electionMS is the
+// election timeout.
 func Assemble(company message.CompanyID, all []Replica, before View, nowMS, electionMS int64) View {
 	v := View{Company: company, AtMS: nowMS, Replicas: slices.Clone(all)}
 	slices.SortFunc(v.Replicas, func(a, b Replica) int { return cmp.Compare(a.Node, b.Node) })
@@ -129,7 +130,7 @@ func Assemble(company message.CompanyID, all []Replica, before View, nowMS, elec
 			known := lastKnown(r.Node, all, before.aged(company, r.Node, nowMS))
 			known.State = r.State
 			*r = known
-		case leader == nil || r == leader || r.Held:
+		case leader == nil || r == leader || r.Held: // the replica cannot be judged as cut off
 		case r.missesLeader(leader, electionMS):
 			r.State = CutOff
 		}
@@ -178,8 +179,9 @@ func (v View) aged(company message.CompanyID, node message.NodeID, nowMS int64) 
 	return Replica{Node: node, Role: Unknown}
 }
 
-// lastKnown returns known, unless another replica has heard of later progress of the node. A replica's own report is otherwise
-// preferred, because it says more.
+// lastKnown returns the last known state of a node that did not report. That is known, which comes from the previous view,
+// unless another replica has heard of later progress. With equal progress it prefers known, because a replica's own report says
+// more.
 func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
 	for _, witness := range all {
 		for _, p := range witness.Peers {
@@ -191,7 +193,8 @@ func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
 			p.ReportedBy = &witness.Node
 			p.Entries = nil
 
-			// Only one leader writes the entries of a term, so the logs are equal up to such an entry (RAFTLOG2).
+			// If the witness has the node's last entry, from the node's current term, their logs are equal up to that entry,
+			// because only one leader writes the entries of a term (RAFTLOG2).
 			if e, ok := witness.Entry(p.Last); ok && e.Term == p.Term {
 				beyondLast := func(e Entry) bool { return e.Index > p.Last }
 				p.Entries = slices.DeleteFunc(slices.Clone(witness.Entries), beyondLast)
@@ -217,6 +220,7 @@ func (v View) Indexes(limit int) (all []uint64) {
 		}
 	}
 
+	// Go back from all ends together, one entry at a time.
 	for back := range uint64(max(limit, 0)) {
 		for _, end := range ends {
 			inGeneration := end & (1<<message.IndexBits - 1) // the index without its generation

@@ -60,10 +60,12 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 		if !scope.includes(e) {
 			continue
 		}
+		// Skip the shell's receipt of a reply if the sender has been recording since the command began. The sender's event is
+		// more reliable: without IDs, the shell may have taken the reply for that to another request.
 		since, isLive := live[e.From]
 		recordedThroughout := isLive && since <= 0
 		if e.Node == Shell && e.Way == Received && recordedThroughout {
-			continue // the node has recorded the reply; without IDs, the shell may have taken it for the reply to another request
+			continue
 		}
 
 		s := Step{Event: e.Event, Text: n.describe(e), InCompany: e.hasCompany(), Ignored: e.ignored}
@@ -71,9 +73,10 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 			continue
 		}
 
+		// For a sent message, record what became of it.
 		switch since, isLive := live[e.To]; {
 		case e.Way != Sent:
-		case e.outcome == nil:
+		case e.outcome == nil: // neither its arrival nor its loss was recorded
 			inTransit := isLive && e.US >= since
 			t.Pending = t.Pending || inTransit
 		case e.outcome.Way == Dropped:
@@ -87,6 +90,7 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 		t.Steps = append(t.Steps, s)
 	}
 
+	// A follower that has received entries and not replied yet is still syncing them.
 	for k, r := range n.replicas {
 		_, isLive := live[k.node]
 		syncing := isLive && r.unanswered && scope.companies[k.company] != nil
@@ -102,6 +106,7 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 		t.Notes = append(t.Notes, fmt.Sprintf("times are estimates (±%s ms), because the nodes have their own clocks; causes still precede their effects",
 			Millis(t.UncertaintyUS)))
 	}
+	// a term of a generation after the first
 	if i := slices.IndexFunc(t.Steps, func(s Step) bool { return s.Term>>message.TermBits > 0 }); i >= 0 {
 		t.Notes = append(t.Notes, raftlog.GenerationNote(t.Steps[i].Term))
 	}

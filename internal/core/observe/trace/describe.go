@@ -28,9 +28,9 @@ type replica struct {
 	ackTerm      uint64
 	followedTerm uint64                    // of the last AppendEntries that it received
 	asked        map[message.NodeID]uint64 // the term in each candidate's last request for a pre-vote
-	stored       bool                      // it has received entries or a snapshot
+	stored       bool                      // it has received entries or a snapshot during the trace
 	shownAck     uint64                    // the index in its last acknowledgment that the trace shows
-	previous     map[uint64]uint64         // the terms of the entries that its appends had to follow, by index
+	previous     map[uint64]uint64         // for each append that it received, the index and term of the entry before the appended ones
 	unanswered   bool                      // it has received entries, and not replied yet
 }
 
@@ -66,7 +66,7 @@ func (n *narrator) observe(e *linked) {
 			r.ackTerm = e.Term
 			r.acks[e.From] = max(r.acks[e.From], e.Index)
 		}
-	case e.Way != Received:
+	case e.Way != Received: // the remaining cases concern only received messages
 	case e.Kind == PreVote:
 		r.asked[e.From] = e.Term
 	case e.Kind == Append && e.Count > 0, e.Kind == Snapshot:
@@ -87,7 +87,7 @@ func (n *narrator) describe(e *linked) string {
 		if e.ignored {
 			return ignored(e)
 		}
-		if e.send == nil {
+		if e.send == nil { // the sender's event is missing, so describe the message here
 			return n.message(e)
 		}
 	}
@@ -150,7 +150,7 @@ const learnsCommit = "learn the commit of "
 // commit describes a Commit. For a leader, it counts the acknowledgments that it has received.
 func (n *narrator) commit(e *linked) string {
 	r := n.replica(e.Node, e.Company)
-	if r.followedTerm == e.Term {
+	if r.followedTerm == e.Term { // the node is a follower in this term
 		return learnsCommit + e.entries()
 	}
 
@@ -194,7 +194,8 @@ func (n *narrator) message(e *linked) string {
 		if e.Rejected {
 			return n.rejection(e)
 		}
-		// A follower also acknowledges each announcement of the commit index, which says nothing new.
+		// Show only an acknowledgment of new entries. A follower also acknowledges each announcement of the commit index, which
+		// says nothing new.
 		if r := n.replica(e.From, e.Company); e.Index > r.shownAck && (r.stored || e.Way == Received) {
 			r.shownAck = e.Index
 			return "acknowledge " + message.IndexText(e.Index)
@@ -243,8 +244,9 @@ func (n *narrator) rejection(e *linked) string {
 	return text + " has another term in its log"
 }
 
-// refusal returns why a voter has refused. Raft has two reasons for each kind of vote, and the voter's term or vote shows whether
-// the first applies.
+// refusal returns why a voter has refused, which the reply itself does not say. Raft refuses a pre-vote if the voter has already
+// reached the requested term, and a vote if the voter has voted for another node. The only other reason, for both, is that the
+// candidate's log is behind. The result is "" if the events do not show the reason.
 func (n *narrator) refusal(e *linked) string {
 	asked, known := n.replica(e.Node, e.Company).asked[e.To]
 	switch {
@@ -298,6 +300,7 @@ func opName(op message.Op) string {
 // request describes a request, with its phase if it is part of a register operation or of two-phase commit.
 func request(e *Event) string {
 	text := opName(e.Op)
+	// register operations put the space in Company
 	register := message.RegisterID{Space: message.Space(e.Company), Address: uint64(e.Address)}
 	switch {
 	case e.Op == message.REGTAG:

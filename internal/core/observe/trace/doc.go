@@ -4,6 +4,10 @@
 //	node: Event ─▶ Batch ══ TRACE ══▶ shell: a Lane for each node ─▶ order ─▶ scope ─▶ narrator ─▶ Steps ─▶ Lines ─▶ Text
 //	                                         Clock converts times    by cause  relevant  in words    (JSON)   merged
 //
+// A lane is the list of events that one node, or the shell, has recorded. The scope is the set of events that belong to the
+// command. The narrator writes the text of each of them, which makes it a step. A line is one or more steps that are shown
+// together. Times whose names end in US are in microseconds.
+//
 // The sender and the receiver of a message each record it, and so does the node on which an injected fault drops it. Raft's
 // messages carry no trace IDs, so these events are paired by content (MessageKey). That keeps the wire format unchanged, and
 // works across releases.

@@ -180,7 +180,7 @@ func OfRequest(way Way, from, to message.NodeID, m *message.Message) Event {
 	case message.FREE, message.CAS, message.ADD, message.DUMP, message.REGTAG, message.REGGET, message.REGPUT:
 		e.Address = m.Address
 	case message.CHANGE:
-		if len(m.Blocks) > 0 {
+		if len(m.Blocks) > 0 { // the blocks name the other companies of a transaction
 			e.Detail = Decision
 		}
 	}

@@ -14,8 +14,8 @@ type Clock struct {
 	known     bool
 }
 
-// Observe narrows the bounds with a request that was sent and answered at the given times of the shell, and that the node served
-// at its own time node.
+// Observe narrows the bounds with one request. sent and answered are times on the shell's clock, and node is the time on the
+// node's clock at which it served the request.
 func (c *Clock) Observe(sent, node, answered int64) {
 	low, high := sent-node, answered-node
 	if c.known && low <= c.high && high >= c.low { // otherwise the clocks have drifted, and the newest bounds win
@@ -52,7 +52,9 @@ type linked struct {
 	ignored bool    // a vote request that got no reply
 }
 
-// order merges the lanes into one sequence (TRACE2).
+// order merges the lanes into one sequence in which every message is sent before it arrives (TRACE2). It first pairs the events
+// of each message, and then repeatedly takes the earliest event that is not waiting for its sender's event. If a message seems
+// to arrive before it was sent, the receiver's clock is behind, so order shifts the rest of that lane.
 func order(lanes []Lane) []*linked {
 	queues := make([][]*linked, len(lanes))
 	var slack int64
@@ -90,8 +92,9 @@ func order(lanes []Lane) []*linked {
 	}
 }
 
-// nextLane returns the lane whose first event comes next, or -1 if all are empty. That is the earliest event that does not wait for
-// its message to be sent. If all wait, link has confused a message with its retransmission, and the earliest of them comes next.
+// nextLane returns the lane whose first event comes next, or -1 if all are empty. That is the earliest event that is not the
+// receipt of a message whose sending is still unplaced. If all first events are such receipts, link has confused a message with
+// its retransmission, and the earliest of them comes next.
 func nextLane(queues [][]*linked, shift []int64, last int) int {
 	firstUS := func(lane int) int64 { return queues[lane][0].US + shift[lane] }
 	next, nextWaits := -1, false
@@ -148,8 +151,8 @@ func link(all []*linked, slack int64) {
 // maxLateness is the most events that a node can record between an effect and its cause.
 const maxLateness = 64
 
-// hoistCauses moves a commit or a won election before its effects on the same node. Dragonboat acts on both in other goroutines
-// before it reports them.
+// hoistCauses moves the event of a commit or of a won election before its effects on the same node. They can be recorded in the
+// wrong order, because Dragonboat, the Raft library, acts on both in other goroutines before it reports them.
 func hoistCauses(lane []*linked) {
 	for i, cause := range lane {
 		if cause.Kind != Commit && !cause.won() {
@@ -199,6 +202,7 @@ func markIgnored(lane []*linked) {
 			open[k] = append(open[k], e)
 		case answersVote && (e.Way == Sent || e.Way == Withheld):
 			k := asker{e.Company, e.To}
+			// Pair the reply with the latest open request of the same kind: a vote with a vote, and otherwise a pre-vote.
 			for _, q := range slices.Backward(open[k]) {
 				if q.ignored && (q.Kind == Vote) == (e.Kind == VoteReply) {
 					q.ignored = false

@@ -38,7 +38,7 @@ func (l *Line) add(s *Step) bool {
 		if !l.isSameBroadcast(last, s) {
 			return false
 		}
-	case last.Kind == Sync && s.Kind == Ack && s.Index == last.Index && !s.Rejected:
+	case last.Kind == Sync && s.Kind == Ack && s.Index == last.Index && !s.Rejected: // a follower syncs and acknowledges
 		l.Text += ", acknowledge"
 	case last.Kind == Commit && s.Kind == Apply && last.Text == learnsCommit+s.entries():
 		l.Text += ", apply it"
@@ -133,9 +133,9 @@ func (t *Trace) Lines() (lines []*Line) {
 
 	for _, same := range seen {
 		if len(same) > 3 {
-			same[1].Repeats = len(same) - 2
+			same[1].Repeats = len(same) - 2 // the second line stands for all later ones
 			for _, l := range same[2:] {
-				l.Steps = nil
+				l.Steps = nil // marks the line for removal
 			}
 		}
 	}

@@ -9,8 +9,8 @@ import (
 // scope distinguishes the events that a command has caused from the other activity of the cluster. Events do not name their cause,
 // so it decides by companies and log indexes.
 type scope struct {
-	// targeted is set if the command sent requests to companies or registers, and did not change the cluster itself. Otherwise, as
-	// for `kill`, anything may be its effect.
+	// targeted is set if the command sent requests to companies or registers, and did not change the cluster itself. The trace
+	// is then limited to those requests. Otherwise, as for `kill`, any event may be an effect of the command.
 	targeted  bool
 	companies map[message.CompanyID]*involvement
 	foreign   map[*linked]bool // the requests of other clients, with their reads and replies
@@ -40,16 +40,17 @@ func scopeOf(all []*linked) scope {
 		key := requestKey{e.Node, Shell, e.ID, e.Op}
 		switch {
 		case e.Kind == Request && e.Way == Sent && (e.From == Shell || serving[e.From] > 0):
+			// The shell sent the request, or a node sent it while it was serving the shell.
 			s.involve(e)
 		case e.Kind == Request && e.Way == Received && e.From == Shell:
-			fromThisShell := e.send != nil
+			fromThisShell := e.send != nil // only this shell records what it sends
 			own[key] = fromThisShell
 			s.foreign[e] = !fromThisShell
 			if fromThisShell {
 				serving[e.Node]++
 			}
 		case e.Kind == Read:
-			s.foreign[e] = e.From == e.Node || (e.From == Shell && !own[key])
+			s.foreign[e] = e.From == e.Node || (e.From == Shell && !own[key]) // the node's own read, or another client's
 		case e.Kind == Reply && e.Way == Sent && e.To == Shell:
 			s.foreign[e] = !own[key]
 			if own[key] {
@@ -140,6 +141,7 @@ func (s *scope) includes(e *linked) bool {
 		if c.disturbed || len(c.unanswered) > 0 {
 			return true
 		}
+		// Show the event only if its range of entries includes one of the command's.
 		i, _ := slices.BinarySearch(c.entries, e.first())
 		return i < len(c.entries) && c.entries[i] <= e.Index
 	}

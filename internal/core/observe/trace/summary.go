@@ -9,6 +9,9 @@ import (
 	"dmalloc/message"
 )
 
+// A summary shows the main steps of one company. Each step gets a level of importance, and the least important levels are
+// dropped until the rest fits. A campaign is the steps by which one candidate tries to win an election, from its timeout on.
+
 // level says how much a step adds to a summary. A summary that is too long loses its highest level.
 type level int
 
@@ -20,8 +23,9 @@ const (
 	routine                 // never shown
 )
 
-// Summary returns the main steps of one company as a table of at most rows lines. Of equally eventful companies, it takes the
-// preferred one. It returns "" if the whole trace should be shown, because it is as small, or shows only ordinary work.
+// Summary returns the main steps of the most eventful company as a table of at most rows lines. If several are equally eventful,
+// it takes the preferred one. It returns "" if the caller should show the whole trace instead, because that fits too, or has
+// only ordinary work.
 func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 	fits := func(text string) bool { return strings.Count(text, "\n") <= rows }
 	companies := t.Companies()
@@ -175,8 +179,9 @@ func rank(steps []Step, campaign level) []level {
 	return levels
 }
 
-// logRanker ranks the steps outside of campaigns. It follows only a few entries, so that other clients' writes add no lines: changes
-// of membership, and the first append to each node that catches up, or after an election or a request of the shell.
+// logRanker ranks the steps outside of campaigns. It follows only a few entries, so that the writes of other clients add no
+// lines. These are the changes of membership, and the first append to each node. A first append counts if the node is catching
+// up, or if the append follows an election or a request of the shell.
 type logRanker struct {
 	prompted bool              // there has been such an election or request
 	appended map[delivery]bool // the node has had its first append
@@ -198,17 +203,18 @@ func (r *logRanker) follows(s *Step) bool {
 func (r *logRanker) rank(s *Step) level {
 	to := delivery{s.To, s.Lost}
 	firstAppend := s.Kind == Append && s.Count > 0 && !r.appended[to]
-	catchesUp := s.first() <= s.Commit
+	catchesUp := s.first() <= s.Commit // the append has entries that are already committed
 	switch {
 	case s.won(), s.Kind == Request && s.From == Shell && s.Op.Logged():
 		r.prompted = true
 		clear(r.appended)
+		// the node is about to catch up, so its next append counts again
 	case s.Kind == Start, s.Kind == Restore, s.Kind == Ack && s.Rejected:
 		delete(r.appended, delivery{to: s.Node})
 	case firstAppend && (r.prompted || catchesUp), s.changesMembers():
 		r.appended[to] = true
-		r.followed = append(r.followed, cmp.Or(s.Last, s.Index))
-	case s.overwrites(), s.From == Shell, s.To == Shell:
+		r.followed = append(r.followed, cmp.Or(s.Last, s.Index)) // for a change of membership, Last is its entry
+	case s.overwrites(), s.From == Shell, s.To == Shell: // always essential
 	case slices.Contains([]Kind{Append, Ack, Sync, SyncVote, Commit, Apply, Request, Reply}, s.Kind):
 		return routine
 	}

@@ -14,7 +14,16 @@
 //	Home ◀── Want ── Holder ◀── Bytes ── Holder
 //	   └──────────────── Give ─────────────▲
 //
-// A spare is a backup copy of a page that programs cannot access. A stamp is a logical timestamp: an epoch and a counter.
+// Terms:
+//
+//   - A member is present until it leaves or its lease expires (Mapper.Left is 0). An absent member may still have pages.
+//   - A copy of a page is valid if programs may read it. It is either shared (read-only) or exclusive (writable).
+//   - A spare is a backup copy of a page that programs cannot access. To revive a spare is to make it a valid copy again.
+//   - A stamp is a logical timestamp: an epoch and a counter. A unit's Floor is the stamp at which it was lent for writing.
+//   - To punch a page is to revoke all access to it and discard its contents.
+//   - A recall asks the home to give units back to the log, because a client's request needs them.
+//   - A scratch mapping is the heap of a parallel program. A unit of it is blank if the log has only zeros for it.
+//   - mapd is the daemon that runs this protocol on each member.
 //
 // Every failure is handled by starting a new epoch. Each Holder reports its page table, and a new Home rebuilds its state from
 // the reports.

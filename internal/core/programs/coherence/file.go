@@ -6,14 +6,14 @@ import (
 	"dmalloc/message"
 )
 
-// rememberedChanges is how many request IDs a File keeps for deduplication. A program retries a request as soon as mapd has a new
-// worker.
+// rememberedChanges is how many request IDs a File keeps for deduplication. A few are enough, because a program retries a
+// request as soon as mapd has restarted its worker process.
 const rememberedChanges = 16
 
 // Create returns the mapping of a new, empty File in an allocation of one page.
 func Create(a message.Addr, token uint64, home message.NodeID, c message.FileChange) *message.Mapping {
 	m := Open(a, message.PageSize, token, home)
-	f := withAccess(message.File{UID: -1, GID: -1, Creator: c.Request}, c)
+	f := withAccess(message.File{UID: -1, GID: -1, Creator: c.Request}, c) // -1 means not set
 	m.File = &f
 	if c.Reserve != 0 {
 		m.Reserve = min(max(c.Reserve, m.Size), message.WindowSize)
@@ -35,8 +35,11 @@ func withAccess(f message.File, c message.FileChange) message.File {
 	return f
 }
 
-// Change returns the mapping after a change of its File, or old if there is nothing to do. The change may be applied only
-// if no unit is lent from the offset recall on (COHERENCE8). A size is limited to one that still exceeds every company's window.
+// Change returns the mapping after a change of its File, or old if there is nothing to do. recall is the offset from which the
+// change removes or regroups pages, or the old size if it affects none. The caller may apply the change only if no unit is lent
+// from that offset on (COHERENCE8).
+//
+// A requested size is capped at WindowSize, which is still too large for any company.
 func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, recall uint64) {
 	before := old.Attributes()
 	f := withAccess(before, c)
@@ -67,7 +70,7 @@ func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, rec
 	}
 
 	switch {
-	case next.UnitPages() != old.UnitPages():
+	case next.UnitPages() != old.UnitPages(): // all units are regrouped
 		return &next, 0
 	case f.Size < before.Size:
 		return &next, f.Size

@@ -38,7 +38,7 @@ type Holder struct {
 
 	epoch        uint64 // 0 before Enter and after Freeze
 	home         message.NodeID
-	begun        bool
+	begun        bool // the home has sent Begin in this epoch
 	pendingWants []pageRun
 	given        map[int]struct{} // pages that got a spare in this epoch
 }
@@ -83,14 +83,15 @@ func (h *Holder) Enter(m *message.Mapping) {
 	h.begun = false
 	h.pendingWants = nil
 
+	// The valid copies are known to be up to date at the start of the epoch (COHERENCE5).
 	for i, e := range h.table {
 		if e.State().Valid() {
 			h.table[i] = entry(e.State(), firstStamp(m.Epoch))
 		}
 	}
 
-	h.releaseSpares(0)
-	clear(h.given) // the home's recovery decides what happens to these spares
+	h.releaseSpares(0) // no stamp is below 0, so this releases only those of pages that have returned
+	clear(h.given)     // the home's recovery decides what happens to these spares
 	h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
 }
 
@@ -104,8 +105,9 @@ func (h *Holder) Freeze() {
 		}
 	})
 
-	// Revoke shared pages first, because other nodes will soon write them without asking this one.
-	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} {
+	// Turn the pages into spares. Revoke shared pages first, because other nodes will soon write them without asking this one.
+	// An exclusive page becomes a spare for this node itself, because no other node can have a newer version.
+	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} { // from, to
 		Runs(0, len(h.table), h.State, func(first, n int, s State) {
 			if s == step[0] {
 				h.mem.Stow(first, n)
@@ -195,7 +197,7 @@ func (h *Holder) Handle(m Message) bool {
 		h.setEntries(m, Shared)
 		h.mem.Forget(m.First, m.Pages)
 	case Forget:
-		if h.KeepSpares { // without a recipient, because the page may have moved on since
+		if h.KeepSpares { // keep them, but without a recipient, because other nodes may have changed the page since
 			h.setState(m.First, m.Pages, spare)
 			break
 		}
@@ -227,7 +229,7 @@ func (h *Holder) handleReply(m Message) {
 // give sends pages to another node, following the order of COHERENCE3.
 func (h *Holder) give(m Message) {
 	h.protect(m)
-	if m.Write {
+	if m.Write { // the receiver gets the only copy, and this node keeps a spare (COHERENCE4)
 		m.Data = h.mem.Stow(m.First, m.Pages)
 		h.setEntries(m, spareFor+State(m.Node))
 		h.mem.Punch(m.First, m.Pages)
@@ -239,7 +241,7 @@ func (h *Holder) give(m Message) {
 		m.Data = h.mem.Read(m.First, m.Pages)
 	}
 	m.Kind = Bytes
-	m.Stamp = m.Stamp + 1
+	m.Stamp = m.Stamp + 1 // the stamp that the home has reserved for the receiver; see Home.nextStamp
 	h.out.Send(m.Node, m)
 }
 
@@ -252,13 +254,13 @@ func (h *Holder) protect(m Message) {
 
 // releaseSpares discards the spares of pages that have returned to this node, or that it sent with a stamp less than before.
 func (h *Holder) releaseSpares(before uint64) {
-	if h.KeepSpares {
+	if h.KeepSpares { // the node keeps all spares, so there is nothing to release
 		clear(h.given)
 	}
 
-	var batch pageRun
+	var batch pageRun // consecutive pages, which are discarded with one call
 	for _, page := range slices.Sorted(maps.Keys(h.given)) {
-		if e := h.table[page]; e.State() >= spare {
+		if e := h.table[page]; e.State() >= spare { // the page has not returned
 			if e.Stamp() >= before {
 				continue
 			}

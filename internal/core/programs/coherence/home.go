@@ -63,9 +63,9 @@ type Home struct {
 	m    message.Mapping
 	out  Sender
 	log  Log
-	self int
+	self int // this node's index in the mapping's Members
 
-	reports    []report
+	reports    []report  // the members' tables, by index; nil once recovery is complete
 	unreported memberSet // members whose tables have not arrived yet
 	present    memberSet
 
@@ -73,10 +73,10 @@ type Home struct {
 	locked     []bool // units whose loan is being changed
 	lostUnits  []int
 	lostPages  int
-	stamp      uint64
-	givers     memberSet // members that may have spares to release
-	transfers  map[int]*transfer
-	wants      []want // first come, first served
+	stamp      uint64            // the last stamp that was issued
+	givers     memberSet         // members that may have spares to release
+	transfers  map[int]*transfer // by first page
+	wants      []want            // first come, first served
 	writeBacks []*writeBack
 	recalls    []message.Recall
 }
@@ -111,7 +111,7 @@ func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 	}
 	h.self = h.memberIndex(m.Home)
 	h.unreported = h.present
-	h.send(h.present&^(1<<h.self), Message{Kind: Survey})
+	h.send(h.present&^(1<<h.self), Message{Kind: Survey}) // the home's own Holder reports when it enters the epoch
 	return h
 }
 
@@ -174,7 +174,7 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 
 // ReleaseSpares tells holders to discard the spares of pages that have arrived (COHERENCE4). The caller calls it periodically.
 func (h *Home) ReleaseSpares() {
-	before := h.stamp + 1
+	before := h.stamp + 1 // the lowest stamp of an unfinished transfer; all pages sent earlier have arrived
 	for _, t := range h.transfers {
 		before = min(before, t.stamp)
 	}
@@ -187,7 +187,7 @@ func (h *Home) ReleaseSpares() {
 // advance starts all work that is not blocked. Page requests go before write-backs, so that a newly lent unit is used before it
 // is returned.
 func (h *Home) advance() {
-	for more := h.unreported == 0; more; {
+	for more := h.unreported == 0; more; { // nothing is served until all members have reported
 		h.wants = slices.DeleteFunc(h.wants, h.serve)
 		more = h.advanceWriteBacks()
 	}
@@ -238,7 +238,7 @@ func (h *Home) serve(w want) bool {
 func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 	to := memberSet(1) << w.from
 	source := h.source(p.holders)
-	if p.holders&to != 0 {
+	if p.holders&to != 0 { // the requester already has a shared copy
 		source = to
 	}
 
@@ -258,10 +258,10 @@ func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 			m.Kind = Upgrade
 			h.send(to, m)
 			h.endTransfer(t)
-		case source == 0 && h.m.Units[h.unit(r.first)].Blank:
+		case source == 0 && h.m.Units[h.unit(r.first)].Blank: // no node has the pages, and the log has only zeros
 			m.Kind = Zeros
 			h.sendAndAwait(t, to, m, end)
-		case source == 0:
+		case source == 0: // no node has the pages, so they come from the log
 			h.log.Load(r.first, r.n, func(data []byte) {
 				m.Kind, m.Data = Bytes, data
 				h.sendAndAwait(t, to, m, end)

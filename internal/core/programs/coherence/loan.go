@@ -48,7 +48,7 @@ type writeBack struct {
 	loan       message.Loan // the highest loan that may remain
 	invalidate memberSet    // members whose copies it invalidates
 	then       func(lost bool)
-	lost       bool
+	lost       bool // a unit was skipped because it has a lost page
 
 	lockedEnd int // the current batch is the units [next, lockedEnd)
 	stage     int
@@ -56,13 +56,13 @@ type writeBack struct {
 	inFlight  int // operations in progress
 }
 
-// Each batch of a writeBack goes through these stages. stageDrain waits for the transfers that overlap the batch.
+// Each batch of a writeBack goes through these stages.
 const (
-	stageLock = iota
-	stageDrain
-	stageSave
-	stageInvalidate
-	stageReturn
+	stageLock       = iota // lock the units, so that no new transfer of their pages starts
+	stageDrain             // wait for the transfers that overlap the batch
+	stageSave              // save the dirty pages, and reduce the loans to reading
+	stageInvalidate        // drop the copies of the members in writeBack.invalidate
+	stageReturn            // reduce the loans to writeBack.loan
 	stageUnlock
 )
 
@@ -90,10 +90,11 @@ func (h *Home) flush(from int, m Message) {
 		loan: message.LentToRead,
 		then: func(lost bool) {
 			h.ReleaseSpares()
+			// The reply repeats the request's ID in Stamp, and uses Write to say that lost pages were skipped.
 			h.send(1<<from, Message{Kind: Flushed, Stamp: m.Stamp, Write: lost})
 		},
 	}
-	if m.Write {
+	if m.Write { // the sender wants its copies dropped too
 		wb.invalidate = 1 << from
 	}
 	h.writeBacks = append(h.writeBacks, wb)

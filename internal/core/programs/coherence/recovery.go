@@ -2,6 +2,10 @@ package coherence
 
 import "dmalloc/message"
 
+// At the start of an epoch, the home knows nothing about the pages. Each present member reports its table, and the home rebuilds
+// its state from those reports. A page with a valid copy needs no recovery. If a dirty page has none, it was either in transit
+// or on a member that is now absent. The home then uses the newest remaining version, if it can prove that no newer one exists.
+
 // spareDecision lists the members that must revive their spare of a page, and those that must discard it.
 type spareDecision struct{ revive, forget memberSet }
 
@@ -36,13 +40,14 @@ func (h *Home) rebuild() {
 	h.send(h.present, Message{Kind: Begin})
 }
 
-// recoverPage finds the holders of page i. If the page is dirty and has no valid copy, it falls back to the newest spare or to
-// the log's version. That version must be provably the latest: either it is at least as new as safeStamp, or it was sent to a
-// present member that never received it. Otherwise the page is lost (COHERENCE6).
+// recoverPage finds the holders of page i, from the members' entries for it. If the page is dirty and has no valid copy, it
+// falls back to the newest spare or to the log's version. That version must be provably the latest, in one of two ways. Either
+// it is at least as new as safeStamp, so no absent member can have a newer one. Or it was sent to a present member that never
+// received it, so no node can have changed it since. Otherwise the page is lost (COHERENCE6).
 func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecision {
 	p := &h.pages[i]
 	u := h.unit(i)
-	var spares, owner memberSet
+	var spares, owner memberSet              // owner is the member that has best; it is empty for the log's version
 	best := entry(spare, h.m.Units[u].Floor) // the log's version, unless a spare is newer
 	for n, e := range entries {
 		switch s := e.State(); {
@@ -63,6 +68,8 @@ func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecisi
 	recipient := h.memberIndex(best.recipient())
 	unreceived := false
 	if recipient >= 0 {
+		// The recipient's table proves something only if the recipient was already a member when the page was sent. Receiving
+		// the page would have given its entry a higher stamp.
 		wasMember := firstStamp(h.m.Members[recipient].Since) <= best.Stamp()
 		unreceived = wasMember && entries[recipient].Stamp() <= best.Stamp()
 	}

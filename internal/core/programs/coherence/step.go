@@ -22,7 +22,7 @@ func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapp
 // Step applies a step that its sender proposed in the given epoch, and returns the new mapping. It does not modify old.
 func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
 	stale := epoch != old.Epoch
-	needsHome := step >= message.MapLeave && step <= message.MapSave
+	needsHome := step >= message.MapLeave && step <= message.MapSave // MapLeave, MapLend, MapReturn and MapSave
 	fenced := needsHome && (stale || !old.Attended())
 	if fenced || (stale && Discards(old, step, s)) {
 		return nil, message.Errorf(message.Fenced, "epoch %d of the mapping at %s has ended; nothing was changed", epoch, old.Address)
@@ -38,7 +38,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	m.Members = slices.Clone(m.Members)
 	m.Units = slices.Clone(m.Units)
 	x := m.Member(s.Member.Node)
-	present := x != nil && x.Left == 0 && x.Session == s.Member.Session
+	present := x != nil && x.Left == 0 && x.Session == s.Member.Session // the step names a present member, in its current session
 
 	switch {
 	case step == message.MapJoin && m.Scratch() && !s.Scratch:
@@ -51,7 +51,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	case step == message.MapLeave && present:
 		m.Epoch++
 		m.Members = slices.DeleteFunc(m.Members, func(x message.Mapper) bool { return x.Node == s.Member.Node })
-	case step == message.MapExpire && present && x.Joined == s.Member.Joined:
+	case step == message.MapExpire && present && x.Joined == s.Member.Joined: // ignored if the member has joined again since
 		m.Epoch++
 		x.Left = m.Epoch
 		m.Awaited = append(slices.Clip(m.Awaited), x.Node)
@@ -64,7 +64,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 		m.Epoch++
 		forgetAbsent(&m, m.Epoch)
 		if !m.Attended() {
-			clear(m.Units)
+			clear(m.Units) // no unit is lent any longer
 		}
 	case step == message.MapUnlink:
 		m.Unlinked = s.By
@@ -117,12 +117,12 @@ func join(m *message.Mapping, member message.Mapper) *message.Error {
 	member.Joined = m.Epoch
 	member.Left = 0
 	switch {
-	case x == nil:
+	case x == nil: // a new member
 		m.Members = append(m.Members, member)
 		return nil
-	case x.Session == member.Session:
+	case x.Session == member.Session: // the same mapd joins again, and still has its pages
 		member.Since = x.Since
-	case m.Dead == nil || m.Dead.Left < x.Left:
+	case m.Dead == nil || m.Dead.Left < x.Left: // a new mapd, so the pages of the old one can never return
 		m.Dead = &message.Mapper{Node: x.Node, Left: x.Left}
 	}
 	*x = member
@@ -133,7 +133,7 @@ func join(m *message.Mapping, member message.Mapper) *message.Error {
 func lend(m *message.Mapping, s message.MapStep) {
 	s.Unit.Blank = false
 	if s.Unit.Loan != message.LentToWrite {
-		s.Unit = message.Unit{Loan: s.Unit.Loan}
+		s.Unit = message.Unit{Loan: s.Unit.Loan} // Floor and AtMS apply only to a loan for writing
 	}
 	for i := s.First; i < s.End; i++ {
 		if m.Units[i].Loan < s.Unit.Loan {
@@ -160,10 +160,11 @@ func normalize(m *message.Mapping) {
 		m.HomeSince = m.Epoch
 	}
 
+	// Find the epoch of the oldest loan for writing. A member that left in or before it has no changes that the log lacks.
 	oldest, attended := m.Epoch, m.Attended()
 	for i, u := range m.Units {
 		if u.Loan == message.LentToWrite {
-			oldest = min(oldest, u.Floor>>countBits)
+			oldest = min(oldest, u.Floor>>countBits) // the epoch of the stamp
 		} else if !attended {
 			m.Units[i] = message.Unit{}
 		}
@@ -186,6 +187,7 @@ func Orphan(old *message.Mapping, token uint64) *message.Mapping {
 	m.Reserve = old.Reserve
 	m.Units = make([]message.Unit, len(old.Units))
 	m.Epoch = 1
+	// A dead member that left after the loans below began makes recovery treat every page as lost.
 	m.Dead = &message.Mapper{Node: old.Home, Left: 1}
 	m.Unlinked = old.Unlinked
 	m.File = old.File

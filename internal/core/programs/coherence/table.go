@@ -24,7 +24,7 @@ func (s State) Allows(write bool) bool { return s == Exclusive || (s == Shared &
 type Entry uint64
 
 const (
-	stateBits = 11
+	stateBits = 11 // the low bits of an Entry, which hold the State
 	countBits = 28 // the counter of a stamp; the epoch is in the bits above it
 	// MaxEpoch is the last epoch of a mapping.
 	MaxEpoch = 1<<(64-stateBits-countBits) - 1

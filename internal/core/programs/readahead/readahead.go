@@ -10,8 +10,8 @@ const (
 	maxRecent     = 8  // stray faults that it remembers
 	firstWindow   = 4  // pages in the first window of a scan
 	growth        = 4  // factor by which each window exceeds the previous one
-	straysPerPage = 2  // stray faults for each page of its window, after which a scan has ended
-	slack         = 8  // strides, or a quarter of its window, by which a scan may have skipped past its last window
+	straysPerPage = 2  // a scan is forgotten after this many stray faults for each page of its window
+	slack         = 8  // a scan may skip this many strides past its last window, or a quarter of the window if that is more
 )
 
 // Plan is a run of pages to prefetch. They may be outside the caller's address range.
@@ -45,7 +45,7 @@ type scan struct {
 type Tracker struct {
 	scans  []scan // the most recently used comes last
 	recent []int  // stray faults, which belong to no scan
-	strays int
+	strays int    // the number of stray faults so far
 }
 
 // Miss records a fault, and returns the pages to prefetch. The caller does not report faults on pages that are already being fetched.
@@ -75,7 +75,7 @@ func (t *Tracker) Miss(page, maxWindow int) Plan {
 	}
 
 	s.next = p.First + p.Count*s.stride
-	s.trigger = s.next - s.window*s.stride
+	s.trigger = s.next - s.window*s.stride // the first page of the last window
 	p.Trigger = s.trigger
 	s.last = page
 	s.expires = t.strays + straysPerPage*s.window

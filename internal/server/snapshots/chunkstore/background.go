@@ -11,7 +11,7 @@ import (
 
 const (
 	writeErrorPause = 50 * time.Millisecond
-	corruptionPause = time.Second // each attempt searches the block for a flipped bit
+	corruptionPause = time.Second // longer, because Pebble searches the damaged block for a flipped bit at each attempt
 )
 
 // background receives the errors of Pebble's background work. Pebble repeats failed work at once, for as long as the disk is
@@ -19,7 +19,7 @@ const (
 type background struct {
 	writeErrors chan error         // capacity 1
 	stop        context.CancelFunc // ends the pauses; call it before closing the database, which waits for them
-	retired     *atomic.Bool       // the store will not be repaired
+	retired     *atomic.Bool       // Store.Retire has been called, so the store will not be repaired
 }
 
 // listen sets the event listener of o.
@@ -41,7 +41,8 @@ func listen(o *pebble.Options) background {
 				default:
 				}
 			} else if errors.Is(err, *lastCompactionErr.Load()) && !b.retired.Load() {
-				return // a compaction holds the database's mutex here, so a pause would delay the repair
+				// The error comes from a compaction, which holds the database's mutex here. A pause would delay the repair.
+				return
 			}
 
 			select {

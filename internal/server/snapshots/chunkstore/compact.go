@@ -50,8 +50,8 @@ func (s *Store) compact() error {
 	}
 }
 
-// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any. It deletes each as soon as it is
-// empty, because the copies use the Raft log's reserve.
+// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any pack. It deletes each one as soon
+// as it is empty, because on a full disk the copies take space that is reserved for the Raft log.
 func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err error) {
 	for batch := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
 		if err := s.moveChunks(batch); err != nil {
@@ -117,7 +117,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 		if !found || e.location != c.location {
 			continue
 		}
-		if s.isDamaged(c.name, e) { // it stays in its pack, because it would be trusted in a new one
+		if s.isDamaged(c.name, e) { // it stays in its suspect pack, because a copy in a new pack would be trusted
 			continue
 		}
 		raw, err := s.packs.read(e.location)
@@ -138,7 +138,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 
 // relocate records a chunk's new location. s.mu is held.
 func (s *Store) relocate(n image.Name, e entry, at location) {
-	s.packs.updateLive(e.location, false)
+	s.packs.updateLive(e.location, false) // no longer live
 	s.packs.updateLive(at, true)
 	e.location = at
 	s.dirtyEntries[n] = e
@@ -168,7 +168,7 @@ func (s *Store) deletePacks(all []uint64) error {
 	}
 
 	for _, number := range all {
-		s.integrity.trust(number, math.MaxUint64) // nothing in it is left to suspect
+		s.integrity.trust(number, math.MaxUint64) // the pack is empty, so this overrides every doubt
 		if err := s.packs.remove(number); err != nil {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}

@@ -6,6 +6,17 @@
 //	Get(names) ─▶ chunks, each verified against its name, which is its hash
 //	Remove(label) ─▶ deletes the chunks that nothing else refers to, in time proportional to their number
 //
+// Terms:
+//
+//   - A label is a named set of root chunks. A draft is a set of chunks that is being added, and has no label yet.
+//   - A pack is an append-only file of chunk bodies. The active pack receives new bodies. A chunk is live while something refers
+//     to it, and a pack is sparse if more than a quarter of it is not live.
+//   - The index is the Pebble database with the entry of each chunk. A table is one of Pebble's files (an SSTable).
+//   - A pack is suspect if its chunks must be read before they are relied on, and trusted otherwise.
+//   - A tree of chunks is intact if all of its chunks can be read, and broken otherwise.
+//
+// Invariants:
+//
 //	CHUNKSTORE1  A chunk is stored if and only if it is reachable from a label or an open draft. This also holds after a crash at
 //	    any write: the next Open deletes the chunks of uncommitted drafts.
 //	CHUNKSTORE2  When Commit returns, its label and all earlier labels are durable.

@@ -111,13 +111,14 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 		if !found {
 			return message.Errorf(message.Internal, "IMAGE4: snapshot chunk %s refers to missing chunk %s", n, child)
 		}
-		if !d.takeRef(child) { // otherwise the new chunk takes over the draft's reference
+		// If the draft has a reference to the child, the new chunk takes it over. Otherwise it needs a new one.
+		if !d.takeRef(child) {
 			e.count++
 			s.dirtyEntries[child] = e
 		}
 	}
 
-	if s.packs.bufferFull() {
+	if s.packs.bufferFull() { // the next add writes to the disk
 		if err := s.checkFreeSpace(); err != nil {
 			return err
 		}
@@ -126,7 +127,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	if err != nil {
 		return fmt.Errorf("write a snapshot: %w", err)
 	}
-	s.packs.updateLive(at, true)
+	s.packs.updateLive(at, true) // counts the body as live
 	d.addRef(n, entry{location: at, kind: p.Kind, size: uint64(len(p.Body))})
 	d.added += uint64(len(p.Body))
 	return s.commitIfLarge()
@@ -169,7 +170,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 		if !found {
 			return message.Errorf(message.Internal, "cannot retain snapshot chunk %s: it is missing", n)
 		}
-		if !d.takeRef(n) {
+		if !d.takeRef(n) { // the draft has no reference that the label could take over
 			e.count++
 			s.dirtyEntries[n] = e
 		}

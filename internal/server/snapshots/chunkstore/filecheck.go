@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// fileStamp changes when a file is written, truncated or replaced. That of a missing file is zero.
+// fileStamp changes when a file is written, truncated or replaced. The stamp of a missing file is zero.
 type fileStamp struct {
 	size     int64
 	modified int64 // in nanoseconds
@@ -89,7 +89,8 @@ func (s *Store) CheckIndex() error {
 	return nil
 }
 
-// adoptChangedFile makes a pack use the file that a restart would find. s.mu is held.
+// adoptChangedFile handles a pack whose file another program has changed or deleted. It opens the file again by its path, so
+// that the store sees what a restart would find. It first tries to restore a deleted file. s.mu is held.
 func (s *Store) adoptChangedFile(number uint64, deleted bool) error {
 	if err := s.packs.sealIfActive([]uint64{number}); err != nil {
 		return err

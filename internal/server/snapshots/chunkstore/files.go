@@ -92,7 +92,7 @@ func (f trackedFile) SyncData() error { return f.tracker.Sync(f.File.SyncData) }
 
 // SyncTo usually only starts the write-back. Where it falls back to a full sync, Pebble relies on that.
 func (f trackedFile) SyncTo(length int64) (fullSync bool, err error) {
-	if !platform.Native && f.tracker.Temporary() { // on macOS, Pebble would make an F_FULLFSYNC
+	if !platform.Native && f.tracker.Temporary() { // a temporary file on macOS, where Pebble would make a slow F_FULLFSYNC
 		return true, f.Sync()
 	}
 	fullSync, err = f.File.SyncTo(length)

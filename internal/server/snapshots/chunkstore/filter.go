@@ -6,8 +6,9 @@ import (
 	"dmalloc/internal/core/snapshots/image"
 )
 
-// nameFilter is a Bloom filter of the names in Pebble. Pebble has a filter for each table, but a lookup consults more of them as the
-// index grows, which made up a third of the cost of a large first snapshot. The zero value may contain any name.
+// nameFilter is a Bloom filter of the names in Pebble, which lets the store skip the lookup of a new chunk. Pebble has a filter
+// for each table too, but a lookup consults more of them as the index grows. Those lookups would be a third of the cost of a
+// large first snapshot. The zero value reports that it may contain any name.
 type nameFilter struct {
 	words  []uint64
 	misses uint64 // lookups in Pebble that have found nothing since the filter was built
@@ -22,7 +23,8 @@ const (
 	scansPerMiss     = 8       // scanning this many entries costs about as much as one lookup
 )
 
-// bits returns the word that represents a name, and the name's bits in it. Names are hashes already.
+// bits returns the word that represents a name, and the name's four bits in it. A name is already a hash, so its first 8 bytes
+// choose the word, and each of the next 4 chooses a bit.
 func (f *nameFilter) bits(n image.Name) (word *uint64, mask uint64) {
 	for _, b := range n[8:12] {
 		mask |= 1 << (b % 64)
@@ -53,7 +55,7 @@ func (s *Store) noteMiss() {
 	if s.filter.misses%missesPerReview != 0 {
 		return
 	}
-	entries := minFilterEntries + dbOf(s.db).Metrics().DiskSpaceUsage()/entryBytes
+	entries := minFilterEntries + dbOf(s.db).Metrics().DiskSpaceUsage()/entryBytes // an estimate of the number of entries
 	if s.filter.misses*scansPerMiss < entries || entries > maxFilterEntries {
 		return
 	}

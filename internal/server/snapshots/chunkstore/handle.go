@@ -6,8 +6,9 @@ import (
 	"dmalloc/internal/core/snapshots/image"
 )
 
-// These types keep Pebble's out of the fields and methods of Store and Ledger. Otherwise every package that can reach a
-// Store compiles over a thousand of Pebble's generic functions again; package internal/core/company/ordered explains why.
+// These wrappers hide Pebble's types behind an interface value, so that they do not appear in the fields and methods of Store
+// and Ledger. Otherwise every package that can reach a Store would compile over a thousand of Pebble's generic functions again.
+// Package internal/core/company/ordered explains why.
 type (
 	database   struct{ hidden any }
 	writeBatch struct{ hidden any }

@@ -67,7 +67,8 @@ func (k *integrity) now() uint64 {
 	return k.doubts
 }
 
-// trust ends the suspicion of a pack whose chunks have all been read, unless a new doubt has arisen meanwhile.
+// trust ends the suspicion of a pack whose chunks have all been read. It does nothing if the pack has been doubted again after
+// the doubt with the number since.
 func (k *integrity) trust(pack, since uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -161,7 +162,8 @@ func (k *integrity) verdict(n image.Name) (intact, broken bool) {
 	return intact, false
 }
 
-// record stores the result of the walk of a tree.
+// record stores the result of the walk of a tree. It remembers an intact tree only if no doubt has arisen during the walk, which
+// began at the doubt with the number since. If no pack is suspect, every tree that is not broken counts as intact anyway.
 func (k *integrity) record(n image.Name, intact bool, since uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

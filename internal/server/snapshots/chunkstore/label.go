@@ -110,7 +110,7 @@ func (s *Store) removeLast(name string) (freed uint64, err error) {
 
 	defer s.version.Add(1)
 	s.deleteKey(key(keyLabel, []byte(name)))
-	s.recordErr(batchOf(s.batch).DeleteRange([]byte{keyEntry}, []byte{keyEntry + 1}, nil))
+	s.recordErr(batchOf(s.batch).DeleteRange([]byte{keyEntry}, []byte{keyEntry + 1}, nil)) // all entries
 	for _, x := range s.packs.all {
 		x.live = 0
 	}
@@ -150,7 +150,7 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 		if err != nil {
 			return freed, err
 		}
-		s.dirtyEntries[n] = entry{}
+		s.dirtyEntries[n] = entry{} // a count of 0 marks the entry as deleted
 		s.integrity.forgetChunk(n)
 		s.packs.updateLive(e.location, false)
 		s.addTempRefs(children)
@@ -195,9 +195,9 @@ func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 	return p.Names()
 }
 
-// ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. The result can be too low, if a
-// chunk has several references that are all within the label. The cost is proportional to the result. The references
-// from the expiring labels do not count.
+// ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. The result is too low if a
+// chunk has several references that are all within the label. The cost is proportional to the result. It ignores the references
+// from the labels in expiring, which the caller expects to be removed soon.
 func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Label) (uint64, error) {
 	l, _, err := s.label(name)
 	if err != nil {
@@ -288,7 +288,7 @@ func (s *Store) Clear() error {
 	s.recordErr(batchOf(s.batch).Close())
 	s.batch = newBatch(s.db)
 	clear(s.dirtyEntries)
-	s.recordErr(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil))
+	s.recordErr(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil)) // all keys
 
 	var all []uint64
 	for number, x := range s.packs.all {

@@ -270,12 +270,14 @@ type Hashes struct {
 func (h Hashes) ReadHashes(at []int64) ([]translog.Hash, error) {
 	all := make([]translog.Hash, len(at))
 	for i, n := range at {
+		// The hash is the root of subtree k of a level. It is stored with the last leaf of that subtree, whose row has one hash
+		// for each level from 0 up.
 		level, k := tlog.SplitStoredHashIndex(n)
 		lastLeaf := (k+1)<<level - 1 // the leaf that completed this subtree
 		_, hashes, err := h.l.row(h.t, lastLeaf)
 		if message.CodeOf(err) == message.Missing { // the hash may have arrived in a state transfer
 			hashes, err = h.l.get(h.t.key(keyEdgeHash, n), fmt.Sprintf("a Merkle tree hash of company %s", h.t.Company))
-			level = 0
+			level = 0 // that value is a single hash
 		}
 		if err != nil {
 			return nil, err

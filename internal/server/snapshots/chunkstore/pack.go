@@ -184,7 +184,7 @@ func (p *packs) append(n image.Name, e entry, body []byte) (l location, err erro
 	defer p.mu.Unlock()
 	begin := len(p.buf)
 	e.length = uint64(len(body))
-	if e.length >= minHeadedBytes {
+	if e.length >= minHeadedBytes { // see sequential.go
 		p.buf = appendHeader(p.buf, n, e)
 	}
 	p.buf = append(p.buf, body...)
@@ -202,10 +202,12 @@ func (p *packs) writeBuffer() error {
 		return p.syncErr
 	}
 
+	// Update the stamp after the write only if it was current before. Otherwise this write would hide a change by another
+	// program.
 	untouched := stampOf(p.active.file.Stat()) == p.active.stamp
 	offset := int64(p.active.size) - int64(len(p.buf))
 	_, err := p.active.file.WriteAt(p.buf, offset)
-	if untouched { // this write must not hide one by another program
+	if untouched {
 		p.active.stamp = stampOf(p.active.file.Stat())
 	}
 	if err != nil {

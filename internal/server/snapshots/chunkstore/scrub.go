@@ -6,11 +6,12 @@ import (
 	"dmalloc/message"
 )
 
-// Scrub reads every chunk, in the order in which they are on the disk, and trusts the packs in which it finds no damage. It follows
-// the index and not the labels, because a draft can also share a chunk that has leaked.
+// Scrub reads every chunk, in the order in which they are on the disk, and trusts the packs in which it finds no damage. It
+// follows the index and not the labels, because a draft can also share a leaked chunk, which no label leads to.
 //
-// It first verifies the tables of the index. It calls pace with the stored size of each table and chunk, and stops if that returns
-// an error. It does not count as Config.Work, which would hide a stall of other work.
+// It first verifies the tables of the index. It calls pace with the stored size of each table and chunk, and stops if that
+// returns an error. It does not add to Config.Work, because clients would take that as progress of the operation that they wait
+// for.
 func (s *Store) Scrub(pace func(bytes uint64) error) error {
 	if err := s.verifyTables(s.tableFiles(), pace); err != nil {
 		return err
@@ -25,6 +26,7 @@ func (s *Store) Scrub(pace func(bytes uint64) error) error {
 		return err
 	}
 
+	// Each round scans the whole index, so limit the number of rounds, as compaction does.
 	perRound := max(int(roundBytes/s.cfg.PackSize), len(all)/roundDivisor, 1)
 	for packs := range slices.Chunk(all, perRound) {
 		if err := s.scrubPacks(packs, since, pace); err != nil {

@@ -33,9 +33,9 @@ func appendHeader(b []byte, n image.Name, e entry) []byte {
 // sequentialReader reads the chunks that follow each other in a pack.
 type sequentialReader struct {
 	packs        *packs
-	pack, offset uint64 // of the next header; pack 0 does not exist
+	pack, offset uint64 // the position of the next header; there is no pack 0, so the zero value finds nothing
 	ahead        []byte // the bytes at that position that have been read; returned chunks alias them
-	hits         int    // chunks found since the last seek; reading further ahead would waste much in an incremental snapshot
+	hits         int    // chunks found since the last seek; it limits the read-ahead, which scattered chunks would waste
 	scratch      []byte // if set, it is reused for ahead, so a chunk is valid only until the next call
 }
 
@@ -54,7 +54,7 @@ func (r *sequentialReader) seekPast(l location) {
 
 // next returns the chunk at the reader's position if it is n. wanted is how many chunks the caller may ask for, including this one.
 func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok bool) {
-	if !r.fill(headerBytes, 0) || [4]byte(r.ahead) != [4]byte(n[:]) {
+	if !r.fill(headerBytes, 0) || [4]byte(r.ahead) != [4]byte(n[:]) { // a header starts with the first 4 bytes of the name
 		return p, false
 	}
 	kindAndSize := binary.BigEndian.Uint32(r.ahead[4:])

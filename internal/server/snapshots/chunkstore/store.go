@@ -33,7 +33,7 @@ const (
 const (
 	minCacheBytes = 16 << 20 // Pebble subtracts the memtables from it
 	maxCacheBytes = 96 << 20 // half of message.Overhead
-	cacheDivisor  = 1024     // filters and index blocks take about 3 bytes for each page
+	cacheDivisor  = 1024     // of Config.HeapBytes; filters and index blocks take about 3 bytes for each page
 	blockBytes    = 512
 )
 
@@ -484,7 +484,8 @@ func (s *Store) readCurrent(n image.Name, e entry, lookup func(image.Name) (entr
 			continue
 		}
 
-		// The absence of a file, or of its end, is known already, and a record for each of its chunks would only take memory.
+		// Record the damage, unless the body is beyond the end of a suspect pack's file. The store already knows that such a
+		// file is missing or truncated, and a record for each of its chunks would only take memory.
 		if s.packs.contains(e.location) || !s.integrity.isSuspect(e.pack) {
 			s.integrity.noteDamagedBody(e.location)
 		}
@@ -528,7 +529,7 @@ func (s *Store) commitBatch() error {
 		return err
 	}
 
-	if plantedSplitBatch {
+	if plantedSplitBatch { // a deliberate bug for tests; see plant.go
 		s.splitBatch()
 	}
 	s.addChangesToBatch()

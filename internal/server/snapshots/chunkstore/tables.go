@@ -54,8 +54,8 @@ func (s *Store) VerifyIndex() error {
 	return s.verifyTables(s.tableFiles(), s.countWork)
 }
 
-// stampTables records the stamps of all tables, so that the first CheckFiles does not read the whole index. Nothing is cached at
-// Open, so lookups find earlier damage.
+// stampTables records the stamps of all tables, so that the first CheckFiles does not read the whole index. That is safe at
+// Open: Pebble's cache is still empty, so ordinary lookups read the files and notice any existing damage.
 func (s *Store) stampTables() {
 	for _, name := range s.tableFiles() {
 		s.tables.set(name, s.stampOfTable(name))

@@ -38,7 +38,7 @@ func (w *walk) root(n image.Name) (bool, error) {
 	if w.seen == nil {
 		w.seen = map[image.Name]bool{}
 	}
-	return w.visit([]image.Name{n}, true)
+	return w.visit([]image.Name{n}, true) // true: n is a root
 }
 
 // visit reports whether some chunks and all of their descendants are intact. It continues after damage, to find all of it.
@@ -67,7 +67,8 @@ func (w *walk) visit(names []image.Name, areRoots bool) (bool, error) {
 		}
 	}
 
-	// Clients wait for as long as the work grows, so a repair that fails again and again must not add to it.
+	// Clients keep waiting for as long as the work counter grows. A repair that fails again and again must therefore not add to
+	// it.
 	if allIntact || w.reread {
 		w.s.work.Add(bytes)
 	}
@@ -92,7 +93,9 @@ func (w *walk) skipKnown(names []image.Name) (unknown []image.Name, anyBroken bo
 	return unknown, anyBroken
 }
 
-// record remembers a verdict. It omits intact leaves, which would take too much memory and are cheap to check again.
+// record remembers a verdict on a chunk, both for this walk and in the store. It omits intact leaves, which would take too much
+// memory and are cheap to check again. The store remembers a damaged leaf only if it is a root, because Store.Broken is asked
+// about roots.
 func (w *walk) record(c inspected, intact, isRoot bool, since uint64) {
 	stored := c.entry.count > 0
 	isTree := c.entry.kind != image.Bytes

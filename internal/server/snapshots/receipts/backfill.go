@@ -52,7 +52,7 @@ func (l *Ledger) backfill() error {
 			lost := message.CodeOf(err) == message.Missing
 			l.fetches[r.ID] = l.fetches[r.ID].After(err, lost)
 			failed = err
-		} else if len(l.wake) == 0 { // otherwise there may be a new gap
+		} else if len(l.wake) == 0 { // a pending wake-up means that the company may have a new gap
 			delete(l.fetches, r.ID)
 		}
 		l.fetchMu.Unlock()
@@ -78,8 +78,8 @@ func (l *Ledger) missing() (all []message.MissingCopies) {
 	return all
 }
 
-// fillCompany fills the gaps of a replica's company. It then follows the first leaves back through the earlier generations, whose
-// trees no state transfer mentions.
+// fillCompany fetches the missing leaves of a replica's company. It first fills the recorded gaps, and then completes the trees
+// of earlier generations. No gap is recorded for those, because a state transfer has only the current tree.
 func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 	gaps, err := s.Gaps()
 	head, _ := treeHead(r)
@@ -89,7 +89,8 @@ func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 		}
 		failed := l.fillGap(s, g)
 
-		// Older programs also recorded gaps with the root of another cluster's tree. Retry such a gap with this cluster's root.
+		// Compatibility: older programs could record a gap with the root of another cluster's tree, so the fetched leaves do not
+		// match it. Retry such a gap with this cluster's root.
 		for c := range lineage(s, head) {
 			wrongRoot := message.CodeOf(failed) == message.Corrupt
 			sameTree := c.Origin.Cluster == l.cluster && c.Origin.Generation == g.Generation
@@ -101,6 +102,7 @@ func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 		err = cmp.Or(failed, err)
 	}
 
+	// Complete the trees of the earlier generations.
 	for c := range lineage(s, head) {
 		if err != nil || c.Origin == head.Origin {
 			continue

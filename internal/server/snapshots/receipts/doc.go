@@ -7,6 +7,10 @@
 //	SIGN                   ──▶ a signed checkpoint
 //	PROVE, LEAVES          ──▶ a proof, or a range of leaves, from the store
 //
+// A leaf records one operation, and a receipt proves that a leaf is in a signed tree. Each generation of a company has its own
+// tree, whose first leaf names the last checkpoint of the previous generation. A gap is a range of leaves that this node lacks,
+// and to backfill is to fetch them.
+//
 // A company's replicated state holds only the right edge of its tree. The leaves are local to each node, which is why a
 // replica that starts from a snapshot has gaps to fill.
 //

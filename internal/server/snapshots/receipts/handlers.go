@@ -27,7 +27,7 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 		l.host.Redirect(m, reply)
 		return
 	}
-	if r.Status().Applied >= m.Index {
+	if r.Status().Applied >= m.Index { // m.Index is the log entry that the checkpoint must include
 		reply(l.sign(r, m))
 		return
 	}
@@ -50,7 +50,7 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	now, _ := treeHead(r)
 	q := m.TreeRequest()
 	isCurrent := q.Generation == now.Origin.Generation && q.Size == uint64(now.Size)
-	if q.Size != 0 && !isCurrent {
+	if q.Size != 0 && !isCurrent { // size 0 asks for the current checkpoint
 		c, err := l.pastCheckpoint(now, m)
 		if err != nil {
 			return m.Fail(err)
@@ -126,7 +126,7 @@ func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
 		}
 		text, err := s.Leaf(tree, int64(q.Leaf))
 		a.Data = appendHashes(nil, path)
-		a.Size = uint64(len(a.Data))
+		a.Size = uint64(len(a.Data)) // the length of the proof, which the leaf follows
 		a.Data = append(a.Data, text...)
 		return err
 	})
@@ -145,7 +145,7 @@ func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
 		q := m.TreeRequest()
 		for i := q.Leaf; i < q.Size && i < maxLeaves; i++ {
 			text, err := s.Leaf(tree, int64(i))
-			if err != nil && a.Value == 0 {
+			if err != nil && a.Value == 0 { // not even the first leaf could be read
 				return err
 			}
 			if err != nil || len(a.Data)+binary.MaxVarintLen64+len(text) > message.MaxData {

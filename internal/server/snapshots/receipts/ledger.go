@@ -183,7 +183,8 @@ func (l *Ledger) Sync(message.CompanyID) error {
 // leaves.
 func (l *Ledger) Adopt(r *owner.Replica) {
 	checkpoint, edge := treeHead(r)
-	if checkpoint.Size == 0 || checkpoint.Origin.Cluster != l.cluster { // a backup has the tree of its cluster, but not the leaves
+	// A snapshot that was loaded from another cluster has the edge of that cluster's tree, but no node here has its leaves.
+	if checkpoint.Size == 0 || checkpoint.Origin.Cluster != l.cluster {
 		return
 	}
 

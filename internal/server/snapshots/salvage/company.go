@@ -17,7 +17,7 @@ type surveyed struct {
 	witness
 	placements map[string]placement           // by binary table ID
 	spanning   map[message.Txn]company.Extent // its parts of allocations that span companies
-	lostNames  []message.Name                 // its names that another allocation keeps
+	lostNames  []message.Name                 // its names that it must give up, because another allocation has them too
 }
 
 // surveyCompanies chooses the replica of each company, and loads it for the first time (SALVAGE6).
@@ -105,9 +105,9 @@ func (s *salvager) writeCompany(
 	return name, err
 }
 
-// checkSpanning handles the allocations that span companies, where some company has missed the allocation or the free. It warns
-// of those that have lost blocks, and frees the blocks whose home company does not have them. The restored cluster completes
-// the allocations that were merely in progress.
+// checkSpanning handles the allocations that span companies, in case the replica of some company has missed the allocation or
+// the free. It warns of allocations that have lost blocks. It frees this company's block of an allocation that the home company
+// does not have. It leaves allocations that were merely in progress, because the restored cluster completes them.
 func (s *salvager) checkSpanning(src *source, c *state) {
 	has := func(id message.CompanyID, txn message.Txn) bool {
 		return int(id) < len(s.companies) && !s.companies[id].spanning[txn].Txn.IsZero()
@@ -152,7 +152,7 @@ func (s *salvager) reportLeftovers(c *state) {
 
 	unknown := 0
 	for key := range c.KeyTree().All {
-		if slots.Placed(key) && !known[string(key[:message.TableID])] {
+		if slots.Placed(key) && !known[string(key[:message.TableID])] { // only keys in a slot count; others are internal
 			unknown++
 		}
 	}

@@ -10,6 +10,11 @@
 //  5. Reconcile each company with the others, and write it (company.go, transactions.go, names.go).
 //  6. Merge the registers (registers.go).
 //
+// "The directory" is company 0, the cluster's metadata, and a data directory is the files of one node. To survey a company is to
+// load it once and note what the others need. To reconcile it is to resolve its disagreements with the others, which arise
+// because the surviving replicas of different companies may end at different times. A tag identifies one use of a name, but the
+// tag of a register is the version number of its value.
+//
 // It guarantees the following:
 //
 //	SALVAGE1  It modifies nothing in the directories, and holds their locks so that no node starts meanwhile.

@@ -7,8 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// From format 6 on, the companies hold the names, and a restore rebuilds the directory's index from them. The directory only
-// decides the pending names, and which of two allocations keeps a name (SALVAGE5).
+// From format 6 on, each company stores the names of its own allocations, and a restore rebuilds the directory's index of names
+// from the companies. Salvage consults the index only for two decisions: whether a pending name was granted, and which of two
+// allocations keeps a name that both have (SALVAGE5).
 
 func byName(a, b message.Name) int { return strings.Compare(a.Name, b.Name) }
 
@@ -27,17 +28,18 @@ func eachName(c *state, f func(message.Name)) {
 // indexed reports whether the directory has exactly this use of a name.
 func (s *salvager) indexed(n message.Name) bool {
 	m := message.New(message.NAMES)
-	m.Value = 1
+	m.Value = 1 // return at most one name, starting at the one in Data
 	m.Data = []byte(n.Name)
 	found, _ := message.ParseNames(s.index.Read(m).Data) // the directory has just encoded them
 	return slices.Contains(found, n)
 }
 
-// decideNames confirms the pending names that the directory has granted. The snapshot omits the others. Rejecting them instead
-// would store the refusal, and a retry with the same idempotency key could then never succeed.
+// decideNames confirms a company's pending names that the directory has granted. It leaves the others pending, so the snapshot
+// omits them. Rejecting them instead would store the refusal, and a retry with the same idempotency key could then never
+// succeed.
 func (s *salvager) decideNames(c *state) error {
 	for _, n := range c.PendingNames() {
-		if c.TagState(n) == message.TagAdopting || !s.indexed(n) {
+		if c.TagState(n) == message.TagAdopting || !s.indexed(n) { // listNames handles adopted names, which are from format 5
 			continue
 		}
 		m := nameStep(c, message.TagDecide, n)
@@ -68,7 +70,7 @@ func (s *salvager) claim(n message.Name, src *source) {
 	// The name is free, or the directory says that it belongs to n. In that case, the earlier use loses it.
 	id, _ := other.Address.Company()
 	if taken {
-		if id != src.id {
+		if id != src.id { // otherwise the loser is src itself, which is not in s.companies yet
 			src = s.companies[id]
 		}
 		src.lostNames = append(src.lostNames, other)
@@ -85,6 +87,7 @@ func (s *salvager) listNames(src *source, c *state, record *message.SnapshotReco
 		}
 	}
 
+	// Count the company's names that record will not list. MoreNames tells a reader to look for them in the companies.
 	unlisted := 0
 	eachName(c, func(message.Name) { unlisted++ })
 	for _, n := range s.directory.Names {
@@ -96,7 +99,8 @@ func (s *salvager) listNames(src *source, c *state, record *message.SnapshotReco
 		case n.Tag != 0 && c.TagState(n) == message.TagLive:
 			record.Names = append(record.Names, n)
 			unlisted--
-		case x.State == message.Allocated && (n.Tag == 0 || c.TagState(n) == message.TagAdopting): // a restore gives it a tag
+			// A name from format 5 has no tag yet. A restore gives it one.
+		case x.State == message.Allocated && (n.Tag == 0 || c.TagState(n) == message.TagAdopting):
 			record.Names = append(record.Names, message.Name{Name: n.Name, Address: n.Address})
 		}
 	}

@@ -80,7 +80,8 @@ func (s *salvager) openRegisters() (all []*registerStore, config message.Registe
 		})
 	}
 
-	// The tags of a node that a recovery has left out may exceed those of later writes.
+	// Ignore the store of a node that a recovery has left out, unless the node has caught up since. Its tags may exceed those of
+	// later writes, so its outdated values would win.
 	discarded := func(r *registerStore) bool { return r.epoch < config.Discarded[r.Node] }
 	return slices.DeleteFunc(all, discarded), config, nil
 }
@@ -154,7 +155,8 @@ func readRegister(r *registerStore, id message.RegisterID, trust *signed.Trust) 
 	return record.Value, err
 }
 
-// reportRegisters judges the shards (SALVAGE3). During a move, every write is still on a quorum of the old members.
+// reportRegisters adds the state of the registers to the report, judging each shard by its surviving replicas (SALVAGE3). It is
+// enough to consider the old members during a change of members, because every write is then still on a quorum of them.
 func (s *salvager) reportRegisters(stores []*registerStore, config message.Registers) {
 	need := registers.IntersectionSize
 	if s.directory.Settings.Signed {

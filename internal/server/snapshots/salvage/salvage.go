@@ -87,7 +87,7 @@ func Write(w io.Writer, dirs []string, now time.Time) (*Report, error) {
 			return nil, err
 		}
 	}
-	out := image.NewFileWriter(w, image.Name{}, nil)
+	out := image.NewFileWriter(w, image.Name{}, nil) // a full file, with no base
 	return &s.report, s.write(out, now)
 }
 
@@ -100,7 +100,7 @@ func (s *salvager) write(out *image.FileWriter, now time.Time) (err error) {
 	}
 	record.Tables = slices.DeleteFunc(slices.Clone(s.directory.Tables), s.wasBeingDropped)
 	var images []image.Name
-	for _, src := range s.companies[1:] {
+	for _, src := range s.companies[1:] { // company 0 is the directory
 		name, err := s.writeCompany(out, src, &record)
 		if err != nil {
 			return fmt.Errorf("company %s: %w", src.id, err)

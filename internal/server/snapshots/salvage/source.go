@@ -25,7 +25,8 @@ type replica struct {
 	dir *dataDir
 }
 
-// compare orders replicas as an election does. A snapshot whose log is lost has no term, but its entries are committed.
+// compare orders replicas as an election does: by the term of their last entry, and then by its index. A later generation always
+// wins. A replica that has a Raft snapshot but has lost its log has no term. Its entries are committed, so the index decides.
 func (r replica) compare(o replica) int {
 	byGeneration := cmp.Compare(r.Generation, o.Generation)
 	byIndex := cmp.Compare(r.Index, o.Index)
@@ -78,7 +79,7 @@ func (s *salvager) choose(id message.CompanyID, name string, all []replica, load
 		attempt := &source{id: id, replica: &r}
 		err := load(attempt)
 		switch {
-		case message.CodeOf(err) == message.Unsupported: // an older replica would silently lack what a newer version wrote
+		case message.CodeOf(err) == message.Unsupported: // do not fall back to an older replica, which would lack newer writes
 			return nil, err
 		case err != nil:
 			r.Damage = err
@@ -118,14 +119,14 @@ func (s *salvager) judge(chosen replica, all []replica) (State, string) {
 			intact++
 		}
 	}
-	if c.Changing() { // any of them may have been a voter
+	if c.Changing() { // the owners were changing, so any of them may have been a voter
 		need = len(c.Owners)
 	}
 
 	switch {
 	case intact < need:
 		return Stale, fmt.Sprintf("; intact replicas: %d of %d", intact, len(c.Owners))
-	case c.ID != 0 && s.companies[0].state != Complete:
+	case c.ID != 0 && s.companies[0].state != Complete: // the directory, and so its list of owners, may be out of date
 		return Stale, "; it may have had other owners"
 	}
 	return Complete, ""
@@ -149,7 +150,7 @@ func (s *salvager) loadDirectory() error {
 	})
 
 	s.companies = []*source{src}
-	if s.directory.Format() >= message.RecordedFormat {
+	if s.directory.Format() >= message.RecordedFormat { // older formats are not recorded in a snapshot
 		s.format = s.directory.Format()
 	}
 	return err
@@ -209,7 +210,7 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 	c := &state{Heap: owner.NewHeap(cfg), id: src.id}
 	if r := src.replica; r != nil {
 		c.generation = r.Generation
-		if r.Generation > 0 && !r.HasSnapshot() {
+		if r.Generation > 0 && !r.HasSnapshot() { // the log starts from the state that a restore or a recovery gave it
 			if err := s.loadInitialState(c, r); err != nil {
 				return nil, err
 			}
@@ -240,15 +241,16 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 // loadInitialState loads the state from which a recovered or restored company's log starts.
 func (s *salvager) loadInitialState(c *state, r *replica) error {
 	listed := s.directory.Company(c.id)
+	// the directory describes this generation
 	current := listed != nil && listed.Generation == r.Generation && len(listed.Founders) > 0
 	var in io.ReadCloser
 	var err error
 	switch {
-	case current && listed.Image != "":
+	case current && listed.Image != "": // a restore from a snapshot
 		in, err = s.openImage(listed.Image)
 	case current && listed.Founders[0].From == 0:
 		return nil // the restored snapshot did not have this company
-	case current:
+	case current: // a recovery from a surviving replica
 		in, err = os.Open(owner.InitialStatePath(r.dir.path, c.id, listed.Founders[0].Replica))
 	default:
 		in, err = os.Open(owner.InitialStatePath(r.dir.path, c.id, r.Replica))
@@ -263,7 +265,7 @@ func (s *salvager) loadInitialState(c *state, r *replica) error {
 		return err
 	}
 	install()
-	c.Renew(owner.FirstIndex(r.Generation))
+	c.Renew(owner.FirstIndex(r.Generation)) // gives all keys new versions, as the replica did at its start
 	if current && listed.Image != "" {
 		return c.SetReceiptTree(listed.Tree)
 	}
@@ -296,7 +298,7 @@ func (s *salvager) openImage(id string) (io.ReadCloser, error) {
 			root, err = company.ParseSnapshotRoot(got[0])
 		}
 		if err == nil {
-			err = root.WriteTo(w, stores, true)
+			err = root.WriteTo(w, stores, true) // true: with the memory
 		}
 		w.CloseWithError(errors.Join(err, stores.Close()))
 	}()

@@ -11,6 +11,11 @@ import (
 	"dmalloc/message"
 )
 
+// A table's keys are divided into slots, which can move between companies. Each company stores a record of the slots that it
+// owns. If the surviving replica of one company has missed a move, those records disagree. Salvage then settles on one placement
+// of the slots, and rescues the keys that a company must give up but that their new company never received: it copies them
+// there.
+
 // placement is what a company stores about the slots of one table.
 type placement struct {
 	record  *slots.Record
@@ -134,7 +139,7 @@ func (s *salvager) rescueKeys(src *source) error {
 		}
 		t := s.tables[i]
 		to := t.Rescuer(c.id, key)
-		if to == 0 {
+		if to == 0 { // the key stays here, or its new company has it
 			continue
 		}
 
@@ -166,7 +171,7 @@ func (s *salvager) placeKeys(c *state) error {
 	}
 
 	for _, t := range s.tables {
-		items := t.Adopt(c.id)
+		items := t.Adopt(c.id) // the change that gives c the settled placement; nil if it needs none
 		if int(c.id) >= t.reach {
 			continue
 		}
@@ -186,7 +191,7 @@ func (s *salvager) placeKeys(c *state) error {
 		}
 		for _, x := range t.rescued[c.id] {
 			version, _ := c.Version(x.Key)
-			if err == nil && version < x.Version { // SLOTS3
+			if err == nil && version < x.Version { // keep a newer version that the company already has (SLOTS3)
 				err = change(message.CHANGE, 0, message.AppendItem(nil, &x))
 			}
 		}

@@ -19,7 +19,7 @@ func newTransactions() transactions {
 	return transactions{committed: map[message.Txn]bool{}, aborted: map[message.Txn]bool{}}
 }
 
-// witness is what one company shows of transactions that span companies.
+// witness is the evidence that one company has about transactions that span companies.
 type witness struct {
 	outcomes map[message.Txn]bool              // of those that ended in its log: true if they committed
 	homes    map[message.Txn]message.CompanyID // of those that it has prepared with changes, and not ended
@@ -38,7 +38,8 @@ func newWitness() witness {
 	}
 }
 
-// changes reports whether encoded items change anything. The range lock of a listing does not.
+// changes reports whether the encoded items of a transaction change anything. They may only check or lock, as those of a listing
+// do.
 func changes(data []byte) bool {
 	items, _ := message.ParseItems(data) // the company has validated them
 	return slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() })
@@ -54,11 +55,11 @@ func (w *witness) observe(b *message.Batch, a *company.Applied) {
 		switch m.Op {
 		case message.PREPARE:
 			if changes(m.Data) {
-				w.homes[m.Txn] = message.CompanyID(m.Value)
+				w.homes[m.Txn] = message.CompanyID(m.Value) // the Value of a PREPARE is the transaction's home
 			}
 		case message.CHANGE: // the home's decision to commit
 			w.outcomes[m.Txn] = true
-			for _, other := range m.Blocks {
+			for _, other := range m.Blocks { // the blocks name the other participants
 				w.shared[other.Company] = append(w.shared[other.Company], m.Txn)
 			}
 		case message.COMMITPREPARED:
@@ -77,7 +78,7 @@ func (w *witness) observe(b *message.Batch, a *company.Applied) {
 // learnOutcomes adds what a company shows to the known outcomes.
 func (s *salvager) learnOutcomes(src *source, c *state) {
 	for _, p := range c.Pending() {
-		for _, other := range p.Others {
+		for _, other := range p.Others { // only a committed transaction whose home is c has Others
 			if !src.outcomes[p.Txn] { // it was decided before the Raft snapshot
 				src.shared[other] = slices.Insert(src.shared[other], 0, p.Txn)
 			}
@@ -97,8 +98,9 @@ func (s *salvager) learnOutcomes(src *source, c *state) {
 
 // reportPartial warns if a company lacks its part of transactions that others have applied.
 //
-// A company forgets ended transactions, oldest first. So an unknown one is missing only if the company knows an earlier one, if its
-// whole log is there, or if the transaction is still being finished.
+// A company forgets ended transactions, oldest first, so a transaction that it does not know may be either missed or forgotten.
+// It counts as missed only if the company knows an earlier one, if the company's whole log survives, or if the home has not yet
+// seen all participants apply it.
 func (s *salvager) reportPartial(src *source, c *state) {
 	if src.state == Complete {
 		return
@@ -112,6 +114,7 @@ func (s *salvager) reportPartial(src *source, c *state) {
 	partial := map[message.Txn]bool{}
 	for _, other := range s.companies[1:] {
 		all := other.shared[src.id]
+		// Find the transactions after the last one that src knows.
 		known := len(all)
 		for known > 0 && !knows(all[known-1]) {
 			known--
