@@ -16,13 +16,18 @@ import (
 	"dmalloc/message"
 )
 
+// An unlinked memory is freed only once its last member has left, which takes a moment after its last program has exited. An
+// allocation that fails for lack of space therefore waits for such memories, and tries again.
+
 // reclaimTime is how long an allocation waits for the space of unlinked memories.
 const reclaimTime = 8 * time.Second
 
-// stuck lists the unlinked memories that an allocation has waited for in vain, usually because they wait for a failed machine.
+// stuck lists the unlinked memories that were still not freed after reclaimTime, usually because one of their members is on a
+// failed machine. Later allocations do not wait for these.
 var stuck atomic.Pointer[[]message.Mapped]
 
-// reclaiming repeats an allocation that finds no space, for as long as unlinked memories without programs have yet to be freed.
+// reclaiming calls allocate. While that fails with OutOfMemory and some unlinked memory is about to be freed, it waits and
+// retries.
 func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) error {
 	end := time.Now().Add(reclaimTime)
 	retry := true
@@ -32,6 +37,7 @@ func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) erro
 			return err
 		}
 
+		// Find the memories that are unlinked and that no program uses.
 		unfreed, _ := h.Maps(ctx) // without a list, the next attempt is the last
 		unfreed = slices.DeleteFunc(unfreed, func(x message.Mapped) bool {
 			return x.Unlinked == "" || len(x.Programs) > 0
@@ -52,7 +58,9 @@ func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) erro
 	}
 }
 
-// newArena answers NewArena. It creates an arena (the part of a job's heap that one company stores) and opens it for the program.
+// newArena answers NewArena. It creates an arena (the part of a parallel program's heap that one company stores) and opens it
+// for the program. index selects the company. If protect is set, the program's Unix user becomes the arena's owner, which keeps
+// other users out.
 func (g *programConn) newArena(
 	ctx context.Context, h *client.Heap, index uint64, protect bool,
 ) (a ctlsock.Message, err error) {
@@ -75,7 +83,7 @@ func (g *programConn) newArena(
 	var x *message.Mapping
 	err = reclaiming(ctx, h, func() (err error) {
 		file.Request = rand.Uint64()
-		inCompany := &message.Mapping{Address: c.Base + pageSize}
+		inCompany := &message.Mapping{Address: c.Base + pageSize} // any address in the company, to route the request there
 		x, err = h.MapStep(ctx, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &file})
 		return err
 	})
@@ -84,7 +92,8 @@ func (g *programConn) newArena(
 	}
 
 	// Unlink the arena even if it could not be opened, so that it is freed once no program uses it.
-	a, _, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token}, 0)
+	const noFlags = 0
+	a, _, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token}, noFlags)
 	_, unlinkErr := h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: message.ArenaPrefix + g.String()})
 	if err == nil {
 		err = unlinkErr
@@ -93,7 +102,9 @@ func (g *programConn) newArena(
 	maxSize := min(c.Capacity, uint64(c.Limit-x.Address))
 	a.Args[4] = maxSize
 	a.Args[5] = uint64(len(companies))
-	if protect && d.Format() >= message.CallerFormat { // before that, a leader may run a program that ignores the owner
+	// One byte of data tells the program that every node will protect the arena. Before CallerFormat, a leader may run an older
+	// version of dmalloc, which ignores the owner.
+	if protect && d.Format() >= message.CallerFormat {
 		a.Data = []byte{1}
 	}
 	return a, err

@@ -18,12 +18,20 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves the page faults of programs in a shared memory. A program first gets a claim, which is a descriptor of the
+// memory's file with a lock on one byte. The lock shows mapd that the program still uses the memory (MAPD3). The program then
+// maps the file, and passes mapd its userfaultfd. For each fault, mapd:
+//
+//  1. resumes the thread at once if the node has the page with the required permission;
+//  2. otherwise requests the page, and registers a waiter, which resumes the thread when the page arrives;
+//  3. prefetches the pages that the program is likely to need next.
+
 const (
 	maxClaims   = 4096 // per memory
 	sweepLimit  = 64   // a routine sweep stops after finding this many claims in use
-	maxWindow   = 128  // pages of a window of readAhead
-	busyWindow  = 32   // the same, while other nodes take pages, because the end of a scan then takes some that they are using
-	minBlock    = 16   // pages of prefetchAround and extendsWrites
+	maxWindow   = 128  // the most pages that readAhead prefetches at a time
+	busyWindow  = 32   // replaces maxWindow while other nodes take pages, because reading far ahead would take pages that they use
+	minBlock    = 16   // the smallest block of pages that prefetchAround and extendsWrites consider
 	maxPrefetch = 4 * coherence.MaxRun
 )
 
@@ -48,7 +56,7 @@ type claim struct {
 	unroute func() // nil until the program has mapped the memory
 
 	reads, writes readahead.Tracker     // detect sequential scans
-	nextWrite     int                   // the trigger page of the last scan, if that scan writes; otherwise 0
+	nextWrite     int                   // if the last scan writes, the page whose fault starts its next prefetch; otherwise 0
 	waited        map[int]time.Duration // the time spent in faults, by ctlsock.WaitUnit
 }
 
@@ -65,7 +73,8 @@ func (c *claim) wake() {
 	}
 }
 
-// claim opens the memory's pages for a program, or with the flag Handle, its inode file.
+// claim creates a claim for a program, and returns the reply to its Open. The reply has a descriptor of the memory's pages or,
+// with the flag Handle, of its inode file.
 func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 	if len(m.claims) >= maxClaims {
 		m.sweep(maxClaims)
@@ -79,7 +88,7 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 	}
 
 	c := &claim{claimRecord: claimRecord{
-		ID:     rand.Uint64() >> 2,
+		ID:     rand.Uint64() >> 2, // below 1<<62, so that it is a valid file offset, and differs from any inodeID
 		Memory: m.Address,
 		Pid:    pid,
 		Handle: flags&ctlsock.Handle != 0,
@@ -117,9 +126,9 @@ func (m *memory) saveClaim(c *claim) {
 
 // adopt starts to serve a claim. It wakes the program's threads, so that faults which a previous worker had read occur again.
 func (m *memory) adopt(c *claim) {
-	if c.Inode {
+	if c.Inode { // not a real claim: its descriptor is the inode file, which the previous worker has left
 		m.inode = memfile.File(c.uffd)
-		_ = unix.Flock(int(m.inode), unix.LOCK_UN) // the previous worker may have died in process.Flocked
+		_ = unix.Flock(int(m.inode), unix.LOCK_UN) // the previous worker may have died while flocked held the lock
 		return
 	}
 
@@ -135,7 +144,7 @@ func (m *memory) adopt(c *claim) {
 		Size:  uint64(c.Pages) * pageSize,
 		Since: c.Watched,
 		Handle: func(f uffd.Fault) {
-			m.w.Expect()
+			m.w.Expect() // busy-poll briefly, because the reply with the page should follow soon
 			m.do(func() {
 				if c.Pages > 0 { // otherwise the claim was dropped
 					m.fault(c, f)
@@ -218,37 +227,38 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	if page > 0 && page == c.nextWrite { // the scan reads each page and then writes it, which would take two transfers
 		f.Write = true
 	}
-	if len(m.links) == 0 {
+	if len(m.links) == 0 { // no other node uses the memory
 		m.prefetchAround(page, f.Write)
 	}
 
+	// The statistics decide whether to fetch contended neighbors along with the page, and how long to pin them (contention.go).
 	began := time.Now()
 	alreadyWanted := m.holder.Wanted(page)
 	stat := m.stats.Record(page, c.Pid, f, began)
 	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
 
-	// A waiting thread pins only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
-	// pages get both.
+	// Release the thread's pins on these and higher pages. A thread that waits then pins only lower pages, which prevents a
+	// deadlock between nodes, and still lets an instruction that spans two pages get both.
 	m.release(func(h *pagePin) bool { return h.thread == f.Thread && h.first+h.n > first })
 	h := &pagePin{first: first, n: n, write: f.Write, thread: f.Thread}
 	w := &waiter{claim: c, thread: f.Thread, first: first, n: n, write: f.Write}
-	h.growing = n > 1
+	h.growing = n > 1 // pin each of several pages as it arrives, so that it is still here when the last one does
 	if h.growing {
 		w.pin = h
 	}
 
 	w.then = func(err error) {
 		if m.locked && stat.PinTime > 0 {
-			m.w.board.Pinning.Store(1)
+			m.w.board.Pinning.Store(1) // asks the next thread that sleeps on a lock to tell mapd, which can then end its pin early
 		}
 		switch {
 		case err == nil:
 			m.allow(c, first)
 			stat.Arrived(began)
 			c.waited[page*pageSize/ctlsock.WaitUnit] += time.Since(began)
-		case !m.has(page):
+		case !m.has(page): // truncated in the meantime
 			c.wake()
-		case n == 1:
+		case n == 1: // the page is lost
 			m.poison(c, page, err)
 		}
 		if n > 1 { // if one of the pages is lost, the thread faults again for its own page only
@@ -267,12 +277,15 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	}
 }
 
-// readAhead prefetches the pages that follow a fault, if it belongs to a scan. A scan that writes is followed separately, so that
-// it upgrades the pages of a scan that reads in large batches.
+// readAhead prefetches the pages that follow a fault, if the fault is part of a scan (a series of faults at a constant
+// distance). Write faults have a separate tracker. If a program writes pages that were prefetched for reading, that tracker
+// requests write access to them in large batches.
 func (m *memory) readAhead(c *claim, page int, write bool) {
 	scans := &c.reads
 	if write {
-		if !m.jobs && !m.extendsWrites(page) { // a page that is prefetched for writing is lost with its machine, even if unused
+		// A page that is prefetched for writing is lost if this machine fails, even if no program has used it. So take that risk
+		// only for a job's heap, or next to pages that the node already writes.
+		if !m.jobs && !m.extendsWrites(page) {
 			return
 		}
 		scans = &c.writes
@@ -291,7 +304,7 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 		}
 	}
 
-	// A sequential scan skips its trigger page, so that a fault on that page starts the next window.
+	// Request the planned pages except for p.Trigger. The program's fault on that page starts the next prefetch.
 	switch p.Stride {
 	case 1:
 		m.want(p.First, p.Trigger-p.First, write)
@@ -326,7 +339,8 @@ func (m *memory) allowPrefetched(first int) {
 	}
 }
 
-// waited answers Waited. It sums the time that the program has spent in faults, for each of the first units of the memory.
+// waited answers Waited. It divides the start of the memory into the given number of units of ctlsock.WaitUnit bytes, and
+// returns for each unit how many nanoseconds the program has spent in faults on it.
 func (r request) waited(units uint64) (a ctlsock.Message) {
 	a.Data = make([]byte, 8*min(units, message.WindowSize/ctlsock.WaitUnit))
 	r.m.do(func() {
@@ -342,9 +356,11 @@ func (r request) waited(units uint64) (a ctlsock.Message) {
 	return a
 }
 
-// prefetchAround requests the largest aligned block around a page of which the node already has a quarter, counting the block
-// before it. The first use of a page takes a log entry, which would otherwise dominate a program that fills a new memory in any
-// order but ascending. The caller has checked that no other node could want the pages.
+// prefetchAround speeds up a program that fills a new memory in any order but ascending. The first use of a page takes an entry
+// in the Raft log, so it is much cheaper to request many pages at once.
+//
+// It tries aligned blocks around the page, from the largest size down. It requests the first block of n pages for which the node
+// already has n/4 pages, in that block or the one before it. The caller has checked that no other node could want the pages.
 func (m *memory) prefetchAround(page int, write bool) {
 	for n := maxPrefetch; n >= minBlock; n /= 4 {
 		first := page / n * n

@@ -73,6 +73,7 @@ func (w *worker) fault(to message.NodeID) faults.Link {
 
 // client returns the heap client. It first has to fetch the directory from any reachable node.
 func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
+	// Try the nodes in turn, starting at this node's position in the list.
 	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
 		nodes := c.nodes()
 		if len(nodes) > 0 && c.bootstrapFrom(ctx, nodes[i%len(nodes)].ID) {

@@ -11,8 +11,10 @@ import (
 	"dmalloc/message"
 )
 
-// This file keeps statistics of a node's faults on shared pages. They decide how long the node pins a contended page and
-// which pages it fetches together, and the commands `page` and `hot` show them.
+// When programs on several nodes write to one page, a node may lose the page again before its thread has done any work
+// (thrashing). This file keeps statistics of a node's faults on shared pages. They decide how long the node pins a contended
+// page, which means keeping it although another node has asked for it, and which pages it fetches together. The commands `page`
+// and `hot` show them.
 
 const (
 	maxPageStats  = 4096                   // pages per memory for which fault statistics are kept
@@ -31,9 +33,9 @@ type pageStats map[int]*pageStat
 type pageStat struct {
 	faults       uint64
 	waits        [15]time.Duration // the most recent fault latencies
-	second       int64             // the Unix time for which arrivals counts
-	arrivals     uint64            // of the page, in that second
-	prevArrivals uint64            // in the second before
+	second       int64             // the Unix time, in seconds, that arrivals refers to
+	arrivals     uint64            // how often the page has arrived at this node in that second
+	prevArrivals uint64            // the same for the second before
 	pid, thread  int               // of the last writer
 	offset       int               // in the page, of the last write
 	taken        time.Time         // when another node last took the page
@@ -47,6 +49,7 @@ func (all pageStats) Record(page, pid int, f uffd.Fault, now time.Time) *pageSta
 	u := all[page]
 	if u == nil {
 		if len(all) >= maxPageStats {
+			// Make space by forgetting the pages that rarely arrive, or all pages if that frees too little.
 			maps.DeleteFunc(all, func(_ int, u *pageStat) bool { return u.Rate(now) < 2 })
 			if len(all) > maxPageStats/2 {
 				clear(all)
@@ -95,12 +98,12 @@ func (all pageStats) Woken(page int) {
 func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
 	canAdd := func(page int) bool {
 		u := all[page]
-		contended := u != nil && u.pid != 0 && u.Rate(now) >= contendedRate
+		contended := u != nil && u.pid != 0 && u.Rate(now) >= contendedRate // a pid means that a program here writes the page
 		return contended && n < maxContended
 	}
 
 	first, n = page, 1
-	if !write || all[page].PinTime == 0 {
+	if !write || all[page].PinTime == 0 { // only a write to a page that is thrashing takes its neighbors
 		return first, n
 	}
 	for canAdd(first - 1) {

@@ -9,6 +9,30 @@
 // Package coherence implements the coherence protocol for shared pages. This package connects it to userfaultfd (claim.go), to the
 // other workers (link.go) and to the company's log, which records the members of a mapping and their leases (member.go).
 //
+// # Terms
+//
+//   - A memory is this node's state of one shared memory. Its pages are in a memory file, the pages file, which programs map.
+//   - A mapping is the record of a shared memory in the Raft log of its company ("the log"). Its token is a number that tells it
+//     from other mappings of the same address. Its members are the nodes that use it, and each holds a lease that it must renew.
+//   - An epoch is a period in which a mapping's members do not change. Every failure is handled by starting a new epoch.
+//   - The home is the member that tracks which nodes have each page. The holder (coherence.Holder) manages this node's pages.
+//   - A spare is a backup copy of a page, which programs cannot access.
+//   - A page is lost if its newest version may be on a member that has failed. To accept the loss is to continue with an older
+//     one.
+//   - A claim is one program's reference to a memory: its open file, and its mmap of that file.
+//   - A handle is a descriptor that shm_open returns. It refers to the inode file, which has a memory's attributes but no pages.
+//   - A pin keeps pages on this node for a short time, by delaying the requests of other nodes.
+//   - To freeze a memory is to revoke the programs' access to all its pages. To fence is to kill the programs that hold its
+//     locks.
+//   - The board (package board) is memory that mapd shares with its programs. It shows which threads sleep or hold mutexes.
+//   - A job is a parallel program of `dmalloc run -n`, and its processes are its ranks. Its heap consists of scratch mappings,
+//     whose pages are saved to the log only on request.
+//   - A session is one run of the supervisor. A node whose session has changed has lost all pages that it had.
+//
+// Programs send their requests over the control socket. Package ctlsock lists the operations, and the meaning of their Args.
+//
+// # Invariants
+//
 //	MAPD1  All state that must survive a crash is in files that the supervisor holds open. A worker may be killed at any moment,
 //	       and exits on any error that it cannot handle.
 //	MAPD2  Programs may access shared pages for at most usableLease after the last successful RENEW was sent. The worker then

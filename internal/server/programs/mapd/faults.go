@@ -38,8 +38,8 @@ type addressSpace struct {
 	routes []*faultRoute // oldest first
 }
 
-// Add takes a descriptor of a userfaultfd, and adds a route for it. It returns a descriptor of the same userfaultfd, which is valid
-// until the caller calls remove.
+// Add adds a route for the faults of a userfaultfd, and takes ownership of the descriptor fd. All routes of a process share one
+// descriptor, so Add may close fd. It returns the shared descriptor, which is valid until the caller calls remove.
 func (r *faultRouter) Add(fd uffd.FD, route *faultRoute) (shared uffd.FD, remove func()) {
 	inode := memfile.File(fd).Stat().Ino
 	r.mu.Lock()
@@ -89,7 +89,7 @@ func (r *faultRouter) find(s *addressSpace, address uint64) *faultRoute {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, route := range slices.Backward(s.routes) {
-		if address-route.Start < route.Size {
+		if address-route.Start < route.Size { // an address below Start wraps around, and fails too
 			return route
 		}
 	}

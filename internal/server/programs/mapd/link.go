@@ -27,8 +27,9 @@ import (
 	"dmalloc/message"
 )
 
-// Workers communicate over dedicated TCP connections, which are reliable and are read by the goroutine that handles the
-// messages. Each side first sends a hello. On a link, frames then follow in one direction:
+// Workers exchange the messages of the coherence protocol over dedicated TCP connections, called links. They do not use the
+// nodes' transport. The goroutine that reads a link also handles its messages. Each side of a connection first sends a hello,
+// and frames then flow from the dialer to the listener only:
 //
 //	u32 length of the rest    u64 address and u64 token of the mapping    a coherence.Message
 
@@ -39,8 +40,8 @@ type hello struct {
 	Magic    [4]byte
 	Cluster  [16]byte
 	From, To message.NodeID
-	Session  uint64
-	Stash    bool // the connection is for pages of private heaps
+	Session  uint64 // identifies the run of the sender's supervisor
+	Stash    bool   // the connection is for pages of private heaps
 }
 
 const (
@@ -72,7 +73,7 @@ func (h hello) binding() []byte {
 
 // checkHello checks that a hello is for this node and, with certificates, from the node that it names.
 func (w *worker) checkHello(c net.Conn, h hello) error {
-	own := w.hello(0, false)
+	own := w.hello(0, false) // the arguments do not affect the fields that are compared below
 	sameCluster := h.Magic == own.Magic && h.Cluster == own.Cluster
 	if !sameCluster || h.To != own.From || h.From >= message.MaxNodes {
 		return errWrongPeer
@@ -101,7 +102,7 @@ func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
 		if err = auth.Prove(c, w.guard.Keys(), h.Session, own.binding()); err == nil {
 			err = binary.Read(c, order, &h)
 		}
-	case w.guard != nil && !auth.SameUser(c):
+	case w.guard != nil && !auth.SameUser(c): // the listener sent no challenge, so it has proved no key
 		err = auth.ErrImpostor
 	}
 	if err != nil {
@@ -286,7 +287,8 @@ func (s *links) give(all map[message.NodeID]*link) {
 	}
 }
 
-// flushDeferred sends the messages that have waited long enough for another, or all of them.
+// flushDeferred sends the frames that deferFlush has held back for at least nonblock.PollTime. If all is set, it sends all of
+// them.
 func (s *links) flushDeferred(all bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -300,8 +302,8 @@ func (s *links) flushDeferred(all bool) {
 	}
 }
 
-// deferFlush lets the buffered frames wait briefly for the next message, which saves a packet. If it returns false, the
-// caller must flush.
+// deferFlush lets the buffered frames wait briefly for the next message, which saves a packet. The worker's poller flushes them
+// if no message follows. deferFlush returns false if the poller is not available, and the caller must then flush.
 func (l *link) deferFlush() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -331,7 +333,7 @@ func (l *link) flush() {
 		return
 	}
 
-	if l.raw != nil && l.queued == 0 && f == (faults.Link{}) {
+	if l.raw != nil && l.queued == 0 && f == (faults.Link{}) { // plain TCP, with no earlier data waiting and no injected fault
 		_ = l.raw.Write(func(fd uintptr) bool { // run will see the same error
 			b = b[nonblock.TryWrite(fd, b):]
 			return true
@@ -368,12 +370,13 @@ func (w *worker) Cut(to message.NodeID) bool {
 func (l *link) run() {
 	defer l.disconnect()
 
-	c, _, err := l.w.dial(l.to.Node, l.to.Listens, false)
+	const forStash = false
+	c, _, err := l.w.dial(l.to.Node, l.to.Listens, forStash)
 	for err != nil { // retrying is safe, because no message has been lost yet
 		if !wait.Sleep(l.ctx, tickInterval) {
 			return
 		}
-		c, _, err = l.w.dial(l.to.Node, l.to.Listens, false)
+		c, _, err = l.w.dial(l.to.Node, l.to.Listens, forStash)
 	}
 
 	context.AfterFunc(l.ctx, func() { _ = c.Close() })

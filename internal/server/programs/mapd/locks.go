@@ -20,8 +20,16 @@ import (
 	"dmalloc/message"
 )
 
-// This file supports POSIX synchronization. The state of a mutex is in shared memory, and that of flock in each node's kernel.
-// mapd passes on wake-ups, asks other nodes whether a lock still has a holder, and fences holders (MAPD6).
+// This file supports POSIX synchronization across nodes. The state of a mutex is in shared memory, and that of a flock is in
+// each node's kernel. mapd adds three things:
+//
+//   - It passes wake-ups on to the threads that sleep on other nodes.
+//   - It asks other nodes whether a lock still has a holder. A mutex records its holder as an owner ID, which names a thread and
+//     its node.
+//   - It fences (kills) this node's holders when the node has been cut off for so long that others may take their locks (MAPD6).
+//
+// A robust mutex is one that the next thread takes over, with EOWNERDEAD, if its holder has died. m.fencing is true while a
+// member whose lease has expired may still have live holders.
 
 const fenceTime = message.FenceTime * time.Millisecond
 
@@ -49,14 +57,15 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	switch q.Op {
 	case ctlsock.UseLocks:
 		robust := q.Args[2] != 0
-		// If a user has accepted a loss early, a robust mutex may look free while its holder has yet to be killed.
+		// If a user has accepted the loss of an expired member's pages, a robust mutex may look free although its holder there is
+		// still alive. Wait until that member must have killed its holders.
 		_ = r.until(2*fenceTime, func() bool { return !robust || m.accepted == 0 || !m.fencing })
 
-		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)}
+		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)} // Args[0] is set under the lock
 		m.do(func() {
 			a.Args[0] = m.accepted
 			m.locked = true
-			m.holder.KeepSpares = true
+			m.holder.KeepSpares = true // so that a lock in a lost page never forgets a live holder (COHERENCE9)
 			if robust && !m.robust {
 				m.robust = true
 				m.broadcast(coherence.Message{Kind: coherence.Robust})
@@ -77,7 +86,9 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 		node := board.NodeOf(owner)
 		blocked, err = r.ask(node, askThread, owner)
 		if err == nil && !blocked && robust {
-			m.do(func() { // the new owner could not repair anything if the pages of the old one's machine stayed lost
+			// The mutex's holder is dead. If its node has failed, accept the loss of that node's pages first, and let the thread
+			// keep waiting. Otherwise the new holder could not read the data that it has to repair.
+			m.do(func() {
 				absent := slices.ContainsFunc(m.view.Absent(), func(x message.Mapper) bool { return x.Node == node })
 				blocked = absent && m.acceptLoss()
 			})
@@ -90,8 +101,9 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	return a, err
 }
 
-// ask reports whether a node, or with NoNode any other node, answers a question with yes. A node that is not a member counts as
-// no, once it has had the time to fence its programs (MAPD6).
+// ask sends a question to a node, or with NoNode to all other members, and reports whether any answers yes. what is one of the
+// ask constants. A node that is not a member counts as no, once it has had the time to kill its lock holders (MAPD6). After an
+// error, the result is yes, which keeps the asker from taking the lock.
 func (r request) ask(node message.NodeID, what int, owner uint64) (yes bool, err error) {
 	m := r.m
 	id := rand.Uint64()
@@ -118,7 +130,8 @@ func (m *memory) sendQuestion(id uint64, q *question) {
 	for _, to := range m.view.Members {
 		askAll := q.node == message.NoNode
 		addressed := to.Node == q.node || (askAll && to.Node != m.w.self.Node)
-		if to.Left == 0 && addressed {
+		present := to.Left == 0
+		if present && addressed {
 			q.missing++
 			m.Send(to.Node, coherence.Message{
 				Kind:  coherence.Ask,
@@ -145,12 +158,14 @@ func (m *memory) answered(id uint64) {
 // handleLockMessage handles the current epoch's messages about locks. A node answers only nodes that are in the same epoch, and
 // so know the same members. Two nodes that ask at the same time therefore always see each other.
 func (m *memory) handleLockMessage(from message.NodeID, x coherence.Message) {
+	// The fields of x mean different things for each kind. Stamp is the ID of a question.
 	switch q := m.questions[x.Stamp]; {
 	case x.Kind == coherence.Robust:
 		m.robust = true
-	case x.Kind == coherence.Prefetch && m.has(x.First) && len(m.claims) > 0:
-		m.want(x.First, 1, true)
-	case x.Kind == coherence.Ask && len(x.Data) == 8:
+	case x.Kind == coherence.Prefetch && m.has(x.First) && len(m.claims) > 0: // a program here will write the page First
+		const write = true
+		m.want(x.First, 1, write)
+	case x.Kind == coherence.Ask && len(x.Data) == 8: // First is one of the ask constants, and Data is an owner ID
 		var yes bool
 		if x.First == askThread {
 			yes = m.w.board.Alive(order.Uint64(x.Data))
@@ -158,7 +173,7 @@ func (m *memory) handleLockMessage(from message.NodeID, x coherence.Message) {
 			yes = flocked(m.inode, x.First == askAnyLock)
 		}
 		m.Send(from, coherence.Message{Kind: coherence.Answer, Epoch: x.Epoch, Stamp: x.Stamp, Write: yes})
-	case x.Kind == coherence.Answer && q != nil:
+	case x.Kind == coherence.Answer && q != nil: // Write is the answer
 		q.missing--
 		q.yes = x.Write
 		if q.yes || q.missing == 0 {
@@ -175,17 +190,21 @@ func (m *memory) broadcast(x coherence.Message) {
 	}
 }
 
-// Waiting implements swap.Host. With Notify, the program has already woken the threads on this node.
+// Waiting implements swap.Host. It handles two notices from programs:
+//
+//   - Notify asks to wake the threads that wait at an offset. The program has already woken those on this node.
+//   - Asleep says that a thread has gone to sleep on a lock. The lock's holder needs the lock's page to release it, so mapd ends
+//     the sleeper's pins, and tells the holder's node to fetch the page.
 func (w *worker) Waiting(q *ctlsock.Message) {
 	switch m := w.memory(message.Addr(q.Args[0])); {
 	case m == nil:
 	case q.Op == ctlsock.Notify:
-		w.Expect()
+		w.Expect() // busy-poll briefly, because more traffic should follow soon
 		m.do(func() {
 			offset, willWrite := q.Args[1], q.Args[2] != 0
 			m.broadcast(coherence.Message{Kind: coherence.Wake, Stamp: offset, Write: willWrite})
 		})
-	default: // Asleep: the holder of the lock needs the page to release it
+	default: // Asleep
 		m.do(func() {
 			m.release(func(h *pagePin) bool {
 				thread := int(q.Args[2])
@@ -199,8 +218,9 @@ func (w *worker) Waiting(q *ctlsock.Message) {
 	}
 }
 
-// acceptLoss starts to accept the loss of absent members' pages, for a thread that needs a robust mutex. It returns false if the
-// cluster could not record this, because programs would then get older data without EOWNERDEAD.
+// acceptLoss starts to accept the loss of absent members' pages, which replaces them with older versions. It is called for a
+// thread that needs a robust mutex. It returns false if the cluster's data format cannot record the acceptance, because programs
+// would then get older data without EOWNERDEAD.
 func (m *memory) acceptLoss() bool {
 	if d := m.w.cluster.dir.Load(); d == nil || d.Format() < message.AcceptedFormat {
 		return false
@@ -209,7 +229,7 @@ func (m *memory) acceptLoss() bool {
 	if !m.accepting && !m.fencing {
 		m.accepting = true
 		q := m.message(message.MAP, message.MapAccept, []byte("{}"))
-		go func() { // one at a time
+		go func() { // m.accepting limits these goroutines to one
 			ctx, cancel := context.WithTimeout(m.ctx, usableLease)
 			defer cancel()
 			_, _ = m.w.cluster.callLeader(ctx, q) // the waiting thread tries again
@@ -220,7 +240,9 @@ func (m *memory) acceptLoss() bool {
 	return true
 }
 
-// recovers reports whether a fault on a lost page may keep waiting, because the loss is being accepted.
+// recovers reports whether a fault on a lost page should keep waiting instead of raising SIGBUS. It should if the loss is being
+// accepted. recovers starts that itself if the memory has robust mutexes, and the program is locking or unlocking one in this
+// page.
 func (m *memory) recovers(c *claim, page int) bool {
 	if c == nil || !m.robust {
 		return false
@@ -248,7 +270,8 @@ func (m *memory) noteAccepted(v *message.Mapping) {
 
 // fenceIfOverdue kills the holders of locks when other nodes may soon take the locks over (MAPD6).
 func (m *memory) fenceIfOverdue() {
-	if m.until == 0 && m.renewed != 0 && boottime.Exact() > m.renewed+fenceTime {
+	frozen := m.until == 0
+	if frozen && m.renewed != 0 && boottime.Exact() > m.renewed+fenceTime {
 		m.fence(fmt.Sprintf("node %s has not reached the cluster for %v", m.w.self.Node, fenceTime))
 	}
 }

@@ -17,6 +17,17 @@ import (
 	"dmalloc/message"
 )
 
+// A node may use a shared memory only while it is a member of the memory's mapping, which the company's Raft log records. This
+// file keeps up that membership:
+//
+//  1. The node joins, which starts a new epoch of the mapping.
+//  2. It sends RENEW again and again. Each reply extends its lease, and announces the new epoch if there is one.
+//  3. If the lease runs out, it freezes the memory, which revokes the programs' access, and joins again.
+//  4. When no program has used the memory for a while, it saves its pages to the log, and leaves.
+//
+// m.until is the end of the lease, and is 0 while the memory is frozen. m.epoch is 0 while the node waits for a new epoch. A
+// recall is the leader's request that the members return pages to the log, or close the mapping. A unit is a group of pages.
+
 const (
 	// usableLease reserves the last second of the lease for revoking the programs' access (MAPD2).
 	usableLease = message.MapperLease*time.Millisecond - time.Second
@@ -86,7 +97,7 @@ func (m *memory) runMembership() {
 
 // due returns the next membership request for the company's leader.
 func (m *memory) due() *message.Message {
-	me := message.MapStep{Member: m.w.self, Scratch: true}
+	me := message.MapStep{Member: m.w.self, Scratch: true} // this version of mapd can serve scratch mappings
 	switch {
 	case !m.joined:
 		m.leaving = false
@@ -110,6 +121,7 @@ func (m *memory) due() *message.Message {
 func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duration) {
 	m.expire()
 
+	// q.Value is the step of a MAP request, and 0 for RENEW.
 	switch code := message.CodeOf(err); {
 	case code == message.Missing:
 		m.close("the cluster continued without this node, or was restored from a snapshot")
@@ -117,11 +129,11 @@ func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duratio
 		m.joined = err == nil
 	case q.Value == message.MapLeave && err == nil:
 		m.close("its node stopped")
-	case q.Value == message.MapLeave && code == message.Fenced:
+	case q.Value == message.MapLeave && code == message.Fenced: // the epoch has changed in the meantime, so the node stays
 		m.leaving = false
-	case q.Value == message.MapLeave || code == message.Fenced:
+	case q.Value == message.MapLeave || code == message.Fenced: // the node may no longer be a member
 		m.freeze()
-	case err == nil && m.joined && !m.leaving:
+	case err == nil && m.joined && !m.leaving: // a successful RENEW
 		var news message.Renewed
 		inTime := boottime.Exact() < sent+usableLease
 		if inTime && json.Unmarshal(a.Data, &news) == nil {
@@ -150,7 +162,8 @@ func (m *memory) renew(news *message.Renewed, sent time.Duration) {
 // enter starts an epoch. It returns false if it had to close the memory instead.
 func (m *memory) enter(v *message.Mapping) bool {
 	if since := v.Member(m.w.self.Node).Since; since != m.since {
-		// The log has added this node anew, so the pages from an earlier membership are void.
+		// The log has recorded this node as a new member, so any pages from an earlier membership are invalid. The programs
+		// cannot continue if that discards their writes, or if the state of their locks may have been replaced.
 		m.holder.Freeze()
 		lostWrites := m.holder.Wipe()
 		lostLocks := m.locked && m.since != 0 && m.accepted != v.Accepted
@@ -172,7 +185,7 @@ func (m *memory) enter(v *message.Mapping) bool {
 
 	// Take the new links before releasing the old ones, so that connections to remaining members stay open.
 	for _, x := range v.Members {
-		if x.Left > m.missed {
+		if x.Left > m.missed { // x.Left is the epoch in which x left, or 0 if it is present
 			m.missed = x.Left
 			m.lostDeadline = time.Now().Add(lostTime)
 		}
@@ -261,7 +274,8 @@ func (m *memory) leaveIfIdle() {
 	unreferenced := m.unlinked && len(m.claims) == 0
 	lastMember := m.epoch != 0 && len(m.links) == 0
 	if unreferenced && lastMember && len(m.view.Awaited) == 0 {
-		m.leaving = true // without saving: the step fails if another node has joined, and otherwise frees the memory
+		// Leave without saving. The request fails if another node has joined in the meantime, and otherwise frees the memory.
+		m.leaving = true
 		m.interrupt()
 		return
 	}
@@ -269,7 +283,8 @@ func (m *memory) leaveIfIdle() {
 	m.flush(&flush{n: m.count(), drop: true, then: m.leave})
 }
 
-// idle reports whether the node should save its pages and leave. It keeps those of a job, whose heap the leader discards at its end.
+// idle reports whether the node should save its pages and leave. It never should for the unlinked heap of a job (m.jobs), unless
+// the node is stopping, because the leader discards that heap when the job ends.
 func (m *memory) idle() bool {
 	switch {
 	case m.stopping():
@@ -289,7 +304,7 @@ func (m *memory) stopping() bool {
 	return !servesRanks
 }
 
-// serves reports whether a memory exists and continues to serve programs.
+// serves reports whether a memory exists and continues to serve programs. m may be nil.
 func (m *memory) serves() bool {
 	if m == nil {
 		return false
@@ -299,23 +314,24 @@ func (m *memory) serves() bool {
 	return open && serving
 }
 
-// leave runs after an idle memory is flushed. A node remains a member while it has data of a unit with lost pages, unless the
-// memory is being closed.
+// leave continues to leave an idle memory, after its pages were flushed with the result err. The node leaves only once it has
+// neither pages nor spares. The flush fails if some pages are lost, and the node then keeps its data of the affected units and
+// remains a member, unless the memory is being closed.
 func (m *memory) leave(err error) {
 	m.flushing = false
 	switch valid, spares := m.holder.PageCounts(); {
-	case !m.idle():
+	case !m.idle(): // a program has started to use the memory again
 	case valid+spares == 0:
 		m.fence("its node stopped")
 		m.leaving = true
 		m.interrupt()
-	case err == nil && m.locked: // the log has everything now, and the next epoch discards the spares
+	case err == nil && m.locked: // only spares remain; the log has everything now, so let the next epoch discard them
 		m.locked = false
 		m.holder.KeepSpares = false
 		m.rejoin()
 	case err != nil && (m.closing || m.stopping()):
-		go m.do(func() { m.close("its node stopped") }) // deferred, because a message is being handled
-	case err != nil:
+		go m.do(func() { m.close("its node stopped") }) // not at once, because the caller is still handling a message
+	case err != nil: // try again later
 		m.used = time.Now()
 		m.unlinked = false // until the next renewal
 	}
@@ -345,7 +361,7 @@ func (m *memory) Load(first, n int, then func(data []byte)) {
 // log sends q to the company's leader in the background. It calls then with the reply's data, unless the epoch has changed.
 func (m *memory) log(q *message.Message, then func(data []byte)) {
 	epoch := m.epoch
-	go func() { // bounded, because the home limits its jobs
+	go func() { // the home limits how many of these requests are in flight
 		ctx, cancel := context.WithTimeout(m.ctx, requestTimeout)
 		defer cancel()
 		a, err := m.w.cluster.callLeader(ctx, q)

@@ -21,11 +21,12 @@ const pageSize = message.PageSize
 
 // memoryRecord identifies a shared memory and its size. The supervisor saves it for the next worker.
 type memoryRecord struct {
-	Address     message.Addr
-	Size, Token uint64 // Size is the length of the pages file: that of the allocation, or 0 for an empty File
-	Name        string
-	Exact       uint64 // the size that fstat reports
-	Slot        uint64 // 0 or 1: see resize
+	Address message.Addr
+	Size    uint64 // the length of the pages file: that of the allocation, or 0 for an empty POSIX object
+	Token   uint64 // tells this mapping from others of the same address
+	Name    string
+	Exact   uint64 // the size that fstat reports
+	Slot    uint64 // 0 or 1: which of the supervisor's two entries for this memory holds the record (see resize)
 }
 
 func (n memoryRecord) title() string { return cmp.Or(n.Name, n.Address.String()) }
@@ -36,8 +37,9 @@ func (n memoryRecord) count() int { return max(1, int((n.Size+pageSize-1)/pageSi
 // has reports whether programs can access a page.
 func (n memoryRecord) has(page int) bool { return uint64(page)*pageSize < n.Size }
 
-// The spares file is sparse. It contains a page with the leaseState, the page table, and the spare copies of pages. Each part
-// has space for the largest possible memory, so a resize moves nothing.
+// Besides the file that programs map, each memory has a spares file. It contains a page with the leaseState, the page table, and
+// the spares (backup copies of pages). The file is sparse, and each part has space for the largest possible memory, so a resize
+// moves nothing.
 const (
 	maxPages     = message.WindowSize / pageSize
 	sparesOffset = pageSize + 8*maxPages
@@ -45,11 +47,11 @@ const (
 
 // leaseState is the part of the membership that survives a crash of the worker.
 type leaseState struct {
-	until time.Duration // programs may access the pages until then; 0 if the memory is frozen
+	until time.Duration // the end of the lease, on the boottime clock; 0 if the memory is frozen, so that programs have no access
 	since uint64        // the epoch in which the log added this node as a member
 
 	renewed  time.Duration // when the last successful RENEW was sent
-	accepted uint64        // Mapping.Accepted, in the last epoch that the node entered
+	accepted uint64        // Mapping.Accepted in the node's last epoch; it changes whenever a loss of pages is accepted
 	locked   bool          // this node's programs keep POSIX synchronization objects in the memory
 	robust   bool          // some node's programs keep robust mutexes in it
 	jobs     bool          // it is a scratch mapping: the heap of a job
@@ -162,7 +164,7 @@ func (m *memory) mapTable(n int) error {
 // running f if the memory is closed.
 func (m *memory) do(f func()) bool { return m.run(f, true) }
 
-// run is do, except that the remote messages may wait for the next call.
+// run is like do. If send is false, it leaves the messages for other nodes buffered until a later call sends them.
 func (m *memory) run(f func(), send bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -203,10 +205,10 @@ func (m *memory) Send(to message.NodeID, x coherence.Message) {
 // receive dispatches a message of the coherence protocol.
 func (m *memory) receive(from message.NodeID, x coherence.Message) {
 	switch {
-	case x.Kind == coherence.Wake:
+	case x.Kind == coherence.Wake: // Stamp is the offset at which threads wait, and Pages the number of them to wake
 		m.wake(x.Stamp, x.Pages)
-		if m.w.board.Wake(m.Address + message.Addr(x.Stamp)) {
-			m.w.Expect()
+		if m.w.board.Wake(m.Address + message.Addr(x.Stamp)) { // threads slept on a POSIX synchronization object there
+			m.w.Expect()          // busy-poll briefly, because a woken thread is about to need mapd
 			if x.Stamp < m.Size { // the thread needs the page, which can travel while the thread wakes up
 				m.stats.Woken(int(x.Stamp / pageSize))
 				m.want(int(x.Stamp/pageSize), 1, x.Write)
@@ -219,7 +221,7 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 		if m.home != nil {
 			m.home.Handle(from, x)
 		}
-	case x.Kind.Takes() && m.blockedByPin(x):
+	case x.Kind.Takes() && m.blockedByPin(x): // it would take away a pinned page, so release handles it later
 		x.Data = nil
 		m.deferred = append(m.deferred, x)
 	case m.handle(x):
@@ -227,7 +229,8 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 	}
 }
 
-// handle passes a message to the holder. The acknowledgement of a page that nobody contends for can wait for the next request.
+// handle passes a message to the holder. If the message delivers a single page that nobody contends for, the holder's
+// acknowledgment (Done) is not urgent, and may share a packet with the next message.
 func (m *memory) handle(x coherence.Message) bool {
 	u := m.stats[x.First]
 	singlePage := x.Kind == coherence.Bytes && x.Pages == 1
@@ -252,7 +255,8 @@ func (m *memory) handled(x coherence.Message) {
 	case coherence.Lost:
 		m.lost[x.First] = true
 	case coherence.Flushed:
-		m.flushed(x.Stamp, x.Write)
+		id, skippedLostPages := x.Stamp, x.Write
+		m.flushed(id, skippedLostPages)
 	}
 	m.serve()
 }
@@ -266,7 +270,8 @@ func (m *memory) scratch(n int) []byte {
 	return m.buffer
 }
 
-// Fill and the methods up to Stow implement coherence.Memory.
+// Fill and the methods up to Stow implement coherence.Memory. Stow copies pages to their spares, Unstow copies them back, and
+// Forget discards the spares. Punch discards pages, and Protect makes them read-only.
 func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
 
 func (m *memory) Punch(first, n int) { m.pages.Punch(first*pageSize, n*pageSize) }

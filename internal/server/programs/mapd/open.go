@@ -22,7 +22,7 @@ const pollInterval = time.Millisecond
 
 // nameOf returns the cluster name in an Open or Unlink request.
 func nameOf(q ctlsock.Message) string {
-	if q.Args[3]&ctlsock.POSIX == 0 {
+	if flags := q.Args[3]; flags&ctlsock.POSIX == 0 {
 		return string(q.Data)
 	}
 	return posixName(q.Data)
@@ -36,7 +36,7 @@ func posixName(text []byte) string {
 		return name
 	}
 	plain := strings.Map(func(r rune) rune {
-		if message.IsName("a" + string(r)) {
+		if message.IsName("a" + string(r)) { // r is valid in a name, at least after the first character
 			return r
 		}
 		return '_'
@@ -52,7 +52,8 @@ func (g *programConn) String() string {
 
 // open handles Open. A program that may create the memory starts again if another one removes the name at the same time.
 func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Message) (ctlsock.Message, error) {
-	createsByName := q.Args[0] == 0 && q.Args[3]&ctlsock.Create != 0 && message.IsName(nameOf(q))
+	address, flags := q.Args[0], q.Args[3]
+	createsByName := address == 0 && flags&ctlsock.Create != 0 && message.IsName(nameOf(q))
 	for {
 		a, err := g.openOnce(byname.Begin(ctx), h, q)
 		retry := createsByName && message.CodeOf(err) == message.NotAllocated
@@ -68,7 +69,7 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 	flags := q.Args[3]
 
 	switch {
-	case record.Address != 0:
+	case record.Address != 0: // the request has the address already
 	case strings.HasPrefix(record.Name, "0x"):
 		record.Address, err = message.ParseAddr(record.Name)
 		record.Name = ""
@@ -87,7 +88,8 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 	}
 
 	if _, named := byname.From(ctx).Checkable(record.Address); named && err == nil {
-		// This node may have been a member already, and then no request has checked the name.
+		// The address was found through a name, which may be outdated. The company checks the name with each request, but attach
+		// sends none if this node was a member already. So send one now.
 		if _, err := h.Lookup(ctx, record.Address); err != nil {
 			a.Close()
 			return ctlsock.Message{}, err
@@ -101,16 +103,18 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 	return a, err
 }
 
-// attach joins a mapping and opens it for the program. For a handle, it waits for the current attributes and returns them.
+// attach joins a mapping and opens it for the program. With the flag Handle, it also waits until the node has a valid lease, so
+// that the memory's attributes are current, and returns them as f.
 func (g *programConn) attach(
 	ctx context.Context, h *client.Heap, record memoryRecord, flags uint64,
 ) (a ctlsock.Message, f message.File, err error) {
-	// mapd sees no token, so it cannot tell an admin's program from others. Only the ranks of a job may open its protected memory.
-	// They get the mapping's token from their launcher, and run as a user who controls mapd anyway.
+	// The memory of a program that runs with --threads is protected: only its own ranks may open it. mapd sees no credentials of
+	// programs, so it recognizes a rank by two things. A rank gets the mapping's token from its launcher, and it runs as a user
+	// who controls mapd anyway.
 	controlsMapd := g.uid == 0 || int(g.uid) == os.Geteuid()
 	mayBeRank := record.Token != 0 && controlsMapd
 
-	for err == nil && len(a.FDs) == 0 {
+	for err == nil && len(a.FDs) == 0 { // until the reply has the memory's descriptor
 		var m *memory
 		m, err = g.w.join(ctx, h, record)
 		if m != nil {
@@ -121,7 +125,7 @@ func (g *programConn) attach(
 
 				// A case that neither fails nor claims the memory leads to another attempt.
 				switch {
-				case m.leaving, superseded, maybeSuperseded: // a newer object may have its address
+				case m.leaving, superseded, maybeSuperseded: // m is about to close, or a newer object may have its address
 				case record.Token != 0 && record.Token != m.Token:
 					err = gone(m.Address)
 				case record.Size > m.Size:
@@ -133,7 +137,7 @@ func (g *programConn) attach(
 						"which other programs cannot map; share a named memory instead", m.Address)
 				case flags&ctlsock.Handle == 0:
 					a, err = m.claim(g.pid, flags)
-				case m.until != 0 && m.view != nil:
+				case m.until != 0 && m.view != nil: // the lease is valid
 					f = m.view.Attributes()
 					a, err = m.claim(g.pid, flags)
 				}
@@ -180,6 +184,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, record memoryRecord) 
 	}
 
 	mapping := &message.Mapping{Address: record.Address, Token: record.Token}
+	// Scratch says that this version of mapd can serve scratch mappings.
 	x, err := h.MapStep(ctx, mapping, message.MapJoin, message.MapStep{Member: w.self, Scratch: true})
 	if err != nil {
 		return nil, err
@@ -199,12 +204,13 @@ func (g *programConn) unlink(ctx context.Context, h *client.Heap, name string) e
 		x, err = h.MapStep(ctx, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: g.w.self})
 	}
 	if err == nil {
-		err = h.SetName(ctx, message.Name{Name: name, Address: a}, true)
+		const remove = true
+		err = h.SetName(ctx, message.Name{Name: name, Address: a}, remove)
 	}
 	if err == nil {
 		_, err = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()})
 	}
-	if message.CodeOf(err) == message.Missing { // its last node has just left
+	if message.CodeOf(err) == message.Missing { // the mapping has just ended, so free the allocation directly
 		return h.Free(ctx, a)
 	}
 	return err

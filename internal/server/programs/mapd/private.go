@@ -14,7 +14,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file connects the worker to packages swap and stash, which page private heaps. The exported methods are for their interfaces.
+// This file connects the worker to two packages that page the private heaps of programs. Package swap evicts the pages of this
+// node's programs to other nodes, and package stash stores the pages that other nodes evict. The exported methods implement
+// swap.Host and stash.ServerHost, where they are documented.
 
 const (
 	pressureInterval = 200 * time.Millisecond
@@ -28,7 +30,8 @@ func (w *worker) Lag(n message.NodeID) time.Duration { return lag(w.fault(n)) }
 func (w *worker) HandingOver(n message.NodeID) bool { return w.handingOver.Load() && n != w.self.Node }
 
 func (w *worker) DialStash(n message.NodeID, address string) (net.Conn, uint64, error) {
-	return w.dial(n, address, true)
+	const forStash = true
+	return w.dial(n, address, forStash)
 }
 
 func (w *worker) KeepSwap(k swap.Kind, id uint64, record any, fds ...int) {
@@ -52,14 +55,15 @@ func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r, err := h.Mapd(ctx, n, true, 0)
+	const start = true
+	r, err := h.Mapd(ctx, n, start, 0)
 	return r.Listens, err
 }
 
 // Others returns the cluster's other nodes: far ones are on other machines, and near ones are on this machine.
 func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.Node) {
 	if h, err := w.cluster.client(ctx); err == nil && refresh {
-		_, _ = h.Decided(ctx) // the caller retries
+		_, _ = h.Decided(ctx) // updates w.cluster.dir; if it fails, the caller tries again later
 	}
 
 	d := w.cluster.dir.Load()
@@ -84,11 +88,11 @@ func (w *worker) watchMemoryPressure() {
 	root := os.DirFS("/")
 	pid := uint64(os.Getpid())
 	var published message.PagingStatus
-	var publishedAt string // a node that adopts mapd may use its other socket
+	var publishedAt string // the socket beside which it was published; that may change when a restarted node adopts mapd
 	for range time.Tick(pressureInterval) {
-		spare := swap.Spare(root, pid, minFreeShare)
+		spare := swap.Spare(root, pid, minFreeShare) // the bytes that are free beyond minFreeShare; negative in a shortage
 		status := message.PagingStatus{Copies: w.heaps.Copies()}
-		status.NoRoom = int64(status.Copies[1]) > max(spare, 0)
+		status.NoRoom = int64(status.Copies[1]) > max(spare, 0) // the pages that have only one copy would not fit back here
 
 		socket := w.config.Load().Socket
 		if publishedAt != socket || published != status {

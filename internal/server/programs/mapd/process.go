@@ -35,10 +35,12 @@ func warnProcess(pid int, text string) {
 	fd := -1
 	process, err := unix.PidfdOpen(pid, 0)
 	if err == nil {
-		fd, err = unix.PidfdGetfd(process, 2, 0)
+		fd, err = unix.PidfdGetfd(process, unix.Stderr, 0)
 		memfile.File(process).Close()
 	}
-	if err != nil { // Yama forbids it between unrelated processes; the fallback fails only for sockets
+	// The kernel's Yama module may forbid pidfd_getfd between unrelated processes. Opening the file through /proc still works
+	// then, unless it is a socket.
+	if err != nil {
 		const flags = unix.O_WRONLY | unix.O_APPEND | unix.O_NONBLOCK | unix.O_NOCTTY | unix.O_CLOEXEC
 		fd, err = unix.Open(fmt.Sprintf("/proc/%d/fd/2", pid), flags, 0)
 		if err != nil {
@@ -61,8 +63,8 @@ func killProcesses(pids []int, text string) {
 	}
 }
 
-// flocked reports whether another descriptor of a file has an exclusive flock or, if orShared is set, any flock. It takes the lock
-// for a moment, so others must retry an attempt that does not wait.
+// flocked reports whether another descriptor of a file has an exclusive flock or, if orShared is set, any flock. It finds out by
+// taking the lock for a moment. A program's nonblocking flock may fail during that moment, and must be retried.
 func flocked(f memfile.File, orShared bool) bool {
 	how := unix.LOCK_SH
 	if orShared {
@@ -75,7 +77,8 @@ func flocked(f memfile.File, orShared bool) bool {
 // flockHolders lists the processes that have a descriptor with a flock on a memory file. /proc/locks would name only the process
 // that took the lock, and not those that have inherited it.
 func flockHolders(f memfile.File) (pids []int) {
-	if !flocked(f, true) {
+	const orShared = true
+	if !flocked(f, orShared) {
 		return nil
 	}
 

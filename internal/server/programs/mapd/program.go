@@ -11,7 +11,8 @@ import (
 	"dmalloc/internal/preload/ctlsock"
 )
 
-// serveAlias starts to accept programs on the node's second socket, if that is new (CTLSOCK7).
+// serveAlias starts to accept programs on the alias, which is the node's second control socket (CTLSOCK7). The node recreates
+// that socket from time to time, and serveAlias does nothing unless it has changed since the last call.
 func (w *worker) serveAlias() {
 	file := w.config.Load().AliasListener
 	if file == w.aliasFile {
@@ -42,7 +43,7 @@ func (w *worker) serveProgram(c net.Conn) {
 	})
 
 	for q, err := g.Receive(); err == nil; q, err = g.Receive() {
-		isLine := q.Op >= ctlsock.Announce && q.Op <= ctlsock.Asleep
+		isLine := q.Op >= ctlsock.Announce && q.Op <= ctlsock.Asleep // these operations are sent only on a line
 		if isLine {
 			g.control(func(fd int) {
 				if line, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil {
@@ -63,7 +64,7 @@ func (w *worker) serveProgram(c net.Conn) {
 		a.Close()
 	}
 
-	if g.put != nil {
+	if g.put != nil { // the program has disconnected with pages still pinned
 		_ = g.put(nil)
 	}
 }

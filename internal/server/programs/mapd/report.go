@@ -49,6 +49,7 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 		Memories: w.heaps.Report(processName),
 	}
 
+	// List a few addresses at which the caller can reach the cluster.
 	for _, n := range w.config.Load().Peers {
 		if n.Address != "" && len(r.Nodes) < 3 {
 			r.Nodes = append(r.Nodes, n.Address)
@@ -65,6 +66,7 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 				Elsewhere: uint64(valid) * pageSize,
 				Programs:  m.programs(),
 			}
+			// In the report, Here counts the pages at the memory's home. Only the home knows which pages are lost.
 			if m.home != nil && m.epoch != 0 {
 				lost, _ := m.home.Lost()
 				x.Here = x.Elsewhere
@@ -73,7 +75,7 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 			}
 			r.Memories = append(r.Memories, x)
 
-			if uint64(page-m.Address) < m.Size {
+			if uint64(page-m.Address) < m.Size { // the requested address is in this memory
 				r.Pages = append(r.Pages, m.pageUse(int((page-m.Address)/pageSize)))
 			}
 

@@ -17,6 +17,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file answers the requests that programs send over the control socket. Package ctlsock lists the operations with their
+// arguments. A request for a range of a shared memory usually has to wait for pages. It registers a callback under the memory's
+// lock, and blocks its connection's goroutine until that has run (see await).
+
 // unknownUser is the uid of a program whose credentials cannot be read. No user has it.
 const unknownUser = math.MaxUint32
 
@@ -55,6 +59,7 @@ func (g *programConn) left() (is bool) {
 
 // answer executes one request of a program, and returns the reply.
 func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) {
+	// Package ctlsock numbers related operations consecutively.
 	isFileOp := q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock
 	isFileNameOp := q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile
 	isRangeOp := q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put
@@ -108,7 +113,8 @@ func (g *programConn) answerFromCluster(q *ctlsock.Message) (a ctlsock.Message, 
 	return g.open(ctx, h, *q)
 }
 
-// shared handles the requests for a shared memory.
+// shared handles the requests for a range of a shared memory. Their first four arguments are the memory's address, the program's
+// claim (its reference from Open), an offset and a size.
 func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	address, claimID := message.Addr(q.Args[0]), q.Args[1]
 	m := g.w.memory(address)
@@ -139,7 +145,7 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	switch flags := q.Args[4]; q.Op {
 	case ctlsock.Watch:
 		return nil, r.watch(c, q)
-	case ctlsock.Get:
+	case ctlsock.Get: // only wait until the pages have arrived
 		return nil, r.pages(&waiter{write: flags&ctlsock.Write != 0}, nil, func(done func(error)) { done(nil) })
 	case ctlsock.Pin:
 		return r.pin(&pagePin{
@@ -150,7 +156,7 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 		})
 	case ctlsock.Sync:
 		return nil, r.sync(flags)
-	case ctlsock.Fence:
+	case ctlsock.Fence: // wait until the node's lease is valid
 		return nil, r.until(usableLease, func() bool {
 			m.expire()
 			return m.until != 0
@@ -161,18 +167,19 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	case ctlsock.Wake:
 		m.do(func() {
 			waiters := int(min(q.Args[4], math.MaxInt32))
-			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: waiters}
+			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: waiters} // a Wake reuses these two fields
 			m.broadcast(x)
 			m.Send(g.w.self.Node, x)
 		})
 		return nil, nil
 	}
-	return nil, r.accept()
+	return nil, r.accept() // Accept is the only operation left
 }
 
 // watch answers Watch. It takes the program's userfaultfd, and starts to serve the faults in the program's mapping.
 func (r request) watch(c *claim, q *ctlsock.Message) error {
-	start := q.Args[4]
+	start := q.Args[4] // the address at which the program has mapped the memory
+	// The call of Protect tests that the descriptor is a userfaultfd for that address.
 	if len(q.FDs) != 1 || start%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(start, pageSize) != nil {
 		return message.Errorf(message.InvalidArgument, "mapd did not receive the program's userfaultfd; it may have too many open files")
 	}
@@ -273,7 +280,8 @@ func (r request) pin(h *pagePin) (data []byte, err error) {
 	return data, nil
 }
 
-// sleep implements a futex wait. It compares the word and enqueues the sleeper atomically, so it cannot miss a Wake that
+// sleep implements a futex wait: if the 4-byte word at the request's offset equals value, it waits for a Wake, for at most ms
+// milliseconds unless ms is negative. It compares the word and enqueues the sleeper atomically, so it cannot miss a Wake that
 // follows a write.
 func (r request) sleep(value uint32, ms int64) error {
 	if r.size != 4 || r.offset%4 != 0 {
@@ -321,7 +329,8 @@ func (r request) until(timeout time.Duration, condition func() bool) error {
 	return message.Errorf(message.Fenced, "node %s cannot reach the company of the memory at %s, so other nodes may continue without this node's writes", r.w.self.Node, r.m.Address)
 }
 
-// accept accepts the loss of pages, and returns when this node's programs can access them again.
+// accept answers Accept. It makes the cluster replace the memory's lost pages with their older contents, and returns when this
+// node's programs can access them again.
 func (r request) accept() error {
 	ctx, cancel := context.WithTimeout(r.m.ctx, requestTimeout)
 	defer cancel()

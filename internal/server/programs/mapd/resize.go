@@ -13,7 +13,8 @@ import (
 
 // This file applies a mapping's size, mode and owner to the memory's local files at the start of each epoch.
 
-// saveRecord stores a record and the memory's files with the supervisor.
+// saveRecord stores a record and the memory's files with the supervisor. Their ID there is the address plus the slot (see
+// resize).
 func (m *memory) saveRecord(n memoryRecord) {
 	m.w.keep(keptSpares, uint64(n.Address)+n.Slot, true, int(m.spares))
 	m.w.keep(keptMemory, uint64(n.Address)+n.Slot, n, int(m.pages))
@@ -24,7 +25,8 @@ func (m *memory) dropRecord(slot uint64) {
 	m.w.keep(keptSpares, uint64(m.Address)+slot, nil)
 }
 
-// resize gives the pages file and the table the size of a mapping. The node has no valid page that this removes (COHERENCE8).
+// resize changes the pages file and the page table to the size of the mapping v. A shrink never removes a page that this node
+// holds, because the log resizes only pages that no member has (COHERENCE8).
 //
 // A new worker adopts a record only if its size matches the pages file. While the file changes, the supervisor therefore
 // holds both the old record and the new one, in different slots.
@@ -39,7 +41,8 @@ func (m *memory) resize(v *message.Mapping) {
 		return
 	}
 
-	if end := int(min(m.Exact, next.Exact)); end%pageSize != 0 { // programs may have stored bytes after the end
+	// Zero the rest of the page in which the shorter of the two sizes ends. Programs may have stored bytes there.
+	if end := int(min(m.Exact, next.Exact)); end%pageSize != 0 {
 		m.pages.Punch(end, pageSize-end%pageSize)
 		m.spares.Punch(sparesOffset+end, pageSize-end%pageSize)
 	}
@@ -68,10 +71,14 @@ func (m *memory) resize(v *message.Mapping) {
 // inodeID identifies the inode file among the claims that the supervisor holds. The IDs of claims are less than 1<<62.
 func (m *memory) inodeID() uint64 { return 1<<63 | uint64(m.Address) }
 
-// openHandle returns a descriptor for shm_open. Its file, the inode file, is empty but has the object's size, mode and owner, so
-// the kernel implements fstat, lseek and dup. The kernel rejects read, write and mmap, because the descriptor is write-only and
-// the file is sealed; the C library then handles the call. It recognizes the file by its seals and its name, and a descriptor
-// opened with O_RDONLY by O_DSYNC, which fcntl cannot clear.
+// openHandle returns a handle, which is the descriptor that a program gets from shm_open.
+//
+// A handle refers to the inode file. That file has no contents, but has the object's size, mode and owner, so the kernel can
+// implement fstat, lseek and dup. The kernel rejects read, write and mmap, because the descriptor is write-only and the file is
+// sealed. dmalloc's C library then recognizes the file by its seals and its name, and performs the call itself.
+//
+// Since every handle is really write-only, O_DSYNC marks one that the program opened with O_RDONLY. fcntl cannot clear that
+// flag.
 func (m *memory) openHandle(readOnly bool) (memfile.File, error) {
 	if m.inode < 0 {
 		name := fmt.Sprintf("dmalloc-shm-%x-%x", uint64(m.Address), m.Token)
@@ -89,7 +96,7 @@ func (m *memory) openHandle(readOnly bool) (memfile.File, error) {
 		flags |= unix.O_DSYNC
 	}
 	f, err := m.inode.Reopen(flags)
-	if err == unix.EACCES { // the mode denies writing to mapd's own user
+	if err == unix.EACCES { // the mode denies writing to mapd's own user, so allow it until publish restores the mode
 		defer m.publish()
 		_ = unix.Fchmod(int(m.inode), m.view.Attributes().Mode|0o200)
 		return m.inode.Reopen(flags)

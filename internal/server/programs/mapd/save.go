@@ -8,6 +8,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file saves pages to the Raft log of the memory's company, which makes them durable. The node does not do that itself, but
+// sends a Flush message to the memory's home. A program may ask for its pages to be saved later (ctlsock.Later). Such requests
+// are merged into one unsaved range, from m.unsavedFirst to m.unsavedEnd, which the next tick flushes.
+
 // flush is a pending request for the home to save pages to the log.
 type flush struct {
 	first, n int
@@ -30,7 +34,7 @@ func (m *memory) sendFlush(id uint64, f *flush) {
 		Kind:  coherence.Flush,
 		First: first,
 		Pages: min(f.n, m.count()-first),
-		Write: f.drop,
+		Write: f.drop, // in a Flush, this asks to invalidate the sender's copies
 		Stamp: id,
 	})
 }
@@ -48,7 +52,9 @@ func (m *memory) flushed(id uint64, lost bool) {
 	}
 }
 
-// sync answers Sync. Requests with Later are saved together, as one range, unless that would include many other pages.
+// sync answers Sync. By default, it saves the request's pages and waits for that. With Later, it only adds them to the unsaved
+// range, unless they are so far from it that the range would include many other pages. With Deferred, it saves the unsaved range
+// instead of the request's pages.
 func (r request) sync(flags uint64) error {
 	m := r.m
 	return r.await(nil, func(done func(error)) {

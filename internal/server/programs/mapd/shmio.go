@@ -19,7 +19,7 @@ const (
 	changeTimeout = 30 * time.Second // for one attempt at a resize, which continues while modified pages are being saved
 )
 
-// file answers the requests that name an object by its address and token.
+// file answers the requests whose first two arguments are the address and the token of an object, which is a shared memory.
 func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0]))}
 	if r.m == nil || r.m.Token != q.Args[1] {
@@ -29,7 +29,7 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	if q.Op == ctlsock.Waited {
 		return r.waited(q.Args[2]), nil
 	}
-	if q.Op >= ctlsock.UseLocks {
+	if q.Op >= ctlsock.UseLocks { // UseLocks, ProbeOwner or ProbeFlock
 		return r.locks(q)
 	}
 	if q.Op == ctlsock.ChangeFile {
@@ -66,7 +66,7 @@ func fileChange(kind, value, id uint64) message.FileChange {
 		c.AtLeast = kind == ctlsock.SetMinimumSize
 	case ctlsock.SetMode:
 		c.Mode = &low
-	case ctlsock.SetOwner:
+	case ctlsock.SetOwner: // as in chown, an ID of all ones means no change
 		if high != math.MaxUint32 {
 			c.UID = &high
 		}
@@ -77,7 +77,9 @@ func fileChange(kind, value, id uint64) message.FileChange {
 	return c
 }
 
-// change logs a change, and waits until every member has applied it: an epoch begins only after all of them have entered it.
+// change records a change of the object's attributes in the Raft log, which starts a new epoch of the mapping. It then waits
+// until that epoch has begun. An epoch begins only after every member has entered it, so all nodes have applied the change by
+// then.
 func (r request) change(c message.FileChange) error {
 	m := r.m
 	ctx, cancel := context.WithTimeout(m.ctx, changeTimeout)
@@ -109,7 +111,7 @@ func (r request) exactSize() (size uint64, err error) {
 	err = r.until(requestTimeout, func() bool {
 		r.m.expire()
 		size = r.m.Exact
-		return r.m.until != 0
+		return r.m.until != 0 // the lease is valid
 	})
 	return size, err
 }
@@ -119,7 +121,7 @@ func (r request) transfer(write bool, f func()) (done bool, err error) {
 	m := r.m
 	r.first = int(r.offset / pageSize)
 	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
-	h := &pagePin{first: r.first, write: write, growing: true}
+	h := &pagePin{first: r.first, write: write, growing: true} // keeps the first pages here while the others arrive
 	defer m.do(func() { m.release(func(x *pagePin) bool { return x == h }) })
 	err = r.pages(&waiter{write: write, pin: h}, nil, func(finish func(error)) {
 		if r.offset+r.size > m.Exact {
@@ -143,7 +145,8 @@ func (r request) read(b []byte) (uint64, error) {
 			return 0, err
 		}
 		r.size = min(uint64(len(b)), size-r.offset)
-		done, err := r.transfer(false, func() { r.m.pages.Read(b[:r.size], int(r.offset)) })
+		const write = false
+		done, err := r.transfer(write, func() { r.m.pages.Read(b[:r.size], int(r.offset)) })
 		if done || err != nil {
 			return r.size, err
 		}
@@ -152,7 +155,8 @@ func (r request) read(b []byte) (uint64, error) {
 
 // write grows the object if necessary, and stores b.
 func (r request) write(b []byte, id uint64) error {
-	for end := r.offset + r.size; ; id++ { // another program may truncate the object between the two steps
+	// Another program may truncate the object between the two steps. Then try again, with a new request ID.
+	for end := r.offset + r.size; ; id++ {
 		size, err := r.exactSize()
 		if err == nil && size < end {
 			err = r.change(fileChange(ctlsock.SetMinimumSize, end, id))
@@ -160,7 +164,8 @@ func (r request) write(b []byte, id uint64) error {
 		if err != nil {
 			return err
 		}
-		done, err := r.transfer(true, func() { r.m.pages.Write(b, int(r.offset)) })
+		const write = true
+		done, err := r.transfer(write, func() { r.m.pages.Write(b, int(r.offset)) })
 		if done || err != nil {
 			return err
 		}

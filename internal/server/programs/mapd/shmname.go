@@ -24,8 +24,9 @@ import (
 // surveyTimeout limits how long a creation waits for unreachable nodes while it looks for the company with the most free space.
 const surveyTimeout = 500 * time.Millisecond
 
-// creating maps each name that this node is creating to a channel that is closed when the attempt ends. Other programs wait for
-// it, because each creator that loses the race occupies a mapping until it is freed.
+// creating maps each name that this node is creating to a channel that is closed when the attempt ends. Other programs that want
+// to create the same name wait for it. Otherwise each would allocate an object, and the losers' objects would take up space
+// until they are freed.
 var creating sync.Map
 
 // needsFiles returns an error if the cluster's data format cannot store a message.File.
@@ -63,9 +64,10 @@ func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.M
 				continue
 			}
 		case err != nil:
-		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, requestID):
+		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, requestID): // O_EXCL
 			err = cmp.Or(ctx.Err(), error(message.Errorf(message.Taken, "the shared memory %s already exists", name)))
 		default:
+			// Open the existing object, and then check that the name still refers to it.
 			a, f, err = g.attach(ctx, h, memoryRecord{Address: at, Name: name}, flags)
 			now, lookupErr := h.Named(ctx, name)
 			if now != at && ctx.Err() == nil && isDefinite(lookupErr) {
@@ -97,14 +99,14 @@ func createdBy(ctx context.Context, h *client.Heap, at message.Addr, id uint64) 
 func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message.File, error) {
 	q := message.New(message.MAPS)
 	q.Address = at
-	q.Value = message.MapsFirst
+	q.Value = message.MapsFirst // list only one mapping, starting at the address
 	var all []message.Mapping
 	a, err := h.AtAddress(ctx, q)
 	if err == nil {
 		err = json.Unmarshal(a.Data, &all)
 	}
 	if err != nil || len(all) == 0 || all[0].Address != at {
-		return new(message.Mapping).Attributes(), err
+		return new(message.Mapping).Attributes(), err // the default attributes: no owner, and open to all users
 	}
 	return all[0].Attributes(), nil
 }
@@ -120,9 +122,10 @@ func (g *programConn) createFile(
 
 	mode := uint32(q.Args[0])
 	uid, gid := uint32(q.Args[1]), uint32(q.Args[2])
+	flags, requestID := q.Args[3], q.Args[4]
 	var x *message.Mapping
 	err = reclaiming(ctx, h, func() (err error) {
-		x, err = g.allocateFile(ctx, h, message.FileChange{Request: q.Args[4], Mode: &mode, UID: &uid, GID: &gid})
+		x, err = g.allocateFile(ctx, h, message.FileChange{Request: requestID, Mode: &mode, UID: &uid, GID: &gid})
 		return err
 	})
 	if err != nil {
@@ -130,11 +133,13 @@ func (g *programConn) createFile(
 	}
 
 	record := memoryRecord{Address: x.Address, Token: x.Token, Name: name}
-	a, f, err = g.attach(ctx, h, record, q.Args[3]|ctlsock.Handle)
+	a, f, err = g.attach(ctx, h, record, flags|ctlsock.Handle)
 	if err == nil {
-		err = h.SetName(ctx, message.Name{Name: name, Address: x.Address}, false)
+		const remove = false
+		err = h.SetName(ctx, message.Name{Name: name, Address: x.Address}, remove)
 	}
 	if err != nil {
+		// Free the object, unless the name may have been set after all.
 		code := message.CodeOf(err)
 		certainlyUnnamed := len(a.FDs) == 0 || code == message.Taken || code == message.OutOfMemory
 		if certainlyUnnamed {
@@ -163,12 +168,12 @@ func (g *programConn) allocateFile(
 		if c.Leader == nil {
 			return 0
 		}
-		return c.Room + 1
+		return c.Room + 1 // so that a full company still sorts before one without a leader
 	}
 	slices.SortStableFunc(all, func(a, b client.Company) int { return cmp.Compare(space(b), space(a)) })
 
 	for _, company := range all {
-		inCompany := &message.Mapping{Address: company.Base + pageSize}
+		inCompany := &message.Mapping{Address: company.Base + pageSize} // any address in the company, to route the request there
 		x, err = h.MapStep(ctx, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &c})
 		if message.CodeOf(err) != message.OutOfMemory {
 			break
@@ -196,7 +201,9 @@ func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string)
 // unlinkFile answers UnlinkFile. Fenced tells the program to start again with FindFile.
 func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) error {
 	x := &message.Mapping{Address: message.Addr(q.Args[0]), Token: q.Args[1]}
-	resent := q.Args[2] != uint64(os.Getpid()) // the previous worker may have done some or all of the steps
+	// The request has the pid of the worker that answered FindFile. If that was another worker, it may have done some or all of
+	// the following steps before it died.
+	resent := q.Args[2] != uint64(os.Getpid())
 
 	_, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self})
 	switch {
@@ -208,7 +215,8 @@ func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock
 		return err
 	}
 
-	err = h.SetName(ctx, message.Name{Name: posixName(q.Data), Address: x.Address}, true)
+	const remove = true
+	err = h.SetName(ctx, message.Name{Name: posixName(q.Data), Address: x.Address}, remove)
 	if err != nil && (!resent || message.CodeOf(err) != message.NotAllocated) {
 		return err
 	}
@@ -218,7 +226,7 @@ func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock
 		if resent {
 			return nil
 		}
-		return h.Free(ctx, x.Address) // the mapping had no File, and its last node has just left
+		return h.Free(ctx, x.Address) // it was a plain allocation, whose mapping has just ended because its last member left
 	}
 	return err
 }

@@ -27,7 +27,11 @@ import (
 	"dmalloc/message"
 )
 
-// The descriptors that a worker inherits. The supervisor has the first from its Activator.
+// The supervisor lets programs survive a crash of the worker (MAPD1). The worker sends it a duplicate of every important
+// descriptor, with a record that describes it. When the worker dies, the supervisor starts a new one, and sends all of that
+// back. It is also a watchdog, which kills a worker that is too late to revoke the programs' access when a lease ends (MAPD2).
+
+// The descriptors that a worker inherits. The supervisor itself inherits controlFD, the control socket, from the node.
 const (
 	controlFD = 3 + iota
 	peersFD
@@ -38,8 +42,8 @@ const (
 
 // heartbeat is a page of memory that the supervisor and the worker share.
 type heartbeat struct {
-	due     atomic.Int64 // the supervisor replaces the worker at this time, on the lease clock (MAPD2)
-	session uint64
+	due     atomic.Int64 // the supervisor replaces the worker at this time, on the boottime clock (MAPD2)
+	session uint64       // a random number that identifies this run of the supervisor
 }
 
 const (
@@ -66,9 +70,9 @@ const (
 // supervisor restarts the worker, and holds the descriptors and records that must survive its crashes.
 type supervisor struct {
 	config    ctlsock.Config
-	configs   <-chan ctlsock.Config
-	ended     time.Time  // when configs was closed; pages may still have to be returned to programs
-	files     []*os.File // what a worker inherits, from controlFD to boardFD
+	configs   <-chan ctlsock.Config // from the node; set to nil once it is closed, which tells mapd to stop
+	ended     time.Time             // when configs was closed; workers are restarted for LeaveTime more, to return pages to programs
+	files     []*os.File            // what a worker inherits, from controlFD to boardFD
 	heartbeat *heartbeat
 	board     *board.Board
 	state     map[kept]ctlsock.Message
@@ -90,7 +94,7 @@ func Keep() error {
 	for {
 		began := time.Now()
 		err := k.watch()
-		if err == nil || k.config.Dead {
+		if err == nil || k.config.Dead { // Dead is an injected failure of the machine
 			return nil
 		}
 		if k.configs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
@@ -185,6 +189,7 @@ func (k *supervisor) watch() error {
 	}()
 	go k.guard(cmd.Process, ended)
 
+	// Pass each configuration on to the worker, until it exits.
 	for {
 		_ = in.Send(k.config) // fails if the worker has exited
 		if k.config.Dead {

@@ -11,6 +11,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file makes faults and requests wait for pages, and keeps pages on this node while they are needed. A waiter requests its
+// pages, and is retried whenever some arrive. A pin delays the messages that would take pages away, until it is released or its
+// timer ends. A page is lost if its newest version may be on a node that has failed.
+
 // waiter is a fault or a request that needs a range of pages. It acquires them in ascending order.
 type waiter struct {
 	claim    *claim // nil for a request, as opposed to a fault
@@ -40,7 +44,7 @@ type pagePin struct {
 
 func (h *pagePin) touches(first, n int) bool { return h.first < first+n && first < h.first+h.n }
 
-// partialPinTime is how long an incomplete pin may keep other nodes waiting for the pages that it has.
+// partialPinTime is how long a growing pin, whose waiter still lacks some pages, may delay other nodes that want those it has.
 const partialPinTime = 100 * time.Millisecond
 
 // usable reports whether a program may access a page now.
@@ -94,6 +98,8 @@ func (m *memory) try(w *waiter) bool {
 		return true
 	case !m.lost[page]:
 		m.want(page, min(w.n-w.done, maxPrefetch), w.write)
+	// The page is lost. Its member gets until lostDeadline to return, and then the waiter fails, unless the loss is being
+	// accepted.
 	case time.Now().After(m.lostDeadline) && !m.recovers(w.claim, page):
 		w.then(coherence.LostPageError(m.view, m.Name, page, time.Now().UnixMilli()))
 		return true
@@ -117,7 +123,7 @@ func (m *memory) pin(h *pagePin, d time.Duration) {
 func (m *memory) blockedByPin(x coherence.Message) (blocked bool) {
 	for _, h := range m.pins {
 		overlaps := h.n > 0 && h.touches(x.First, x.Pages)
-		conflicts := h.write || x.Write || x.Kind == coherence.Drop
+		conflicts := h.write || x.Write || x.Kind == coherence.Drop // only two readers can share the pages
 		if overlaps && conflicts {
 			blocked = true
 			if h.growing && h.timer == nil {
@@ -152,8 +158,8 @@ func (m *memory) release(over func(*pagePin) bool) bool {
 	return true
 }
 
-// begun runs when an epoch has begun. It resends the requests that the last epoch left unanswered, and wakes all sleepers,
-// because a Wake may have been lost too.
+// begun runs when a new epoch has begun. Messages of the last epoch may have been lost, so it resends the unanswered requests,
+// and wakes all sleepers in case they missed a Wake.
 func (m *memory) begun() {
 	for id, f := range m.flushes {
 		m.sendFlush(id, f)

@@ -32,7 +32,7 @@ const (
 	tickInterval   = 50 * time.Millisecond
 	watchdogGrace  = 300 * time.Millisecond // how late a worker may be in freezing a memory
 	requestTimeout = 10 * time.Second       // for a request to the cluster
-	orphanTime     = time.Minute            // without its node, after which mapd hands over the pages of other nodes
+	orphanTime     = time.Minute            // once its node has been gone this long, mapd makes other nodes move their pages away
 	unsavedTime    = time.Hour              // how long mapd, without its node, tries to save memories that no program uses
 	maxConns       = 4096                   // per listener; further connections wait
 	maxPending     = 256                    // peer connections before their hello; beyond this the oldest is closed
@@ -40,26 +40,26 @@ const (
 
 // worker is the process that serves programs and peers. Its goroutines end when the process exits.
 type worker struct {
-	nonblock.Poller
-	self         message.Mapper
-	config       atomic.Pointer[config]
-	full         atomic.Bool // this machine is short of memory
-	leaving      atomic.Bool // the node is stopping
-	outlives     atomic.Bool // mapd may keep running after its node has stopped
-	handingOver  atomic.Bool // other nodes must move their pages away from this one
-	heartbeat    *heartbeat
-	certs        *certs.Config
-	guard        *auth.Guard // nil with certificates, and without tokens
-	pending      auth.Pending
-	cluster      *cluster
-	links        links
-	faults       faultRouter
-	board        *board.Board
-	heaps        *swap.Heaps
-	stash        *stash.Server
-	programSlots connLimiter
-	aliasFile    *os.File // the Config.AliasListener that alias was made from
-	alias        net.Listener
+	nonblock.Poller // its method Expect busy-polls briefly, to cut the latency of a message that is about to arrive
+	self            message.Mapper
+	config          atomic.Pointer[config]
+	full            atomic.Bool // this machine is short of memory
+	leaving         atomic.Bool // the node is stopping
+	outlives        atomic.Bool // mapd may keep running after its node has stopped
+	handingOver     atomic.Bool // other nodes must move their pages away from this one
+	heartbeat       *heartbeat
+	certs           *certs.Config
+	guard           *auth.Guard // nil with certificates, and without tokens
+	pending         auth.Pending
+	cluster         *cluster
+	links           links
+	faults          faultRouter
+	board           *board.Board
+	heaps           *swap.Heaps
+	stash           *stash.Server
+	programSlots    connLimiter
+	aliasFile       *os.File // the Config.AliasListener that alias was made from
+	alias           net.Listener
 
 	stateMu sync.Mutex
 	state   *ctlsock.Conn // to the supervisor
@@ -102,7 +102,7 @@ func Work() (err error) {
 	if w.board, err = board.Map(boardFD); err != nil {
 		return err
 	}
-	w.board.Changes.Add(1) // the previous worker may have died before it counted a change
+	w.board.Changes.Add(1) // makes programs ask again about their locks, in case the previous worker died before it announced a change
 
 	w.self = message.Mapper{Node: cfg.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
 	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && cfg.AdvertiseHost != "" {
@@ -151,14 +151,18 @@ func (w *worker) applyConfig(cfg ctlsock.Config) {
 	w.cluster.updatePeers()
 }
 
-// run does the periodic work until the worker has left all mappings and the supervisor has closed its input. Without a node, it
-// returns as soon as nothing depends on the worker (MAPD5).
+// run does the periodic work, and drives the shutdown. It returns once the worker has left all mappings and the supervisor has
+// closed its input.
+//
+// With Config.Outlive, mapd keeps running after its node has exited, and is then an orphan. In that state, run returns as soon
+// as nothing depends on the worker (MAPD5).
 func (w *worker) run(configs <-chan ctlsock.Config) {
-	leaveBegan := time.Now()  // advances until the node starts to leave
-	orphanSince := time.Now() // advances while the node runs
-	unusedSince := time.Now() // advances while the node runs, or a program uses a memory
-	left := false
-	answered := false
+	// The loop keeps resetting each of these times to now until its condition begins.
+	leaveBegan := time.Now()  // when the node started to leave
+	orphanSince := time.Now() // when the node exited
+	unusedSince := time.Now() // since when the node has been gone, and no program has used a memory
+	left := false             // the shutdown is complete
+	answered := false         // the node has been sent the answer to Config.Leave
 
 	tick := time.Tick(tickInterval)
 	for configs != nil || !left {
@@ -178,8 +182,8 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 		// Do each memory's periodic work. The next heartbeat is due when the first lease ends (MAPD2).
 		late := time.Since(leaveBegan) > ctlsock.LeaveTime
 		due := boottime.Exact() + usableLease
-		claimed := false
-		stopping := false
+		claimed := false  // some program uses a memory
+		stopping := false // some memory has yet to be saved and left
 		for _, m := range w.all() {
 			m.do(func() {
 				due = min(due, m.tick(late))
@@ -209,13 +213,14 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 			answered = false
 		case !left && !stopping:
 			answer := w.leave(outlive, late)
-			if answer == ctlsock.Stays && claimed { // a heap gets the full time to be saved after its last rank here has ended
+			// While a job's ranks still run here, restart the clock, so that its heap gets the full time to be saved afterward.
+			if answer == ctlsock.Stays && claimed {
 				leaveBegan = time.Now()
 			}
 			left = answer == ctlsock.Left
 			if answer != "" && !answered && !orphan {
 				answered = true
-				fmt.Print(answer)
+				fmt.Print(answer) // the node reads the worker's standard output
 			}
 		}
 
@@ -225,7 +230,9 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 	}
 }
 
-// leave continues the shutdown of private heaps. It returns the answer to Config.Leave, or "" if it needs more time.
+// leave continues the shutdown of private heaps, by returning their evicted pages to the programs. It returns the answer to
+// Config.Leave, or "" if it needs more time. outlive means that mapd may keep running without its node, so that it can answer
+// Stays. late means that the time for the shutdown is over.
 func (w *worker) leave(outlive, late bool) string {
 	if !outlive {
 		if len(w.all()) == 0 && (w.heaps.Recall() || late) {
@@ -297,6 +304,7 @@ func (w *worker) inherit() {
 			f = memfile.File(l.FDs[0])
 		}
 
+		// l.Op is the kind of the saved state, and l.Args[0] is its ID (see keep).
 		switch l.Op {
 		case keptSpares:
 			spares[l.Args[0]] = f
@@ -328,7 +336,8 @@ func (w *worker) resume(claims []*claim) {
 					m.adopt(c)
 				}
 			}
-			m.tick(false)
+			const late = false
+			m.tick(late)
 		})
 		go m.runMembership()
 	}

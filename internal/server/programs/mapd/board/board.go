@@ -13,7 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// An owner ID consists of a node, a slot and a random number, from the highest bits down.
+// An owner ID identifies a thread in the whole cluster. From the highest bits down, it consists of the thread's node, the index
+// of its slot on that node's board, and a random number.
 const (
 	bucketBits = 12
 	slotBits   = 14
@@ -25,9 +26,10 @@ const (
 
 // Board is the contents of the file.
 type Board struct {
-	// Changes increases when the answer to a program's UseLocks request may have changed.
+	// Changes increases when the answer to a program's UseLocks request may have changed, so that the program asks again.
 	Changes atomic.Uint64
-	// Pinning is set when mapd starts to pin a contended page for a thread. The next thread to sleep clears it, and tells mapd.
+	// Pinning is set when mapd starts to keep a contended page on this node for a thread. The next thread to sleep on a lock
+	// clears it, and tells mapd, which can then give up the page early.
 	Pinning atomic.Uint64
 	_       [message.PageSize - 16]byte
 	buckets [1 << bucketBits]atomic.Uint32
@@ -66,7 +68,7 @@ func (b *Board) Wake(a message.Addr) bool {
 	bucket := &b.buckets[hash>>(64-bucketBits)]
 	old := bucket.Load()
 	hasSleepers := old&1 != 0
-	if !hasSleepers || !bucket.CompareAndSwap(old, old+1) {
+	if !hasSleepers || !bucket.CompareAndSwap(old, old+1) { // adding 1 clears the low bit, and changes the futex word
 		return false
 	}
 	_, _, _ = unix.RawSyscall(unix.SYS_FUTEX, uintptr(unsafe.Pointer(bucket)), futexWake, math.MaxInt32)
@@ -89,7 +91,8 @@ func (b *Board) Holds(pid int) bool {
 	return b.anyThread(pid, func(s *slot) bool { return s.held.Load() > 0 })
 }
 
-// Locking reports whether a thread of a process is locking or unlocking a mutex in the page at an address of that process.
+// Locking reports whether a thread of a process is locking or unlocking a mutex in a page. page is the address of that page in
+// the process.
 func (b *Board) Locking(pid int, page uint64) bool {
 	return b.anyThread(pid, func(s *slot) bool { return s.locking.Load()-page < message.PageSize })
 }

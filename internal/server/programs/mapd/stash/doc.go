@@ -5,11 +5,14 @@
 //
 //	u8 operation    u32 count    count × u32 slot    for a put, count × 4096 bytes
 //
-// Requests without slots coordinate the handover of a node that stops. Older versions ignore them, and the reply 2.
+// When the server's node is about to stop, it hands over: it waits until its clients have copied their pages elsewhere. Requests
+// without slots coordinate that. Older versions of mapd ignore such requests, and the reply 2.
 //
 //	get   a ping; the reply is 2 while the server is handing over
 //	put   the client still needs the server's pages
 //	drop  the client no longer needs them
+//
+// A session is one run of a node's mapd, including restarts of its worker.
 //
 //	STASH1  A put or drop that its client has abandoned never overtakes a later one. A client sends them on one connection at a
 //	        time, and the server refuses them from any connection older than the last that sent one.

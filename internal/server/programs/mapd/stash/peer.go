@@ -77,8 +77,8 @@ type conn struct {
 	head []byte // a buffer for the request, without its pages
 }
 
-// NewPeer returns a Peer for the mapd at a location, which is zero if it is unknown. When the Peer finds the mapd somewhere else or
-// in a new session, it calls moved before it sends a request there.
+// NewPeer returns a Peer for the mapd of node n. at is the last known location of that mapd, or zero. When the Peer finds the
+// mapd at another address or in a new session, it calls moved before it sends a request there.
 func NewPeer(host PeerHost, n message.NodeID, at Location, moved func(before, now Location)) *Peer {
 	return &Peer{
 		Node:     n,
@@ -127,7 +127,8 @@ func (p *Peer) Ping() {
 // Leaving reports whether the node was handing over when it last answered a Ping.
 func (p *Peer) Leaving() bool { return p.leaving.Load() }
 
-// AskForTime asks a node that is handing over for more time: STASH3. The caller repeats it, so a failure does not matter.
+// AskForTime tells a node that is about to stop that its pages are still needed (STASH3). The caller repeats this, so a failure
+// does not matter.
 func (p *Peer) AskForTime() { _ = p.Put(nil) }
 
 // Release tells the node that it may stop. If that fails, the node stops after handoverTimeout.
@@ -145,7 +146,8 @@ func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err er
 		if c != nil {
 			from.give(c)
 		}
-		// An idle connection breaks if the node's worker or machine was restarted.
+		// An idle connection breaks if the node's worker or machine was restarted. So if a reused connection has failed (c is
+		// nil) other than by a timeout, try another.
 		retry = reused && c == nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	}
 

@@ -68,7 +68,7 @@ func (s *Server) Bytes() (n uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, x := range s.of {
-		n += uint64(x.file.Stat().Blocks) * 512
+		n += uint64(x.file.Stat().Blocks) * 512 // stat counts blocks of 512 bytes
 	}
 	return n
 }
@@ -135,7 +135,7 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 	var q request
 	var reply []byte // the status, and then the pages of a put or get
 	for x != nil && q.read(in, scratch) == nil {
-		if socket != nil && q.op == get && inLongRuns(q.slots) {
+		if socket != nil && q.op == get && inLongRuns(q.slots) { // a faster path, with sendfile
 			if s.host.Cut(from) || s.send(x, socket, q.slots) != nil {
 				return
 			}
@@ -180,15 +180,15 @@ func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request
 		x.writer = connection
 	}
 
-	// Requests without slots coordinate a handover (STASH3). Before a handover, any put or get shows that the pages are needed.
+	// Update x.needed, which decides how long a handover waits for this client (STASH3).
 	leaving := s.host.HandingOver(from)
 	empty := len(q.slots) == 0
 	switch {
-	case q.op == drop && empty:
+	case q.op == drop && empty: // the client releases the server
 		x.needed = time.Time{}
-	case q.op == put && empty, q.op != drop && !leaving:
+	case q.op == put && empty, q.op != drop && !leaving: // it asks for more time, or uses its pages before any handover
 		x.needed = x.lastRequest
-	case q.op == get && empty:
+	case q.op == get && empty: // a ping during a handover
 		reply[0] = statusLeaving
 	}
 

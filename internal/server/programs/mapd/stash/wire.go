@@ -19,8 +19,9 @@ const (
 	pageSize   = message.PageSize
 )
 
-// The operations. The first three come from older versions during a rolling upgrade. They count in chunks of eight slots, and a
-// put or get has the number of its only chunk in place of the count.
+// The operations. The first three are for compatibility: only older versions of mapd send them, during a rolling upgrade. They
+// address chunks of eight slots instead of single slots. putChunk and getChunk transfer one chunk, whose number is in the place
+// of the count.
 const (
 	putChunk = iota
 	getChunk
@@ -85,7 +86,7 @@ func (q *request) read(in io.Reader, scratch []byte) error {
 	q.op = op
 	q.slots = q.slots[:0]
 	if op < put {
-		q.op = op + put
+		q.op = op + put // the old operations are in the same order as the new ones
 		unit = chunkPages
 	}
 	for b := range slices.Chunk(list, 4) {

@@ -7,6 +7,20 @@
 // A program and mapd share a table with one entry for each page. The program's evictor (evict.c in package preload) removes pages
 // from the heap, and this package does all the rest.
 //
+// # Terms
+//
+//   - A page is resident if it is in the program's memory. The evictor is a thread of the program that keeps their number within
+//     a limit. It picks its victims with the clock algorithm.
+//   - The table is the memory file that a program shares with mapd. Its first page, the head, has counters and flags (table.go).
+//   - The outbox is a ring buffer in the table. It holds evicted pages until mapd has stored them on other nodes.
+//   - A slot is the number under which other nodes store one evicted page (package stash). All heaps of a node share the slots.
+//   - A job, in this package, is a batch of pages to fetch and install (fill.go).
+//   - To recall a heap is to bring all its pages back to the program, because mapd is about to stop.
+//   - A line is a program's long-lived, one-way connection to mapd. A Nudge on it asks mapd to look at the table.
+//   - A node is silent if it has not answered the latest requests. To release a stopping node is to tell it that it may stop.
+//
+// # Invariants
+//
 //	SWAP1  A page that is missing from the program's memory has the contents that its entry names: those of a slot, those of a
 //	       position in the outbox, or zeros. A page that is present is never overwritten.
 //	SWAP2  A process that adds or removes a page first sets a flag in its entry, with a compare-and-swap. There is no other lock

@@ -18,6 +18,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves the page faults in a private heap. Each page has an entry in the heap's table, which says whether the page is
+// on other nodes, in the outbox, or all zeros. For each fault:
+//
+//  1. fault chooses further pages to prefetch, and plan groups the pages into jobs.
+//  2. Each job runs in its own goroutine. It fetches its pages if they are remote, and waits until the heap's limit admits them.
+//  3. install copies the pages into the program with userfaultfd, which resumes the thread, and marks the entries as resident.
+
 const (
 	jobPages    = 64          // the most pages in one job
 	maxInFlight = 4096        // pages of one heap that are being fetched
@@ -32,12 +39,12 @@ var zeros [jobPages * pageSize]byte
 // job fetches and installs pages of a heap. They are all zeros, or all stored on the same nodes.
 type job struct {
 	pages   []int
-	entries []entry // as they were when the job was made; a page whose entry has changed is skipped
-	slots   []uint32
-	stored  []slot
-	demand  bool // a thread waits for its page, so a loss raises SIGBUS
-	hot     bool // its pages were missed soon after their eviction
-	random  bool // nothing is prefetched with it, so only its latency matters
+	entries []entry  // as they were when the job was made; a page whose entry has changed is skipped
+	slots   []uint32 // the numbers under which other nodes store the pages
+	stored  []slot   // the checksum and the nodes of each
+	demand  bool     // a thread waits for its page, so a loss raises SIGBUS
+	hot     bool     // its pages were missed soon after their eviction
+	random  bool     // nothing is prefetched with it, so only its latency matters
 	buffer  []byte
 }
 
@@ -69,7 +76,8 @@ func (h *heap) attach(fd int) {
 		h.uffd = uffd.FD(fd)
 		h.faults = os.NewFile(uintptr(fd), "userfaultfd")
 		h.setTarget()
-		h.uffd.Wake(h.address(0), 2*message.PrivateSize) // the previous worker may have read faults; they now occur again
+		// A previous worker may have read faults without serving them. Wake all threads, so that these faults occur again.
+		h.uffd.Wake(h.address(0), 2*message.PrivateSize)
 		h.users.Go(h.readFaults)
 	}
 	answer(&h.served, accepted)
@@ -84,7 +92,8 @@ func (h *heap) readFaults() {
 
 // fault handles a page fault. It resumes the thread, or starts the jobs that will.
 func (h *heap) fault(at uint64) {
-	if at-h.address(0) >= message.PrivateSize { // mlockall populates the evictor's staging area
+	// A fault beyond the heap is in the evictor's staging area. It occurs when the program calls mlockall, and zeros satisfy it.
+	if at-h.address(0) >= message.PrivateSize {
 		_, _ = h.uffd.Copy(at, zeros[:pageSize])
 		h.uffd.Wake(at, pageSize)
 		return
@@ -93,6 +102,8 @@ func (h *heap) fault(at uint64) {
 	page := int((at - h.address(0)) / pageSize)
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
+	// Wait while the evictor is removing this page, or too many pages are being fetched.
 	var e entry
 	ready := func() bool {
 		e = h.entry(page)
@@ -105,10 +116,11 @@ func (h *heap) fault(at uint64) {
 	}
 
 	if h.fetching[page] {
-		return
+		return // the job that has the page will wake the thread
 	}
 	if e.resident() { // the fault is stale, or the program has dropped the page with a raw system call
-		h.install([]int{page}, []entry{e}, zeros[:pageSize], false)
+		const hot = false
+		h.install([]int{page}, []entry{e}, zeros[:pageSize], hot)
 		return
 	}
 
@@ -121,10 +133,10 @@ func (h *heap) fault(at uint64) {
 	demanded := all[0]
 	demanded.random = e.remote() && len(p.ahead) == 0
 	if demanded.random {
-		h.s.host.Expect() // the reply
+		h.s.host.Expect() // busy-poll for the reply
 	}
 	demanded.demand = true
-	if int(h.coming.Load()) < h.capacity()/4 {
+	if int(h.coming.Load()) < h.capacity()/4 { // prefetch only while the pages in flight take a small part of the limit
 		all = append(all, h.plan(p.ahead, p.hot)...)
 	}
 
@@ -175,7 +187,7 @@ func (h *heap) plan(pages []int, hot bool) (all []*job) {
 // run fetches and installs the pages of a job. Threads that wait for a page that it could not install repeat their faults.
 func (h *heap) run(j *job) {
 	defer jobs.Put(j)
-	if j.pages[0] > j.pages[len(j.pages)-1] { // one call installs a run of ascending pages
+	if j.pages[0] > j.pages[len(j.pages)-1] { // install is faster for ascending pages, which it copies in one system call
 		slices.Reverse(j.pages)
 		slices.Reverse(j.entries)
 		slices.Reverse(j.slots)
@@ -203,7 +215,7 @@ func (h *heap) run(j *job) {
 	}
 	if fetched {
 		if j.random {
-			h.s.host.Expect() // the next fault
+			h.s.host.Expect() // busy-poll for the next fault
 		}
 		h.install(j.pages, j.entries, data, j.hot)
 	} else {
@@ -215,7 +227,8 @@ func (h *heap) run(j *job) {
 	h.mu.Unlock()
 }
 
-// fetch reads a job's pages into its buffer. If a thread waits for them, it tries until they are lost.
+// fetch reads a job's pages into its buffer, and reports whether it succeeded. It tries a prefetch only once. If a thread waits
+// for the page, it keeps trying until the page is certainly lost, or for fetchTime.
 func (h *heap) fetch(j *job) bool {
 	first := j.stored[0].nodes()
 	end := time.Now().Add(fetchTime)
@@ -242,7 +255,8 @@ func (h *heap) fetch(j *job) bool {
 	}
 }
 
-// abandon ends a job whose pages could not be fetched.
+// abandon ends a job whose pages could not be fetched. If a thread waits for the page, it poisons the page, so that the thread
+// gets SIGBUS.
 func (h *heap) abandon(j *job) {
 	page, e := j.pages[0], j.entries[0]
 	if j.demand && h.swap(page, e, e|filling) {
@@ -282,7 +296,8 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 			}
 
 			handled := max(size/pageSize, 1)
-			// A page that is present although its entry says zeros may be in the middle of being discarded.
+			// If the kernel says that the page exists, mark it as resident. The exception is a page whose entry is 0 (zeros),
+			// because the program may be in the middle of discarding it.
 			alreadyPresent := err == unix.EEXIST && entries[i] != 0
 			h.settle(pages[i], entries[i:][:handled], size > 0 || alreadyPresent, hot)
 			if size == 0 {
@@ -298,7 +313,7 @@ func (h *heap) settle(first int, entries []entry, present bool, hot bool) {
 	var added int64
 	for i, e := range entries {
 		if present && (e.state() == absent || e.state() == queued) {
-			e = here | entry(e.slot()) | (e & returns) | (coldLives * life)
+			e = here | entry(e.slot()) | (e & returns) | (coldLives * life) // keeps the slot and the count of returns (table.go)
 			if hot {
 				extraLives := (hotLives - coldLives) * life
 				oneReturn := min(returns-(e&returns), return1) // the counter saturates
@@ -314,7 +329,8 @@ func (h *heap) settle(first int, entries []entry, present bool, hot bool) {
 	h.resident.Add(added)
 }
 
-// recallPages returns all pages to the program, and tells it when it no longer needs mapd.
+// recallPages makes one attempt to return all evicted pages to the program. Once none remains that could still be fetched, it
+// sets h.recalled, which tells the program that it no longer needs mapd.
 func (h *heap) recallPages() {
 	if h.recalled.Load() != 0 {
 		return
@@ -325,7 +341,7 @@ func (h *heap) recallPages() {
 	if h.recalling.IsZero() {
 		h.recalling = time.Now()
 	} else {
-		batch = 1 // a lost page fails its whole job
+		batch = 1 // after the first attempt, fetch each page alone, because one lost page would fail its whole job
 	}
 
 	flush := func() {

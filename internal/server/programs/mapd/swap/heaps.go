@@ -43,11 +43,12 @@ type Host interface {
 	stash.PeerHost
 	// KeepSwap hands state to the supervisor, or takes it back if note is nil.
 	KeepSwap(k Kind, id uint64, note any, fds ...int)
-	// Others returns the cluster's other nodes, on other machines and on this one. With refresh, it asks for the newest list.
+	// Others returns the cluster's other nodes: far ones are on other machines, and near ones on this one. With refresh, it first
+	// asks the cluster for the newest list.
 	Others(ctx context.Context, refresh bool) (far, near []message.Node)
 	// Leaving reports whether the node is stopping.
 	Leaving() bool
-	// Expect announces that a reply or a fault is about to arrive.
+	// Expect announces that a reply or a fault is about to arrive, so that mapd busy-polls for it briefly.
 	Expect() bool
 	// ServeSocket takes a socket, and serves it like a new connection of a program.
 	ServeSocket(fd int)
@@ -69,7 +70,7 @@ type Heaps struct {
 	slots
 }
 
-// heap is one process's heap.
+// heap is one process's private heap. head and table point into the memory file that the process shares with mapd (table.go).
 type heap struct {
 	*head
 	*table // nil for the table of a program that is not paging
@@ -83,7 +84,7 @@ type heap struct {
 	users     sync.WaitGroup // goroutines that use mapped or faults
 	nudged    chan struct{}  // capacity 1
 	recalling time.Time      // when the recall began; used only by drain
-	swept     uint64         // left + discards at the last sweep; guarded by s.mu
+	swept     uint64         // head.left + head.discards at the last sweep, to detect a change; guarded by s.mu
 
 	mu       sync.Mutex // guards what follows
 	faults   *os.File   // nil until Attach
@@ -92,7 +93,7 @@ type heap struct {
 	growth   readahead.Tracker // of clusters of zeros
 	fetching map[int]bool      // the pages that belong to a running job
 	progress chan struct{}     // closed when the evictor has finished a batch; nil if nobody waits
-	stalled  uint64            // left + 1 when eviction was last found stalled
+	stalled  uint64            // 1 + head.left (the count of evicted pages) when eviction was last found stalled; 0 if it is not
 	unstored bool              // no node accepted the last batch of the outbox
 	warned   map[string]bool   // by topic
 }
@@ -172,8 +173,8 @@ func (s *Heaps) open(f memfile.File) (*heap, error) {
 		mapped: b,
 		nudged: make(chan struct{}, 1),
 	}
-	h.knownBase.Store(h.base.Load())
-	if int64(len(b)) == tableSize {
+	h.knownBase.Store(h.base.Load()) // shows the program that this version of mapd supports its base address
+	if int64(len(b)) == tableSize {  // a program that is not paging has only the head
 		h.table = &memfile.As[table](b)[0]
 		h.fetching = map[int]bool{}
 		h.warned = map[string]bool{}
@@ -246,7 +247,7 @@ func (s *Heaps) each(f func(*heap)) {
 // reapExited releases the heaps whose tables no process has mapped any more. The caller holds s.mu.
 func (s *Heaps) reapExited() {
 	for id, h := range s.heaps {
-		if ctlsock.Locked(int(h.file), 0) {
+		if ctlsock.Locked(int(h.file), 0) { // the program's lock on the file lasts as long as its mapping
 			continue
 		}
 		delete(s.heaps, id)
@@ -285,11 +286,15 @@ func (h *heap) startRecall() bool {
 	return h.pages() == 0 || h.recalled.Load() != 0
 }
 
-// RecallFitting is Recall for a mapd that can outlive its node. A heap stays paged out if its pages would take more than the
-// spare bytes of its process, which would get the program killed. If none stays, the other nodes are released.
+// RecallFitting is like Recall, but for a mapd that can keep running after its node has stopped. It recalls only the heaps whose
+// pages fit into memory, because a recall that does not fit would get the program killed. spare returns the bytes that a process
+// can still allocate.
+//
+// stays reports that some heap does not fit, so that mapd must keep running. done reports that the other heaps are back and,
+// unless one stays, that the nodes which stored their pages have been told that these are no longer needed.
 func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 	s.mu.Lock()
-	used := int64(s.top()) - int64(len(s.free))
+	used := int64(s.top()) - int64(len(s.free)) // the slots in use, each of which holds one evicted page
 	s.mu.Unlock()
 
 	// away returns an upper bound for the bytes of a heap that are paged out.
@@ -298,7 +303,7 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 		return max(min(notResident, used), 0) * pageSize
 	}
 
-	var coming int64
+	var coming int64 // the bytes that the recalls in progress will bring back
 	s.each(func(h *heap) {
 		if h.recall.Load() != 0 && h.recalled.Load() == 0 {
 			coming += away(h)
@@ -326,7 +331,7 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 	s.recalled = done && !stays
 	for _, p := range s.peers {
 		if done && !stays {
-			done = p.released.Load() || p.Silent(0)
+			done = p.released.Load() || p.Silent(0) // do not wait for a node that does not answer
 		}
 	}
 	return done, stays
@@ -344,7 +349,7 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 			Home:     p.Node,
 			Programs: []message.Program{p},
 		}
-		if h.pages() == 0 {
+		if h.pages() == 0 { // the program is not paging, so its whole heap is here
 			x.Here = h.used.Load() * pageSize
 		}
 

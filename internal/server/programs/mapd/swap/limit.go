@@ -13,16 +13,21 @@ import (
 	"dmalloc/internal/sys/cgroup"
 )
 
+// This file limits how many pages of a heap are resident. The limit is the lower of two numbers: keep, which the program has
+// set, and budget, which mapd derives from the free memory. The program's evictor works toward a target slightly below the
+// limit, so that a fault rarely has to wait for space (SWAP6).
+
 const (
 	// ShortShare is the share of a machine's or a cgroup's memory that paging keeps free.
 	ShortShare = 0.05
 
 	minResident  = 256                 // pages
 	minPagedSize = 64 << 20 / pageSize // a smaller heap is never asked to shrink
-	stallTime    = 5 * time.Second     // without an eviction, after which faults no longer wait for one
+	stallTime    = 5 * time.Second     // if nothing is evicted for this long, faults stop waiting for the evictor
 )
 
-// capacity returns how many pages may be resident. The limit also covers the outbox and the evictor's staging area.
+// capacity returns how many pages may be resident. The outbox and the evictor's staging area (evictSize) also take memory, so it
+// subtracts them from the limit. A keep or budget of 0 means no limit.
 func (h *heap) capacity() int {
 	limit := min(cmp.Or(h.keep.Load(), heapPages), cmp.Or(h.budget.Load(), heapPages), heapPages)
 	return max(int(limit)-int(h.ringSize()), minResident-32) - evictSize
@@ -44,13 +49,13 @@ func (h *heap) makeRoom() {
 }
 
 // awaitEvictor releases h.mu until the evictor has finished a batch, or for a short time. It does not wait if done is already true.
-// False means that the program has ended.
+// It returns false if the program has ended.
 func (h *heap) awaitEvictor(done func() bool) bool {
 	if h.progress == nil {
 		h.progress = make(chan struct{})
 	}
 	progress := h.progress
-	h.awaited.Store(1)
+	h.awaited.Store(1) // asks the evictor to send a Nudge after its batch, which closes progress
 	if done() {
 		return true
 	}
@@ -69,14 +74,14 @@ func (h *heap) awaitEvictor(done func() bool) bool {
 // admit waits until n more pages may be resident: SWAP6. The caller holds h.mu.
 func (h *heap) admit(n int) {
 	proceed := func() bool { return h.mayAdmit(n) }
-	evicted := h.left.Load()
+	evicted := h.left.Load() // the number of pages that have been evicted so far
 	lastProgress := time.Now()
 	for !proceed() && h.awaitEvictor(proceed) {
 		if now := h.left.Load(); now != evicted {
 			evicted = now
 			lastProgress = time.Now()
 		} else if time.Since(lastProgress) > stallTime {
-			h.stalled = evicted + 1
+			h.stalled = evicted + 1 // plus one, because 0 means not stalled
 			if h.unstored {
 				h.mu.Unlock()
 				h.warn("stalled", "the heap exceeds its limit on this machine, because no other node accepts its pages; run `status` and `memory` in the shell to see why")
@@ -125,8 +130,9 @@ func (h *heap) updateBudget() {
 	}
 }
 
-// budgetFor returns the limit for a heap with some resident pages, given the bytes that it could still take. Several programs may see the
-// same shortage, so each gives up at most a sixteenth at a time.
+// budgetFor returns the limit, in pages, for a heap that has the given resident pages and could still allocate spare bytes.
+// spare is negative in a shortage. Several programs may see the same shortage, so each gives up at most a sixteenth of its pages
+// at a time.
 func budgetFor(resident uint64, spare int64) uint64 {
 	available := int64(resident) + spare/pageSize
 	floor := int64(resident - resident/16)

@@ -39,7 +39,8 @@ func (s *Heaps) Line(fd int, first *ctlsock.Message) {
 	}()
 }
 
-// handle executes a message, which may be a duplicate. If it keeps the descriptor, it removes it from q.
+// handle executes a message from a line, which may be a duplicate. If it keeps the descriptor, it removes it from q. Where a
+// message refers to a heap, its first argument is the heap's ID.
 func (s *Heaps) handle(q *ctlsock.Message) {
 	switch id := q.Args[0]; {
 	case q.Op == ctlsock.Nudge:
@@ -62,18 +63,18 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 	}
 }
 
-// add begins to track a table that a program has sent, and writes the answer into it. prepare runs under s.mu, and may refuse the
-// heap.
+// add begins to track the heap whose table a program has sent. A line carries no replies, so add writes its answer into the
+// table. It ignores a file that is not a valid table. prepare runs under s.mu, and refuses the heap by returning false.
 func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 	seals, _ := unix.FcntlInt(uintptr(theirs), unix.F_GET_SEALS, 0)
 	size := theirs.Stat().Size
-	cannotShrink := seals >= 0 && seals&unix.F_SEAL_SHRINK != 0
-	knownSize := size == pageSize || size == tableSize
+	cannotShrink := seals >= 0 && seals&unix.F_SEAL_SHRINK != 0 // otherwise the program could make mapd's accesses raise SIGBUS
+	knownSize := size == pageSize || size == tableSize          // only the head, or a whole table
 	if !cannotShrink || !knownSize {
 		return
 	}
 
-	f, err := theirs.Reopen(unix.O_RDWR) // without the program's lock
+	f, err := theirs.Reopen(unix.O_RDWR) // a new open file, so that mapd does not keep the program's lock alive
 	if err != nil {
 		return
 	}
@@ -115,7 +116,7 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 			return true
 		})
 	})
-	if !found {
+	if !found { // refuse the child's table
 		s.add(childFile, func(*heap) bool { return false })
 	}
 }

@@ -9,6 +9,10 @@ import (
 	"dmalloc/internal/server/programs/mapd/stash"
 )
 
+// The program's evictor copies each page that it removes into the outbox, a ring buffer in the table that it shares with mapd,
+// and advances h.queued. This file stores those pages on other nodes, points their entries at the new slots, and advances
+// h.stored.
+
 // drain sends the pages in the outbox to other nodes, until the program ends.
 func (h *heap) drain() {
 	tick := time.NewTicker(tickTime) // a Nudge can be lost
@@ -48,17 +52,18 @@ func (h *heap) storeBatch() bool {
 	var entries []entry
 	var parts [][]byte // the pages' contents, with adjacent buffers merged
 	var sums []uint32
-	joined := false // the previous position is in the batch
+	joined := false // the page at the previous position is in the batch, so its buffer can be extended
 	for position := from; position != to; position++ {
 		page := int(h.outboxPages[position%ring] % heapPages)
 		e := h.entry(page)
 		b := h.buffer(position)
-		if e.state() != queued || e.position() != uint32(position) { // it has returned, or was discarded
+		// Skip a page that has returned to the program since, or was discarded.
+		if e.state() != queued || e.position() != uint32(position) {
 			joined = false
 			continue
 		}
 
-		if last := len(parts) - 1; joined && position%ring != 0 {
+		if last := len(parts) - 1; joined && position%ring != 0 { // the buffers are adjacent, unless the ring wraps around here
 			parts[last] = parts[last][:len(parts[last])+pageSize]
 		} else {
 			parts = append(parts, b)
@@ -69,9 +74,10 @@ func (h *heap) storeBatch() bool {
 		joined = true
 	}
 
+	// publish marks the pages as remote. The compare-and-swap skips a page whose entry has changed in the meantime.
 	publish := func(slots []uint32) {
 		for i, page := range pages {
-			history := entries[i] &^ (return1 - 1) // the count of returns, and the eviction stamp
+			history := entries[i] &^ (return1 - 1) // the bits from return1 up: the count of returns, and the eviction stamp
 			h.swap(page, entries[i], absent|entry(slots[i])|history)
 		}
 	}

@@ -4,6 +4,13 @@ package swap
 
 import "dmalloc/internal/core/programs/readahead"
 
+// This file chooses which pages to prefetch with a fault. It recognizes three patterns:
+//
+//   - A scan over evicted pages, which is a series of faults at a constant distance. The next pages of the scan are fetched.
+//   - A hot page, which is needed again soon after its eviction. The other evicted pages of its cluster are fetched.
+//   - The first use of a page. The untouched pages of its cluster are filled with zeros, and of further clusters if the heap is
+//     growing sequentially.
+
 const (
 	maxWindow    = 512 // pages that a scan prefetches at a time
 	clusterPages = 8   // an aligned cluster that the first touch of one page fills
@@ -17,6 +24,7 @@ type prediction struct {
 // predict records a fault, and chooses the pages to prefetch with it. The caller holds h.mu.
 func (h *heap) predict(page int, e entry) prediction {
 	var ahead []int
+	// The page is hot if it was evicted recently: fewer pages than the heap can hold have been evicted since.
 	hot := e != 0 && e.age(h.left.Load()) < uint64(h.capacity())
 	window := min(maxWindow, max(h.capacity()/32, clusterPages))
 	top := h.pages()
@@ -30,10 +38,10 @@ func (h *heap) predict(page int, e entry) prediction {
 			}
 		}
 		h.dropBehind(page, p)
-		hot = hot && p.Passed == 0
+		hot = hot && p.Passed == 0 // a page that a scan passes over is not in constant use
 
-		// A cluster is also a chunk of the allocator, whose objects tend to be equally hot. A page that keeps returning shows that
-		// the hot pages do not fit, and its neighbors would only displace others.
+		// A cluster is also a chunk of the allocator, whose objects tend to be equally hot, so fetch the neighbors too. But if
+		// the page has already returned twice, the hot pages do not all fit, and its neighbors would only displace others.
 		clusterStart := page / clusterPages * clusterPages
 		clusterEnd := min(clusterStart+clusterPages, top)
 		if hot && e&returns < 2*return1 {
@@ -65,8 +73,10 @@ func (h *heap) predict(page int, e entry) prediction {
 }
 
 // dropBehind tells the evictor to prefer the pages that a long scan has passed. Otherwise a scan that is larger than the limit
-// would evict each page just before it needs it, along with all the hot ones. A repeated scan that fits becomes resident within
-// four passes.
+// would evict each page just before it needs it, along with all the hot ones.
+//
+// It applies only once the scan has covered a quarter of the limit. A repeated scan that fits therefore gains a quarter of the
+// limit in each pass, and is fully resident within four.
 func (h *heap) dropBehind(page int, p readahead.Plan) {
 	sequential := p.Stride*p.Stride == 1 // forward or backward
 	if !sequential || p.Length < h.capacity()/4 {
@@ -75,6 +85,7 @@ func (h *heap) dropBehind(page int, p readahead.Plan) {
 
 	const margin = 2 * clusterPages // pages that the program may still be using
 	first := min(page-p.Stride*margin, page-p.Stride*(margin+p.Passed))
+	// Add the range to h.behind, a ring of ranges that the evictor reads. h.spent counts the ranges that were added.
 	n := h.spent.Load()
 	if first >= 0 {
 		h.behind[n%uint64(len(h.behind))].Store(uint64(p.Passed)<<32 | uint64(first))

@@ -12,6 +12,12 @@ import (
 	"dmalloc/message"
 )
 
+// Each evicted page is stored in a slot, which should have copies on two other nodes (SWAP5). This file restores that when a
+// node fails or stops. ping watches the nodes, and repair copies the slots that have too few copies to further nodes. A stopping
+// node is asked to wait until then (SWAP7). If no other node accepts a slot, this node stores it.
+//
+// Slots are handled in sets that are on the same nodes. A variable named on is such a set of nodes.
+
 const (
 	downTime    = 3 * time.Second // after this time, an unreachable node's pages are replicated elsewhere
 	repairPages = 1 << 14         // per round
@@ -27,7 +33,7 @@ func (s *Heaps) ping() {
 	}
 
 	for _, p := range s.peers {
-		if p.Silent(0) != p.silent {
+		if p.Silent(0) != p.silent { // the node has stopped answering, or has started again
 			p.silent = !p.silent
 			s.needsSweep = true
 		}
@@ -53,7 +59,7 @@ func (s *Heaps) ping() {
 func (s *Heaps) check(p *peer) {
 	p.Ping()
 	switch {
-	case !p.Leaving() || p.Silent(0):
+	case !p.Leaving() || p.Silent(0): // it is not stopping, or does not answer
 	case s.needs(p.Node):
 		p.AskForTime()
 	default:
@@ -69,7 +75,7 @@ func (s *Heaps) needs(n message.NodeID) bool {
 		if !on.has(n) {
 			continue
 		}
-		if !s.stuck[on] {
+		if !s.stuck[on] { // the last repair did not fail to move these slots
 			return true // the copy can still move
 		}
 		lastCopy := s.staying(on, 0) == 0 && !on.has(s.self.Node)
@@ -101,6 +107,7 @@ func (s *Heaps) repair() {
 	ctx := context.Background()
 	stuck := map[nodes]bool{}
 	if len(underReplicated) > 0 {
+		// Find the nodes that could take a copy. If there are too few, fetch the newest list of nodes, and look again.
 		targets := s.candidates(ctx, 0, 0, false)
 		if len(targets) < copies {
 			targets = s.candidates(ctx, 0, 0, true)
@@ -135,8 +142,8 @@ func (s *Heaps) movable(on nodes, targets []*peer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	safe := s.staying(on, 0) != 0
-	local := on.has(s.self.Node)
+	safe := s.staying(on, 0) != 0 // another node has a copy, answers, and is not stopping
+	local := on.has(s.self.Node)  // this node has a copy
 	if s.reachable(slotOf(0, on), 0) == 0 {
 		return false // there is nothing to copy
 	}
@@ -146,7 +153,8 @@ func (s *Heaps) movable(on nodes, targets []*peer) bool {
 	return slices.ContainsFunc(targets, func(p *peer) bool { return !on.has(p.Node) })
 }
 
-// find returns some of the slots that are stored on the given sets of nodes.
+// find returns up to repairPages slots that are stored on the given sets of nodes. Each call continues where the last one
+// stopped.
 func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,8 +173,8 @@ func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
 	return all
 }
 
-// move copies slots from a set of nodes to further ones, and reports whether it has changed them. This node stores them only for
-// as long as no other has them: SWAP7.
+// move copies slots, which are stored on the nodes in from, to further nodes. pages is a buffer for their contents. It reports
+// whether it has changed where the slots are stored. This node stores them only for as long as no other has them (SWAP7).
 func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []byte) bool {
 	s.mu.Lock()
 	stored := make([]slot, len(slots))
@@ -187,8 +195,8 @@ func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []by
 
 	s.mu.Lock()
 	var own *peer
-	safe := s.staying(to, 0) != 0
-	local := from.has(s.self.Node)
+	safe := s.staying(to, 0) != 0  // another node has a copy, answers, and is not stopping
+	local := from.has(s.self.Node) // this node has a copy
 	if local || !safe {
 		own = s.peer(s.self.Node)
 	}
@@ -197,6 +205,7 @@ func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []by
 	case safe && (to != have || local):
 	// Another node has a copy, and there is either a new one to record or a local one to drop.
 	case !safe && !local && to.count() < copies:
+		// No other node can be relied on, so store a copy on this one.
 		if own.Put(slots, pages) != nil {
 			return false
 		}

@@ -20,6 +20,9 @@ import (
 	"dmalloc/message"
 )
 
+// An evicted page is stored on other nodes under a number, its slot. This file allocates the slots, records each one's checksum
+// and nodes in a memory file that survives a crash of the worker, chooses the nodes, and stores and loads the pages.
+
 const (
 	copies = 2     // of each stored page
 	stripe = 16384 // consecutive slots that go to the same nodes
@@ -27,8 +30,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// slot describes a stored page: its checksum, and above that its nodes. It is one word, so that one store changes it (SWAP3). A slot
-// that is free, or whose page is still being sent, is 0.
+// slot describes a stored page. The low 32 bits are its checksum, the next 24 are its nodes, and the top bit is always set. It
+// is one word, so that one store changes it (SWAP3). A slot that is free, or whose page is still being sent, is 0.
 type slot uint64
 
 // nodes is a set of up to two nodes. Each is stored as its ID plus one, in 12 bits.
@@ -76,15 +79,15 @@ func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
 
 // slots is the part of Heaps that knows where pages are stored. Its methods need Heaps.mu.
 type slots struct {
-	words        []slot         // words[0] is the number of slots ever used
+	words        []slot         // indexed by slot number, from 1; words[0] is the highest number ever used (see top)
 	free         []uint32       // in descending order as far as possible, so that a batch gets consecutive slots
 	marks        []uint64       // a bit for each slot, during a sweep
 	stored       map[nodes]int  // the number of slots on each set of nodes
 	stuck        map[nodes]bool // the sets to which the last repair could add no node
 	peers        map[message.NodeID]*peer
-	nodeLosses   int  // how often a node was found to have lost its pages
-	needsSweep   bool // some slots may be unused
-	repairCursor uint32
+	nodeLosses   int    // how often a node was found to have lost its pages
+	needsSweep   bool   // some slots may be unused
+	repairCursor uint32 // the slot at which find continues
 }
 
 // peer is a node that stores pages for this one.
@@ -92,7 +95,7 @@ type peer struct {
 	*stash.Peer
 	pinging  atomic.Bool
 	released atomic.Bool // it knows that all pages have returned to their programs
-	silent   bool        // at the last sweep
+	silent   bool        // it was not answering when Heaps.ping last looked
 }
 
 // useSlots maps the file of slots, and rebuilds the free list and the counts from it.
@@ -168,7 +171,7 @@ func (s *Heaps) peer(n message.NodeID) *peer {
 
 func (s *Heaps) addPeer(n message.NodeID, at stash.Location) {
 	moved := func(before, now stash.Location) {
-		if before.Session != 0 && before.Session != now.Session {
+		if before.Session != 0 && before.Session != now.Session { // its mapd has restarted, and has lost the pages
 			s.markNodeLost(n)
 		}
 		s.host.KeepSwap(keptPeer, uint64(n), now)
@@ -224,7 +227,8 @@ func (s *Heaps) take(n int) (taken []uint32) {
 	return taken
 }
 
-// candidates returns the nodes that may store a slot, those on other machines first.
+// candidates returns the nodes that may store slot i, in order of preference, those on other machines first. have is the nodes
+// that already store it. With refresh, it first fetches the newest list of nodes.
 func (s *Heaps) candidates(ctx context.Context, i uint32, have nodes, refresh bool) (all []*peer) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -246,7 +250,8 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, have nodes, refresh bo
 }
 
 // rank orders nodes for the two copies of a stripe. The first is a node that already has a copy, or else the one that turn selects
-// round-robin. The rest follow by how few failure domains they share with it (RING7), and equally good ones also rotate.
+// round-robin. The rest are sorted by how few failure domains (such as zones) they share with the first (RING7). If only some of
+// them are equally best, turn also rotates which of these comes second.
 func rank(group []message.Node, turn int, have nodes) []message.Node {
 	if len(group) < 2 {
 		return group
@@ -270,7 +275,8 @@ func rank(group []message.Node, turn int, have nodes) []message.Node {
 
 // replicate stores pages on further nodes, in parallel, until they have enough copies. It returns all nodes that have them.
 func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
-	rest := s.candidates(ctx, slots[0], have, false)
+	const refresh = false
+	rest := s.candidates(ctx, slots[0], have, refresh)
 	rest = slices.DeleteFunc(rest, func(p *peer) bool { return have.has(p.Node) })
 	for have.count() < copies && len(rest) > 0 {
 		errs := make([]error, min(copies-have.count(), len(rest)))
@@ -290,8 +296,9 @@ func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, h
 	return have
 }
 
-// store puts pages with the given checksums into new slots: SWAP5. On success it calls publish under outer and s.mu, so that no
-// sweep sees the slots without their entries.
+// store puts pages with the given checksums into new slots (SWAP5). On success it calls publish, which enters the slots into the
+// heap's table. It holds outer (the heap's mutex) and s.mu during that call, because a sweep would free slots that no table
+// names.
 func (s *Heaps) store(
 	ctx context.Context, sums []uint32, parts [][]byte, outer *sync.Mutex, publish func(slots []uint32),
 ) bool {
@@ -338,7 +345,7 @@ func (s *Heaps) load(slots []uint32, stored []slot, into []byte) (ok, final bool
 		if err == nil && intact(stored, into) {
 			return true, false
 		}
-		final = final && (err == nil || errors.Is(err, unix.ECONNREFUSED))
+		final = final && (err == nil || errors.Is(err, unix.ECONNREFUSED)) // a wrong checksum, or the node's mapd is gone
 	}
 	return false, final
 }

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// A slot holds one evicted page on other nodes. Forked processes share slots, and programs change their tables without telling
+// mapd, so slots are freed by garbage collection. A sweep marks every slot that some heap's table names, and then frees the
+// others.
+
 // sweepStep is the number of entries or slots after which a sweep yields to faults.
 const sweepStep = 1 << 16
 
@@ -33,6 +37,7 @@ func (s *Heaps) pause(steps *int) {
 func (s *Heaps) sweep() {
 	s.mu.Lock()
 	s.reapExited()
+	// A sweep is needed if any program has evicted pages (left) or discarded some since the last one.
 	for _, h := range s.heaps {
 		if now := h.left.Load() + h.discards.Load(); now != h.swept {
 			h.swept = now
@@ -88,8 +93,10 @@ func (s *Heaps) markAll() {
 	}
 }
 
-// markHeap marks the slots of one heap. A resident page whose stored copy is unreachable loses its slot, or the evictor would drop
-// the only usable copy as clean.
+// markHeap marks the slots of one heap.
+//
+// A resident page keeps its slot, so that the evictor can drop the page without storing it again if it is unchanged. If no node
+// of that slot is reachable, that would discard the only usable copy. markHeap therefore removes the slot from such an entry.
 func (s *Heaps) markHeap(h *heap, steps *int) {
 	h.users.Add(1) // keeps the table mapped during pauses
 

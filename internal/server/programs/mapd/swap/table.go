@@ -13,6 +13,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file defines the table: the memory file through which a program's evictor and mapd cooperate. It has a head with counters
+// and flags, the outbox (a ring buffer of evicted pages that have yet to be stored), and one entry for each page of the heap.
+//
 // table.h of the C library has the same layout and constants. A program can write anything to its table, so every value that is used
 // as an index is checked.
 
@@ -27,19 +30,23 @@ const (
 
 // head is the first page of a table, and all of it for a program that is not paging. Sizes are in pages.
 type head struct {
-	pid, used, keep, ring atomic.Uint64 // from the program
-	top                   atomic.Uint64 // registered with userfaultfd; 0 unless the program is paging
+	// The program sets these fields.
+	pid  atomic.Uint64
+	used atomic.Uint64 // the size of its heap
+	keep atomic.Uint64 // its own limit for the resident pages; 0 if it has none
+	ring atomic.Uint64 // the size of the outbox
+	top  atomic.Uint64 // the pages that are registered with userfaultfd; 0 unless the program is paging
 
-	known, served atomic.Uint64 // the answers to Announce or Inherit, and to Attach
-	away          atomic.Uint64 // when Inherit copied the table
+	known, served atomic.Uint64 // mapd's answers, accepted or refused: known to Announce or Inherit, and served to Attach
+	away          atomic.Uint64 // the pages that were not resident when Inherit copied the table
 	budget        atomic.Uint64 // the limit that the available memory imposes; 0 if unknown
 	target        atomic.Uint64 // the evictor works while resident and coming exceed it
 
-	resident, coming atomic.Int64  // pinned pages are not counted as resident
+	resident, coming atomic.Int64  // pages in the program's memory, except pinned ones, and pages that mapd is about to add
 	queued, stored   atomic.Uint64 // positions in the outbox: its pages are those from stored up to queued
 	left, discards   atomic.Uint64 // counters of evicted pages, and of discarded ranges
 
-	paused, evicting atomic.Uint64
+	paused, evicting atomic.Uint64 // nonzero while the program has paused its evictor, and while the evictor is working
 	recall, recalled atomic.Uint64 // mapd has started, and has finished, returning all pages to the program
 
 	wakeups, asleep atomic.Uint64 // the evictor's futex, and whether it needs waking
@@ -48,9 +55,11 @@ type head struct {
 	text            [512]byte
 
 	spent  atomic.Uint64     // counts the ranges that have been added to behind
-	behind [16]atomic.Uint64 // ranges that are to be evicted first: a page number, and above it a count
+	behind [16]atomic.Uint64 // ranges to evict first; each has its first page in the low 32 bits, and its length in the high ones
 
-	base, knownBase atomic.Uint64 // the heap's address, or 0 for message.PrivateBase; mapd copies it to show that it knows the field
+	// base is the heap's address, or 0 for message.PrivateBase. mapd copies it to knownBase, which tells the program that this
+	// version of mapd supports the field.
+	base, knownBase atomic.Uint64
 }
 
 // table is the memory file that a paging program shares with mapd.
@@ -68,7 +77,8 @@ const (
 	refused
 )
 
-// States of a group. They let scans skip the parts of a sparse heap, whose entries would take memory if they were read.
+// The states of a group, which is groupSize consecutive entries. Scans skip unused groups, because merely reading their entries
+// would make the kernel allocate memory for that part of the sparse file.
 const (
 	unused = iota
 	_      // no page is resident
@@ -91,10 +101,11 @@ const (
 	return1 entry = 1 << 39 // two bits count how often it has returned because it was hot
 	returns       = 3 * return1
 
-	stampShift = 41 // above it, head.left/stampUnit at the last eviction
+	stampShift = 41 // the bits from here up are the stamp: head.left/stampUnit when the page was last evicted
 	stampUnit  = 16
 )
 
+// state returns absent, here, queued or pinned. pinned has both state bits set, so it serves as the mask.
 func (e entry) state() entry { return e & pinned }
 
 // position is where in the outbox a queued page is.
@@ -114,7 +125,7 @@ func (e entry) resident() bool { return e.state() == here || e.state() == pinned
 // remote reports whether the page exists only on other nodes.
 func (e entry) remote() bool { return e.state() == absent && e.slot() != 0 }
 
-// age returns how many pages have been evicted since this one.
+// age returns how many pages have been evicted since this one. left is the current count of evicted pages, head.left.
 func (e entry) age(left uint64) uint64 {
 	const stampRange = 1 << (64 - stampShift) // stamps wrap around
 	elapsed := left/stampUnit - uint64(e>>stampShift)
