@@ -16,12 +16,13 @@ func Advice(of []message.NodeID, processes map[message.NodeID]string, active []F
 		switch state := processes[n]; {
 		case state == "dead" && injected(active, "disk full", n):
 			parts = append(parts, "node "+n.String()+" is down (run `heal`, then `revive "+n.String()+"`)")
-		case state == "dead" && !injected(active, "kill", n):
+		case state == "dead" && !injected(active, "kill", n): // DescribeFaults below names an injected kill
 			parts = append(parts, "node "+n.String()+" is down (run `revive "+n.String()+"`)")
 		case state == "starting":
 			parts = append(parts, "node "+n.String()+" is still starting")
 		}
 	}
+	// a wrong clock does not keep a node from answering
 	blocking := slices.DeleteFunc(slices.Clone(active), func(f Fault) bool { return f.Kind == "clock" })
 	if text := DescribeFaults(blocking, of); text != "" && len(of) > 0 {
 		parts = append(parts, InjectedPrefix+text)

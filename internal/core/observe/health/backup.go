@@ -31,7 +31,7 @@ func (ev *evaluator) backups() (b *Backup, parts []string) {
 
 	b = &Backup{Schedule: *ev.d.Schedule, Failures: []BackupFailure{}}
 	for _, s := range ev.d.Snapshots {
-		if s.Scheduled && b.To == "" {
+		if s.Scheduled && b.To == "" { // without files, the snapshot itself counts as the backup
 			b.LastMS = s.TakenMS
 		}
 	}

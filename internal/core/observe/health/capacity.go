@@ -14,6 +14,7 @@ func NearlyFull(r message.ReplicaStatus) bool {
 		return false
 	}
 	mostlyUsed := r.Used*100 >= r.Capacity*ring.NearlyFullPercent
+	// Room is the largest possible allocation. It is too small if it is below both the share that should stay free and MaxData.
 	littleSpace := r.Room*100 < min(r.Capacity*(100-ring.NearlyFullPercent), message.MaxData*100)
 	return mostlyUsed || littleSpace
 }
@@ -25,6 +26,7 @@ func (ev *evaluator) capacities() {
 	for i := range ev.d.Companies {
 		c := &ev.d.Companies[i]
 		r := ev.newestReplica(c)
+		// Company 0 is the directory, or means that no owner serves. nodeFaults already reports a full disk.
 		if r.Company == 0 || !NearlyFull(r) || ev.hasFullDisk(c) {
 			continue
 		}
@@ -52,7 +54,7 @@ func (ev *evaluator) newestReplica(c *message.Company) (newest message.ReplicaSt
 	for _, o := range c.Owners {
 		s, answers := ev.answers(o.Node)
 		r, ok := replica(s, c.ID, o.Replica)
-		serves := answers && ok && !o.Joining && r.State == ""
+		serves := answers && ok && !o.Joining && r.State == "" // State says why a replica is not serving
 		if serves && r.Applied >= newest.Applied {
 			newest = r
 		}

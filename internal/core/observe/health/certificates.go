@@ -47,8 +47,8 @@ func (e Expiry) Advice() string {
 	return RenewAdvice
 }
 
-// certificates reports the certificates that need attention, each by the clock of its node. Open connections outlive a
-// certificate, so a cluster seems well until the first reconnect fails.
+// certificates reports the certificates that need attention, each by the clock of its node. Open connections keep working after
+// a certificate has expired, so a cluster seems healthy until the first reconnect fails.
 func (ev *evaluator) certificates() {
 	for _, n := range ev.report.Nodes {
 		s, answers := ev.answers(n.ID)
@@ -56,8 +56,8 @@ func (ev *evaluator) certificates() {
 			continue
 		}
 		c := s.Certificates
-		ev.expiry(n.ID, true, c.AuthorityExpiresMS, s.TimeMS)
-		if c.ExpiresMS < c.AuthorityExpiresMS { // otherwise renewing it would not help
+		ev.expiry(n.ID, true, c.AuthorityExpiresMS, s.TimeMS) // the authority's certificate
+		if c.ExpiresMS < c.AuthorityExpiresMS {               // otherwise renewing it would not help
 			ev.expiry(n.ID, false, c.ExpiresMS, s.TimeMS)
 		}
 	}

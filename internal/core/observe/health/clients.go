@@ -2,7 +2,8 @@ package health
 
 import "dmalloc/message"
 
-// oldClients reports the clients that cannot follow moved keys. Before format 6, no key moves.
+// oldClients reports the nodes that serve a client which is too old to follow a table's keys when their slots move. That matters
+// only from format 6 on, because slots do not move in older formats.
 func (ev *evaluator) oldClients() {
 	for _, n := range ev.report.Nodes {
 		if s, answers := ev.answers(n.ID); answers && s.OldClient && ev.d.Format() >= message.SlotMovesFormat {

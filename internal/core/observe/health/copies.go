@@ -19,7 +19,7 @@ type shortage struct {
 	*message.MissingCopies
 	item   string
 	node   message.NodeID
-	copies int // of its rarest part, on reachable owners; a former owner may have another
+	copies int // how many reachable owners have the item's rarest part; a former owner may have a further copy
 }
 
 // findShortages combines the nodes' reports of their missing copies. A node whose program reports none counts as complete.
@@ -52,7 +52,8 @@ func (ev *evaluator) findShortages() (all []shortage) {
 	return all
 }
 
-// describe names the items of the selected shortages, and returns the first of those. The text is empty if there is none.
+// describe names the items of the shortages that selected accepts, as in "snapshot 7c01e2aa and 2 more". It also returns the
+// first of those shortages. The text is empty if there is none.
 func (r Report) describe(selected func(shortage) bool) (items string, first shortage) {
 	seen := map[string]bool{}
 	for _, s := range slices.Backward(r.shortages) {
@@ -76,17 +77,20 @@ func (ev *evaluator) copies() (parts []string) {
 		if items, s := r.describe(failing); items != "" {
 			parts = append(parts, fmt.Sprintf("node %s cannot copy %s", n.ID, items))
 			ev.warn("node %s cannot copy %s: %s", n.ID, items, s.Error)
-		} else if text := r.Copying(n.ID); text != "" && r.State == Healthy { // otherwise the verdict has the cause
+			// in a cluster that is not healthy, the verdict already has the cause
+		} else if text := r.Copying(n.ID); text != "" && r.State == Healthy {
 			parts = append(parts, text)
 		}
 	}
 
+	// Discard is the command that gives up a lost item. If there is none, the user cannot end the condition, so it only gets a
+	// warning and does not make the cluster degraded.
 	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard != "" }); items != "" {
 		parts = append(parts, "no complete copy is left of "+items)
 		ev.warn("no complete copy is left of %s; %s", items, LostSnapshotAdvice)
 	}
 	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard == "" }); items != "" {
-		ev.warn("no complete copy is left of %s", items) // not degraded, because nothing could end that state
+		ev.warn("no complete copy is left of %s", items)
 	}
 	return append(parts, ev.paging()...)
 }
@@ -108,7 +112,8 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 	}
 
 	if !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.ID == id && n.Answers }) {
-		// The node is down and its files may be gone, so they count only for items that the user has a way to discard.
+		// The node is down, and its files may be gone. It counts as needed only for items that the user can discard, so that
+		// there is always a way to remove it.
 		noOtherCopy := func(s shortage) bool { return s.copies == 0 && !s.Lost && s.Discard != "" }
 		items, s := r.describe(noOtherCopy)
 		if items == "" {

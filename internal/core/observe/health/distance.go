@@ -15,7 +15,7 @@ const maxNamedLinks = 4
 // distances warns about owners whose round trip is too long for the configured election timeout.
 func (ev *evaluator) distances() {
 	limit := ev.d.Settings.LongestRoundTrip()
-	if limit == 0 { // an unknown cluster
+	if limit == 0 { // the cluster's settings are unknown
 		return
 	}
 
@@ -49,6 +49,7 @@ func (ev *evaluator) slowDisks() {
 	var slow []message.NodeID
 	var longest time.Duration
 	for _, n := range ev.d.Nodes {
+		// nodeFaults reports a stalled disk
 		if s, ok := ev.answers(n.ID); ok && s.SyncUS >= timing.SlowSync.Microseconds() && s.DiskStalledMS == 0 {
 			slow = append(slow, n.ID)
 			longest = max(longest, time.Duration(s.SyncUS)*time.Microsecond)
@@ -65,7 +66,7 @@ func (ev *evaluator) raisedTimeout() string {
 	var raised []message.NodeID
 	var longest time.Duration
 	for _, n := range ev.d.Nodes {
-		if s, ok := ev.answers(n.ID); ok && s.ElectionMS > 0 {
+		if s, ok := ev.answers(n.ID); ok && s.ElectionMS > 0 { // set only if the node has raised it
 			raised = append(raised, n.ID)
 			longest = max(longest, time.Duration(s.ElectionMS)*time.Millisecond)
 		}

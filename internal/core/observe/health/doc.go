@@ -9,6 +9,21 @@
 //	  ▼                                                      ▼
 //	Report: a one-line verdict and details     minimalSets: the smallest sets that satisfy every need
 //
+// Terms:
+//
+//   - A node answers if it has replied to the status request and is still alive. An owner serves if its node answers and its
+//     replica is running.
+//   - The verdict is the report's one-line summary. Functions that return "parts" return clauses of it.
+//   - A need describes something unavailable that would become available if any k of some nodes returned (revive.go).
+//   - A topology is a network in which only some pairs of nodes have a direct link, so that other nodes must relay. Without one,
+//     the network is a full mesh.
+//   - A cut is a link that drops all traffic.
+//   - A domain is a zone or a host: a set of nodes that can fail together.
+//   - An item is something that nodes must copy outside of Raft, such as a snapshot. A shortage is an item that a node lacks.
+//   - The planner is the code that decides where replicas go (package ring).
+//
+// Invariants:
+//
 //	HEALTH1  Healthy means that every owner and replica is available and up to date, that each company has a leader that
 //	    all of its owners can reach, and that no node is stopping or has a disk that hangs or is nearly full.
 //	HEALTH2  Unavailable means that some company or register cannot be used now. Any other state is degraded.

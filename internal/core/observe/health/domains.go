@@ -18,21 +18,24 @@ type Domain struct {
 	Companies []message.CompanyID `json:"companies"` // those that need it
 	Registers bool                `json:"registers"` // some register shard needs it
 
-	nodes   int  // how many nodes are in it
-	crowded bool // some of that data would survive the loss of any one node, and is not about to be rearranged
+	nodes int // how many nodes are in it
+	// crowded is set if the domain is critical only because it has too many replicas of some data. That data would survive the
+	// loss of any single node, and is not about to be rearranged.
+	crowded bool
 }
 
 // criticalDomains finds the zones and hosts that the cluster cannot lose (HEALTH9).
 func (ev *evaluator) criticalDomains() []Domain {
-	all, of := ev.domains()
+	all, of := ev.domains() // of has, for each node, the indexes in all of its domains
 	if len(all) == 0 {
 		return nil
 	}
 
-	// check calls mark for each domain that has so many of the replicas that the rest are no quorum.
+	// check calls mark for each domain that has so many of the replicas that the rest are not a quorum. settled means that the
+	// replicas are not about to be rearranged.
 	check := func(replicas []message.NodeID, quorum int, settled bool, mark func(*Domain)) {
-		spare := len(replicas) - quorum
-		held := map[int]int{} // replicas in each domain
+		spare := len(replicas) - quorum // how many replicas may be lost
+		held := map[int]int{}           // replicas in each domain
 		for _, n := range replicas {
 			for _, i := range of[n] {
 				held[i]++
@@ -150,7 +153,7 @@ func (ev *evaluator) placement() {
 		advice = "four replicas need four " + avoidable[0].Kind + "s, but three or five need only three"
 	case ev.d.Format() < message.ZonesFormat:
 		advice = "run `upgrade`, and if that does not help, " + advice
-	case ev.d.Chosen && data == "some registers":
+	case ev.d.Chosen && data == "some registers": // the user has chosen the nodes that store registers
 		advice = "use `reg spread` to give them nodes in more " + avoidable[0].Kind + "s"
 	case ring.RegistersIgnoreSites(ev.d) && data == "some registers":
 		advice = fmt.Sprintf("to spread them, rebuild Go programs that use an older client, then run `replicas %d`; if that does not help, %s",
@@ -159,7 +162,7 @@ func (ev *evaluator) placement() {
 	ev.warn("if %s fails, %s lose their quorum; %s", domainNames(avoidable), data, advice)
 }
 
-// domainNames returns a text such as "zone a or host b". The JSON has those that it leaves out.
+// domainNames returns a text such as "zone a or host b". It names only the first few; the JSON report has all of them.
 func domainNames(all []Domain) string {
 	const most = 8
 	var names []string

@@ -24,11 +24,11 @@ type evaluator struct {
 	cache            *Memory
 	d                *message.Directory
 	states           map[message.NodeID]string
-	cuts             Cuts                // by injected faults, or by the loss of a relay
+	cuts             Cuts                // links that are cut by injected faults, by the loss of a relay, or according to probes
 	mayBePartitioned bool                // the failure detectors suggest that other links are cut too
 	neighbors        [][]message.NodeID  // by node; computed on first use
-	relays           []bool              // by node
-	unnoticed        []message.CompanyID // their owners still follow a leader that is lost
+	relays           []bool              // by node: whether it is running, and so can relay
+	unnoticed        []message.CompanyID // companies whose owners still follow a leader that is lost
 	loading          []message.CompanyID // unavailable only until their owners have loaded the data of a restore or a recovery
 	full             string              // which companies are nearly full, for the verdict
 	report           Report
@@ -152,7 +152,8 @@ func (ev *evaluator) answers(n message.NodeID) (message.NodeStatus, bool) {
 }
 
 // detectorState returns the state of a node that most failure detectors report, and the other nodes that report it. A node that
-// answers counts itself as alive. Otherwise the minority side of a partition could tie with the rest of the majority side.
+// answers adds its own vote for "alive". Without that vote, a node on the majority side of a partition could get as many votes
+// for "dead" from the minority as for "alive" from its own side.
 func (ev *evaluator) detectorState(id message.NodeID, answers bool) (string, []message.NodeID) {
 	votes, by := map[string]int{}, map[string][]message.NodeID{}
 	for _, n := range ev.d.Nodes {
@@ -169,14 +170,15 @@ func (ev *evaluator) detectorState(id message.NodeID, answers bool) (string, []m
 
 	best := ""
 	for state, n := range votes {
-		if n > votes[best] || (n == votes[best] && state > best) {
+		if n > votes[best] || (n == votes[best] && state > best) { // a tie goes by name, not by map order (HEALTH4)
 			best = state
 		}
 	}
 	return best, by[best]
 }
 
-// confirmCatchingUp corrects the nodes that report that they have not caught up only because they reach no leader in some company.
+// confirmCatchingUp corrects Node.CatchingUp. A node reports that it has not caught up even if it merely reaches no leader in
+// some company. Such a node counts as catching up only if it is behind in a company whose leader it does reach.
 func (ev *evaluator) confirmCatchingUp() {
 	for i := range ev.report.Nodes {
 		n := &ev.report.Nodes[i]
@@ -224,7 +226,7 @@ func (ev *evaluator) cluster() {
 	}
 	c.Snapshots = len(ev.d.Snapshots)
 	c.SnapshotMS = ev.d.NewestSnapshotMS()
-	c.ReplaceAfterMS = -1
+	c.ReplaceAfterMS = -1 // never, unless the settings have a delay
 	c.Cache = s.Cache
 	c.WriteBack = s.WriteBack
 	c.Runs = s.Runs
@@ -326,7 +328,7 @@ func (ev *evaluator) verdict(needs []need) {
 	if r.State == Degraded {
 		parts = ev.degradedReasons(troubled)
 	}
-	starting := ev.unanswering(true)
+	starting := ev.unanswering(true) // the nodes that are still starting
 	if len(starting) > 0 {
 		parts = append(parts, nodesAre(starting)+" still starting")
 	}
@@ -337,7 +339,8 @@ func (ev *evaluator) verdict(needs []need) {
 		r.State = worse(r.State, Degraded)
 		parts = append(parts, faults...)
 	}
-	if rejoining := ev.rejoining(); len(rejoining) > 0 && r.State == Healthy { // otherwise the verdict has the cause
+	// in a cluster that is not healthy, the verdict already has the cause
+	if rejoining := ev.rejoining(); len(rejoining) > 0 && r.State == Healthy {
 		r.State = Degraded
 		parts = append(parts, nodesAre(rejoining)+" catching up after a start")
 	}
@@ -407,7 +410,7 @@ func (ev *evaluator) dataLossAdvice(lost []message.CompanyID) string {
 	switch {
 	case ev.report.Cluster.Answering == 0:
 		return "; no node answers, so first check this machine's connection to the cluster"
-	case slices.Contains(lost, 0):
+	case slices.Contains(lost, 0): // company 0 is the directory
 		return "; if those nodes have lost their data, rescue the rest with `dmalloc snap salvage`"
 	case len(lost) > 0:
 		return "; if those nodes have lost their data, run `recover " + lost[0].String() + "`"
@@ -517,13 +520,14 @@ func (ev *evaluator) noLeaderReason(ids ...message.CompanyID) string {
 
 // degradedReasons explains why an available cluster is not healthy.
 func (ev *evaluator) degradedReasons(t troubledCompanies) (parts []string) {
-	quiet := ev.unanswering(false)
+	quiet := ev.unanswering(false) // without the nodes that are still starting
 	if len(quiet) > 0 {
 		parts = append(parts, nodesAre(quiet)+" unreachable")
 	}
 
 	var subjects []string
 	if len(t.underReplicated) > 0 {
+		// Reuse the wording of companies, without its verb.
 		subject := strings.TrimSuffix(companies(t.underReplicated), " has")
 		subjects = append(subjects, strings.TrimSuffix(subject, " have"))
 	}

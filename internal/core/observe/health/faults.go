@@ -34,7 +34,7 @@ func CutBy(active []Fault, nodes int) Cuts {
 	for i := range nodes {
 		from := message.NodeID(i)
 		for to, l := range set.For(from, nodes).Links {
-			if l.Cut || l.Drop >= 1 {
+			if l.Cut || l.Drop >= 1 { // Drop is the share of dropped messages
 				cuts[[2]message.NodeID{from, to}] = true
 			}
 		}

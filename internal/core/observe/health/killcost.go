@@ -10,7 +10,7 @@ import (
 // setKillCosts records, for each node, which companies would lose their majority if it were killed, paused or isolated. If the
 // network is not a full mesh, that includes the loss of the nodes that are reachable only through it.
 func (ev *evaluator) setKillCosts() {
-	now, parts := ev.components(message.NoNode)
+	now, parts := ev.components(message.NoNode) // the network as it is now, without removing a node
 	lost := map[message.NodeID][]message.CompanyID{}
 	var led []Company // the companies that can elect a leader now
 	for _, c := range ev.report.Companies {
@@ -94,8 +94,8 @@ func (c Company) serving() []message.NodeID {
 	})
 }
 
-// canElect reports whether some owner other than without could lead c, given the cut links and the network's connected
-// components.
+// canElect reports whether some owner of c could be elected if the node without failed. without is message.NoNode to remove no
+// node. cuts are the cut links. components is the first result of evaluator.components, or nil to ignore the topology.
 func (c Company) canElect(without message.NodeID, cuts Cuts, components []int) bool {
 	living := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool { return n == without })
 	if components != nil {

@@ -6,8 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// search finds the smallest sets of nodes that satisfy needs, taking the topology into account. Unless the network is a full
-// mesh, a node also needs a path of live nodes to the responding ones, and a live node that is cut off returns with its path.
+// search finds the smallest sets of nodes whose return satisfies needs, taking the topology into account. Unless the network is
+// a full mesh, a returned node counts only if a path of live nodes connects it to the responding ones. Conversely, a live node
+// that is cut off counts as soon as the returned nodes give it such a path.
 func (ev *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
 	if len(needs) == 0 || len(ev.d.Settings.Topology) == 0 {
@@ -52,15 +53,16 @@ func (ev *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) 
 		}
 	}
 
-	// Fall back to a search that ignores the topology.
+	// Fall back to a search that ignores the topology. It cannot help the needs that lack only a relay, so omit those.
 	needs = slices.DeleteFunc(needs, func(n need) bool { return n.k <= 0 })
 	sets, _ = minimalSets(needs)
 	return sets, false
 }
 
-// joined reports whether one component of the network has enough of a need's members.
+// joined reports whether one component of the network has a quorum of a need's members. The quorum is the members that already
+// serve, plus n.k more. component maps each node to its component.
 func joined(n need, component func(message.NodeID) message.NodeID) bool {
-	if len(n.with) == 0 {
+	if len(n.with) == 0 { // a full mesh, or no member serves
 		return true
 	}
 	members := map[message.NodeID]int{}

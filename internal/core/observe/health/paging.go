@@ -6,9 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// paging returns the reasons for which the pages that programs have paged out make the cluster degraded. A page should have a copy
-// on two other nodes, so that either can stop. In a cluster of two nodes it has one, which a clean stop returns to the program's
-// machine.
+// paging checks the pages that programs have paged out to other nodes, and returns the reasons for which they make the cluster
+// degraded. A page should have a copy on two other nodes, so that either of them can stop. In a cluster of two nodes, a page can
+// have only one copy. If the node with that copy stops cleanly, it returns the page to the program's machine.
 func (ev *evaluator) paging() (parts []string) {
 	wanted := min(2, len(ev.report.Nodes)-1)
 	advice := "free memory on the other nodes, or add a node"
@@ -35,7 +35,7 @@ func (ev *evaluator) paging() (parts []string) {
 			parts = append(parts, pages(one)+" have only one copy")
 			ev.warn("programs on node %s would get SIGBUS if the machine with the only copy of a page crashed; if this lasts, %s",
 				n.ID, advice)
-		case s.Paging.NoRoom:
+		case s.Paging.NoRoom: // in a cluster of two nodes
 			parts = append(parts, pages(one)+" have only one copy, and do not fit on its machine")
 			ev.warn("the other node cannot hand over the pages of programs on node %s; add a node before you stop its machine", n.ID)
 		default:

@@ -81,8 +81,9 @@ func (ev *evaluator) cutByTopology() {
 	}
 }
 
-// islands returns a function that has the same result for all nodes with a path of running nodes between them, if those in
-// revived were running too.
+// islands finds the connected components of the network, assuming that the nodes in revived are running too. It returns a
+// function that maps each node to a representative of its component. Two nodes have the same representative if a path of running
+// nodes connects them.
 func (ev *evaluator) islands(revived []message.NodeID) func(message.NodeID) message.NodeID {
 	parent := map[message.NodeID]message.NodeID{} // a union-find forest
 	var root func(message.NodeID) message.NodeID

@@ -11,8 +11,9 @@ import (
 // newsSpreadsMS is how long the other nodes may take to learn that a node has returned.
 const newsSpreadsMS = 10_000
 
-// warnPartitions warns about responding nodes that cannot reach each other. It knows that from the injected faults or, for a real
-// partition, from pairs of nodes that consider each other dead. They continue to do so briefly after a partition heals.
+// warnPartitions warns about responding nodes that cannot reach each other. It learns that from the injected faults or, for a
+// real partition, from pairs of nodes that consider each other dead. Such pairs remain for a short time after a partition has
+// healed.
 func (ev *evaluator) warnPartitions() {
 	var living []message.NodeID
 	for _, n := range ev.report.Nodes {
@@ -67,8 +68,9 @@ func (ev *evaluator) warnPartitions() {
 	}
 }
 
-// cutByProbes adds the broken links that the failure detectors have found. Raft does not use a link between two followers, but needs
-// it once their leader fails. A node that has only just returned may not have been probed again.
+// cutByProbes adds the broken links that the failure detectors have found to ev.cuts. A broken link between two followers does
+// no harm now, but Raft needs it once their leader fails. It ignores a link that has been silent only briefly, because a node
+// that has just returned may not have been probed again.
 func (ev *evaluator) cutByProbes() {
 	for _, n := range ev.report.Nodes {
 		for _, p := range ev.v.Statuses[n.ID].Detector {

@@ -28,6 +28,7 @@ func (ev *evaluator) company(d *message.Company) (Company, []need) {
 	var loading []message.NodeID // founders of a new generation that have not started their replicas
 	serving := map[message.NodeID]message.ReplicaStatus{}
 
+	// Classify each owner as joining, missing, broken or serving.
 	for _, o := range d.Owners {
 		s, ok := ev.answers(o.Node)
 		if o.Joining {
@@ -46,8 +47,9 @@ func (ev *evaluator) company(d *message.Company) (Company, []need) {
 		}
 
 		r, ok := replica(s, d.ID, o.Replica)
-		// Trust only a node's claim about itself, because a follower may not have noticed the leader's death yet. A leader
-		// whose disk hangs stays until its next write, which causes an election.
+		// Find the leader. Trust only a node's claim about itself, because a follower may not have noticed the leader's death
+		// yet. A leader whose disk hangs still counts: it stays the leader until its next write, which causes an election. An
+		// empty r.State means that the replica is serving.
 		if r.State == "" && r.Leader != nil && *r.Leader == o.Node && r.Term >= term {
 			c.Leader = new(o.Node)
 			term = r.Term
@@ -70,6 +72,7 @@ func (ev *evaluator) company(d *message.Company) (Company, []need) {
 		applied = max(applied, r.Applied)
 	}
 
+	// Find the serving owners that are behind the others.
 	for _, n := range c.Owners {
 		r, ok := serving[n]
 		if !ok {
@@ -116,16 +119,19 @@ func Stranded(r message.ReplicaStatus) bool {
 	return r.Leader == nil && r.SinceMS > electionMS && !r.Held
 }
 
-// saysBehind reports whether a node's report that it has not caught up applies to its replica r. The node also reports that while
-// another of its companies stays without a leader.
+// saysBehind reports whether a node's report that it has not caught up applies to its replica r. That report covers the whole
+// node, and the node also makes it while any of its replicas is stranded without a leader. In that case it says nothing about a
+// replica that has a leader.
 func saysBehind(s message.NodeStatus, r message.ReplicaStatus) bool {
 	return !s.CaughtUp && (r.Leader == nil || !slices.ContainsFunc(s.Replicas, Stranded))
 }
 
-// cutOff finds the serving owners that cannot reach the leader or, if there is none, a majority.
+// cutOff sets c.CutOff to the serving owners that cannot reach the leader or, if there is none, a majority. It first clears
+// c.Leader if that node has lost its majority.
 func (ev *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
 	living := slices.Sorted(maps.Keys(serving))
 	able := MayLead(living, len(c.Owners), ev.cuts)
+	// the serving owners that are not stranded
 	following := len(slices.DeleteFunc(slices.Collect(maps.Values(serving)), Stranded))
 	if c.Leader != nil && !slices.Contains(c.Broken, *c.Leader) {
 		tooFewFollow := 2*following <= len(c.Owners) && following < len(serving)
@@ -135,10 +141,13 @@ func (ev *evaluator) cutOff(c *Company, serving map[message.NodeID]message.Repli
 	}
 
 	for _, n := range living {
-		// Only the leader knows of a real fault that loses a follower's replies.
+		// A real fault that loses a follower's replies is not in ev.cuts. Only the leader notices it, and lists the follower in
+		// Unheard. A node that is busy with long work (Work), such as loading a Raft snapshot, is excused.
 		unheard := c.Leader != nil && slices.Contains(serving[*c.Leader].Unheard, n) && ev.v.Statuses[n].Work == ""
-		if unheard && serving[n].SinceMS <= electionMS { // the replica is starting and has not replied yet, or its leader is new
-			state, _ := ev.detectorState(n, true)
+		// If the follower has only just found this leader, it may not have had time to reply. It then counts as cut off only if
+		// the failure detectors agree, and its node has been up for a while.
+		if unheard && serving[n].SinceMS <= electionMS {
+			state, _ := ev.detectorState(n, true) // true: the node answers
 			suspected := state == "suspect" || state == "dead"
 			unheard = suspected && ev.v.Statuses[n].UptimeMS > message.HealthyLag.Milliseconds()
 		}
@@ -150,7 +159,7 @@ func (ev *evaluator) cutOff(c *Company, serving map[message.NodeID]message.Repli
 		}
 	}
 
-	// An owner forgets its leader when it begins an election.
+	// An owner forgets its leader when it begins an election. If all still know one, they have not noticed its loss yet.
 	if c.Leader == nil && !slices.ContainsFunc(able, func(n message.NodeID) bool { return serving[n].Leader == nil }) {
 		ev.unnoticed = append(ev.unnoticed, c.ID)
 	}
@@ -186,7 +195,7 @@ func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []ne
 			why += "; " + c.Why
 		}
 		c.Why = why
-		if n.k > len(n.of) {
+		if n.k > len(n.of) { // even all missing owners together would be too few
 			c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
 			return nil
 		}
@@ -206,6 +215,7 @@ func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []ne
 	case c.Leader == nil:
 		c.State = Unavailable
 		c.Why = "no leader: " + ev.noLeaderReason(c.ID)
+		// the directory has not recorded the leader's latest start
 	case c.ID != 0 && ev.v.Statuses[*c.Leader].Boot > ev.d.Node(*c.Leader).Boot:
 		c.State = Unavailable
 		c.Leader = nil
@@ -310,15 +320,16 @@ func (ev *evaluator) registers() (needs []need) {
 	return needs
 }
 
-// mayStoreRegisters reports whether a node responds and does not rule out that it stores a register. Each one takes memory in the
-// node's index.
+// mayStoreRegisters reports whether a node responds and may store a register. Every register takes memory in the node's index,
+// so a node that reports no memory for registers has none.
 func (ev *evaluator) mayStoreRegisters(n Node) bool {
 	use := ev.v.Statuses[n.ID].MemoryUse
 	return n.Answers && (use == nil || use.Registers > 0)
 }
 
-// group evaluates one replica group of a shard, and counts its available replicas beyond the quorum. A member whose disk was lost
-// cannot return, because its node is now a different member.
+// group evaluates one replica group of a shard. It returns the group's state, how many available replicas it has beyond the
+// quorum, and what it needs to become available. A member whose node answers but has lost its disk cannot return, because that
+// node is now a different member.
 func (ev *evaluator) group(group []message.Member, up map[message.Member]bool) (_ State, spare int, _ need) {
 	want := ev.registerQuorum(len(group))
 	there := 0
@@ -334,7 +345,7 @@ func (ev *evaluator) group(group []message.Member, up map[message.Member]bool) (
 	switch {
 	case there < want && want-there <= len(down):
 		return Unavailable, 0, need{k: want - there, of: down}
-	case there < want:
+	case there < want: // no return of nodes can restore it
 		return Unavailable, 0, need{}
 	case there < len(group):
 		return Degraded, there - want, need{}

@@ -61,8 +61,9 @@ func (ev *evaluator) unreliable(c Company, n message.NodeID) string {
 	return ""
 }
 
-// rejoining returns the nodes that are not ready only because they have just started. A node also reports that it has not caught
-// up while one of its replicas knows no leader, but the state of that company accounts for that.
+// rejoining returns the nodes that are not ready only because they have just started and are catching up. It omits a node with a
+// replica that knows no leader. Such a node also reports that it has not caught up, but the state of that company already shows
+// the problem.
 func (ev *evaluator) rejoining() (all []message.NodeID) {
 	for _, n := range ev.report.Nodes {
 		leaderless := func(r message.ReplicaStatus) bool { return r.Leader == nil }

@@ -14,7 +14,8 @@ func (ev *evaluator) replacesNodes() bool {
 	return enabled
 }
 
-// beliefs returns the planner's view of the nodes if the unreachable ones stay away, and those in failed fail too.
+// beliefs returns what the planner would believe about the nodes if the unreachable ones stayed away, and those in failed failed
+// too. used is the space that each company occupies.
 func (ev *evaluator) beliefs(used ring.Usage, failed []message.NodeID) ring.Liveness {
 	away := func(n message.NodeID) bool { return ev.states[n] != "alive" || slices.Contains(failed, n) }
 	return ring.Liveness{
@@ -30,7 +31,7 @@ func (ev *evaluator) usage() ring.Usage {
 	used := ring.Usage{}
 	for _, c := range ev.d.Companies {
 		r := ev.newestReplica(&c)
-		if r.Company == c.ID {
+		if r.Company == c.ID { // an owner has reported
 			used[c.ID] = ring.Occupied(r)
 		} else {
 			used[c.ID] = c.Capacity

@@ -20,9 +20,10 @@ func (ev *evaluator) resizing() (parts []string) {
 	for _, c := range ev.report.Companies {
 		owners := len(c.Owners)
 		want := ring.Wanted(ev.d, c.ID)
-		// As in a cluster whose number of replicas never changed, the planner drops an owner that it cannot replace.
+		// Missing owners count only up to the number of reachable nodes, because the planner drops an owner that it cannot
+		// replace.
 		tooFew := owners < min(want, ev.report.Cluster.Answering)
-		if ev.d.Replicas != 0 && (owners > want || tooFew) {
+		if ev.d.Replicas != 0 && (owners > want || tooFew) { // Replicas is 0 until the command `replicas` sets it
 			pending = append(pending, c.ID)
 		}
 	}

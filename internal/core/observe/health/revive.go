@@ -12,8 +12,8 @@ import (
 type need struct {
 	k  int
 	of []message.NodeID // sorted
-	// In a topology, with lists the members that already serve. They count only if they have a path to each other, so a need with
-	// k <= 0 can lack a relay.
+	// with lists the members that already serve, and is set only if the network has a topology. They count only if they have a
+	// path to each other. A need with k <= 0 has enough members, but may still lack a node that relays between them.
 	with []message.NodeID
 }
 
@@ -22,8 +22,9 @@ const (
 	maxSets        = 64        // sets returned
 )
 
-// minimalSets finds the smallest sets of nodes that satisfy every need (HEALTH3), by iterative deepening. exact reports whether
-// the search was exhaustive. Every need must be satisfiable.
+// minimalSets finds the smallest sets of nodes that satisfy every need (HEALTH3). It uses iterative deepening: it tries each
+// size in turn, from the largest k of any need up to the size of a greedy solution. exact reports whether the search was
+// exhaustive. Every need must be satisfiable.
 func minimalSets(needs []need) (sets [][]message.NodeID, exact bool) {
 	needs = distinct(needs)
 	if len(needs) == 0 {
@@ -118,7 +119,7 @@ func (s *search) deepen(left int) {
 		return
 	}
 
-	var open *need
+	var open *need // the first unsatisfied need
 	for i := range s.needs {
 		n := &s.needs[i]
 		have, can := 0, 0
@@ -131,7 +132,7 @@ func (s *search) deepen(left int) {
 			}
 		}
 		want := n.k - have
-		if want > min(left, can) {
+		if want > min(left, can) { // this branch cannot satisfy n
 			return
 		}
 		if want > 0 && open == nil {

@@ -10,10 +10,11 @@ import (
 	"dmalloc/message"
 )
 
-// lagWithoutHistory is the number of entries by which a replica may lag behind one whose program does not report Earlier.
+// lagWithoutHistory is the number of entries by which a replica may lag behind one whose program is too old to report Earlier.
 const lagWithoutHistory = 1024
 
-// lags reports whether r lacks an entry that another replica applied more than message.HealthyLag ago.
+// lags reports whether r lacks an entry that another replica applied more than message.HealthyLag ago. A replica reports the
+// index that it had applied by then in Earlier.
 func lags(r message.ReplicaStatus, others map[message.NodeID]message.ReplicaStatus) bool {
 	for _, o := range others {
 		if o.Earlier != nil {
@@ -50,7 +51,8 @@ func stallText(s message.NodeStatus) string {
 	return fmt.Sprintf("the disk of node %s has not responded for %v", s.ID, stalled.Round(time.Second))
 }
 
-// hangingSync is the delay at which a disk counts as hanging. A node reports that too, but only once a probe has taken that long.
+// hangingSync is the injected delay from which a disk counts as hanging. The node would report that itself, but only after one
+// of its probes has taken that long.
 const hangingSync = 5 * time.Second
 
 // syncDelay returns the longest delay that a fault injects into the disk of a node.
@@ -96,6 +98,7 @@ func (ev *evaluator) tolerates() int {
 
 	// A page that a program has paged out with fewer than two copies cannot tolerate a failure.
 	for _, n := range r.Nodes {
+		// bytes with no copy, and with one
 		if p := ev.v.Statuses[n.ID].Paging; n.Answers && p != nil && p.Copies[0]+p.Copies[1] > 0 {
 			return 0
 		}

@@ -26,7 +26,7 @@ type Collector struct {
 	faults    []health.Fault
 	ballots   map[message.CompanyID]*ballot
 	states    map[message.NodeID]stateSince
-	lost      map[message.CompanyID]int64 // when each leaderless company lost its leader
+	lost      map[message.CompanyID]int64 // for each leaderless company, when it lost its leader
 	known     bool                        // State has been called before
 	memory    health.Memory
 }
@@ -51,7 +51,7 @@ type changeRate struct {
 type ballot struct {
 	Votes
 	preVote bool
-	asked   bool  // a request or a grant has shown the candidacy; a refusal does not, because it has the voter's term
+	asked   bool  // the candidacy is confirmed by a request or a grant; a refusal proves nothing, because it has the voter's term
 	at      int64 // when the last vote arrived
 }
 
@@ -113,7 +113,8 @@ func (col *Collector) Launched(control bool, processes map[message.NodeID]string
 	return news
 }
 
-// vote records a vote. Every node that took part reports it, in any order.
+// vote adds a vote to the ballot of its company. Both the voter and the candidate report a vote, and reports arrive in any
+// order. v.For is the candidate, v.By is the voter, and v.Trial marks a pre-vote.
 func (col *Collector) vote(now int64, v message.Vote) {
 	r := col.ballots[v.Company]
 	switch {
@@ -124,14 +125,14 @@ func (col *Collector) vote(now int64, v message.Vote) {
 		r.Votes = noVotesYet(v)
 	}
 
-	sameCampaign := v.For == r.Asks && v.Trial == r.preVote
+	sameCampaign := v.For == r.Asks && v.Trial == r.preVote // Asks is the ballot's candidate
 	grantInOtherTerm := v.Yes && v.Term != r.Term
 	if !sameCampaign || grantInOtherTerm {
 		return
 	}
 	r.at = now
 	r.asked = r.asked || v.Yes
-	if v.By == v.For {
+	if v.By == v.For { // the tally omits the candidate's own vote
 		return
 	}
 
@@ -166,8 +167,9 @@ func (b *ballot) hasRival(v message.Vote) bool {
 	return sameRound && v.For != b.Asks && v.For == v.By
 }
 
-// underWay reports whether the candidate, which has the given status, may still be asking. Raft makes it a follower when it learns
-// of a higher term, and a pre-candidate's own term is below the one that it asks for.
+// underWay reports whether the ballot's candidate, which has the given status, may still be asking for votes. It has stopped if
+// it has reached a higher term, or knows a leader in the ballot's term. A pre-vote is also over once the candidate has reached
+// the ballot's term, because a pre-candidate's own term is below the one that it asks for.
 func (b *ballot) underWay(c health.Company, candidate message.NodeStatus) bool {
 	isVoter := slices.Contains(c.Owners, b.Asks) && !slices.Contains(c.Missing, b.Asks) // a replaced owner may still campaign
 	hasMovedOn := func(r message.ReplicaStatus) bool {
@@ -229,8 +231,9 @@ func (col *Collector) State(now int64, d *message.Directory) State {
 	return s
 }
 
-// setSince sets when each node entered its state, and when each company lost its leader. For conditions that predate the first
-// state, it uses the nodes' uptimes and how long they have been missing a peer or a leader.
+// setSince sets when each node entered its state, and when each company lost its leader. The Collector has not seen the start of
+// a condition that predates its first State. It derives such a time from the nodes' uptimes, and from how long they have been
+// missing a peer or a leader.
 func (col *Collector) setSince(now int64, s *State, v View) {
 	states := map[message.NodeID]stateSince{}
 	lost := map[message.CompanyID]int64{}
@@ -319,8 +322,8 @@ func (v View) ops() (ops, p99 uint64) {
 		p99 = max(p99, w.P99US)
 	}
 
-	quorum := uint64(cmp.Or(ring.RegisterFactor(v.Directory), 3)/2 + 1)
-	if v.Directory.Settings.Signed { // requests go to all replicas
+	quorum := uint64(cmp.Or(ring.RegisterFactor(v.Directory), 3)/2 + 1) // 3 replicas if the number is unknown
+	if v.Directory.Settings.Signed {                                    // requests go to all replicas
 		quorum = uint64(v.Directory.Registers.Replicas)
 	}
 	return ops + (registers+quorum-1)/quorum, p99

@@ -51,14 +51,14 @@ type leaderTerm struct {
 
 // change is a node's transition to a state.
 type change struct {
-	state string
+	state string // the node's new state
 	atMS  int64
 }
 
 // verdictChange is a health verdict. Two count as equal if they have the same state and the same unavailable companies.
 type verdictChange struct {
 	state health.State
-	down  string
+	down  string // the IDs of the unavailable companies, separated by commas
 	atMS  int64
 	text  string
 }
@@ -186,7 +186,7 @@ func (tl *Timeline) addElections(all []message.Tenure) {
 	for i, t := range all {
 		tl.terms[t.Company] = max(tl.terms[t.Company], t.Term)
 		if t.Term == tl.terms[t.Company] {
-			tl.leaderlessSince[t.Company] = t.ToMS
+			tl.leaderlessSince[t.Company] = t.ToMS // 0 while this tenure lasts
 		}
 
 		name := leaderTerm{t.Company, t.Term}
@@ -196,9 +196,9 @@ func (tl *Timeline) addElections(all []message.Tenure) {
 		}
 		tl.seenLeaders[name] = true
 		text := fmt.Sprintf("%s: node %s elected leader in term %s", t.Company.Name(), t.Leader, message.TermText(t.Term))
-		if t.GapMS >= 10 {
+		if t.GapMS >= 10 { // a shorter gap is below the precision of the text
 			bound := ""
-			if all[i-1].EndSeenBy == election.ByNobody {
+			if all[i-1].EndSeenBy == election.ByNobody { // nobody saw the previous tenure end, so the gap is an upper bound
 				bound = "at most "
 			}
 			text += fmt.Sprintf(", after %s%.2f s without a leader", bound, float64(t.GapMS)/1000)
@@ -256,13 +256,14 @@ func (tl *Timeline) addReachability(s *State, n *Node) {
 		slowPoll = s.AtMS-tl.previous.AtMS >= slowPollMS
 	}
 
+	// Find when the node entered its state, unless the Collector has already set that.
 	switch c := tl.changed[n.ID]; {
 	case n.SinceMS != 0:
-	case c.state == n.State:
+	case c.state == n.State: // the launcher has logged the change
 		n.SinceMS = c.atMS
 	case was.State == n.State:
 		n.SinceMS = was.SinceMS
-	case known:
+	case known: // the state has changed since the previous one
 		n.SinceMS = s.AtMS
 	}
 

@@ -119,7 +119,9 @@ func (v View) company(c health.Company) Company {
 	}
 
 	for _, o := range d.Owners {
-		if o.Joining && slices.Contains(c.Owners, o.Node) { // the replica that the node has lost still counts as a voter
+		// A node that has lost its disk is listed twice: as a voter with its old replica, and as a learner with its new one.
+		// Show only the voter.
+		if o.Joining && slices.Contains(c.Owners, o.Node) {
 			continue
 		}
 		x.Owners = append(x.Owners, Owner{o.Node, mark(c, o, x.Votes)})
@@ -155,7 +157,7 @@ func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 		return Leads
 	case slices.Contains(c.CutOff, o.Node) && 2*len(c.Missing) < len(c.Owners): // otherwise there is no majority to reach
 		return Cut
-	case o.Joining && !slices.Contains(c.CatchingUp, o.Node):
+	case o.Joining && !slices.Contains(c.CatchingUp, o.Node): // a learner that does not answer
 		return Away
 	case o.Joining:
 		return Joins

@@ -16,7 +16,7 @@
 //
 // Terms:
 //
-//   - A member is present until it leaves or its lease expires (Mapper.Left is 0). An absent member may still have pages.
+//   - A member is present while its Mapper.Left is 0. It becomes absent when its lease expires, but may then still have pages.
 //   - A copy of a page is valid if programs may read it. It is either shared (read-only) or exclusive (writable).
 //   - A spare is a backup copy of a page that programs cannot access. To revive a spare is to make it a valid copy again.
 //   - A stamp is a logical timestamp: an epoch and a counter. A unit's Floor is the stamp at which it was lent for writing.
