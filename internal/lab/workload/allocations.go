@@ -11,6 +11,8 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the scenarios (see scenario.go) that allocate and free memory.
+
 // block is an allocation that a scenario has made, and the content that it should have.
 type block struct {
 	address message.Addr
@@ -43,13 +45,15 @@ func (s *scenario) free(b block) {
 	}
 
 	wasOver := s.over
-	s.over = false
+	s.over = false // otherwise step would do nothing
 	ways := []httpRequest{
 		newHTTP("DELETE /v1/allocations/%s", b.address),
 		newHTTP("POST /v1/batch/free").withBody(`{"frees":[{"address":"%s"}]}`, b.address),
 		newHTTP("POST /v1/transactions").withBody(`{"do":[{"free":{"address":"%s"}}]}`, b.address),
 	}
-	if s.settings.Runs > 0 && s.clusterFormat.Load() < message.RunTransactionsFormat { // a limit in docs/transactions.md
+	// In older formats, a transaction cannot free every block of a preallocated run, so omit that
+	// way.
+	if s.settings.Runs > 0 && s.clusterFormat.Load() < message.RunTransactionsFormat {
 		ways = ways[:2]
 	}
 	next := int(s.frees.Add(1)) % len(ways)
@@ -57,11 +61,12 @@ func (s *scenario) free(b block) {
 	s.over = s.over || wasOver
 }
 
-// allocations allocates blocks of many sizes in a batch or a transaction, and checks that they keep their contents.
+// allocations allocates two blocks of random sizes with one POST to route, and checks that they keep their contents. body is a
+// format that takes the two sizes.
 func (s *scenario) allocations(route, body string) {
 	all := []block{s.newBlock(), s.newBlock()}
 	x := s.step(newHTTP("POST %s", route).withBody(body, len(all[0].content), len(all[1].content)))
-	for i, e := range append(x.Results, x.Done...) {
+	for i, e := range append(x.Results, x.Done...) { // a batch answers in Results, and a transaction in Done
 		all[i].address = e.Address
 	}
 	s.fillAndFree(all...)
@@ -75,7 +80,8 @@ func mallocInTransaction(s *scenario) {
 	s.allocations("/v1/transactions", `{"do":[{"malloc":{"size":%d}},{"malloc":{"size":%d}}]}`)
 }
 
-// labels allocates two blocks in a transaction, which also writes at an offset in each.
+// labels allocates two blocks in a transaction, and gives them the labels x and y. The same transaction uses the labels to write
+// at an offset in each block.
 func labels(s *scenario) {
 	at := []int{s.rng.IntN(60), s.rng.IntN(60)}
 	x := s.step(newHTTP("POST /v1/transactions").withBody(`{"do":[{"malloc":{"size":64,"as":"x"}},{"malloc":{"size":64,"as":"y"}},`+
@@ -88,8 +94,8 @@ func labels(s *scenario) {
 	}
 }
 
-// preallocated allocates small blocks without an idempotency key, because only those come from a client's preallocated runs. An
-// unanswered request leaks its block.
+// preallocated allocates small blocks without an idempotency key, because only such blocks come from preallocated runs. A run is
+// a batch of blocks that was allocated in advance. An unanswered request leaks its block.
 func preallocated(s *scenario) {
 	ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)
 	defer cancel()
@@ -112,8 +118,9 @@ func preallocated(s *scenario) {
 	s.fillAndFree(all...)
 }
 
-// slowBlocks abandons a transaction that allocates, which must leak nothing. Then it frees a block in a transaction of all
-// companies, and looks it up at once. The block's odd size distinguishes it from a later one at the same address.
+// slowBlocks uses the slow client. It first abandons a transaction that allocates, which must leak nothing. Then it frees a
+// block in a transaction, and checks that the block is gone as soon as the commit returns. The block's unusual size
+// distinguishes it from a later one at the same address.
 func slowBlocks(s *scenario) {
 	ctx, cancel := context.WithTimeout(s.serving, rand.N(longestPause))
 	defer cancel()
@@ -126,7 +133,7 @@ func slowBlocks(s *scenario) {
 	a := s.step(newHTTP("POST /v1/malloc").withBody(`{"size":%d}`, size)).Address
 	freeAndLookUp := func(ctx context.Context, h *client.Heap) error {
 		err := s.slow.Atomically(ctx, func(tx *client.Tx) error {
-			_, err := s.slow.TableCount(tx, s.object, s.id)
+			_, err := s.slow.TableCount(tx, s.object, s.id) // involves all companies of the table in the transaction
 			return cmp.Or(err, tx.Free(a))
 		})
 		x, _ := h.Lookup(ctx, a)
@@ -135,7 +142,7 @@ func slowBlocks(s *scenario) {
 		return err
 	}
 	if !s.throughGo(history.Write, "free slowly", freeAndLookUp) {
-		s.lostStep.Store(true)
+		s.lostStep.Store(true) // the block may remain allocated, so the final check must not report a leak
 	}
 }
 
@@ -153,7 +160,8 @@ func repeatedMalloc(s *scenario) {
 		},
 	}
 
-	by := s.newCaller(q, false, s.rng)
+	const overHTTP = false
+	by := s.newCaller(q, overHTTP, s.rng)
 	first, err := s.send(q, by, s.rng)
 	for i := 0; i < 8 && err == nil && by.key != ""; i++ {
 		s.linger()
@@ -174,14 +182,15 @@ func (s *scenario) fillAndFree(all ...block) {
 	}
 }
 
-// renaming moves a name to another block. It must outlast the first block and an aborted free, and end with the second block.
+// renaming moves a name from one block to another. The name must then survive a free of the first block and an aborted free of
+// the second, and must disappear when the second is really freed.
 func renaming(s *scenario) {
 	first := block{address: s.step(newHTTP("POST /v1/malloc").withBody(`{"size":8,"name":%q}`, s.id)).Address}
 	second := block{address: s.step(newHTTP("POST /v1/malloc").withBody(`{"size":8}`)).Address}
 	rename := newHTTP("PUT /v1/names/%s", s.id).withBody(`{"address":"%s"}`, second.address)
 	lookUp := newHTTP("GET /v1/allocations/%s", s.id)
 
-	s.step(rename, message.Taken)
+	s.step(rename, message.Taken) // the first block still has the name
 	s.step(newHTTP("DELETE /v1/names/%s", s.id))
 	s.step(rename)
 	s.free(first)
@@ -197,8 +206,8 @@ func renaming(s *scenario) {
 	s.step(lookUp, message.InvalidArgument, message.NotAllocated)
 }
 
-// snapshots takes a snapshot, reads it, saves it as a file, removes it, and loads the file. It accepts the loss of a new snapshot,
-// because lost disks may have held its only copies, and only the caller knows of those.
+// snapshots takes a snapshot, reads it, saves it as a file, removes it, and loads the file. It accepts that the new snapshot is
+// lost or missing, because its only copies may have been on lost disks, and the workloads are not told about those.
 func snapshots(s *scenario) {
 	s.timeout = s.cfg.Patience / 3 // a snapshot also has the data of other programs
 	b := s.newBlock()
@@ -221,7 +230,7 @@ func snapshots(s *scenario) {
 	s.step(newHTTP("DELETE %s", path))
 	s.linger()
 	s.expectListed("/v1/snapshots", 0)
-	if file.Error == nil && len(file.body) < largestBody {
+	if file.Error == nil && len(file.body) < largestBody { // a larger file has been cut off
 		loaded := s.step(newHTTP("POST /v1/snapshots/file").withBody("%s", file.body)).ID
 		s.expect(loaded == id, "the file of snapshot %.8s was loaded as %.8s", id, loaded)
 		s.expectListed("/v1/snapshots", 1)

@@ -58,6 +58,7 @@ func getBatch(ctx context.Context, h *client.Heap, table string, cells []*cell) 
 		a.values[i] = parseNumber(row.Value).values[0]
 	}
 
+	// A batch in which keys are only missing has succeeded.
 	failed := func(err error) bool { return err != nil && message.CodeOf(err) != message.Missing }
 	if batch, ok := errors.AsType[*batches.Error](err); ok && !slices.ContainsFunc(batch.Errors, failed) {
 		err = nil

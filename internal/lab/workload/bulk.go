@@ -15,20 +15,24 @@ import (
 	"dmalloc/message"
 )
 
-// A bulkCell is a set of keys with a common prefix. Imports fill it and removals of the prefix empty it, one request at a time.
-// Neither is atomic, so the history has two operations for each: the first makes the cell's value unknown, and the second, which
-// follows only a success, writes the new value. If a request continues after a restore, the cell ends up with neither the
-// request's result nor the snapshot's value.
+// This file has the workload "imports". A bulkCell is a set of keys with a common prefix. An import fills it, and a removal of
+// the prefix empties it, one request at a time. The cell's value is the number in the imported rows, or 0 if it is empty.
 //
-// Messages of a failed request may arrive at any time, so each import uses its own keys, which sort between those of the others.
+// Neither request is atomic, so the history has two operations for each. The first (Discard) makes the cell's value unknown. The
+// second follows only a success, and writes the new value. This detects a request that continues after a restore, because the
+// cell then has neither the request's result nor the snapshot's value.
+//
+// The messages of a failed request may arrive at any later time. So that they cannot overwrite newer rows, each import uses its
+// own keys, which sort between those of the other imports.
 
-// bulkPause keeps several requests in progress at all times, at little cost.
+// bulkPause is the longest pause of the client Set.slower at one message. Such slow requests are nearly always in progress, at
+// little cost.
 const bulkPause = 200 * time.Millisecond
 
 // bulkState is the progress of the requests on a bulkCell.
 type bulkState struct {
-	begun   int              // the number of the last request
-	settled int              // the number of the last request whose outcome is known
+	begun   int              // how many imports and removals have begun
+	settled int              // equals begun if the last one has ended with a known outcome
 	failed  map[uint64]bool  // the values of the imports whose rows may still arrive
 	repeat  func(*rand.Rand) // sends an earlier request again; may be nil
 }
@@ -77,7 +81,7 @@ func (r *run) newestImport(c *cell, rows []row) reply {
 // readBulk lists a cell's keys. The answer is inconclusive if it overlaps a change, or follows one with an unknown outcome.
 func readBulk(r *run, c *cell, rng *rand.Rand) *request {
 	settled := c.bulk.settled
-	cut := rng.IntN(c.size)
+	cut := rng.IntN(c.size) // where pagedRows splits the listing
 	ifSettled := func(a reply, complete bool) reply {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -147,7 +151,9 @@ func changeBulk(r *run, _ *cell, rng *rand.Rand) *request {
 	}
 }
 
-// sendBulk makes one attempt, which it may abandon. Then it repeats the previous request, if that had an idempotency key.
+// sendBulk makes one attempt at an import or a removal, usually through the slower client. One in eight has so short a timeout
+// that it is likely to be abandoned, and two in eight go over HTTP with an idempotency key. Afterwards sendBulk repeats the
+// cell's previous request, if that had a key.
 func (r *run) sendBulk(q *request, c *cell, rng *rand.Rand) {
 	by := caller{heap: r.slower}
 	timeout := r.cfg.Patience / 2
@@ -178,7 +184,8 @@ func (r *run) sendBulk(q *request, c *cell, rng *rand.Rand) {
 	}
 }
 
-// recordBulk checks the error of an import or a removal that began at call, and adds the request to the cell's history.
+// recordBulk checks the error of an import or a removal that began at the stamp call, and adds the request to the cell's
+// history.
 func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 	code := message.CodeOf(err)
 	expected := transient(err) || code == message.TooOld || (code == message.OutOfMemory && r.mayBeFull(call))
@@ -190,7 +197,10 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 		return
 	}
 
-	stopped := code == message.TooOld && r.rolledBack(call) // a restore has stopped it, so none of its steps may follow the restore
+	// If a restore has stopped the request, none of its steps may take effect after the restore.
+	stopped := code == message.TooOld && r.rolledBack(call)
+
+	// The first operation makes the cell's value unknown.
 	first := history.Op{Do: history.Discard, Call: call, Return: call, Via: q.name + " begins"}
 	r.mu.Lock()
 	laterRollback := func(w *window) bool { return w.cause == rollback && w.end > call }
@@ -200,12 +210,13 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 	if err == nil || stopped {
 		c.bulk.settled = c.bulk.begun
 	} else {
-		c.bulk.failed[q.op.Arg] = q.op.Arg != 0
+		c.bulk.failed[q.op.Arg] = q.op.Arg != 0 // a removal has the Arg 0, and leaves no rows to ignore
 	}
 	r.mu.Unlock()
 
 	r.addOp(c, first)
 
+	// The second operation writes the new value or, after a failure, leaves the value unknown.
 	end := r.clock.Stamp()
 	if err == nil {
 		r.addOp(c, history.Op{
@@ -227,6 +238,7 @@ func (r *run) recordDeniedBulk(q *request, c *cell, call int64, claim error) {
 	r.counts.Denied++
 	c.noteDenied(history.Op{Do: history.Discard, Call: call, Return: history.Forever, Via: q.name}, claim)
 
+	// The request has changed nothing, so the cell is settled if it was before.
 	wasSettled := c.bulk.settled == c.bulk.begun-1
 	if wasSettled {
 		c.bulk.settled = c.bulk.begun

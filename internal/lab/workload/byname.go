@@ -43,8 +43,9 @@ func accesses() []access {
 	}
 }
 
-// lateAccess uses a name over HTTP, and then delays a request between its lookup and its access until the name has ended. That
-// request must fail, whichever allocation has the address by then.
+// lateAccess checks that a request by name cannot outlive the name. Such a request first looks up the address, and then accesses
+// it. The scenario makes the lookup, removes the name or frees its block, and only then makes the access. That must fail,
+// whichever allocation has the address by then.
 func lateAccess(s *scenario) {
 	const size = 64
 	named := block{content: letters(s.value(), size)}
@@ -52,7 +53,7 @@ func lateAccess(s *scenario) {
 	s.step(newHTTP("POST /v1/transactions").withBody(`{"do":[{"write":{"address":%q,"value":%q}}]}`, s.id, named.content))
 	s.expectBody(newHTTP("GET /v1/memory/%s", s.id), string(named.content))
 
-	var reference message.Reference
+	var reference message.Reference // the result of the lookup, which the later access carries
 	s.throughGo(history.Read, "look up", func(ctx context.Context, h *client.Heap) error {
 		ctx = client.WithRestoreFence(ctx)
 		a, err := h.Named(ctx, s.id)
@@ -60,8 +61,10 @@ func lateAccess(s *scenario) {
 		return err
 	})
 
+	// successor is the block that the late access must not damage. If only the name is removed, it certainly has the same
+	// address. After a free, a new allocation gets that address only by chance.
 	successor := named
-	if s.rng.IntN(2) == 0 { // a new allocation gets the address only by chance, whereas this one certainly keeps it
+	if s.rng.IntN(2) == 0 {
 		s.step(newHTTP("DELETE /v1/names/%s", s.id))
 	} else {
 		s.free(named)
@@ -73,7 +76,8 @@ func lateAccess(s *scenario) {
 	all := accesses()
 	late := all[s.rng.IntN(len(all))]
 	refused := false
-	checkable := reference.Tag != 0 // a partitioned leader may not know of an upgrade, and then supplies no tag
+	// The tag lets the company recognize an outdated reference. A partitioned leader that has missed an upgrade supplies none.
+	checkable := reference.Tag != 0
 	if checkable {
 		s.throughGo(history.Write, "late access by name", func(ctx context.Context, h *client.Heap) error {
 			err := late(byname.Begin(ctx, reference), h, reference.Address+8)

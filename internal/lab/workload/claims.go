@@ -14,7 +14,7 @@ import (
 // This file checks errors that claim that nothing was changed (WORKLOAD10). If all attempts of a request make that claim, the
 // request is left out of the history, so any effect that it has violates WORKLOAD1.
 
-// maxDenied is how many such requests a cell remembers, to explain a violation.
+// maxDenied is how many of those requests a cell remembers, to explain a violation.
 const maxDenied = 128
 
 // DeniesEffect reports whether an error tells its caller that the attempt has changed nothing, by its text or by the documented
@@ -32,10 +32,12 @@ func DeniesEffect(err error) bool {
 	}
 
 	text, code := err.Error(), message.CodeOf(err)
-	if strings.Contains(text, "the rows that were written remain") { // the exception that out_of_memory documents for an import
+	// out_of_memory normally means that nothing was changed. An import that has written some rows is the documented exception.
+	if strings.Contains(text, "the rows that were written remain") {
 		return textDeniesEffect(text)
 	}
-	// The text of any other cancellation goes on to say that the outcome is unknown.
+	// If a request was canceled before it was sent, the text ends with "canceled". Otherwise it goes on to say that the outcome
+	// is unknown.
 	canceledUnsent := code == message.Canceled && strings.HasSuffix(text, "canceled")
 	return canceledUnsent || textDeniesEffect(text) || codeDeniesEffect(code)
 }
@@ -101,8 +103,9 @@ func (c *cell) noteDenied(op history.Op, claim error) {
 	}
 }
 
-// checkCell checks the history of a cell. The finding names every call whose false claim would explain a violation, because the
-// history cannot tell them apart.
+// checkCell checks the history ops of a cell. denied has the calls that were left out, because they claimed to have had no
+// effect. If adding one of them would explain a violation, the finding is a false claim. It names all such calls, because the
+// history cannot show which one is at fault.
 func checkCell(name string, ops, denied []history.Op) *history.Finding {
 	f := history.CheckObject(name, ops)
 	if f == nil || f.Check != history.NotLinear {
@@ -112,7 +115,7 @@ func checkCell(name string, ops, denied []history.Op) *history.Finding {
 	var suspects []string
 	for _, op := range denied {
 		other := history.CheckObject(name, append(slices.Clone(ops), op))
-		explains := other == nil || other.At > f.At
+		explains := other == nil || other.At > f.At // with the call, the history is legal, or at least fails later
 		if explains {
 			suspects = append(suspects, history.ObjectLine(op))
 		}

@@ -60,7 +60,7 @@ func persistKey(r *run, c *cell, _ *rand.Rand) *request {
 
 // scanKeys reads two adjacent keys as a range. Its limit is 3, so that a key from outside the range would show.
 func scanKeys(r *run, c *cell, _ *rand.Rand) *request {
-	at := min(slices.Index(r.cells, c), len(r.cells)-3)
+	at := min(slices.Index(r.cells, c), len(r.cells)-3) // a third cell must follow, whose name ends the range
 	cells := r.cells[at : at+2]
 	q := client.TableQuery{From: r.cells[at].name, End: r.cells[at+2].name, Limit: 3, Values: true}
 	found := func(rows []client.TableRow) (a reply) {

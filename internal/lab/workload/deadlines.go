@@ -16,7 +16,7 @@ func raceDeadline(r *run, c *cell, rng *rand.Rand) *request {
 	first := put(r, c, "put with a TTL", client.AnyVersion, ttl)
 	second := oneOf[builder](rng, putKey, putKey, putExpiring, expireKey, getKey)(r, c, rng)
 
-	// Storing an idempotency key would delay the changes.
+	// Send the changes without idempotency keys, because storing a key would delay them.
 	first.once = true
 	second.once = second.changes()
 
@@ -29,6 +29,7 @@ func raceDeadline(r *run, c *cell, rng *rand.Rand) *request {
 				return
 			}
 
+			// Send the second request up to 128 ms before the deadline. Short leads are more likely.
 			longestLead := time.Millisecond << rng.IntN(8)
 			lead := time.Duration(rng.Int64N(int64(longestLead)))
 			wait.Sleep(r.serving, time.Until(deadline)-lead)

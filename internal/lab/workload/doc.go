@@ -15,6 +15,25 @@
 // models, which predict the answers to random requests (model.go). The caller announces each fault as a window (windows.go), so
 // that the checks know which guarantees are suspended. features.go lists the workloads, and request.go sends their requests.
 //
+// # Terms
+//
+//   - A Set runs all workloads on one cluster. A feature describes one workload, and a run is that workload in progress.
+//   - A builder makes a request for a cell. A request has a form for the Go client (viaGo) and one for HTTP (viaHTTP).
+//   - A caller is the client, the idempotency key and the time limit with which a request is sent.
+//   - An attempt sends a request once. A retry follows an attempt that got no answer. A repeat sends a request again after it
+//     was answered, to check that it has no further effect.
+//   - A refusal is an error that counts as an answer, such as Missing for a read. Each request lists its refusals.
+//   - A script is a request that sends other requests, its steps. Scenarios and models are scripts.
+//   - A finding is a violation that a check has detected.
+//   - A reply is torn if it shows data that no request can have written.
+//   - A window is the period of a fault or an operation that the user of the Set has announced. A rollback is a window in which
+//     the cluster returns to an earlier state, through a restore or a recovery.
+//   - A stamp is a time on the clock of the histories, in nanoseconds since Start. So rolledBack(0) asks about the whole run.
+//
+// A history.Op describes what a request does to a cell. Arg is the value that it writes or adds, Old is the value that a swap
+// expects, and Got is the value that it found. Blind means that the reply does not show the previous value. A cell that does not
+// exist holds 0, so a Write without an Arg is a removal, and a Swap without an Old succeeds only if the cell does not exist.
+//
 // # Invariants
 //
 //	WORKLOAD1  Each cell is linearizable, whichever clients and requests use it. A repeated request has no effect.

@@ -65,7 +65,8 @@ func getDocument(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// listDocument shows whether a document exists, and its version. The code Taken stands for a document that exists.
+// listDocument finds out from a listing whether a document exists, and its version. A listing does not show the document's
+// value. So if the document exists, the reply has the code Taken, which the history records as "the cell did not hold 0".
 func listDocument(r *run, c *cell, _ *rand.Rand) *request {
 	found := func(rows []client.DocumentRow) reply {
 		if len(rows) == 0 || rows[0].ID != c.name {
@@ -111,7 +112,7 @@ func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
 		field = fmt.Sprintf(`"changes_id":%q,`, id)
 	}
 
-	answered := func(err error) reply {
+	answered := func(err error) reply { // records an acknowledged edit for the watchers' check
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if err == nil && c.permanent {
@@ -150,7 +151,8 @@ func dropDocument(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// servePager runs a pager that accepts every write, and a standby. They have no store, so the cluster's copy is the only one.
+// servePager runs a custom pager that accepts every write, once on each shared client, so that one serves as a standby. The
+// pagers store nothing, so the cluster's copy of a document is the only one.
 func servePager(r *run) {
 	for _, h := range r.heaps {
 		accept := func(ctx context.Context, c *client.PagerCall) (*client.Document, error) {

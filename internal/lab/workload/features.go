@@ -34,14 +34,14 @@ type featureState struct {
 	nextSnapshot atomic.Int64   // the earliest time for a scenario's next snapshot
 	frees        atomic.Uint64  // counts the frees of scenarios
 	models       atomic.Uint64  // counts the models that have begun
-	flags        atomic.Uint64  // counts the words that models have used as flags
-	contested    cell           // stands for the lock of the contest in progress
+	flags        atomic.Uint64  // counts the words that models have used as flags (model_skew.go)
+	contested    cell           // stands for the lock of the contest in progress (waiters.go)
 	idle         idleState      // constant after setUp
 	regions      []message.Addr // the pages that models use in turn
 	vacated      chan *scenario // finished scenarios whose names can be reused; it has capacity for all that can run at once
 }
 
-// builder makes a request for a cell. It returns nil if the request does not apply to that cell.
+// builder makes a request for a cell. It returns nil if the request does not apply to that cell. It runs with Set.mu held.
 type builder func(r *run, c *cell, rng *rand.Rand) *request
 
 // fromFormat limits a builder to a cluster format and later ones.
@@ -59,14 +59,14 @@ func onlyIf(ok func(*run, *cell) bool, b builder) builder {
 	}
 }
 
-// Conditions for onlyIf.
+// Conditions for onlyIf. filled and empty go by the value that was last seen, which may be out of date.
 
 func unused(_ *run, c *cell) bool    { return c.open == 0 }
 func filled(_ *run, c *cell) bool    { return c.seen.value != 0 }
 func empty(_ *run, c *cell) bool     { return c.seen.value == 0 }
 func removable(_ *run, c *cell) bool { return c.words == nil && !c.permanent }
 func inMemory(_ *run, c *cell) bool  { return c.words != nil }
-func isWord(_ *run, c *cell) bool    { return c.size == 0 }
+func isWord(_ *run, c *cell) bool    { return c.size == 0 } // no letters follow its word
 func hasHTTP(r *run, _ *cell) bool   { return r.cfg.URLs != nil }
 func isKey(_ *run, c *cell) bool     { return c.kind == keyCell }
 
@@ -398,17 +398,17 @@ type cell struct {
 	words     []message.Addr
 	register  uint64
 	size      int    // the number of its keys, or of the letters that follow its word
-	file      []byte // the only value that it can have, in a table with content keys
+	file      []byte // for a file, its only possible content; the key is the hash of that content
 	permanent bool   // no request removes it
-	live      bool   // it is acknowledged before it is replicated
+	live      bool   // its changes are acknowledged before they are replicated, so a leader's failure may lose them
 	dropped   bool   // its table is dropped now and then
-	roams     bool   // it depends on more than the company that stores it now, so any recovery may lose its changes
+	roams     bool   // it depends on more than one company, so the recovery of any company may lose its changes
 
 	// Set.mu guards these.
 	ops    []history.Op
 	denied []history.Op // the latest calls that are not in ops because their errors said that nothing was changed
 	open   int          // requests in progress
-	seen   observation  // the latest one, which conditional requests expect
+	seen   observation  // the latest observation, which conditional requests use as their condition
 	bulk   bulkState
 	tag    message.Tag // of an acknowledged write of a register
 	tagged int64       // when that write began

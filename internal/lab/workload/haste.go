@@ -23,8 +23,8 @@ const (
 
 // haste makes a client give up its first attempt early. The zero value is a patient client.
 //
-// A hasty client believes an error that says that nothing was changed, and does not retry under its idempotency key. That retry would
-// hide a false claim.
+// If the error says that nothing was changed, a hasty client believes it, and does not retry with the same idempotency key. A
+// retry would hide a false claim, because it would return the stored outcome of the first attempt.
 type haste struct {
 	limit time.Duration
 	// cancels makes a Go client cancel its context, and an HTTP client close its connection. Otherwise the limit is the deadline of
@@ -40,7 +40,7 @@ func drawHaste(rng *rand.Rand) haste {
 	return haste{limit: time.Duration(factor * float64(shortestLimit)), cancels: rng.IntN(2) == 0}
 }
 
-// HurryAll makes every caller hasty that can be, until end is called.
+// HurryAll makes all callers hasty, where their requests allow it, until end is called.
 func (s *Set) HurryAll() (end func()) {
 	s.hurries.Add(1)
 	return sync.OnceFunc(func() { s.hurries.Add(-1) })
@@ -55,11 +55,11 @@ func (r *run) hurry(q *request, by caller, rng *rand.Rand) caller {
 	by.haste = drawHaste(rng)
 
 	overHTTP := by.heap == nil
-	if overHTTP && mayStayUnknown && rng.IntN(2) == 0 {
+	if overHTTP && mayStayUnknown && rng.IntN(2) == 0 { // also cover HTTP requests without an idempotency key
 		by.key = ""
 		by.first = nil
 	}
-	if slices.Contains(r.heaps[:], by.heap) { // any other client was chosen for a reason
+	if slices.Contains(r.heaps[:], by.heap) { // replace only an ordinary client; a special one was chosen on purpose
 		by.heap = oneOf(rng, by.heap, r.slow, r.relayed, r.relayed)
 	}
 	return by
@@ -79,7 +79,7 @@ func (c caller) anew() caller {
 
 // attemptContext returns the context of one attempt, which ends after the timeout or at the limit of a hasty caller.
 func (c caller) attemptContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	if c.hurried() && !c.cancels && c.heap != nil {
+	if c.hurried() && !c.cancels && c.heap != nil { // an HTTP caller sends its limit to the node instead; see withTimeout
 		timeout = c.limit
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

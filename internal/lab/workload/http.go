@@ -16,7 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// largestBody is where a response is cut off. The file of a snapshot also has the data of other programs.
+// largestBody is where a response is cut off. The file of a snapshot may be that large, because it also has other programs'
+// data.
 const largestBody = 16 << 20
 
 // httpRequest is the HTTP form of a request.
@@ -73,7 +74,7 @@ func (x *response) number(header string) uint64 {
 	return parseNumber([]byte(x.header.Get(header))).values[0]
 }
 
-// outcome is what every answer to a request with an idempotency key must agree on.
+// outcome returns the fields on which all answers to a request with an idempotency key must agree.
 func (x *response) outcome() string {
 	return fmt.Sprint(x.etag, x.Address, x.Token, x.ID, x.Results, x.Done)
 }
@@ -126,6 +127,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 		return nil, err
 	}
 
+	// The header Idempotency-Age tells the node how long ago the first attempt began.
 	age := ""
 	if a := by.attempt(); a.Timed {
 		age = fmt.Sprintf("%.9f", a.Age.Seconds())
@@ -179,7 +181,7 @@ func (s *Set) call(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 		q.answered(&x)
 	}
 	switch {
-	case q.then != nil && (err == nil || message.CodeOf(err) == message.Missing):
+	case q.then != nil && (err == nil || message.CodeOf(err) == message.Missing): // Missing: the first had nothing to remove
 		second, err := s.call(ctx, *q.then, by, rng)
 		return second, ofLaterCall(err)
 	case err != nil || q.parse == nil:

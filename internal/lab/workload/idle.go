@@ -19,11 +19,11 @@ const (
 	idleGap  = 3500 // bytes between their values; less than a page, so compaction must move the values to release them
 )
 
-// idleState is a set of keys and a lock that are never rewritten. No later request can therefore hide what a move, a compaction or
-// a restore has damaged.
+// idleState is a reading of the idle keys and the idle lock. Nothing ever rewrites those, so no later request can hide what a
+// slot move, a compaction or a restore has damaged.
 type idleState struct {
 	rows     []client.TableRow // the last one stands for the lock
-	from, to time.Time         // when they were read
+	from, to time.Time         // when the reading began and ended
 }
 
 // makeIdle creates the idle keys in two versions of the table's value type, with filler keys between them. It records their state,
@@ -38,7 +38,7 @@ func makeIdle(ctx context.Context, r *run) (err error) {
 			idle := tables.Put{
 				Key:   fmt.Sprint("idle", i),
 				Value: fmt.Appendf(nil, `{"a":%q}`, letters(r.value(), i)),
-				TTL:   time.Duration(i%3) * ttlUnit,
+				TTL:   time.Duration(i%3) * ttlUnit, // a third of the keys never expire
 			}
 			puts = append(puts, gap, idle)
 		}
@@ -96,7 +96,9 @@ func checkIdle(s *scenario) {
 
 	// A deadline may seem to move by the duration of both readings, and by the differences between clocks.
 	slack := s.idle.to.Sub(s.idle.from) + now.to.Sub(now.from) + 2*s.cfg.Skew + time.Second
-	if s.skewed(0) || s.Now() > longestRepeat { // Settle forgets old windows
+	// Allow almost any drift if clocks have been wrong, or if the run is so old that Settle may have discarded the record of
+	// that.
+	if s.skewed(0) || s.Now() > longestRepeat {
 		slack = longTTL
 	}
 	s.mu.Lock()
@@ -112,19 +114,20 @@ func checkIdle(s *scenario) {
 
 		got := now.rows[i]
 		age := now.to.Sub(s.idle.to)
-		drift := time.Duration(got.LeftMS-want.LeftMS)*time.Millisecond + age
+		drift := time.Duration(got.LeftMS-want.LeftMS)*time.Millisecond + age // 0 if the time left has shrunk by exactly age
 		neitherExpires := got.LeftMS+want.LeftMS == 0
 		bothExpire := min(got.LeftMS, want.LeftMS) > 0
 		sameDeadline := neitherExpires || (bothExpire && drift.Abs() <= slack)
 		sameValue := slices.Equal(got.Value, want.Value) && got.Type == want.Type
-		unchanged := sameDeadline && sameValue && (got.Version == want.Version || s.rolledBack(0))
+		unchanged := sameDeadline && sameValue && (got.Version == want.Version || s.rolledBack(0)) // a rollback renews versions
 		s.expect(unchanged, "%s has become %s in %v, although nothing changes it", message.JSON(want), message.JSON(got), age)
 	}
 
 	// The table must still refuse a type that conflicts with its own.
 	s.step(newHTTP("PUT /v1/tables/%s", s.object).withBody(`{"keys":"text","type":{"a":"text","b":"text?"}}`), message.Taken)
 
-	nearlyIdle := letters(0, 3*message.PageSize) // successive snapshots differ in few of its bytes
+	// Rewrite a large value with one byte changed, so that successive snapshots differ in few of its bytes.
+	nearlyIdle := letters(0, 3*message.PageSize)
 	nearlyIdle[s.rng.IntN(len(nearlyIdle))]++
 	s.step(newHTTP("PUT /v1/tables/%s/large", s.object).withBody(`{"a":%q}`, nearlyIdle))
 }

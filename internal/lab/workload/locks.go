@@ -11,6 +11,9 @@ import (
 	"dmalloc/message"
 )
 
+// A lock's cell holds the token of its holder, or 0 while it is free. So the history sees each request as a swap: an acquisition
+// replaces 0 with a token that the cluster chooses, a renewal replaces a token with itself, and a release replaces it with 0.
+
 const (
 	lockCompany = 1 // stores all locks
 	lockTTL     = 700 * time.Millisecond
@@ -40,8 +43,8 @@ func getLock(_ *run, c *cell, _ *rand.Rand) *request {
 
 // acquire tries to take a lock, and sometimes waits for it. It also checks that tokens increase.
 func acquire(r *run, c *cell, rng *rand.Rand) *request {
-	patience := time.Duration(0)
-	taken := mismatch
+	patience := time.Duration(0) // how long it waits for the lock
+	taken := mismatch            // what the refusal Taken says about the lock
 	if rng.IntN(4) == 0 {
 		patience = lockTTL / 2
 		taken = noEffect // a waiter that gives up may have been behind another one while the lock was free

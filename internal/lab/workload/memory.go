@@ -16,6 +16,8 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the setups and requests for words of memory, leases, named allocations and registers.
+
 const (
 	blocks    = 3         // the words of a workload are spread over this many blocks
 	blockSize = 256 << 10 // large, so that the next block goes to another company
@@ -48,7 +50,8 @@ func makeWords(ctx context.Context, r *run) error {
 	return err
 }
 
-// makeRanges creates words that are followed by letters. They begin just before the end of a page, and span up to four.
+// makeRanges creates cells that consist of a word followed by letters. Each begins just before the end of a page, so that even
+// its word crosses a page boundary, and covers up to four pages.
 func makeRanges(ctx context.Context, r *run) error {
 	words, err := r.allocate(ctx, blocks)
 	for i, a := range words {
@@ -68,7 +71,7 @@ func makeLeased(ctx context.Context, r *run) error {
 	err := cmp.Or(makeWords(ctx, r), makeRanges(ctx, r))
 	for _, c := range r.cells {
 		c.live = r.settings.WriteBack
-		c.roams = true // see makeTransactional
+		c.roams = true // transactions use these cells too; see makeTransactional
 	}
 	return err
 }
@@ -128,7 +131,7 @@ func writeWord(r *run, c *cell, _ *rand.Rand) *request {
 func swapWord(r *run, c *cell, _ *rand.Rand) *request {
 	old := c.seen.value
 	v := r.value()
-	found := func(current uint64, swapped bool) reply {
+	found := func(current uint64, swapped bool) reply { // the reply shows the value before the swap
 		if swapped {
 			return valueReply(old)
 		}
@@ -178,7 +181,8 @@ func takeLease(_ *run, c *cell, rng *rand.Rand) *request {
 	}
 }
 
-// writeLeased writes as the holder of a lease. With write-back, whatever comes next must recall the bytes.
+// writeLeased takes an exclusive lease and then writes. With write-back caching, the bytes stay in the holder's cache, and any
+// request that follows must still see them.
 func writeLeased(r *run, c *cell, _ *rand.Rand) *request {
 	q := writeWord(r, c, nil)
 	return &request{
@@ -187,7 +191,7 @@ func writeLeased(r *run, c *cell, _ *rand.Rand) *request {
 		op:    q.op,
 		noKey: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, _ = h.Lease(ctx, c.words[0], "w", time.Second) // the answers are the same without one
+			_, _ = h.Lease(ctx, c.words[0], "w", time.Second) // the write is just as valid without the lease
 			return q.viaGo(ctx, h)
 		},
 	}
@@ -226,7 +230,8 @@ func makeNames(_ context.Context, r *run) error {
 	return nil
 }
 
-// lookUpName gets InvalidArgument over HTTP for a name that does not exist, because a name is accepted in place of an address.
+// lookUpName reads the address that a name refers to. Over HTTP, a name that does not exist gives InvalidArgument, because the
+// route accepts either a name or an address, and the text is neither.
 func lookUpName(_ *run, c *cell, _ *rand.Rand) *request {
 	return &request{
 		name:  "look up",
@@ -263,7 +268,8 @@ func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// makeBlock is mallocNamed if it creates the block, and otherwise a read.
+// makeBlock allocates a named block unless the name exists. It acts like mallocNamed if it creates the block, and otherwise like
+// a read, whose reply has the code Taken and the existing address.
 func makeBlock(_ *run, c *cell, _ *rand.Rand) *request {
 	outcome := func(a message.Addr, created bool) reply {
 		if created {
@@ -288,7 +294,8 @@ func makeBlock(_ *run, c *cell, _ *rand.Rand) *request {
 }
 
 // freeByName looks the name up and then frees the address. In older formats the free does not check the name again, so the slower
-// of two requests could free the next allocation at that address. There, it starts only while its cell is unused.
+// of two concurrent requests could free the next allocation at that address. In those formats, the request therefore starts only
+// while no other uses the cell.
 func freeByName(r *run, c *cell, _ *rand.Rand) *request {
 	if c.open > 0 && r.clusterFormat.Load() < message.FreeByNameFormat {
 		return nil
@@ -314,7 +321,8 @@ func freeByName(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// makeRegisters writes each register once, because a restore does not reset one that its snapshot lacks.
+// makeRegisters creates the cells and writes each register once, because a restore does not reset a register that its snapshot
+// lacks.
 func makeRegisters(ctx context.Context, r *run) error {
 	for i := range uint64(6) {
 		id := r.cfg.FirstRegister + i
@@ -336,8 +344,8 @@ func parseNumber(text []byte) reply {
 	return valueReply(uint64(n))
 }
 
-// readRegister reads a register, and also checks its tag, because the history alone accepts either of two concurrent writes as
-// the winner.
+// readRegister reads a register. It also checks that the register's tag, which orders its writes, is not below an acknowledged
+// one. The history alone would accept either of two concurrent writes as the winner.
 func readRegister(r *run, c *cell, _ *rand.Rand) *request {
 	tag, since := c.tag, c.tagged
 	return &request{
@@ -378,7 +386,7 @@ func sumRegister(_ *run, c *cell, _ *rand.Rand) *request {
 func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
 	began := r.clock.Stamp()
-	text := fmt.Appendf(nil, "%*d", sizeOf(v, largestValue), v) // replicas cache only small values
+	text := fmt.Appendf(nil, "%*d", sizeOf(v, largestValue), v) // padded to many sizes, because replicas cache only small values
 	return &request{
 		name:  "write",
 		cells: []*cell{c},
@@ -388,7 +396,9 @@ func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			newer := tag.Compare(c.tag) > 0
-			mayHaveRestarted := began-c.tagged > int64(time.Second) // tags may restart after a loss
+			// Tags may start again from a low value after a loss, so a much later write replaces the tag even with a smaller
+			// one.
+			mayHaveRestarted := began-c.tagged > int64(time.Second)
 			if err == nil && (newer || mayHaveRestarted) {
 				c.tag = tag
 				c.tagged = began

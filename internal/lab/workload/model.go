@@ -24,14 +24,16 @@ const (
 	regionSize = 96 // bytes of memory around a page boundary; few, so that changes overlap
 )
 
-// model is a scenario of random requests, whose answers it predicts from a copy of its objects (WORKLOAD8).
+// model is a scenario of random requests, whose answers it predicts from a copy of its objects (WORKLOAD8). Its objects are a
+// small region of memory and a few keys of a table, and nobody else uses them. Each step sends a request through ask, which
+// compares the answer with the prediction, and applies the same change to the copy.
 type model struct {
 	*scenario
 	modelState
 	table        string
-	base         message.Addr // of its memory
-	leased       bool         // the producer takes leases on its memory
-	unsynced     int64        // when the oldest write began that a lease may still buffer, or 0
+	base         message.Addr // the address of its memory
+	leased       bool         // its client, run.producer, takes leases on its memory; such a model creates no keys
+	unsynced     int64        // the stamp of the oldest write that may still be only in a lease holder's cache, or 0
 	recent       []string     // descriptions of its requests so far, for findings
 	awaitWatcher func()       // waits until its watcher is up to date; nil if it has no watcher
 	next         *client.Heap // if not nil, the client that sends the next request
@@ -54,6 +56,7 @@ func oneOf[T any](rng *rand.Rand, all ...T) T { return all[rng.IntN(len(all))] }
 
 // makeModel creates memory that is never freed during the run, so a late write cannot reach the data of others.
 func makeModel(ctx context.Context, r *run) (err error) {
+	// Two pages of each block stay spare: one for the alignment, and one because a model's memory extends into the next page.
 	r.regions, err = r.allocate(ctx, blocks*(blockSize/message.PageSize-2))
 	return cmp.Or(
 		err,
@@ -122,11 +125,12 @@ func (m *model) expect(ok bool, format string, args ...any) {
 	latest := m.recent[max(0, len(m.recent)-12):]
 	text := fmt.Sprintf(format, args...) + ", after:\n\t" + strings.Join(latest, "\n\t")
 	m.txWrong = cmp.Or(m.txWrong, text)
-	m.scenario.expect(m.tx != nil, "%s", text)
+	m.scenario.expect(m.tx != nil, "%s", text) // outside a transaction, this reports the finding at once
 }
 
-// ask sends a request, and checks that the reply has the code of want and, if it succeeds, the text of want. viaGo must not use the
-// model's state, because repeats call it later. A change that has no HTTP form has no idempotency key either.
+// ask sends a request, and checks that the reply has the code of want and, if it succeeds, the text of want. do says whether the
+// request reads or writes, and name and args describe it in findings. viaHTTP is empty if the request has no HTTP form, and such
+// a request has no idempotency key either. viaGo must not use the model's state, because repeats call it later.
 func (m *model) ask(
 	do history.Action,
 	name string,
@@ -154,7 +158,9 @@ func (m *model) ask(
 		noKey:      viaHTTP.route == "",
 		refusals:   map[message.Code]meaning{message.Missing: noEffect},
 	}
-	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil { // otherwise send judges it, because it may mean a timeout
+	// Conflict counts as an answer only in these cases. Otherwise it stays an error, which send judges, because it may also mean
+	// that the request ran out of time while other transactions were in its way.
+	if want.code == message.Conflict || m.unsynced != 0 || m.tx != nil {
 		q.refusals[message.Conflict] = noEffect
 	}
 	hasReceipt := do == history.Write && m.tx == nil && !q.noKey && name != "write in a batch"
@@ -162,9 +168,10 @@ func (m *model) ask(
 		q.askForReceipt()
 	}
 
-	by := m.newCaller(q, m.rng.IntN(2) == 0, m.rng)
+	overHTTP := m.rng.IntN(2) == 0
+	by := m.newCaller(q, overHTTP, m.rng)
 	clientIsFixed := m.next != nil || m.tx != nil
-	if clientIsFixed || (m.leased && m.rng.IntN(5) > 0) {
+	if clientIsFixed || (m.leased && m.rng.IntN(5) > 0) { // a leased model mostly uses the client that takes the leases
 		by = caller{heap: cmp.Or(m.next, m.producer)}
 		m.next = nil
 	}
@@ -225,7 +232,7 @@ func (m *model) transaction() {
 	if m.rng.IntN(2) == 0 {
 		t.If = append(t.If, client.TxCheck{Address: m.base + message.Addr(at), Data: slices.Clone(m.memory[at : at+n])})
 		if m.rng.IntN(4) == 0 {
-			t.If[0].Data[m.rng.IntN(n)]++
+			t.If[0].Data[m.rng.IntN(n)]++ // makes the condition false
 			want = message.Conflict
 		}
 	}
@@ -247,7 +254,7 @@ func (m *model) transaction() {
 	m.modelState = before
 
 	m.transact(t, want)
-	if want == message.Conflict && m.rng.IntN(2) == 0 {
+	if want == message.Conflict && m.rng.IntN(2) == 0 { // try the same changes without the conditions
 		m.transact(client.Transaction{Do: t.Do}, message.Done)
 	}
 	m.verify()
@@ -258,7 +265,7 @@ func (m *model) transaction() {
 
 // transact sends a transaction that must end with the code want, and applies it to the copy if that is Done.
 func (m *model) transact(t client.Transaction, want message.Code) {
-	q := m.run.transaction("", nil, history.Op{}, t)
+	q := m.run.transaction("", nil, history.Op{}, t) // only its Go and HTTP forms are used
 	m.ask(history.Write, "transaction", q.viaHTTP.body, reply{code: want}, q.viaHTTP, q.viaGo)
 	if want == message.Done {
 		for _, x := range t.Do {
@@ -272,9 +279,9 @@ func (m *model) atomically() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Patience/3)
 	defer cancel()
 	before := m.clone()
-	abort := oneOf(m.rng, nil, nil, nil, io.EOF)
+	abort := oneOf(m.rng, nil, nil, nil, io.EOF) // an arbitrary error aborts one transaction in four
 	err := m.producer.Atomically(ctx, func(tx *client.Tx) error {
-		m.modelState = before.clone()
+		m.modelState = before.clone() // Atomically may call this function several times
 		m.tx = tx
 		m.txErr = nil
 		m.txWrong = ""
@@ -392,24 +399,27 @@ func (m *model) writeBatch() {
 // changeWord adds to a word, or swaps it with a guess that may be wrong.
 func (m *model) changeWord(x client.TxChange) {
 	old := decodeWord(m.memory[x.Address-m.base:])
+	// swapWord expects the value that its cell was last seen with, so a temporary cell carries the guess: old or old+1.
 	c := &cell{words: []message.Addr{x.Address}, seen: observation{value: old + m.rng.Uint64N(2)}}
 	build := oneOf(m.rng, addToWord, swapWord, swapWord)
 	q := build(m.run, c, nil)
 	found := m.ask(history.Write, q.name, x.Address, reply{}, q.viaHTTP, q.viaGo).values[0]
 	m.expect(found == old, "%s found %d instead of %d", q.name, found, old)
 
-	x.Delta = q.op.Arg - q.op.Old // a successful swap is equivalent to this addition
+	x.Delta = q.op.Arg - q.op.Old // an addition has Old 0, and a successful swap is equivalent to adding the difference
 	if q.op.Do == history.Add || q.op.Old == old {
 		m.apply(x)
 	}
 }
 
-// lease fills the caches of one or two holders, which changes must then keep current.
+// lease has one or two clients take leases on the memory. It then reads and changes the memory, to check that the holders'
+// caches stay current.
 func (m *model) lease() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
 
-	_, _ = m.producer.Lease(ctx, m.base, oneOf(m.rng, "r", "w", "w", "w"), time.Second) // the answers are the same without one
+	// Errors are ignored, because the answers must be the same without a lease.
+	_, _ = m.producer.Lease(ctx, m.base, oneOf(m.rng, "r", "w", "w", "w"), time.Second)
 	other := oneOf(m.rng, nil, nil, m.heaps[0], m.heaps[1])
 	if other != nil {
 		_, _ = other.Lease(ctx, m.base, oneOf(m.rng, "r", "r", "w"), time.Second)

@@ -26,6 +26,7 @@ func (d modelDocument) find(id string) int {
 	return slices.IndexFunc(d.entries, func(e client.DocumentEntry) bool { return e.ID == id })
 }
 
+// modelEntry returns an entry with the content n. Its Sig, which identifies the content, differs for each ID and n.
 func modelEntry(id string, n int) client.DocumentEntry {
 	return client.DocumentEntry{ID: id, Sig: fmt.Sprint(id, n), Body: message.JSON(entry{uint64(n)})}
 }
@@ -39,7 +40,7 @@ func (d modelDocument) anyEdit(n int, rng *rand.Rand) *client.DocumentEdit {
 			Kind:  client.DocumentInsert,
 			Entry: modelEntry(ids[i], n),
 			Index: rng.IntN(5),
-			After: oneOf(rng, nil, new(string), &ids[(i+1)%len(ids)]),
+			After: oneOf(rng, nil, new(string), &ids[(i+1)%len(ids)]), // by Index, at the start, or after another entry
 		}
 		if at := d.find(ids[i]); at >= 0 { // the entry exists, so change it instead
 			sig := d.entries[at].Sig
@@ -55,7 +56,9 @@ func (d modelDocument) anyEdit(n int, rng *rand.Rand) *client.DocumentEdit {
 	return e
 }
 
-// merged predicts the outcome of an edit. A late one is older than the document's history (DOCUMENT4).
+// merged predicts the document and the report after an edit. The report lists the changes that no longer apply (Dropped), and
+// those that met content which their writer had not seen (Met). late means that the edit is based on a version from before the
+// edits that the document remembers. It may then be a duplicate, so its conflicting changes are refused (DOCUMENT4).
 func (d modelDocument) merged(e *client.DocumentEdit, late bool) (_ modelDocument, report client.Edited) {
 	d.entries = slices.Clone(d.entries)
 	for _, c := range e.Changes {
@@ -113,7 +116,9 @@ func staleEdits(r *run, c *cell, rng *rand.Rand) *request {
 	return play("stale edits", editStaleVersions)(r, c, rng)
 }
 
-// editStaleVersions edits random earlier versions of a document, and repeats some edits. The history begins at the second version.
+// editStaleVersions makes edits that are based on random earlier versions of a document, and sends some edits again. It first
+// puts the document twice. The document's memory of edits begins at the second put, so an edit that is based on the first one is
+// late.
 func editStaleVersions(s *scenario) {
 	name := s.object + "/" + s.id
 	defer s.discard("/v1/documents/%s", name)
@@ -140,7 +145,7 @@ func editStaleVersions(s *scenario) {
 
 		got := s.edit(name, e)
 		gotText, wantText := describeReport(got), describeReport(want)
-		storedReply := got.Repeated && gotText == "" // it has no report
+		storedReply := got.Repeated && gotText == "" // the reply to a retry may lack the report
 		s.expect(gotText == wantText || storedReply, "%+v of %s reported %q instead of %q", e, last, gotText, wantText)
 		if s.rng.IntN(3) == 0 {
 			s.edit(name, oneOf(s.rng, edits...))

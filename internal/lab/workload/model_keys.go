@@ -24,7 +24,7 @@ type modelKey struct {
 	exists            bool
 	value             int64
 	ttl               time.Duration
-	version, outdated uint64 // the present one and an earlier one; 0 if no answer has shown it
+	version, outdated uint64 // the current version and an earlier one; each is 0 if no answer has shown it
 }
 
 // check predicts the result of a change under the condition when, which is a version or one of package client's special values.
@@ -44,7 +44,7 @@ func (k modelKey) check(when uint64) message.Code {
 func (k modelKey) after(x client.TxChange) modelKey {
 	next := modelKey{exists: x.Kind != client.TxRemove, ttl: x.TTL, outdated: cmp.Or(k.version, k.outdated)}
 	switch x.Kind {
-	case client.TxExpire, client.TxPersist:
+	case client.TxExpire, client.TxPersist: // these change only the TTL, and keep the version
 		k.ttl = x.TTL
 		return k
 	case client.TxPut:
@@ -108,7 +108,7 @@ func (m *model) learn(key string, version uint64) {
 		return
 	}
 	k := m.keys[key]
-	isNew := k.version == 0 && version > k.outdated
+	isNew := k.version == 0 && version > k.outdated // it is the first version shown since the last change
 	m.expect(version == k.version || isNew, "%s has version %d, but should be %+v", key, version, k)
 	k.version = version
 	m.keys[key] = k
@@ -148,7 +148,8 @@ func (m *model) sendChange(x client.TxChange, when uint64) {
 	}
 
 	q := m.keyRequest("change a key", &cell{name: x.Key}, history.Op{}, x, when)
-	// These keys may grow, so hide the If-Match header from needsNoSpace. HTTP ignores the case of header names.
+	// needsNoSpace takes a PUT with the header "If-Match" for one that must succeed on a full heap, but these keys may grow.
+	// Writing the header in lower case hides it from that function, and makes no difference to HTTP.
 	q.viaHTTP.header[0] = strings.ToLower(q.viaHTTP.header[0])
 	a := m.ask(history.Write, q.name, []any{changeJSON(x), when}, want, q.viaHTTP, q.viaGo)
 	if want.code == message.Done {
@@ -275,7 +276,8 @@ func (m *model) removePrefix() {
 	}
 }
 
-// removeKeys removes all keys while another client keeps writing one. Only that one may remain.
+// removeKeys removes all keys by their prefix, while another client keeps writing one of them. Only that key may survive, so
+// after a separate removal of it, none may be left.
 func (m *model) removeKeys() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
@@ -299,7 +301,8 @@ func (m *model) removeKeys() {
 	m.verify()
 }
 
-// startWatch creates or removes each key while a slow watcher reads its first state.
+// startWatch creates or removes each key while a slow watcher is still reading the initial state. The watcher must miss no
+// change.
 func (m *model) startWatch() {
 	ctx, cancel := context.WithCancel(m.serving)
 	defer cancel()
@@ -316,10 +319,11 @@ func (m *model) startWatch() {
 	}
 }
 
-// watchKeys watches a prefix or a key. The watcher often stops at a position, even within a burst of events, and resumes there.
+// watchKeys watches a prefix or a key. The watcher often disconnects, even within a burst of events, and resumes from its last
+// position.
 //
-// await returns when the watcher's copy agrees with the table. If a rollback has ended the scenario, it first waits for the end of
-// the rollback. No write follows meanwhile that could repair a wrong copy.
+// await returns when the watcher's copy agrees with the table. If a rollback has ended the scenario, await first waits for the
+// end of the rollback. The model writes nothing meanwhile, so no later event can repair a wrong copy.
 func (m *model) watchKeys(ctx context.Context, h *client.Heap, o client.WatchOptions) (await func()) {
 	w := &watcher{name: fmt.Sprint("watcher of ", o), contents: map[string]string{}, last: map[string]event{}}
 	rng := m.newRNG()
@@ -340,7 +344,8 @@ func (m *model) watchKeys(ctx context.Context, h *client.Heap, o client.WatchOpt
 	differs := func(x client.TableRow) bool { return w.contents[x.Key] != string(x.Value) }
 	return func() {
 		for ok := true; ok; ok = wait.Sleep(ctx, 3*retryPause) {
-			settled := !m.rolledBack(m.clock.Stamp()) || m.loading.Err() != nil
+			settled := !m.rolledBack(m.clock.Stamp()) || m.loading.Err() != nil // no rollback is in progress, or the load has ended
+			// Only one of o.Prefix and o.Key is set.
 			rows, err := allRows(ctx, m.heaps[1], m.table, client.TableQuery{Prefix: o.Prefix + o.Key, Values: true})
 			m.mu.Lock()
 			agrees := len(rows) == len(w.contents) && !slices.ContainsFunc(rows, differs)

@@ -13,6 +13,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file tests for write skew, the anomaly in which two transactions each read what the other writes, and both miss the
+// other's write. Serializable transactions must not allow it.
+
 // flag is a word or a key that is set once.
 type flag struct {
 	set   func(context.Context, *client.Heap) error
@@ -28,7 +31,8 @@ func (m *model) newFlag(ctx context.Context) flag {
 	return m.keyFlag(ctx, v)
 }
 
-// wordFlag returns a flag that is set by writing v to a word. The words precede the memory of models, and are used in rotation.
+// wordFlag returns a flag that is set by writing v to a word. The words are in the models' pages, in a part that no model's own
+// memory overlaps, and are used in rotation.
 func (m *model) wordFlag(v uint64) flag {
 	a := oneOf(m.rng, m.regions...) + regionSize + 8*message.Addr(m.flags.Add(1)%256)
 	return flag{
@@ -50,7 +54,7 @@ func (m *model) keyFlag(ctx context.Context, v uint64) flag {
 	scan := m.rng.IntN(3) > 0
 	key := prefix + oneOf(m.rng, "", "3x", "x", "x") // before, between or after its neighbors
 	neighbors := oneOf(m.rng, 0, 6, 6)
-	_ = m.putNeighbors(ctx, prefix, neighbors, m.cfg.Timeout) // the answers are the same without them
+	_ = m.putNeighbors(ctx, prefix, neighbors, m.cfg.Timeout) // they expire soon; the test is also valid without them
 
 	return flag{
 		set: func(ctx context.Context, h *client.Heap) error {

@@ -11,7 +11,8 @@ import (
 )
 
 // Probe sends each kind of request of each workload once. For each workload, it returns the error of the first request that was
-// refused, or not answered before ctx ended. It ignores out_of_memory during MayFill, and too_old, which the Report checks.
+// refused, or not answered before ctx ended. It ignores out_of_memory while MayFill allows it, and too_old, which becomes a
+// finding of the Report if no fault explains it.
 func (s *Set) Probe(ctx context.Context) error {
 	notScript := func(q *request) bool { return q.script == nil }
 	errs := make([]error, len(s.runs))
@@ -46,7 +47,7 @@ func (r *run) sendUntried() {
 	rng := r.newRNG()
 	for _, build := range r.feature.requests {
 		for _, overHTTP := range []bool{false, true} {
-			untried := func(q *request) bool {
+			untried := func(q *request) bool { // a script chooses its own clients, so it has only one variant
 				return !r.tried[variant{name: q.name, overHTTP: overHTTP && q.script == nil}]
 			}
 			q := r.drawAnywhere(build, rng, untried)
@@ -96,7 +97,7 @@ func (r *run) drawAnywhere(build builder, rng *rand.Rand, wanted func(*request) 
 	defer r.mu.Unlock()
 	for _, i := range rng.Perm(len(r.cells)) {
 		q := build(r, r.cells[i], rng)
-		if q != nil && wanted(q) && r.admit(q, true) {
+		if q != nil && wanted(q) && r.admit(q, true) { // true: even if the cell is being kept unchanged
 			q.reserve(1)
 			return q
 		}

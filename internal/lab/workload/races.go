@@ -15,14 +15,14 @@ const maxRounds = 6
 // race sends several changes of one cell at once, between two reads. Conditional ones all expect what the first read has found.
 func race(changes ...builder) builder {
 	return onlyIf(unused, func(r *run, c *cell, _ *rand.Rand) *request {
-		cells := slices.Repeat([]*cell{c}, maxOpen)
+		cells := slices.Repeat([]*cell{c}, maxOpen) // reserves all of the cell's capacity, with one change for each element
 		return &request{
 			name:  "race",
 			cells: cells,
 			script: func(rng *rand.Rand) {
 				change := oneOf(rng, changes...)
 				overHTTP := rng.IntN(2) == 0
-				_, _ = r.build(read, c, rng) // the history has all outcomes
+				_, _ = r.build(read, c, rng) // here and below, the history records the outcome
 				_ = wait.Each(cells, func(c *cell) (err error) {
 					rng := r.newRNG()
 					if q := r.newRequest(change, c, rng); q != nil {
@@ -46,7 +46,7 @@ func interleave(change builder, others ...builder) builder {
 		}
 		return &request{
 			name:  "amid " + q.name,
-			cells: append([]*cell{c}, q.cells...),
+			cells: append([]*cell{c}, q.cells...), // c is reserved once more, for the faster client
 			script: func(rng *rand.Rand) {
 				pair := oneOf(rng,
 					[2]caller{{heap: r.slow}, {heap: r.heaps[0]}},
@@ -63,7 +63,7 @@ func interleave(change builder, others ...builder) builder {
 				last := false
 				for i := 0; i < maxRounds && !last; i++ {
 					wait.Sleep(r.loading, rand.N(longestPause/2))
-					last = len(done) > 0
+					last = len(done) > 0 // the change has ended
 					for _, b := range others {
 						_, _ = r.send(r.newRequest(b, c, rng), faster, rng) // the history has all outcomes
 					}

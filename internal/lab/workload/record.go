@@ -9,14 +9,15 @@ import (
 	"dmalloc/message"
 )
 
-// record adds a request to the histories of its cells. op has its times.
+// record adds a request to the histories of its cells. op is the request's operation with the stamps of its call and return, and
+// x is the result of its attempts.
 func (r *run) record(q *request, op history.Op, x delivery) {
 	failed := x.err != nil
 	if q.changes() && x.attempts.denyAll(q) {
 		r.countDenied()
 	}
 	if q.unrecorded && !q.once && x.leavesStepUndone(q) {
-		r.lostStep.Store(true)
+		r.lostStep.Store(true) // the script may leave objects behind, so the final checks must not report leaks
 	}
 	failedRead := failed && !q.changes()
 	if q.noCell || q.unrecorded || failedRead {
@@ -31,7 +32,7 @@ func (r *run) record(q *request, op history.Op, x delivery) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, w := range r.windows {
+	for _, w := range r.windows { // allow for wrong clocks in the time of expiry
 		w.widen(&op)
 	}
 	for i, c := range q.cells {
@@ -45,7 +46,7 @@ func (r *run) record(q *request, op history.Op, x delivery) {
 
 // leavesStepUndone reports whether a step of a script has failed without a final refusal, and is not sent again.
 func (x delivery) leavesStepUndone(q *request) bool {
-	sentAnew := errors.As(x.err, new(givenUpError))
+	sentAnew := errors.As(x.err, new(givenUpError)) // sendAndRepeat then sends it again as a new request
 	refused := x.attempts.denyAll(q) && !transient(x.err)
 	return x.err != nil && !sentAnew && !refused
 }
@@ -54,10 +55,13 @@ func (x delivery) leavesStepUndone(q *request) bool {
 func (r *run) recordInCell(q *request, op history.Op, x delivery, i int) {
 	c := q.cells[i]
 	failed := x.err != nil
-	losses := r.overlapping(c, op, history.Discard)
+	losses := r.overlapping(c, op, history.Discard) // the windows in which the cell may have lost changes
+
+	// A request that lies entirely within such a window tells nothing, because whatever it did or saw may be lost. It is
+	// recorded only if it has a TTL, because the history must know that the value may expire later.
 	encloses := func(w *window) bool { return w.call < op.Call && op.Return < w.end }
 	if !failed && q.ttl == 0 && slices.ContainsFunc(losses, encloses) {
-		return // whatever it did or saw may be lost, but the history must show that a deadline is possible
+		return
 	}
 
 	if q.changes() {
@@ -67,7 +71,7 @@ func (r *run) recordInCell(q *request, op history.Op, x delivery, i int) {
 	switch {
 	case failed || mayBeLost:
 		c.ops = append(c.ops, optional(op))
-	case len(losses) == 0 && q.refusals[x.reply.code] != noEffect:
+	case len(losses) == 0 && q.refusals[x.reply.code] != noEffect: // the answer is reliable, and says something about the cell
 		c.add(q.completed(op, x.reply, i), x.reply.version)
 	}
 }
@@ -78,11 +82,12 @@ func (r *run) countDenied() {
 	r.counts.Denied++
 }
 
-// recordOtherEffects lets a change take effect n more times, and once before each restore that it overlaps. A loss or a restore
-// discards stored outcomes, so a retry is then executed as a new request.
+// recordOtherEffects adds optional copies of a change to the history, so that it may take effect n more times, and once more
+// before each restore that it overlaps. A loss or a restore discards the stored outcomes of requests, so the cluster then
+// executes a retry as a new request.
 func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 	c.ops = append(c.ops, slices.Repeat([]history.Op{optional(op)}, n)...)
-	if op.Raced { // another attempt may still win the lock, and then releases it
+	if op.Raced { // the lock was refused, but an earlier attempt may still win it later, and then releases it
 		late := optional(op)
 		late.Raced = n == 0
 		late.Return = op.Return + int64(r.cfg.Patience)
@@ -92,7 +97,7 @@ func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 	for _, w := range r.overlapping(c, op, history.Restore) {
 		undone := optional(op)
 		undone.Return = min(op.Return, w.end)
-		if w.repeats == 0 {
+		if w.repeats == 0 { // a single restore: this effect can only have come before it
 			undone.Before = w.call
 		}
 		c.ops = append(c.ops, undone)
@@ -114,16 +119,17 @@ func optional(op history.Op) history.Op {
 	return op
 }
 
-// completed returns what an answered request did to its cell number i.
+// completed returns what an answered request did to its cell number i: op, filled in with the results from the reply a.
 func (q *request) completed(op history.Op, a reply, i int) history.Op {
 	switch q.refusals[a.code] {
-	case absent, present:
+	case absent, present: // the refusal has only shown the cell's value
 		op.Do = history.Read
 		op.Blind = false
-	case mismatch:
+	case mismatch: // equivalent to a failed swap that does not show the value
 		op.Do = history.Swap
 		op.Blind = true
 	default:
+		// A blind swap that was not refused has succeeded. Any other has succeeded if it found the expected value.
 		op.Swapped = op.Do == history.Swap && (op.Blind || a.values[0] == op.Old)
 	}
 

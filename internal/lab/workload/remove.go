@@ -16,7 +16,7 @@ import (
 
 // expectNoLeftovers reports objects of scenarios that outlived their removal, or that a late repeat has created again.
 func (r *run) expectNoLeftovers(ctx context.Context) {
-	if r.rolledBack(0) || r.lostStep.Load() {
+	if r.rolledBack(0) || r.lostStep.Load() { // a rollback or an unanswered step may explain leftovers
 		return
 	}
 
@@ -48,7 +48,8 @@ func (s *Set) Remove(ctx context.Context) (err error) {
 	return errors.Join(err, namedErr)
 }
 
-// removeNamed removes the objects whose names or notes have the prefix. It succeeds only if it finds none.
+// removeNamed removes the objects whose names or notes start with Config.Prefix. It succeeds only if it finds none, so the
+// caller repeats it until a listing confirms the removal.
 func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	tables, tablesErr := h.Tables(ctx)
 	namespaces, namespacesErr := h.Namespaces(ctx)
@@ -78,7 +79,8 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 		remove(x.Note, func(ctx context.Context, _ string) error { return h.DropSnapshot(ctx, x.ID) })
 	}
 
-	locks, _, _ := h.Locks(ctx, s.cfg.Prefix, 100) // an old format has none, and any that are missed expire
+	// The error is ignored, because older formats have no locks, and any lock that is missed here expires.
+	locks, _, _ := h.Locks(ctx, s.cfg.Prefix, 100)
 	for _, l := range locks {
 		remove(l.Name, func(ctx context.Context, name string) error { return h.ReleaseLock(ctx, name, l.Token) })
 	}
@@ -94,7 +96,7 @@ func (s *Set) AwaitEmpty(ctx context.Context, before []message.Allocation) error
 		return nil
 	}
 	return s.retry(ctx, func(ctx context.Context) error {
-		left, err := s.heaps[0].Table(ctx, 0, len(before)+5)
+		left, err := s.heaps[0].Table(ctx, 0, len(before)+5) // lists the allocations; a few leaked ones suffice for the error
 		left = slices.DeleteFunc(left, func(a message.Allocation) bool {
 			return slices.ContainsFunc(before, func(b message.Allocation) bool { return a.Address == b.Address })
 		})

@@ -107,7 +107,8 @@ func (x *Result) Check() []history.Finding {
 	return found
 }
 
-// begin returns the time at which a request begins. Settle keeps the histories from then on, until recorded is called.
+// begin returns the stamp at which a request begins, and marks the request as pending until recorded is called. Settle discards
+// no part of the histories from that stamp on.
 func (r *run) begin() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -140,6 +141,7 @@ func (s *Set) Settle(ctx context.Context) {
 		}
 	}
 
+	// Discard the windows that no repeat of a request can still overlap.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.windows = slices.DeleteFunc(s.windows, func(w *window) bool {

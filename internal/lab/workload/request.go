@@ -18,11 +18,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file sends requests. perform chooses a caller, send makes the attempts through deliver and records the result, and
+// repeatLater sends an answered request again. To test deduplication, deliver sometimes abandons the first attempt early,
+// ignores its reply, or races it with an identical one, called a twin. judgeFailure decides whether an error is a finding.
+
 // request is one call, in the forms that both kinds of clients need. It can be sent any number of times.
 type request struct {
 	name  string
 	cells []*cell
-	op    history.Op    // what it does to each cell; the reply completes it
+	op    history.Op    // what it does to each cell; the result is filled in from the reply
 	ttl   time.Duration // of what it writes; 0 if that does not expire
 
 	viaGo   func(context.Context, *client.Heap) (reply, error)
@@ -33,7 +37,7 @@ type request struct {
 	// refusals are the errors that are answers. All others leave the outcome unknown, unless they deny any effect (claims.go).
 	refusals map[message.Code]meaning
 
-	shows  uint64 // if not 0, the value that its success shows its cell to hold
+	shows  uint64 // if not 0, a success proves that its cell holds this value
 	chosen bool   // the cluster chooses the value that it writes, and the reply has that value
 	noCell bool   // it neither reads nor changes its cell; it is sent once, and may fail
 	noKey  bool   // it takes no idempotency key
@@ -43,15 +47,15 @@ type request struct {
 	upload bool   // it stores chunks, and fails with Conflict if a restore or a recovery may have removed some
 
 	key      string // its idempotency key over HTTP; "" for a new one
-	lookedUp bool   // the directory remembers its key, so not even a rollback lets a repeat take effect
+	lookedUp bool   // the directory remembers its idempotency key, so not even a rollback lets a repeat take effect
 
 	slow bool // it often goes through the slow client, which abandons some changes halfway
-	once bool // it has no key, and is not retried
+	once bool // it has no idempotency key, and is not retried
 
 	// script runs instead of the request, and sends its steps with run.do. It may be nil.
 	script func(*rand.Rand)
-	// unrecorded marks a step that its script checks; its cell only names it. It ends when a rollback is announced, because its
-	// addresses may be someone else's afterwards.
+	// unrecorded marks a step that its script checks itself. It is in no history, and its cell only gives it a name in findings.
+	// Its attempts stop when a rollback is announced, because its addresses may belong to someone else afterwards.
 	unrecorded bool
 
 	extraEffects int // how many more times it may take effect before it ends, because it is not atomic
@@ -120,12 +124,13 @@ func (q *request) reserve(n int) {
 type caller struct {
 	heap *client.Heap // nil: over HTTP
 	key  string       // the idempotency key, or ""
-	// first is when the first attempt began, if the attempts say how old they are. It is zero during that attempt.
+	// first is when the first attempt began. It is nil if the attempts do not tell the cluster their age, and points to the zero
+	// time until the first attempt.
 	first *time.Time
 	haste
 }
 
-// attempt describes the next attempt.
+// attempt returns the age of the attempt that is about to begin. The first call records the start time.
 func (c caller) attempt() (a client.Attempt) {
 	if c.first == nil {
 		return a
@@ -199,6 +204,8 @@ func (r *run) perform(q *request, rng *rand.Rand) {
 		return
 	}
 
+	// Most requests use a random client. Some that write a value use the producer, and some changes use the slow client, which
+	// then cancels them halfway.
 	by := r.newCaller(q, rng.IntN(2) == 0, rng)
 	if q.viaGo != nil && q.op.Arg != 0 && rng.IntN(4) == 0 {
 		by = caller{heap: r.producer}
@@ -235,7 +242,9 @@ func (r *run) sendAndRepeat(q *request, by caller, rng *rand.Rand) (reply, error
 
 	began := r.clock.Stamp()
 	a, err := r.send(q, by, rng)
-	if q.needsOutcome() && errors.As(err, new(givenUpError)) { // if the claim is false, the script sees two effects
+	// A hasty caller was told that nothing was changed, but the script needs the step. So send it as a new request. If the claim
+	// was false, the script sees its effect twice.
+	if q.needsOutcome() && errors.As(err, new(givenUpError)) {
 		by = by.anew()
 		began = r.clock.Stamp()
 		a, err = r.send(q, by, rng)
@@ -293,6 +302,7 @@ func (r *run) send(q *request, by caller, rng *rand.Rand) (reply, error) {
 		r.judgeFailure(q, by, op, x)
 	}
 
+	// A retry may be refused a lock while an earlier attempt is still in progress; see recordOtherEffects.
 	refusedLock := q.chosen && q.cells[0].kind == lockCell && x.reply.code == message.Taken
 	op.Raced = refusedLock && len(x.attempts) > 1
 	r.record(q, op, x)
@@ -330,7 +340,7 @@ func (r *run) deliver(q *request, by caller, began int64, rng *rand.Rand) (x del
 
 	by.haste = haste{}
 	for retries && (ignore || transient(x.err)) && ctx.Err() == nil {
-		if n := len(x.attempts); n > 1 {
+		if n := len(x.attempts); n > 1 { // the first retry follows at once, and later ones back off
 			wait.Sleep(ctx, retryPause*time.Duration(min(n-1, 5)))
 		}
 		x.reply, x.err = r.attempt(ctx, q, by, max(timeout, usual), rng)
@@ -359,9 +369,9 @@ func (r *run) planFirstAttempt(
 ) (timeout time.Duration, ignore bool) {
 	mayRace := by.key != "" && !by.hurried()
 	switch {
-	case by.heap == r.slow && q.changes() && !by.hurried() && rng.IntN(4) == 0:
+	case by.heap == r.slow && q.changes() && !by.hurried() && rng.IntN(4) == 0: // abandon the change halfway
 		return upTo(rng, 300*time.Millisecond), false
-	case !q.retriedBy(by) && by.heap != nil, by.heap == r.slow:
+	case !q.retriedBy(by) && by.heap != nil, by.heap == r.slow: // the only attempt, or a slow one, gets plenty of time
 		return r.cfg.Patience / 2, false
 	case mayRace && rng.IntN(8) == 0: // the retry may overtake this attempt
 		return upTo(rng, 2*time.Millisecond), false
@@ -369,7 +379,8 @@ func (r *run) planFirstAttempt(
 	return usual, mayRace && rng.IntN(8) == 0
 }
 
-// judgeFailure reports the error of a request unless a fault, or the caller's impatience, explains it.
+// judgeFailure reports the error of a request as a finding, unless a fault or the caller's impatience explains it. The cases
+// without a body are the errors that are accepted.
 func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 	err, code := x.err, message.CodeOf(x.err)
 	what := fmt.Sprintf("%s of %s (%s)", q.name, q.cells[0].name, by)
@@ -389,14 +400,16 @@ func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 		r.addFinding(history.Defect, "%s was refused although the heap has free space: %v", what, err)
 	case code == message.OutOfMemory && q.needsNoSpace() && !message.IsDiskFull(err):
 		r.addFinding(history.Defect, "%s was refused although it needs no space: %v", what, err)
+	// Locks have reserved space, so a full heap must not refuse them, unless the error says that the cluster needs an upgrade
+	// for that.
 	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
 		r.addFinding(history.Defect, "%s was refused although locks have a reserve: %v", what, err)
 	case hindered(code) && !retries && x.overdue: // it ran out of time while other transactions blocked it
 	case code == message.OutOfMemory: // the heap may be full
 	case code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op)): // its stored outcome may be lost
-	case r.evicted(err):
+	case r.evicted(err): // the cluster was configured to store very few outcomes
 	case code == message.Conflict && q.upload && r.forgotten(q, op.Call):
-		// See "Commands of many steps" in docs/design/snapshots.md.
+		// A rollback may have removed the upload's chunks. See "Commands of many steps" in docs/design/snapshots.md.
 	default:
 		r.addFinding(history.Defect, "%s failed with %s after %.1f s, which no fault explains: %v",
 			what, code, time.Duration(op.Return-op.Call).Seconds(), err)
@@ -406,7 +419,7 @@ func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 // hindered reports whether a request may fail with a code because other transactions were in its way until it gave up.
 func hindered(code message.Code) bool { return code == message.Conflict || code == message.Aborted }
 
-// lifetime returns the context of all attempts of a request.
+// lifetime returns the context of all attempts of a request. For an unrecorded step, it ends when a rollback is announced.
 func (r *run) lifetime(q *request) (context.Context, context.CancelFunc) {
 	if !q.unrecorded {
 		return r.serving, func() {}
@@ -462,9 +475,11 @@ func (r *run) attempt(
 	gaveUp := by.hurried() && time.Since(began) >= by.limit
 	_, batch := errors.AsType[*batches.Error](err)
 	switch code := message.CodeOf(err); {
-	case code == message.Internal && ctx.Err() != nil && errors.Is(err, ctx.Err()):
+	case code == message.Internal && ctx.Err() != nil && errors.Is(err, ctx.Err()): // a bare context error has no code of its own
 		return reply{}, message.Errorf(message.Timeout, "%v", err)
-	case gaveUp && hindered(code) && !batch: // it is not an answer, but its code still makes the claim
+	case gaveUp && hindered(code) && !batch:
+		// The caller gave up while other transactions were in its way. That is a timeout and not an answer, but the code still
+		// claims that nothing was changed, so the new text keeps that claim.
 		return reply{}, message.Errorf(message.Timeout, "%s, so nothing was changed: %v", code, err)
 	case q.refusals[code] != 0 && !batch:
 		return reply{code: code}, nil
@@ -482,7 +497,7 @@ func transient(err error) bool {
 	switch code := message.CodeOf(err); code {
 	case message.Timeout, message.Canceled, message.Leased:
 		return true
-	default:
+	default: // any code that HTTP reports with the same status as Unavailable
 		return code.HTTPStatus() == message.Unavailable.HTTPStatus()
 	}
 }
@@ -508,11 +523,14 @@ func (r *run) count(q *request, by caller, a reply, attempts int) {
 	}
 }
 
-// repeat sends an answered request again (WORKLOAD2). It is not recorded, so any effect that it has violates WORKLOAD1.
+// repeat sends an answered request again, and checks that the answer equals first (WORKLOAD2). The repeat is not recorded, so
+// any effect that it has violates WORKLOAD1.
 func (r *run) repeat(q *request, by caller, began int64, first reply, rng *rand.Rand) {
 	ctx, cancel := r.lifetime(q)
 	defer cancel()
 
+	// A repeat is safe only while the cluster still has the stored outcome. For a request that the directory remembers, earlier
+	// rollbacks do not matter.
 	since := began
 	if q.lookedUp {
 		since = r.clock.Stamp()
@@ -534,7 +552,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, rng *rand.
 	case r.forgotten(q, since): // the outcome was lost meanwhile, so the repeat may have been executed as a new request
 		r.record(q, op, delivery{err: message.Errorf(message.Retry, "the outcome is unknown")})
 	case transient(err), r.evicted(err): // no answer
-	case message.CodeOf(err) == message.TooOld && r.forgotten(q, began): // correctly refused
+	case message.CodeOf(err) == message.TooOld && r.forgotten(q, began): // the outcome was lost earlier, and the refusal is correct
 	case err != nil || again != first:
 		r.addFinding(history.Repeated, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
 			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)

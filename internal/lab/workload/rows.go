@@ -15,16 +15,17 @@ import (
 	"dmalloc/message"
 )
 
-// A rowsCell is a set of keys. Its number decides which half of them exist, and is also in the value of each. Only transactions
-// change the keys, so a listing, count, export or snapshot that is not from one instant shows rows that match no number.
+// A rowsCell is a set of keys that together represent one number. The number decides which half of the keys exist, and it is
+// also in the value of each. Only transactions change the keys. So if a listing, count, export or snapshot is not from one
+// instant, it shows rows that match no number.
 
 // largestRow limits the letters in the value of a row.
 const largestRow = 200
 
 type row struct{ key, value string }
 
-// makeRows returns a setup that creates one cell for each given number of keys. With a small cell, the home of a transaction may
-// store none of its keys.
+// makeRows returns a setup that creates one cell for each given number of keys. A small cell covers the case in which the
+// company that decides a transaction (its home) stores none of the cell's keys.
 func makeRows(keys ...int) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
 		for i, c := range r.addCells(rowsCell, "r", len(keys)) {
@@ -38,7 +39,7 @@ func makeRows(keys ...int) func(context.Context, *run) error {
 // key returns the name of the cell's key number i.
 func (c *cell) key(i int) string { return fmt.Sprintf("%s-%02d", c.name, i) }
 
-// rows returns the rows that stand for a number, in order.
+// rows returns the rows that represent the number v, in order. v seeds the choice of the keys, and 0 has no rows.
 func (c *cell) rows(v uint64) (all []row) {
 	value := string(padded(v, largestRow))
 	ranks := rand.New(rand.NewPCG(v, 0)).Perm(c.size)
@@ -89,7 +90,8 @@ func (r *run) pagedRows(ctx context.Context, h *client.Heap, c *cell, cut int) (
 	return all, nil
 }
 
-// inconclusive is the reply to a request from readRows that does not tell the number.
+// inconclusive is the reply to a read that is consistent, but does not show the cell's number. It borrows the code Taken, which
+// readRows treats as a refusal without information.
 func inconclusive() reply { return reply{code: message.Taken} }
 
 // readRows makes a read of many keys. Missing means that the table has been dropped.
@@ -188,7 +190,7 @@ func writeRows(r *run, c *cell, _ *rand.Rand) *request {
 		}
 		t.Do = append(t.Do, change)
 	}
-	for i := range v % 7 { // absent keys outside the cell involve other companies
+	for i := range v % 7 { // removing a few nonexistent keys outside the cell brings other companies into the transaction
 		t.Do = append(t.Do, client.TxChange{Kind: client.TxRemove, Table: r.object, Key: fmt.Sprint("x", v+i)})
 	}
 
@@ -197,8 +199,8 @@ func writeRows(r *run, c *cell, _ *rand.Rand) *request {
 	return q
 }
 
-// addToRows replaces the rows that it has listed, so a commit that overlooks a change in their range loses an update. Adding 0
-// makes a read-only transaction.
+// addToRows lists a cell's rows and replaces them with those of the next number, in one transaction. If the commit overlooks a
+// concurrent change in the listed range, the history shows a lost update. Half of the time it adds 0, and so only reads.
 func addToRows(r *run, c *cell, rng *rand.Rand) *request {
 	cut := rng.IntN(c.size)
 	delta := rng.Uint64N(2)

@@ -24,7 +24,7 @@ type scenario struct {
 	id         string // names its objects
 	rng        *rand.Rand
 	since      int64         // when it began
-	generation string        // fences its requests, because after a restore its addresses may be someone else's
+	generation string        // the heap generation that its requests require; after a restore, its addresses may be someone else's
 	check      string        // the kind of its findings
 	timeout    time.Duration // see httpRequest
 	over       bool          // it has ended, so further steps do nothing
@@ -33,7 +33,7 @@ type scenario struct {
 	sent       sync.Map      // the requests that have had that key
 }
 
-// play makes a builder of a scenario.
+// play returns a builder whose request runs steps as a new scenario.
 func play(name string, steps func(*scenario)) builder {
 	return onlyIf(hasHTTP, func(r *run, c *cell, _ *rand.Rand) *request {
 		return &request{
@@ -81,15 +81,17 @@ func (r *run) newRequest(b builder, c *cell, rng *rand.Rand) *request {
 
 func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }
 
-// expect ends the scenario with a finding unless ok.
+// expect ends the scenario with a finding unless ok is true. It reports nothing once the scenario has ended, or if registers may
+// have been lost, because they store the modules of jobs.
 func (s *scenario) expect(ok bool, format string, args ...any) {
-	if !ok && s.running() && !s.announced(registerLoss, s.since) { // registers store the modules of jobs
+	if !ok && s.running() && !s.announced(registerLoss, s.since) {
 		s.over = true
 		s.addFinding(s.check, "%s: %s", s.id, fmt.Sprintf(format, args...))
 	}
 }
 
-// step sends a request, which must have one of the given outcomes, or else succeed. After the end, it returns an empty response.
+// step sends a request, and checks that its code is one of outcomes, or Done if none are given. If the scenario has ended, step
+// sends nothing and returns an empty response.
 func (s *scenario) step(q httpRequest, outcomes ...message.Code) *response {
 	if !s.running() {
 		return new(response)
@@ -101,13 +103,14 @@ func (s *scenario) step(q httpRequest, outcomes ...message.Code) *response {
 	return x
 }
 
-// discard deletes a named object if it exists, even after the end.
+// discard deletes the object at the formatted path if it exists, even if the scenario has ended.
 func (s *scenario) discard(format string, args ...any) {
 	s.exchange(newHTTP("DELETE "+format, args...))
 }
 
-// keyFor gives all distinct requests the same idempotency key, to check that the cluster takes none for a retry of another. It
-// returns "" for a request that was sent before, and in a format that does not tell all requests apart.
+// keyFor returns the idempotency key for a request. All distinct requests of a scenario get the same key, to check that the
+// cluster does not mistake one for a retry of another. It returns "", which means a new key, for a request that the scenario has
+// sent before, and in older formats, which cannot tell all requests apart.
 func (s *scenario) keyFor(q httpRequest) string {
 	_, sentBefore := s.sent.LoadOrStore(fmt.Sprint(q.route, q.header, q.body), true)
 	if sentBefore || s.settings.Version < message.DocumentConditionsFormat {
@@ -116,7 +119,7 @@ func (s *scenario) keyFor(q httpRequest) string {
 	return s.key
 }
 
-// exchange sends a request until it is answered.
+// exchange sends a request until it is answered, and returns the response and its code. If that fails, the scenario ends.
 func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 	var last atomic.Pointer[response] // repetitions write it too
 	last.Store(new(response))
@@ -152,10 +155,10 @@ func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 	if err != nil {
 		s.over = true
 		heapFull := message.CodeOf(err) == message.OutOfMemory && !message.IsDiskFull(err)
-		if !heapFull {
+		if !heapFull { // only a full heap is known to have refused the request
 			s.unsure = true
 		}
-		if q.needsNoSpace() { // a full disk can refuse a removal
+		if q.needsNoSpace() { // a full disk can refuse even a removal, which then leaves its object behind
 			s.lostStep.Store(true)
 		}
 	}

@@ -16,11 +16,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the scenarios (see scenario.go) for tables, locks, documents and jobs.
+
 // longTTL outlasts every scenario, even under a wrong clock.
 const longTTL = 24 * time.Hour
 
-// conditions checks that a conditional change of a key or a document succeeds if and only if its condition holds. body is a format
-// for a number.
+// conditions checks that a conditional change of the key or document at path succeeds if and only if its condition holds. body
+// is a format string that takes one number.
 func (s *scenario) conditions(path, body string) {
 	put := func() httpRequest { return newHTTP("PUT %s", path).withBody(body, s.value()) }
 	remove := newHTTP("DELETE %s", path)
@@ -42,7 +44,7 @@ func keyConditions(s *scenario) { s.conditions(fmt.Sprintf("/v1/tables/%s/%s", s
 
 // copying exports a table, drops and recreates it, and imports the file. Keys must keep their values and their deadlines.
 func copying(s *scenario) {
-	awkward := oneOf(s.rng, ``, ` a, b `, `\"a\"\nb`, `null`, `007`, `é\\n\t`) // as in a JSON string
+	awkward := oneOf(s.rng, ``, ` a, b `, `\"a\"\nb`, `null`, `007`, `é\\n\t`) // values that are hard to quote, with JSON escapes
 	table := "/v1/tables/" + s.id
 	began := time.Now()
 	create := newHTTP("PUT %s", table).withBody(`{"keys":"int","type":"text"}`)
@@ -82,7 +84,7 @@ func fencing(s *scenario) {
 
 	old := s.step(newHTTP("POST %s", lock).withBody(`{"ttl":"200ms"}`)).Token
 	token := s.step(newHTTP("POST %s", lock).withBody(`{"ttl":"%s","wait":"500ms"}`, longTTL), message.Done, message.Taken).Token
-	if token == 0 { // a clock is slow
+	if token == 0 { // the first lock has not expired in time, for example because a clock is slow
 		return
 	}
 	defer s.discard("%s?token=%d", lock, token)
@@ -134,9 +136,9 @@ func renewing(s *scenario) {
 	}
 }
 
-// inNamespace runs steps in a new namespace, which has the scenario's name. The directory remembers only a few dropped namespaces,
-// and the user's retries need those records. So the scenario reuses the name of an earlier one whose requests can have no more
-// effects, if there is one.
+// inNamespace runs steps in a new namespace, which has the scenario's name. The directory remembers only a few dropped
+// namespaces, and a retry of a drop needs that record. So that the workloads do not displace the records of other users, the
+// scenario reuses the name of an earlier scenario, if there is one whose requests can have no more effects.
 func inNamespace(steps func(*scenario)) func(*scenario) {
 	return func(s *scenario) {
 		select {
@@ -204,7 +206,8 @@ func (s *scenario) awaitEdit(seen *client.Seen, id string) {
 	}
 }
 
-// busyDocument repeats an insert after more edits than the document itself remembers.
+// busyDocument repeats an insert after more edits than the document itself remembers. The idempotency key must still prevent a
+// second insert.
 func busyDocument(s *scenario) {
 	q := appendEntry(s.run, &cell{kind: documentCell, name: s.id}, nil)
 	q.unrecorded = true
@@ -225,12 +228,14 @@ func busyDocument(s *scenario) {
 
 	s.repeat(q, by, s.since, first, s.rng)
 	n := len(s.step(newHTTP("GET /v1/documents/%s", name)).Entries)
+	// The document has the first insert, and the HistoryLen+1 of editWatched.
 	s.expect(n == document.HistoryLen+2, "%d inserts gave %d entries", document.HistoryLen+2, n)
 	s.tally("busy document", 1)
 }
 
-// editWatched inserts more entries than a history holds, and reports whether all were acknowledged. A watcher that stays connected
-// must be told of each, unless it falls behind by a whole history. The watcher ends with ctx at the latest.
+// editWatched makes more edits than a document remembers (document.HistoryLen), and reports whether all were acknowledged. A
+// watcher that stays connected must be told of each edit, unless it falls so far behind that the document has forgotten some.
+// The watcher ends with ctx at the latest.
 func (s *scenario) editWatched(ctx context.Context, name string) bool {
 	told := map[string]bool{}
 	behind := false
@@ -241,7 +246,7 @@ func (s *scenario) editWatched(ctx context.Context, name string) bool {
 			for _, id := range e.Edits {
 				told[id] = true
 			}
-			if len(e.Edits) == document.HistoryLen {
+			if len(e.Edits) == document.HistoryLen { // the list is full, so older edits may be missing from it
 				behind = true
 			}
 			if told[lastEdit] {

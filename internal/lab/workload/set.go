@@ -63,7 +63,7 @@ type Set struct {
 	slow, slower  *client.Heap          // clients that pause at their messages
 	relayed       *client.Heap          // see Config.DialRelayed
 	undo          atomic.Pointer[Saved] // the undo snapshot of the last restore
-	lostStep      atomic.Bool           // a step of a script has an unknown outcome
+	lostStep      atomic.Bool           // a step of a script may not have been done, so leftover objects are no finding
 	pauses        atomic.Int64          // calls of Pause in progress
 	hurries       atomic.Int64          // while this is positive, all callers are hasty
 	runs          []*run
@@ -137,9 +137,9 @@ func (s *Set) connect(ctx context.Context) {
 	s.delaying, s.stopDelays = context.WithCancel(s.serving)
 }
 
-// Moved continues in a new cluster, which Config.Dial and Config.URLs now reach. The old one is dead, and the new one has restored
-// its backup. Call Moved before the end of that Restore or MayLoseAll. A client belongs to one cluster, so all are replaced, and
-// the watchers begin again.
+// Moved continues the workloads in a new cluster, which Config.Dial and Config.URLs now reach. The old cluster is dead, and the
+// new one has restored a backup of it. Announce that with Restore or MayLoseAll, and call Moved before that window ends. A
+// client belongs to one cluster, so Moved replaces all clients, and starts the watchers again.
 func (s *Set) Moved(ctx context.Context) error {
 	s.mu.Lock()
 	s.moving = true
@@ -150,6 +150,7 @@ func (s *Set) Moved(ctx context.Context) error {
 
 	for _, r := range s.runs {
 		r.producer = s.cfg.Dial()
+		// Write the registers that the backup may lack, because the workload expects every register to exist.
 		for _, c := range r.cells {
 			mayBeMissing := s.omitted(c) || (lossy && c.kind == registerCell)
 			if !mayBeMissing {
@@ -309,6 +310,8 @@ func (r *run) draw(rng *rand.Rand) *request {
 			continue
 		}
 		fits := q.exempt || !slices.ContainsFunc(q.cells, busy)
+		// While a leader may be lost, admit keeps some cells unchanged. The first cell is exempt, so that changes always
+		// continue.
 		if fits && r.admit(q, c == r.cells[0]) {
 			q.reserve(1)
 			return q
@@ -335,7 +338,8 @@ func (r *run) someCells(c *cell, rng *rand.Rand, ok func(*cell) bool) []*cell {
 	return all
 }
 
-// value returns a number that has not been written before.
+// value returns a number that has not been written before. The numbers are 1000 apart, so that small additions do not reach the
+// next.
 func (s *Set) value() uint64 { return s.values.Add(1) * 1000 }
 
 // addFinding records a violation of the given kind, with the time at which it was found.
@@ -368,7 +372,8 @@ func (s *Set) Finish(ctx context.Context, idle time.Duration) Report {
 	wait.Sleep(ctx, idle)
 	s.stopDelays()
 
-	// Each of the following phases runs only if the one before has finished within Config.Patience.
+	// Each of the following phases runs only if the one before has finished within Config.Patience. Reset and Stop report that,
+	// because they return false once the timer has fired.
 	limit := time.AfterFunc(s.cfg.Patience, s.stopServing)
 	defer limit.Stop()
 	s.requests.Wait()

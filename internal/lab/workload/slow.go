@@ -24,11 +24,12 @@ func slowed(h *client.Heap, longest time.Duration) *client.Heap {
 	return h
 }
 
-// interrupt calls request, which must use the producer. It pauses the request before its first message with the given op, and runs
-// steps there. If there is no such message, it runs steps afterwards. It reports whether it has paused the request.
+// interrupt runs steps in the middle of another operation. It calls request, which must use the client s.producer, pauses that
+// client before its first message with the given op, and runs steps there. If there is no such message, it runs steps
+// afterwards. It reports whether it has paused the request.
 func (s *scenario) interrupt(op message.Op, steps, request func()) (stopped bool) {
-	// The first caller receives true, and the others block until it closes the channel. Unlike sync.Once, this lets virtual time
-	// pass while parallel messages wait.
+	// first works like a sync.Once: the first caller receives true, and the others block until it closes the channel. Goroutines
+	// that wait for a channel let the virtual time of tests advance, which those that wait for a sync.Once do not.
 	first := make(chan bool, 1)
 	first <- true
 	run := func(within bool) {
@@ -51,7 +52,8 @@ func (s *scenario) interrupt(op message.Op, steps, request func()) (stopped bool
 	return stopped
 }
 
-// maySnapshot runs steps. Now and then it does so just before the instant of a snapshot, in which check must find their effects.
+// maySnapshot runs steps. Now and then it runs them while a snapshot is being taken, just before the companies are frozen. It
+// then calls check with that snapshot, which must contain their effects.
 func (s *scenario) maySnapshot(steps func(), check func(*client.Past)) {
 	if !s.claimSnapshot() {
 		steps()
@@ -76,7 +78,7 @@ func (s *scenario) maySnapshot(steps func(), check func(*client.Past)) {
 	s.discard("/v1/snapshots/%s", id)
 }
 
-// claimSnapshot reports whether the scenario may take a snapshot now. A workload takes at most one in three timeouts.
+// claimSnapshot reports whether the scenario may take a snapshot now. A workload leaves three times Config.Timeout between two.
 func (s *scenario) claimSnapshot() bool {
 	earliest := s.nextSnapshot.Load()
 	if int64(s.Now()) < earliest {
@@ -85,10 +87,11 @@ func (s *scenario) claimSnapshot() bool {
 	return s.nextSnapshot.CompareAndSwap(earliest, int64(s.Now()+3*s.cfg.Timeout))
 }
 
-// recall writes under a lease. A snapshot, or a transaction that only checks those bytes, must find what the holder has buffered.
+// recall writes under a lease, so that the bytes may be only in the holder's cache. A snapshot must still contain them, and so
+// must the data that another client's transaction checks.
 func (m *model) recall() {
 	write := func() {
-		c := &cell{words: []message.Addr{m.base}, size: regionSize/2 - 8}
+		c := &cell{words: []message.Addr{m.base}, size: regionSize/2 - 8} // the half of the memory before the page boundary
 		q := writeLeased(m.run, c, nil)
 		m.ask(q.op.Do, q.name, q.op.Arg, reply{}, q.viaHTTP, q.viaGo)
 		copy(m.memory, c.bytes(q.op.Arg))
@@ -108,7 +111,8 @@ func (m *model) recall() {
 	m.transact(t, message.Done)
 }
 
-// moveBack moves a company's keys away and back. During the second move, a client that has missed the first one changes a key.
+// moveBack moves the slots that one company has of the table to another company, and back. During the second move, the client
+// m.slower changes a key. That client read the directory before the first move, so its routing is out of date.
 func (m *model) moveBack() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
@@ -120,8 +124,8 @@ func (m *model) moveBack() {
 	}
 
 	slots := d.Table(m.table).SlotsOf(home)
-	other := 1 + home%message.CompanyID(len(d.Companies)-1)
-	_ = m.heaps[0].MoveSlots(ctx, m.table, slots, other) // the answers are the same without moves
+	other := 1 + home%message.CompanyID(len(d.Companies)-1) // the next company, skipping the directory
+	_ = m.heaps[0].MoveSlots(ctx, m.table, slots, other)    // the answers must be the same if a move fails
 
 	changeAndRead := func() {
 		m.next = m.slower
@@ -131,6 +135,7 @@ func (m *model) moveBack() {
 		m.verify()
 	}
 	moveHome := func() { _ = m.producer.MoveSlots(ctx, m.table, slots, home) }
+	// Choose the message of the second move at which it is paused.
 	before := oneOf(m.rng, message.CHANGE, message.COMMITPREPARED, message.COMMITPREPARED, message.COMMITPREPARED)
 	m.interrupt(before, changeAndRead, moveHome)
 }

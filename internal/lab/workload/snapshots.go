@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// A snapshot appears in the history of each cell as a Save, whose field Old has the snapshot's number. A restore appears as a
+// Restore, whose Arg has the number of the restored snapshot. Every restore also takes an undo snapshot of the state that it
+// replaces, whose number is in Old.
+
 // Saved identifies a snapshot in the histories.
 type Saved struct {
 	window
@@ -42,16 +46,17 @@ func (s *Set) Restore(saved *Saved) (end func()) {
 			Arg:      saved.number,
 			Old:      undo.number,
 			Blind:    true,
-			Reissues: c.kind == lockCell,
+			Reissues: c.kind == lockCell,     // a restore gives a held lock a new token
 			Unknown:  c.kind == registerCell, // the undo snapshot may lack what is written to a register during the restore
 		}
-		inSnapshot := saved.ops[c].Old != 0
+		inSnapshot := saved.ops[c].Old != 0 // the cell has a Save for it
 		return op, inSnapshot
 	})
 }
 
-// resumeDrop allows for the nodes finishing a drop that the snapshot may have caught halfway. It must run at the end of the restore,
-// because Moved first records and ends the requests to the old cluster.
+// resumeDrop handles a snapshot that was taken while the cell's table was being dropped. After a restore of that snapshot, the
+// nodes may finish the drop, so resumeDrop adds an optional removal to the history, from the stamp from on. It must run at the
+// end of the restore, because only then has Moved ended and recorded the requests to the old cluster.
 func (saved *Saved) resumeDrop(c *cell, from int64) {
 	removal := func(o history.Op) bool {
 		overlaps := o.Call < saved.end && saved.call < o.Return
@@ -72,14 +77,16 @@ func (s *Set) RestoreAgain() {
 	defer s.mu.Unlock()
 	for _, w := range s.windows {
 		if w.restores != nil && w.isOpen() {
-			w.repeats = min(w.repeats+1, 3) // many attempts fail early, and each would multiply the search
+			// Each repeat adds an optional operation, which multiplies the work of the check. Few attempts get far enough to
+			// matter.
+			w.repeats = min(w.repeats+1, 3)
 		}
 	}
 }
 
-// CheckSnapshot reads every cell but the locks from a complete snapshot, and records what it holds (WORKLOAD3). An error means that
-// the snapshot could not be read. What is wrong with its contents appears in the Report. Cells that span companies show whether
-// it is one instant.
+// CheckSnapshot reads all cells except the locks from a complete snapshot, and records their values in the histories
+// (WORKLOAD3). The cells that span companies show whether the snapshot is from one instant. An error means that the snapshot
+// could not be read. Wrong contents appear in the Report instead.
 func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, saved *Saved) error {
 	p, err := h.Past(ctx, id)
 	if err != nil {
@@ -107,7 +114,7 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 					id, a.version, c.name, saved.versions[c])
 			}
 			earlier := r.recordSaved(c, saved, a)
-			if !earlier.Blind && earlier.Got != a.values[0] {
+			if !earlier.Blind && earlier.Got != a.values[0] { // an earlier check has read another value from the same snapshot
 				r.addFinding(history.Lost, "snapshot %.8s held %d in %s, and now holds %d", id, earlier.Got, c.name, a.values[0])
 			}
 		}
@@ -115,7 +122,8 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 	return nil
 }
 
-// halfDropped reports whether a snapshot hides the workload's table, whose keys could still be read when it was taken.
+// halfDropped reports whether a snapshot was taken in the middle of a drop of the workload's table. The snapshot then hides the
+// table, although clients could still read its keys at the time.
 func (r *run) halfDropped(p *client.Past) (bool, error) {
 	isDropped := slices.ContainsFunc(r.cells, func(c *cell) bool { return c.dropped })
 	isOwn := func(t message.Table) bool { return t.Name == r.object }
@@ -164,7 +172,8 @@ func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
 	isSave := func(o history.Op) bool { return o.Call == saved.call && o.Old == saved.number }
 	op := &c.ops[slices.IndexFunc(c.ops, isSave)]
 	earlier = *op
-	earlier.Blind = earlier.Blind || c.bulk.failed[earlier.Got] // that import was in progress then, and reads now ignore its rows
+	// Disregard an earlier value that came from an import which has failed since, because reads now ignore that import's rows.
+	earlier.Blind = earlier.Blind || c.bulk.failed[earlier.Got]
 
 	op.Blind = false
 	op.Got = a.values[0]

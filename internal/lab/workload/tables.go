@@ -92,7 +92,8 @@ func getKey(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// put makes a request that puts a new value under the condition when. Missing means that the table has been dropped.
+// put makes a request that puts a new value. when is the condition: the version that the key must have, or a special value such
+// as client.AnyVersion. The refusal Missing means that the table has been dropped.
 func put(r *run, c *cell, name string, when uint64, ttl time.Duration) *request {
 	v := r.value()
 	op := history.Op{Do: history.Write, Arg: v, Blind: true}
@@ -110,7 +111,7 @@ func (r *run) keyRequest(name string, c *cell, op history.Op, x client.TxChange,
 		name:     name,
 		cells:    []*cell{c},
 		op:       op,
-		ttl:      max(x.TTL, 0),
+		ttl:      max(x.TTL, 0), // client.KeepTTL is negative
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaHTTP:  keyOverHTTP(x, when),
 		lookedUp: true,
@@ -162,7 +163,7 @@ func keyOverHTTP(x client.TxChange, when uint64) httpRequest {
 	case client.ExistingVersion:
 		return q.withHeader("If-Match", "*")
 	}
-	forms := []string{`"%d"`, `W/"%d"`, `"other", "%d"`} // the node evaluates a list itself
+	forms := []string{`"%d"`, `W/"%d"`, `"other", "%d"`} // a strong ETag, a weak one, and a list, which the node evaluates itself
 	form := forms[when%uint64(len(forms))]
 	return q.withHeader("If-Match", fmt.Sprintf(form, when))
 }
@@ -199,7 +200,8 @@ func putKeyIfUnchanged(r *run, c *cell, _ *rand.Rand) *request {
 	return q
 }
 
-// putKeyUnlessTagged has a precondition that always holds. The node evaluates it again after each race that it loses.
+// putKeyUnlessTagged puts a value unless the key has the ETag "other", which it never has. The node evaluates such a
+// precondition itself, and does so again whenever a concurrent change of the key comes first.
 func putKeyUnlessTagged(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put unless tagged", client.AnyVersion, 0)
 	q.viaHTTP = q.viaHTTP.withHeader("If-None-Match", `"other"`)

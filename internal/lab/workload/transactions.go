@@ -14,20 +14,21 @@ import (
 	"dmalloc/message"
 )
 
-// makeTransactional creates a group cell, which exposes a transaction that is not atomic, and keys and words, on which transactions
-// race with plain requests. The recovery of any company may abort a transaction, so it may affect every cell.
+// makeTransactional creates a group cell, and also keys and words. The group's words are in several companies and must always be
+// equal, which exposes a transaction that is not atomic. On the keys and words, transactions race with plain requests. The
+// recovery of any company may abort a transaction, so it may affect every cell.
 func makeTransactional(ctx context.Context, r *run) error {
 	words, err := r.allocate(ctx, blocks)
 	err = cmp.Or(err, makeKeysAndWords(ctx, r))
-	r.cells = slices.Insert(r.cells, 1, &cell{kind: groupCell, name: "group", words: words})
+	r.cells = slices.Insert(r.cells, 1, &cell{kind: groupCell, name: "group", words: words}) // pick prefers the first cells
 	for _, c := range r.cells {
 		c.roams = true
 	}
 	return err
 }
 
-// transaction makes a request of preconditions and changes. A failed precondition says nothing about the cells, because a group may
-// be torn after a recovery.
+// transaction makes a request of preconditions and changes. A failed precondition says nothing about the cells, because a
+// recovery may have left the words of a group with different values.
 func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Transaction) *request {
 	checks := jsonList(t.If, checkJSON)
 	changes := jsonList(t.Do, changeJSON)
@@ -114,7 +115,8 @@ func writeAll(r *run, c *cell, rng *rand.Rand) *request {
 	v := r.value()
 	changes := r.writes(cells, v)
 
-	// Occasionally exceed both limits of older formats in one company, by removing a long key that does not exist many times.
+	// Occasionally exceed what older formats allow a transaction in one company, both in bytes and in items. Removing a long key
+	// that does not exist, many times over, does that without any effect.
 	if rng.IntN(100) == 0 && c.kind == keyCell && r.clusterFormat.Load() >= message.LargeTransactionsFormat {
 		longKey := fmt.Sprintf("%0*d", message.MaxData/message.MaxItems, v)
 		absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: longKey}
@@ -152,10 +154,12 @@ func readGroup(r *run, c *cell, _ *rand.Rand) *request {
 	return q
 }
 
-// errTorn is what a transaction's function may return after inconsistent reads. Atomically must still run it again.
+// errTorn is an error that a transaction's function returns after inconsistent reads. Atomically must not pass it on, but must
+// detect the conflict and run the function again.
 var errTorn = errors.New("the reads are inconsistent")
 
-// optimistic makes a request that reads a cell and adds to it in Atomically.
+// optimistic makes a request that calls add within Atomically. add must read the cell, add delta to it, and return what it has
+// read.
 func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply, error)) *request {
 	q := &request{
 		name:  "read and write atomically",
@@ -171,7 +175,7 @@ func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply
 				}
 				return err
 			})
-			if errors.Is(err, errTorn) {
+			if errors.Is(err, errTorn) { // Atomically has accepted inconsistent reads, so record the torn reply as a violation
 				return a, nil
 			}
 			return a, err
@@ -184,7 +188,8 @@ func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply
 	return q
 }
 
-// inTransaction makes a change in Atomically. It also writes a spare object, so that the commit may need two phases.
+// inTransaction makes the request of the builder change within Atomically. It also uses write to change a spare object, which
+// may be in another company, so that the commit may need two phases.
 func inTransaction(change, write builder) builder {
 	return func(r *run, c *cell, rng *rand.Rand) *request {
 		alone := change(r, c, rng)
@@ -210,7 +215,7 @@ func addAtomically(r *run, c *cell, _ *rand.Rand) *request {
 		if c.kind == keyCell {
 			a, err = getKey(r, c, nil).viaGo(tx, h)
 			if err == nil || message.CodeOf(err) == message.Missing {
-				a = valueReply(a.values[0]) // without the version, which is not that of the sum
+				a = valueReply(a.values[0]) // drop the version, which belongs to the old value and not to the one written
 				_, err = h.TablePut(tx, r.object, c.name, decimal(a.values[0]+1), client.AnyVersion)
 			}
 			return a, err

@@ -68,7 +68,7 @@ func makeFiles(ctx context.Context, r *run) error {
 		}
 		c.file = letters(uint64(i), size)
 		c.roams = true
-		c.permanent = i > 2
+		c.permanent = i > 2 // half of the files are never removed
 		c.name = fmt.Sprintf("%x", sha256.Sum256(c.file))
 		err = cmp.Or(err, r.preset(ctx, loadValue(r, c, nil)))
 	}
@@ -86,7 +86,7 @@ func (r *run) preset(ctx context.Context, q *request) error {
 func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 	found := func(b []byte) reply {
 		if c.file != nil && bytes.Equal(b, c.file) {
-			return valueReply(1)
+			return valueReply(1) // a file's cell holds 1 while the file exists
 		}
 		return unpadded(b, largestValue)
 	}
@@ -95,7 +95,7 @@ func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 		name:     "save",
 		cells:    []*cell{c},
 		op:       history.Op{Do: history.Read},
-		once:     c.file != nil, // if a recovery has lost a chunk, every response over HTTP is cut off
+		once:     c.file != nil, // retries would never end if a recovery has lost a chunk, because each HTTP response is cut off
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			var b bytes.Buffer

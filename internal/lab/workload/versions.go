@@ -24,7 +24,9 @@ func (s *Set) newestOf(c *cell) versioned {
 	return v
 }
 
-// checkVersion checks the version in an answer (WORKLOAD7). earlier is the newest that was known when the request began.
+// checkVersion checks the version in the answer a, or for a lock its token (WORKLOAD7). earlier is the newest version that was
+// known when the request began. No version may stand for two values, and a version must not be lower than earlier. It must be
+// higher if the request has created it, or if a restore has come in between.
 func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned) {
 	showsNothing := a.code != message.Done && a.version == 0
 	if len(q.cells) != 1 || q.unrecorded || showsNothing {
@@ -35,15 +37,15 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 	op = q.completed(op, a, 0)
 	v := versioned{version: a.version, call: op.Call, end: op.Return}
 	issues := q.changes() && op.Do != history.Renew // the request creates a new version
-	switch {
+	switch {                                        // find the cell's value after the request
 	case op.Do == history.Write || op.Swapped:
 		v.value = op.Arg
 	case !op.Blind:
-		v.value = op.Got + op.Arg
+		v.value = op.Got + op.Arg // Arg is 0 for a read
 	}
 	if c.kind == lockCell {
 		v.version = v.value
-		issues = q.chosen
+		issues = q.chosen // only an acquisition creates a token
 	}
 	if v.version == 0 || earlier.reusable {
 		return
@@ -55,7 +57,7 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 		r.newest[c] = v
 	}
 	since := history.Op{Call: earlier.call, Return: op.Return}
-	fellBack := c.live && r.overlapping(c, since, history.Discard) != nil
+	fellBack := c.live && r.overlapping(c, since, history.Discard) != nil // a live cell may have lost its latest versions
 	inBetween := func(w *window) bool { return earlier.end < w.call && w.end < op.Call }
 	restored := slices.ContainsFunc(r.overlapping(c, since, history.Restore), inBetween)
 	r.mu.Unlock()
@@ -73,11 +75,12 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 	}
 }
 
-// forgetUnknownVersions runs after a move to a new cluster. The new cluster's versions and tokens exceed all of the old one's,
-// unless the old one began a generation that the backup does not have. In that case, it forgets them. s.mu is held.
+// forgetUnknownVersions runs after a move to a new cluster. Normally the new cluster's versions and tokens exceed all of the old
+// one's. That is not so if the old cluster had a rollback after the backup was made, because a rollback begins a new generation
+// with higher versions. In that case, forgetUnknownVersions forgets the versions and tokens seen so far. s.mu is held.
 func (s *Set) forgetUnknownVersions() {
-	// taken is when the backup was made. It stays 0 for a stale replica, which may be of any age, and for a format that ignores
-	// the generation.
+	// taken is when the backup was made. It stays 0, so that every rollback counts, if the data came from a stale replica of
+	// unknown age, or if the cluster's format ignores the backup's generation.
 	var taken int64
 	for _, w := range s.windows {
 		if w.restores != nil && w.isOpen() && s.clusterFormat.Load() >= message.MinGenerationFormat {

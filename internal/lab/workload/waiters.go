@@ -21,9 +21,9 @@ const (
 	longestHold     = 100 * time.Millisecond // the longest that the first holder keeps the lock after that
 )
 
-// contest checks that waiters which give up leave nothing behind (WORKLOAD11). It has a lock of its own, whose TTL is too long for
-// expiry to hide a bug. One client holds the lock briefly, while several hasty waiters and a patient one queue for it. Whoever gets
-// the lock releases it at once, so it must soon be free, and nobody may be left waiting.
+// contest checks that waiters that give up leave nothing behind (WORKLOAD11). It has a lock of its own, whose TTL is too long
+// for expiry to hide a bug. One client holds the lock briefly, while several hasty waiters and a patient one queue for it.
+// Whoever gets the lock releases it at once, so it must soon be free, and nobody may be left waiting.
 type contest struct {
 	*run
 	lock  string
@@ -66,7 +66,7 @@ func (c *contest) play(rng *rand.Rand) {
 	token := c.acquire(ctx, "first", caller{heap: c.heaps[0]}, client.NoWait, rng)
 	hold := longestArrival + upTo(rng, longestHold)
 
-	// The waiters of one client form a queue of their own, and those of different clients meet at the leader.
+	// The waiters of one client queue within that client, and those of different clients queue at the leader. Cover both cases.
 	shared := oneOf(rng, c.heaps[0], c.heaps[1], c.relayed)
 	for i := range quitters {
 		arrival := upTo(rng, longestArrival)
@@ -85,8 +85,9 @@ func upTo(rng *rand.Rand, limit time.Duration) time.Duration {
 	return 1 + time.Duration(rng.Int64N(int64(limit)))
 }
 
-// drawQuitter chooses a client, and how it gives up: it is canceled, its deadline passes, or its wait is over. Most give up while
-// the lock is being handed over, which begins after untilRelease.
+// drawQuitter chooses a client for a waiter, and how that waiter gives up: it is canceled, its deadline passes, or its own
+// waiting time (patience) ends. The first holder releases the lock after untilRelease, and most waiters give up just after that,
+// while the lock is being handed over.
 func (c *contest) drawQuitter(
 	shared *client.Heap,
 	untilRelease time.Duration,
@@ -104,7 +105,7 @@ func (c *contest) drawQuitter(
 	switch way := rng.IntN(4); {
 	case way < 2:
 		by.haste = haste{limit: limit, cancels: true}
-	case way == 2 && by.heap != nil: // over HTTP, the timeout begins after the wait
+	case way == 2 && by.heap != nil: // only with a Go client, because an HTTP timeout begins after the wait
 		by.haste = haste{limit: limit}
 	default:
 		return by, max(limit, time.Millisecond).Round(time.Millisecond)
@@ -150,8 +151,8 @@ func (c *contest) acquisition(holder string, patience time.Duration) *request {
 func (c *contest) acquire(ctx context.Context, name string, by caller, patience time.Duration, rng *rand.Rand) uint64 {
 	a, err := c.attempt(ctx, c.acquisition(name, patience), by, contestTTL, rng)
 
-	// Only a Go client without an idempotency key undoes its request. With a key, the lock is left for the retry. Over HTTP, the
-	// response may have been on its way.
+	// After a failure, only a Go client without an idempotency key undoes its request. With a key, the client leaves the lock
+	// for a retry to find. Over HTTP, the node may have granted the lock while the client no longer listened.
 	undoes := by.heap != nil && by.key == ""
 	switch {
 	case err == nil:

@@ -34,9 +34,9 @@ const (
 type watcher struct {
 	name     string
 	contents map[string]string // by key or document: its value or its hash
-	last     map[string]event  // a removal has the version that it removed
-	position string            // at which a watch of keys resumes
-	told     map[string]bool   // by the ID of an edit
+	last     map[string]event  // by key or document: its last event; that of a removal has the version that it removed
+	position string            // where a watch of keys resumes
+	told     map[string]bool   // the IDs of the edits that it was told of
 	behind   map[string]bool   // by document: it may have missed more edits than a document remembers
 }
 
@@ -74,7 +74,7 @@ func (r *run) watch(name string, follow func(*watcher, *rand.Rand)) {
 
 // receive applies an event to a watcher's copy, and reports an event that cannot be correct.
 func (r *run) receive(w *watcher, e event) {
-	intact := !r.rolledBack(0)
+	intact := !r.rolledBack(0) // a rollback may remove even a permanent cell
 
 	r.mu.Lock()
 	r.counts.Events++
@@ -99,6 +99,8 @@ func (e event) gone() bool {
 // apply updates the copy, and says how the event contradicts the last one, if it does.
 func (w *watcher) apply(e event) (wrong string) {
 	w.position = cmp.Or(e.position, w.position)
+	// An event lists at most the edits that the document remembers. If the list is full and even its first edit is new, the
+	// watcher may have missed others.
 	if len(e.edits) == document.HistoryLen && !w.told[e.edits[0]] {
 		w.behind[e.name] = true
 	}
@@ -153,10 +155,10 @@ func watchKeys(r *run) {
 
 // watchDocuments starts a watcher of the workload's documents through each kind of client.
 func watchDocuments(r *run) {
-	seen := func(w *watcher) (all []client.Seen) {
+	seen := func(w *watcher) (all []client.Seen) { // tells the cluster what the watcher already has
 		for _, c := range r.cells {
 			s := client.Seen{Name: r.path(c)}
-			if hash, ok := w.contents[s.Name]; ok { // the version of a document that is gone would claim a copy
+			if hash, ok := w.contents[s.Name]; ok { // send no version for a removed document, which would claim to have a copy
 				s.Hash = hash
 				s.Rev = w.last[s.Name].version
 			}
@@ -190,8 +192,9 @@ func watchDocuments(r *run) {
 	})
 }
 
-// stream passes server-sent events to a watcher. It leaves after a while, so that the watcher resumes at another node, but not
-// after the load has ended, because a new watch would repair a copy that is stuck.
+// stream passes server-sent events to a watcher. During the load it disconnects after a while, so that the watcher resumes at
+// another node. Once the load has ended it stays connected, because a new watch would repair a copy that is stuck, and so hide
+// the bug.
 func (r *run) stream(w *watcher, q httpRequest, rng *rand.Rand) {
 	ctx, cancel := context.WithCancel(r.serving)
 	defer cancel()
@@ -280,7 +283,7 @@ func (r *run) checkCopy(ctx context.Context, w *watcher) error {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if skewed { // the key's deadline may be far away
+	if skewed { // with wrong clocks, unreadKey may take very long to expire
 		delete(w.contents, unreadKey)
 	}
 	if err == nil && !maps.Equal(w.contents, want) {

@@ -11,12 +11,17 @@ import (
 	"dmalloc/message"
 )
 
+// Some faults and operations suspend a guarantee: for example, a recovery may lose acknowledged changes. The user of a Set
+// announces each of them as a window in time. When the window ends, its effect on each cell joins that cell's history as an
+// operation, such as Discard for a possible loss. The other checks ask whether a window overlaps a request before they report a
+// finding.
+
 // cause is why a window was announced.
 type cause int
 
 const (
 	saving       cause = iota // a snapshot is being taken
-	rollback                  // the cluster may lose the stored outcomes of any requests, and not only of those on the window's cells
+	rollback                  // a restore or a recovery; the cluster may also forget the outcomes of requests on any other cell
 	leaderLoss                // see MayLoseLeader
 	registerLoss              // see MayLoseRegisters
 	fullHeap                  // see MayFill
@@ -38,8 +43,9 @@ func (w *window) isOpen() bool { return w.end == history.Forever }
 // losesData reports whether the window is a rollback to an unknown state, as opposed to the restore of a snapshot.
 func (w *window) losesData() bool { return w.cause == rollback && w.restores == nil }
 
-// clockLag bounds the time for which a company has no leader just after its recovery. Its clock stands still meanwhile, so it may
-// take a retry that began this much later for one from before the recovery.
+// clockLag bounds the time for which a company has no leader just after its recovery. The company's clock stands still
+// meanwhile. So it may mistake a request that began up to this much later for one from before the recovery, and refuse its retry
+// with TooOld.
 const clockLag = 5 * time.Second
 
 // flushTime is twice the time for which a live document or a leased word may have a change that is not in the log.
@@ -88,7 +94,7 @@ func (s *Set) end(w *window) {
 			op.Unknown = len(s.overlapping(c, op, history.Discard)) > 0
 		}
 		c.ops = append(c.ops, op)
-		op.Optional = true
+		op.Optional = true // each repeat of a restore may or may not have taken effect
 		c.ops = append(c.ops, slices.Repeat([]history.Op{op}, w.repeats)...)
 		if w.restores != nil {
 			w.restores.resumeDrop(c, w.call)
@@ -110,14 +116,15 @@ func (s *Set) MayFill() (end func()) { return s.mayLose(fullHeap, func(*cell) bo
 func (s *Set) MaySkew(by time.Duration) (end func()) {
 	w := &window{cause: wrongClocks, skew: by}
 	return s.announce(w, func(c *cell) (history.Op, bool) {
-		for i := range c.ops {
+		for i := range c.ops { // the values that were written earlier are affected too
 			w.widen(&c.ops[i])
 		}
 		return history.Op{}, false
 	})
 }
 
-// widen allows for the window's skew in the time at which a call's value expires.
+// widen extends the period in which a call's value may expire by the window's skew, in both directions. The value cannot expire
+// early before the window has begun, though.
 func (w *window) widen(op *history.Op) {
 	earliest, latest := op.Expires[0], op.Expires[1]
 	skew := int64(w.skew)
@@ -150,8 +157,9 @@ func (s *Set) flushed(c *cell) bool {
 	return !slices.ContainsFunc(c.ops, isRecentChange)
 }
 
-// admit reports whether a request may start, and records that open leaderLoss windows may lose its changes. A cell that was already
-// flushed is changed only if demand is set, so that reads can show that it has lost nothing. s.mu is held.
+// admit reports whether a request may start while leaders may be lost, and records that the open leaderLoss windows may lose its
+// changes. A live cell that was already flushed when such a window began must lose nothing, and reads can show that only while
+// the cell stays unchanged. So admit refuses changes of such a cell, unless demand is set. s.mu is held.
 func (s *Set) admit(q *request, demand bool) bool {
 	mayChange := q.changes() || q.script != nil
 	for _, w := range s.windows {
@@ -213,7 +221,8 @@ func (s *Set) forgotten(q *request, since int64) bool {
 	})
 }
 
-// announced reports whether a window with a cause has been open since a time.
+// announced reports whether a window with the given cause has been open at any time after the stamp since. With 0, it considers
+// all windows that Settle has not discarded.
 func (s *Set) announced(why cause, since int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
