@@ -263,8 +263,11 @@ func TestCopiesOfNewSnapshotsDoNotDegrade(t *testing.T) {
 // SERVICE4: a new service, or a new file in the data directory, fails this test until somebody has decided who reports its copies.
 func TestCopiesAreReportedByEveryService(t *testing.T) {
 	// Their state is in Raft or in registers, which "core" reports, or means nothing on another node.
-	storeNothing := []string{"controlplane", "discovery", "documents", "earlier runs", "fence", "holder", "injector", "jobs", "key views", "lessor",
-		"lockqueue", "mappings", "names", "packer", "pagers", "raft state", "rebalance", "recorder", "resources", "runs", "status watch"}
+	storeNothing := []string{
+		"balancer", "controlplane", "discovery", "documents", "earlier runs", "fence", "holder", "injector", "jobs",
+		"key views", "lessor", "lockqueue", "mappings", "master", "names", "packer", "pagers", "paths", "placement",
+		"raft state", "rebalance", "recorder", "registers", "resources", "runs", "status watch", "transfers", "upgrade",
+	}
 	reportedBy := map[string]string{"raft": "core", "journal": "core", "registers": "core", "snapshots": "snapshots", "receipts": "receipts"}
 	private := []string{"elections.json", "identity.json", "lock", "signing.key", "unflushed.json"}
 	testcluster.Run(t, func(t *testing.T) {

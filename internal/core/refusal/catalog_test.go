@@ -26,7 +26,7 @@ type source struct {
 var sources = []source{
 	{"../company", "refuse wrong full", "nothingAt validateKeyItem", "Retry Leased Fenced Busy"},
 	{"../cluster/directory", "refuse lacks tooFew", "unfinished tooLong", "Retry Stale Busy"},
-	{"../../../message", "", "ParseItemsInto wrong", ""},
+	{"../../../message", "", "ParseItemsInto Item.invalidReason", ""},
 	{"../snapshots/translog", "", "parsePublic wrongKey", ""},
 	{"../documents/document", "", "MergeTo ParseEdit tooManyChanges Edit.bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
 	{"../programs/coherence", "", "Step join", "Fenced Busy"},
