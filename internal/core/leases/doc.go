@@ -8,9 +8,9 @@
 //	EXPIRE ───▶ Table.End ◀─────────────────────────────────── Timers.ToExpire, Timers.Next
 //	                      ───────────────────────────────────▶ Timers.Ended
 //
-// Terms: the holder is the node that has a lease. A session is one run of a node's process, and its number grows with each start.
-// A token is the number that identifies a lease; the holder sends it with each write as a fencing token. A window is a company's
-// address range. A TERM entry is the log entry in which a new leader records its term.
+// Terms: the holder is the node that has a lease. A session is one run of a node's process, and its number grows with each
+// start. A token is the number that identifies a lease; the holder sends it with each write as a fencing token. A window is a
+// company's address range. A TERM entry is the log entry in which a new leader records its term.
 //
 // Table is part of a company's replicated state. It depends only on the log, and stores durations rather than times.
 //

@@ -110,7 +110,7 @@ func (s *Service) AttachInitialState(assignment *owner.Assignment) {
 			return nil, err
 		}
 		r, w := io.Pipe()
-		// true includes the memory. The goroutine ends when r is closed, if not before.
+		// The argument true makes WriteTo include the memory. The goroutine ends when r is closed, if not before.
 		go func() { w.CloseWithError(im.WriteTo(w, src, true)) }()
 		return r, nil
 	}

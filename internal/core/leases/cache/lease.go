@@ -35,8 +35,8 @@ func Until(sent time.Duration, lengthMS uint64) time.Duration {
 // The new lease replaces this node's older leases on its pages. If an older lease is still usable, the new one inherits its
 // cached pages. They are up to date, because the older lease was in force until the grant and kept other nodes from writing.
 //
-// Only a write-back lease can inherit dirty bytes. Granted returns the dirty bytes that are not inherited as lost. Normally there
-// are none, because the caller flushes them before it requests the lease (see BeginRequest and ReadyToRequest).
+// Only a write-back lease can inherit dirty bytes. Granted returns the dirty bytes that are not inherited as lost. Normally
+// there are none, because the caller flushes them before it requests the lease (see BeginRequest and ReadyToRequest).
 func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost []Range) {
 	company, first, last, valid := bounds(l.Address, l.Size)
 	aligned := l.Address%message.PageSize == 0 && l.Size%message.PageSize == 0

@@ -22,7 +22,7 @@ func Advice(of []message.NodeID, processes map[message.NodeID]string, active []F
 			parts = append(parts, "node "+n.String()+" is still starting")
 		}
 	}
-	// a wrong clock does not keep a node from answering
+	// A wrong clock does not keep a node from answering.
 	blocking := slices.DeleteFunc(slices.Clone(active), func(f Fault) bool { return f.Kind == "clock" })
 	if text := DescribeFaults(blocking, of); text != "" && len(of) > 0 {
 		parts = append(parts, InjectedPrefix+text)

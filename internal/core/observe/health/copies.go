@@ -77,8 +77,8 @@ func (ev *evaluator) copies() (parts []string) {
 		if items, s := r.describe(failing); items != "" {
 			parts = append(parts, fmt.Sprintf("node %s cannot copy %s", n.ID, items))
 			ev.warn("node %s cannot copy %s: %s", n.ID, items, s.Error)
-			// in a cluster that is not healthy, the verdict already has the cause
 		} else if text := r.Copying(n.ID); text != "" && r.State == Healthy {
+			// Report this only in an otherwise healthy cluster. In any other, the verdict already names the cause.
 			parts = append(parts, text)
 		}
 	}

@@ -49,7 +49,7 @@ func (ev *evaluator) slowDisks() {
 	var slow []message.NodeID
 	var longest time.Duration
 	for _, n := range ev.d.Nodes {
-		// nodeFaults reports a stalled disk
+		// A stalled disk is left to nodeFaults.
 		if s, ok := ev.answers(n.ID); ok && s.SyncUS >= timing.SlowSync.Microseconds() && s.DiskStalledMS == 0 {
 			slow = append(slow, n.ID)
 			longest = max(longest, time.Duration(s.SyncUS)*time.Microsecond)

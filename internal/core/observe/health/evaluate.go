@@ -339,8 +339,8 @@ func (ev *evaluator) verdict(needs []need) {
 		r.State = worse(r.State, Degraded)
 		parts = append(parts, faults...)
 	}
-	// in a cluster that is not healthy, the verdict already has the cause
 	if rejoining := ev.rejoining(); len(rejoining) > 0 && r.State == Healthy {
+		// Report this only in an otherwise healthy cluster. In any other, the verdict already names the cause.
 		r.State = Degraded
 		parts = append(parts, nodesAre(rejoining)+" catching up after a start")
 	}

@@ -131,7 +131,7 @@ func saysBehind(s message.NodeStatus, r message.ReplicaStatus) bool {
 func (ev *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
 	living := slices.Sorted(maps.Keys(serving))
 	able := MayLead(living, len(c.Owners), ev.cuts)
-	// the serving owners that are not stranded
+	// following counts the serving owners that are not stranded.
 	following := len(slices.DeleteFunc(slices.Collect(maps.Values(serving)), Stranded))
 	if c.Leader != nil && !slices.Contains(c.Broken, *c.Leader) {
 		tooFewFollow := 2*following <= len(c.Owners) && following < len(serving)
@@ -215,8 +215,8 @@ func (ev *evaluator) setState(c *Company, servers, absent []message.NodeID) []ne
 	case c.Leader == nil:
 		c.State = Unavailable
 		c.Why = "no leader: " + ev.noLeaderReason(c.ID)
-		// the directory has not recorded the leader's latest start
 	case c.ID != 0 && ev.v.Statuses[*c.Leader].Boot > ev.d.Node(*c.Leader).Boot:
+		// The directory has not recorded the leader's latest start.
 		c.State = Unavailable
 		c.Leader = nil
 		c.Why = AwaitsDirectory

@@ -98,7 +98,7 @@ func (ev *evaluator) tolerates() int {
 
 	// A page that a program has paged out with fewer than two copies cannot tolerate a failure.
 	for _, n := range r.Nodes {
-		// bytes with no copy, and with one
+		// Copies[i] is the number of bytes that have i copies.
 		if p := ev.v.Statuses[n.ID].Paging; n.Answers && p != nil && p.Copies[0]+p.Copies[1] > 0 {
 			return 0
 		}

@@ -106,7 +106,7 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 		t.Notes = append(t.Notes, fmt.Sprintf("times are estimates (±%s ms), because the nodes have their own clocks; causes still precede their effects",
 			Millis(t.UncertaintyUS)))
 	}
-	// a term of a generation after the first
+	// The high bits of a term are its generation. If one is not 0, explain the notation.
 	if i := slices.IndexFunc(t.Steps, func(s Step) bool { return s.Term>>message.TermBits > 0 }); i >= 0 {
 		t.Notes = append(t.Notes, raftlog.GenerationNote(t.Steps[i].Term))
 	}

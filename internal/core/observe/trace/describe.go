@@ -300,7 +300,7 @@ func opName(op message.Op) string {
 // request describes a request, with its phase if it is part of a register operation or of two-phase commit.
 func request(e *Event) string {
 	text := opName(e.Op)
-	// register operations put the space in Company
+	// For a register operation, Company holds the register's space.
 	register := message.RegisterID{Space: message.Space(e.Company), Address: uint64(e.Address)}
 	switch {
 	case e.Op == message.REGTAG:

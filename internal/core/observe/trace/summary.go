@@ -208,8 +208,8 @@ func (r *logRanker) rank(s *Step) level {
 	case s.won(), s.Kind == Request && s.From == Shell && s.Op.Logged():
 		r.prompted = true
 		clear(r.appended)
-		// the node is about to catch up, so its next append counts again
 	case s.Kind == Start, s.Kind == Restore, s.Kind == Ack && s.Rejected:
+		// The node is about to catch up, so its next append counts as a first one again.
 		delete(r.appended, delivery{to: s.Node})
 	case firstAppend && (r.prompted || catchesUp), s.changesMembers():
 		r.appended[to] = true

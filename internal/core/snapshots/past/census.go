@@ -10,10 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// Census counts the keys of the tables in a snapshot file, during a single pass of ReadFile. Keys are stored in the leaves of the
-// companies' key trees. The file has children before their parents, so when Census sees a chunk, it cannot yet tell whether the
-// chunk belongs to such a tree. It therefore counts the keys of every chunk that looks like a leaf, and Keys later adds up the
-// leaves that the trees refer to. The zero value is ready to use.
+// Census counts the keys of the tables in a snapshot file, during a single pass of ReadFile. Keys are stored in the leaves of
+// the companies' key trees. The file has children before their parents, so when Census sees a chunk, it cannot yet tell whether
+// the chunk belongs to such a tree. It therefore counts the keys of every chunk that looks like a leaf, and Keys later adds up
+// the leaves that the trees refer to. The zero value is ready to use.
 type Census struct {
 	Dropped []string // the IDs of the tables that were being dropped; set by Keys
 

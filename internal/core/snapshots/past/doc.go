@@ -8,7 +8,8 @@
 //
 // Terms:
 //
-//   - The manifest is a snapshot's root chunk. It holds a record (message.SnapshotRecord) and the names of the companies' images.
+//   - The manifest is a snapshot's root chunk. It holds a record (message.SnapshotRecord) and the names of the companies'
+//     images.
 //   - An image is the chunk tree of one company. It has the company's state (allocations, keys and so on) and its memory pages.
 //   - A part is a company, or the set of all registers.
 //   - A table's keys are in the companies' states, and its values are in their memory. A namespace is stored as a table that has

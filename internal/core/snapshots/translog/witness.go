@@ -140,8 +140,9 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 	return s, err
 }
 
-// checkConsistency returns an error unless the checkpoint now extends last. If now is from a later generation, it first goes back
-// to the generation of last. It can do so because the first leaf of each generation holds the final checkpoint of the one before.
+// checkConsistency returns an error unless the checkpoint now extends last. If now is from a later generation, it first goes
+// back to the generation of last. It can do so because the first leaf of each generation holds the final checkpoint of the one
+// before.
 func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	fork := func(format string, args ...any) error {
 		return &Fork{why: message.Errorf(message.Broken, format, args...), Seen: last.signed}

@@ -349,8 +349,8 @@ func relayResponse(m, a *message.Message) *message.Message {
 // release handles a client's RELEASE. It writes back dirty pages, releases the lease, and reports lost writes.
 func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 	h.runRequest(m, reply, forwardTimeout+flushTimeout, func(ctx context.Context) *message.Message {
-		// The lookup is inside runRequest so that a duplicate of a running RELEASE shares its response. A lookup of its own would
-		// no longer find the lease.
+		// The lookup is inside runRequest so that a duplicate of a running RELEASE shares its response. A lookup of its own
+		// would no longer find the lease.
 		l, ok := h.cache.At(m.Address, h.clock.Now())
 		if !ok {
 			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())

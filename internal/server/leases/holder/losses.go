@@ -124,8 +124,8 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 	return h.cache.BufferIfLeasedBy(m.LookedUp(), m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 }
 
-// forgetFlushed removes the leases that have no unflushed writes from lossFile. Unless all is set, it keeps those that may absorb
-// more writes, because adding a lease to the file again costs an fsync.
+// forgetFlushed removes the leases that have no unflushed writes from lossFile. Unless all is set, it keeps those that may
+// absorb more writes, because adding a lease to the file again costs an fsync.
 func (h *Holder) forgetFlushed(all bool) {
 	l := &h.losses
 	l.mu.Lock()

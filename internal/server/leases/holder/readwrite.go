@@ -21,8 +21,8 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 
 	// A client sets the flag WriteBack if it sends a read here in order to use this node's cache. A read without the flag was
 	// sent here because this node leads the company. Such a read must not see dirty bytes, which may still be lost (LEASE6).
-	// hidden is checked after the bytes are copied: if nothing is dirty then, the copied bytes are in the log. Otherwise the read
-	// goes to the leader, which revokes the lease first.
+	// hidden is checked after the bytes are copied: if nothing is dirty then, the copied bytes are in the log. Otherwise the
+	// read goes to the leader, which revokes the lease first.
 	maySeeDirty := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
 	m.Flags &^= message.WriteBack
 	hidden := func() bool { return !maySeeDirty && h.cache.Unwritten(m.Address, m.Size) > 0 }
@@ -69,7 +69,8 @@ func (h *Holder) readCached(m *message.Message) *message.Message {
 
 // leasedSinceLookup reports whether the lease makes the name checks of m unnecessary. A name check verifies that a name still
 // refers to the allocation that the client looked up. The cache does not know names, but an allocation cannot be freed while its
-// pages are leased. It is therefore enough that the lease is no newer than the lookup: a token is at least its grant's log index.
+// pages are leased. It is therefore enough that the lease is no newer than the lookup: a token is at least its grant's log
+// index.
 func (h *Holder) leasedSinceLookup(m *message.Message) bool {
 	if len(m.NameChecks) == 0 {
 		return true
@@ -115,6 +116,8 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 
 // readThrough reads from the leader, under the lease's token, what the cache cannot serve.
 func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint64) *message.Message {
+	// Two kinds of read cannot be forwarded with the token. The leader would treat a read of whole pages as a fill, which is not
+	// limited to one allocation. And it would return outdated data for a range that has dirty bytes here.
 	wholePages := m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0
 	if wholePages || h.cache.Unwritten(m.Address, m.Size) > 0 {
 		return m.Answer(message.Unavailable, "this node cannot read the page right now; send the request to the leader")

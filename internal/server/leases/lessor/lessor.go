@@ -537,7 +537,8 @@ func (s *Lessor) takeTimedOutRevocations(now time.Duration) (cancel []func()) {
 func (s *Lessor) retryAfterLeases(w *waiter) {
 	propose := s.submit
 	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
-		// The process stalled while the request waited. Treat the refusal as the replica's reply, so that the ticket is returned.
+		// The process stalled while the request waited. Treat the refusal as the replica's reply, so that the ticket is
+		// returned.
 		propose = func(_ *owner.Replica, _ *message.Message, reply func(*message.Message)) { reply(late) }
 	}
 	propose(w.replica, w.request, func(a *message.Message) {

@@ -307,8 +307,8 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 	}
 }
 
-// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. ArenaPrefix marks such a heap,
-// and Awaited lists the members whose lease has expired.
+// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. ArenaPrefix marks such a
+// heap, and Awaited lists the members whose lease has expired.
 func awaitsRanks(m *message.Mapping) bool {
 	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
 }

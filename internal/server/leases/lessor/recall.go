@@ -52,8 +52,8 @@ func (s *mappingManager) waitForRecall(w *waiter) {
 	}
 }
 
-// forEachRecall calls f with what a request needs from each mapping. A refusal has the range that the request needs. Its Value is
-// the strongest loan that the request tolerates, or company.Closing if the whole mapping must be closed.
+// forEachRecall calls f with what a request needs from each mapping. A refusal has the range that the request needs. Its Value
+// is the strongest loan that the request tolerates, or company.Closing if the whole mapping must be closed.
 func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState, r message.Recall)) {
 	for _, a := range w.needs {
 		for _, l := range t.mappings {

@@ -241,7 +241,7 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 // loadInitialState loads the state from which a recovered or restored company's log starts.
 func (s *salvager) loadInitialState(c *state, r *replica) error {
 	listed := s.directory.Company(c.id)
-	// the directory describes this generation
+	// current means that the directory's entry describes the replica's generation.
 	current := listed != nil && listed.Generation == r.Generation && len(listed.Founders) > 0
 	var in io.ReadCloser
 	var err error
