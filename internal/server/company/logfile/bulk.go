@@ -16,13 +16,13 @@ type bulkFile struct {
 	size int64
 }
 
-// wrapBulk wraps a file that was opened for writing, if it is a bulk file.
+// wrapBulk wraps a file that was opened for writing, if it is a bulk file. file and err are the results of opening it.
 func (f *filesystem) wrapBulk(path string, file vfs.File, err error) (vfs.File, error) {
 	if err != nil || !f.o.Bulk(path) {
 		return file, err
 	}
 	b := &bulkFile{File: file}
-	if info, err := file.Stat(); err == nil { // otherwise the syncs are only shifted
+	if info, err := file.Stat(); err == nil { // a failure is harmless: the syncs then happen at other offsets
 		b.size = info.Size()
 	}
 	return b, nil
@@ -39,8 +39,11 @@ func (b *bulkFile) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// RemoveAll removes a directory, but frees the space of its large bulk files in the background. That takes about a second for a few
-// gigabytes, and Dragonboat removes an old snapshot while it holds a lock that every write needs.
+// RemoveAll removes a directory, but frees the space of its large bulk files in the background. Freeing takes about a second for
+// a few gigabytes, and Dragonboat removes an old snapshot while it holds a lock that every write needs.
+//
+// The system frees a removed file when its last descriptor is closed. So RemoveAll opens each large file before the removal, and
+// closes it afterward in a goroutine.
 func (f *filesystem) RemoveAll(dir string) error {
 	names, _ := f.List(dir) // dir may be a file, or missing
 	for _, name := range names {
@@ -52,7 +55,7 @@ func (f *filesystem) RemoveAll(dir string) error {
 			continue
 		}
 		if file, err := f.FS.Open(path); err == nil {
-			defer func() { go file.Close() }() // closing the last descriptor frees the space, and ends the goroutine
+			defer func() { go file.Close() }()
 		}
 	}
 	return f.FS.RemoveAll(dir)

@@ -44,7 +44,7 @@ func (d diskFile) SetDirect(on bool) error {
 }
 
 func (d diskFile) WriteDirect(p, more []byte, at int64, sync bool) error {
-	t := powerfs.TrackerOf(d.systemFile)
+	t := powerfs.TrackerOf(d.systemFile) // tracks what is durable, for simulated power failures
 	n := len(p) + len(more)
 	if sync {
 		return t.WriteSync(at, n, func() error { return d.pwritev(p, more, at, true) })
@@ -63,7 +63,7 @@ func (d diskFile) pwritev(p, more []byte, at int64, sync bool) error {
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
-		n -= n % sector
+		n -= n % sector // the next write must be aligned, so repeat a partly written sector
 		if err == nil && n <= 0 {
 			err = io.ErrShortWrite
 		}

@@ -39,8 +39,8 @@ func Wrap(inner vfs.FS, o Options) vfs.FS {
 type filesystem struct {
 	vfs.FS
 	o      Options
-	logs   sync.Map // open logs: path -> *logFile
-	filler func() []byte
+	logs   sync.Map      // open logs: path -> *logFile
+	filler func() []byte // returns a buffer full of the fill pattern, which all logs share
 }
 
 // Create creates a file, as a log if Options.Log selects it.
@@ -49,11 +49,11 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if plantedUnsynced && f.o.Log(path) {
+	if plantedUnsynced && f.o.Log(path) { // an injected bug; never in a normal build
 		return unsynced(inner), nil
 	}
 	file, isSystemFile := inner.(systemFile)
-	if !isSystemFile || !f.o.Log(path) {
+	if !isSystemFile || !f.o.Log(path) { // direct I/O needs a file of the operating system, not one in memory
 		inner, _ = f.wrapBulk(path, inner, nil)
 		return f.wrapSibling(path, inner, nil)
 	}
@@ -75,7 +75,8 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	return l, nil
 }
 
-// wrapSibling wraps a file that is not a log, so that its Sync first syncs the logs in the same directory.
+// wrapSibling wraps a file that is not a log, so that its Sync first syncs the logs in the same directory. inner and err are the
+// results of opening it.
 func (f *filesystem) wrapSibling(path string, inner vfs.File, err error) (vfs.File, error) {
 	if err != nil || f.o.Log(path) {
 		return inner, err
@@ -83,8 +84,8 @@ func (f *filesystem) wrapSibling(path string, inner vfs.File, err error) (vfs.Fi
 	return &siblingFile{inner, f, path}, nil
 }
 
-// syncLogs syncs the logs in the directory of path, to which that file may refer. Dragonboat's log does not do so itself: it
-// records the position of the latest state in its index and closes the log, although that state has not been synced.
+// syncLogs syncs the logs in the directory of path, because the file at path may refer to their data. Dragonboat does not do so
+// itself. For example, it writes an index with the position of a record that it has never synced.
 func (f *filesystem) syncLogs(path string) error {
 	var err error
 	f.logs.Range(func(name, log any) bool {

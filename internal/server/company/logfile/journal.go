@@ -91,8 +91,8 @@ func (j *Journal) reset() error {
 
 	old := j.file
 	j.file = newLogFile(j.open(f), j.filler)
-	j.file.unsynced = false
-	j.file.alwaysPreallocate = true
+	j.file.unsynced = false         // Replace has made the file's creation durable
+	j.file.alwaysPreallocate = true // each change of the length costs a sync: see recordLength
 	j.recorded = 0
 	if old != nil {
 		return old.Close()
@@ -207,7 +207,7 @@ func (j *Journal) write(shared []journaledLog) error {
 		j.dependents[s.logFile] = true
 		s.mu.Lock()
 		s.journaled = s.end
-		s.syncRequested = s.syncRequested && s.requestedEnd > s.end // a Sync may have followed the record
+		s.syncRequested = s.syncRequested && s.requestedEnd > s.end // still pending if a later Sync covers more than the record
 		s.mu.Unlock()
 	}
 
@@ -230,7 +230,7 @@ func (j *Journal) addPiece(f *logFile) (end int64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	from := max(f.journaled, f.written)
-	mustSyncItself := f.plain || f.unsynced || f.failed != nil
+	mustSyncItself := f.plain || f.unsynced || f.failed != nil // a replay needs the log to be durable up to from
 	tooLarge := len(f.buffer) > maxBuffered || f.end()-from > maxPiece
 	if mustSyncItself || tooLarge {
 		return 0, false

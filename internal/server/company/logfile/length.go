@@ -12,13 +12,15 @@ import (
 	"dmalloc/internal/server/faults/powerfs"
 )
 
-// A truncated journal looks valid, because even an empty one is what a clean shutdown leaves. So its length is recorded in a
-// second file before any data in the added part is acknowledged (LOGFILE5). The journal grows in steps of preallocated space, so
-// this costs about 14 extra syncs per 8 MiB.
+// A truncated journal looks valid: even an empty journal is normal, after a clean shutdown. So the journal's length is recorded
+// in a second file, and a new length is durable before any data beyond the old one is acknowledged (LOGFILE5). The journal grows
+// in steps of preallocated space, so this costs about 14 extra syncs per 8 MiB.
 //
-// The second file is the one that will become the next journal. reset truncates it and renames it over the old journal, so a
-// length never outlives the journal that it describes. Versions that record no length start journals the same way, so this also
-// holds across a downgrade.
+// The second file is the one that will become the next journal. Journal.reset truncates it and renames it over the old journal,
+// so a recorded length never outlives the journal that it describes. Older versions of dmalloc, which record no length, start a
+// journal in the same way, so this also holds across a downgrade.
+//
+// The second file contains:
 //
 //	8 bytes  length of the journal, little-endian
 //	4 bytes  CRC-32 (IEEE) of the length

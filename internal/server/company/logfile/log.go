@@ -62,7 +62,7 @@ type logFile struct {
 	base          int64   // file offset of buffer: written, rounded down to a sector
 	buffer        []byte  // the log's data from base on; aligned, with a capacity of whole sectors
 	own           []byte  // the log's small buffer
-	pooled        *[]byte // backs buffer, unless own does
+	pooled        *[]byte // the larger buffer from a pool that backs buffer; nil while own does
 	written       int64   // end of the data that is in the file; the log ends at base+len(buffer)
 	preallocated  int64   // length of the file including preallocated space; 0 if there is none
 	syncRequested bool    // a Sync is waiting for a Commit
@@ -71,7 +71,7 @@ type logFile struct {
 	reserved      int64   // end of the reserved disk space
 	unsynced      bool    // the file has changes that are not durable yet
 	cached        bool    // writes use the page cache, because direct I/O is not available
-	plain         bool    // now an ordinary file, after Close or an operation that logs do not support
+	plain         bool    // it has become an ordinary file, after Close or an operation that logs do not support
 	closed        bool
 	failed        error // the first failed write or sync; all later ones return it (LOGFILE3)
 }
@@ -197,7 +197,7 @@ func (f *logFile) flushDirect(sync bool) error {
 	copy(whole[n:], f.filler[n%sector:]) // pad the last sector
 	to := f.base + int64(len(whole))
 
-	if to > max(f.reserved, reserveFrom) {
+	if to > max(f.reserved, reserveFrom) { // the log is long, and has used up its reserved space
 		f.reserved = to + min(to/reserveDivisor, maxReserve)
 		f.disk.Reserve(f.base, f.reserved-f.base)
 	}
@@ -215,7 +215,7 @@ func (f *logFile) flushDirect(sync bool) error {
 	}
 
 	switch {
-	case errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported): // unsupported alignment or system
+	case errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported): // the file system does not support this direct write
 		return f.switchToCached()
 	case err != nil:
 		return err
@@ -233,7 +233,7 @@ func preallocSize(length int64) int64 { return min(max(length, minPrealloc), max
 // because the append itself has succeeded.
 func (f *logFile) preallocateCached() {
 	end := f.end()
-	fill := f.filler[end%sector : preallocSize(end/sector*sector)]
+	fill := f.filler[end%sector : preallocSize(end/sector*sector)] // keeps the pattern aligned, and ends at a sector boundary
 	n, _ := f.disk.WriteAt(fill, end)
 	f.preallocated = end + int64(n)
 }
@@ -321,7 +321,8 @@ func (f *logFile) Close() error {
 	defer f.mu.Unlock()
 	var err error
 	if !f.plain {
-		err = f.flush(f.journal != nil) // the journal cannot sync a closed log
+		mustSync := f.journal != nil // a later Commit or checkpoint could not sync a closed log
+		err = f.flush(mustSync)
 		if err == nil && max(f.preallocated, f.reserved) > f.written {
 			err = f.disk.Truncate(f.written)
 		}

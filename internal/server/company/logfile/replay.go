@@ -107,7 +107,7 @@ func parsePieces(record []byte) (all []Piece, ok bool) {
 	for len(d.rest) > 0 {
 		var p Piece
 		p.Name = string(d.bytes())
-		p.At = int64(d.number(math.MaxInt64 / 2))
+		p.At = int64(d.number(math.MaxInt64 / 2)) // the limit keeps the piece's end from overflowing
 		p.Bytes = d.bytes()
 		all = append(all, p)
 	}

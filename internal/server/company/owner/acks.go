@@ -36,9 +36,9 @@ const (
 
 // pendingAck is a change that the leader has applied but not yet acknowledged.
 type pendingAck struct {
-	index    uint64 // of its entry
-	answer   *message.Message
-	replies  []func(*message.Message) // of the request and its duplicates; empty between a Retry and the client's retry
+	index    uint64                   // the global index of its entry
+	answer   *message.Message         // the successful reply that is being delayed
+	replies  []func(*message.Message) // the callbacks of the request and its duplicates; empty until a timed-out client retries
 	deadline time.Time                // when the callers get Retry or, if there are none, when the change is dropped
 }
 
@@ -66,20 +66,21 @@ type ackTracker struct {
 	r            *Replica
 	numRetryable atomic.Int64 // len(retryable), so that most requests can skip the lock
 
-	mu             sync.Mutex    // guards the fields below
-	waiting        []*pendingAck // sorted by index
-	retryable      map[requestID]*pendingAck
-	peers          []*peer
-	configVersion  uint64 // machine.configVersion when peers was last refreshed
-	lastQueryID    uint64 // IDs start at 1
+	mu             sync.Mutex                // guards the fields below
+	waiting        []*pendingAck             // sorted by index
+	retryable      map[requestID]*pendingAck // the changes in waiting that have timed out, and that a retry may rejoin
+	peers          []*peer                   // nil until the membership is known
+	configVersion  uint64                    // machine.configVersion when peers was last refreshed
+	lastQueryID    uint64                    // IDs start at 1
 	checkScheduled bool
 	closed         bool
 }
 
-// needsAllAcks reports whether every owner must apply a change before it is acknowledged. A WRITE or an OUTCOME can opt out by
-// setting Length to AcksMajority.
+// needsAllAcks reports whether every owner must apply the request m before its result x is acknowledged. That is so only if the
+// request has changed a heap company, and `--acks all` applies to it. A WRITE or an OUTCOME can opt out with AcksMajority.
 func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
-	if x.Code != message.Done || r.ID == 0 || !x.Acks.All(r.host.cfg.Settings.Acks) {
+	isDirectory := r.ID == 0
+	if x.Code != message.Done || isDirectory || !x.Acks.All(r.host.cfg.Settings.Acks) {
 		return false
 	}
 
@@ -111,7 +112,7 @@ func (a *ackTracker) add(all []*pendingAck) {
 	a.refreshPeers(false)
 	applied := a.minApplied()
 	var done []*pendingAck
-	var full []overdueAck
+	var full []overdueAck // changes that cannot wait, and get Retry at once
 	for _, ack := range all {
 		switch {
 		case ack.index <= applied:
@@ -213,7 +214,8 @@ func (a *ackTracker) minApplied() uint64 {
 	}
 	applied := uint64(math.MaxUint64)
 	for _, p := range a.peers {
-		if !plantedHasty || p != a.peers[len(a.peers)-1] {
+		skippedByPlantedBug := plantedHasty && p == a.peers[len(a.peers)-1] // always false in a normal build
+		if !skippedByPlantedBug {
 			applied = min(applied, p.applied)
 		}
 	}
@@ -263,8 +265,8 @@ func (a *ackTracker) dueQueries(now time.Time) (all []appliedQuery) {
 
 		m := message.New(message.APPLIED)
 		m.Company = a.r.ID
-		m.Value = p.replica
-		m.Index = a.waiting[at].index
+		m.Value = p.replica           // the replica that must reply
+		m.Index = a.waiting[at].index // the entry that it must apply first
 		all = append(all, appliedQuery{p, p.queryID, m})
 	}
 	return all

@@ -25,10 +25,10 @@ type applyWaiter struct {
 	reply func(*message.Message)
 }
 
-// Applied replies to an APPLIED query once this replica has applied the entry that the query names. It does not block.
+// Applied replies to an APPLIED query once this replica has applied the entry with the global index m.Index. It does not block.
 func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
-	if m.Value != r.Replica {
-		text := fmt.Sprintf("node %s has replica %d of company %s, not %d", r.host.cfg.Node, r.Replica, r.ID, m.Value)
+	if wantedReplica := m.Value; wantedReplica != r.Replica {
+		text := fmt.Sprintf("node %s has replica %d of company %s, not %d", r.host.cfg.Node, r.Replica, r.ID, wantedReplica)
 		reply(m.Answer(message.Stale, text))
 		return
 	}
@@ -48,7 +48,7 @@ func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 	case closed:
 		reply(m.Answer(message.Unavailable, "the node is stopping"))
 	case replaced:
-		c.replyApplied(previous)
+		c.replyApplied(previous) // an early reply is harmless, because it carries the actual applied index
 	}
 	if c.applied.Load() >= query.index { // the entry was applied while the query was being registered
 		c.notifyApplied()

@@ -8,15 +8,19 @@ import (
 	"dmalloc/message"
 )
 
-// planningPause is the pause after a pass of compaction, as a multiple of the time that planning it took. It bounds the cost of
-// passes that gain little because writers or prepared transactions interfere.
+// A company stores the values of its keys in arenas, where deleted values leave gaps. Compaction moves values to close those
+// gaps. The leader plans it (company.Compaction), and proposes each step as a COMPACT request, so that all owners make the same
+// moves. A pass is one such series of steps. This is unrelated to the compaction of the Raft log in compact.go.
+
+// planningPause is the pause after a pass, as a multiple of the time that planning the pass took. It bounds the cost of passes
+// that gain little because writers or prepared transactions interfere.
 const planningPause = 4
 
-// maxStepPause limits the pause after a step. The pause lasts as long as the step did, so that writers have the log half of the
-// time.
+// maxStepPause limits the pause after a step. Below this limit, the pause lasts as long as the step did, so that compaction uses
+// the log for only half of the time.
 const maxStepPause = 50 * time.Millisecond
 
-// CompactValues begins a pass over the company's arenas in the background, if one is due. The leader calls it periodically.
+// CompactValues begins a pass of compaction in the background, if one is due. The leader calls it periodically.
 func (r *Replica) CompactValues() {
 	if r.valuesNeedCompaction() {
 		wait.Signal(r.fragmented)
@@ -28,7 +32,7 @@ func (r *Replica) valuesNeedCompaction() (due bool) {
 	return due && r.host.cfg.Format() >= message.CompactionFormat
 }
 
-// viewAsLeader is View for a heap. It does not call f unless this replica leads.
+// viewAsLeader calls f with the state of a heap company locked for reading. It does not call f unless this replica leads.
 func (r *Replica) viewAsLeader(f func(*company.Company)) {
 	if r.lead.Load().mine {
 		r.View(func(m Machine) { f(m.(*Heap).Company) })
@@ -38,7 +42,8 @@ func (r *Replica) viewAsLeader(f func(*company.Company)) {
 // compactValuesLoop runs the passes until the replica stops. One step is in flight at a time, so a write waits for at most one.
 func (r *Replica) compactValuesLoop() {
 	replies := make(chan *message.Message, 1)
-	for next := time.Now(); ; {
+	nextPass := time.Now() // the earliest time for the next pass
+	for {
 		select {
 		case <-r.fragmented:
 		case <-r.stopped:
@@ -46,7 +51,7 @@ func (r *Replica) compactValuesLoop() {
 		}
 
 		begin := time.Now()
-		if begin.Before(next) || !r.valuesNeedCompaction() {
+		if begin.Before(nextPass) || !r.valuesNeedCompaction() {
 			continue
 		}
 
@@ -64,6 +69,6 @@ func (r *Replica) compactValuesLoop() {
 			}
 		}
 		planning := time.Since(begin) - waited
-		next = time.Now().Add(planningPause * planning)
+		nextPass = time.Now().Add(planningPause * planning)
 	}
 }

@@ -2,22 +2,26 @@ package owner
 
 import "time"
 
+// This file has the timing rules for group commit: how long a leader collects requests before it proposes them as one Raft
+// entry. An entry is "in flight" from its proposal until its requests are answered. Pipelining means proposing further entries
+// without waiting for those in flight.
+
 const (
 	maxFewClients   = 8                       // with no more clients than this, batches are not delayed
 	baseDelay       = 1500 * time.Microsecond // the time that clients get to send their next requests after a reply
-	delayPerClient  = 50 * time.Microsecond   // replaces baseDelay if the total is longer, because clients share processors
-	maxDelay        = 4 * time.Millisecond
-	largeBatchBytes = 256 << 10 // a batch this large is not delayed: its data costs more than the entry's overhead
-	largeBatch      = 100       // nor is one with this many requests, for the same reason
+	delayPerClient  = 50 * time.Microsecond   // with many clients, this much for each replaces baseDelay: they share processors
+	maxDelay        = 4 * time.Millisecond    // the limit for any delay
+	largeBatchBytes = 256 << 10               // a batch this large is not delayed: its data costs more than the entry's overhead
+	largeBatch      = 100                     // nor is one with this many requests, for the same reason
 
 	// Pipelining, which is used when the majority is far away:
-	minDistance      = 5 * time.Millisecond // the round trip to a majority from which entries are pipelined and leases are kept
-	freeEntries      = 16                   // entries that may be in flight before further ones are spaced out
-	spacedEntries    = 64                   // spaced entries that may start in one round trip
-	nearFor          = 2 * time.Second      // see batchPolicy.near
-	minSpacing       = time.Millisecond
+	minDistance      = 5 * time.Millisecond        // a majority with at least this round-trip time counts as far away
+	freeEntries      = 16                          // entries that may be in flight before further ones are spaced out
+	spacedEntries    = 64                          // spaced entries that may start in one round trip
+	nearFor          = 2 * time.Second             // see batchPolicy.near
+	minSpacing       = time.Millisecond            // the shortest time between two spaced entries
 	maxPipelineBytes = 8 << 20                     // with this many bytes in flight, the pipeline is not extended
-	maxEntries       = freeEntries + spacedEntries // in flight
+	maxEntries       = freeEntries + spacedEntries // the limit for entries in flight
 )
 
 // batchPolicy decides how long a queue collects requests before a worker takes them.
@@ -32,8 +36,9 @@ const (
 //	something   few       when as many requests are queued as are in flight, so that a batch has half of the clients
 //	something   many      when most clients have a request queued; otherwise it waits for the entries in flight
 //
-// A large batch follows the rules for few clients. Its entry is cheap for each request, and with all clients in one entry the
-// clients, the disks and the replicas would take turns instead of working at the same time.
+// A large batch follows the rules for few clients, because its fixed cost per request is already small. Also, if one entry held
+// the requests of all clients, then the clients, the disks and the replicas would take turns instead of working at the same
+// time.
 //
 // None of this pays if an entry spends most of its time on the network, because waiting for it costs up to a round trip. Entries
 // are then pipelined: a request waits at most for the spacing between two entries.
@@ -70,6 +75,7 @@ func (p *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool 
 // spacing returns the time between the start of the last entry and the next, given the entries in flight. pipelined is false if the
 // round trip to a majority is not what makes entries slow.
 func (p *batchPolicy) spacing(roundTrip time.Duration, entries int) (_ time.Duration, pipelined bool) {
+	// If an entry takes less than two round trips, the network accounts for more than half of its time.
 	networkBound := roundTrip >= minDistance && p.latency < 2*roundTrip
 	pipelined = networkBound && p.near == 0
 	if entries < freeEntries {
@@ -85,7 +91,7 @@ func (p *batchPolicy) noteEnqueue(waiting, inFlight int) {
 
 // noteTake decays the estimate when a worker takes a batch. It stays high only if further requests confirm it.
 func (p *batchPolicy) noteTake(waiting, inFlight int) {
-	decayed := p.clients - (p.clients+7)/8
+	decayed := p.clients - (p.clients+7)/8 // minus an eighth, rounded up
 	p.clients = max(decayed, waiting+inFlight)
 }
 

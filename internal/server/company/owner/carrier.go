@@ -17,6 +17,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file replaces Dragonboat's network transport, so that Raft's traffic uses the node's own connections. Outgoing messages
+// pass through connection to a Sender, and incoming ones through Inbox to Dragonboat. On both paths, other parts of this package
+// inspect the messages and drop some of them, which Raft treats as message loss.
+
 // Sender sends Raft's traffic to other nodes. Package transport implements it. It may drop a batch that it cannot deliver,
 // because Raft retransmits. It must return an error for a snapshot chunk that it cannot deliver.
 type Sender interface {
@@ -73,7 +77,7 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	t.observe(trace.Received, from, batch.Requests)
 	h.detectNewLeaders(batch.Requests)
 
-	// A hold counts the messages that arrive. It needs a copy, because the filters below modify the batch.
+	// Under the fault `raft hold`, arriving messages are counted. That needs a copy, because the filters below modify the batch.
 	var arrived []pb.Message
 	if h.held.Load() != nil {
 		arrived = withoutIdleHeartbeats(slices.Clone(batch.Requests))
@@ -87,27 +91,31 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	h.noteArrivals(from, arrived)
 }
 
-// admit reports whether Raft gets an incoming message. It keeps a follower that is catching up from delaying the company's writes.
+// admit lets the receiving replica inspect an incoming message, and reports whether Raft gets that message.
 func (h *Host) admit(m *pb.Message) bool {
 	r := h.findReplica(m.ShardID, m.To)
 	if r == nil {
 		return true
 	}
-	if r.aged.Load() {
+	if r.aged.Load() { // only after the user has run `raft timeout` during a hold
 		r.admitAged(m)
 	}
 
 	switch {
-	case m.Type == pb.Quiesce && r.Held():
+	case m.Type == pb.Quiesce && r.Held(): // a held replica ignores idle heartbeats
 		return false
 	case confirmsRead(m):
-		r.offers.add(m.LogTerm)
-	case m.Type == pb.Propose: // only membership changes are forwarded
+		offeredLeaseMS := m.LogTerm // OWNER20
+		r.offers.add(offeredLeaseMS)
+	case m.Type == pb.Propose: // only membership changes are forwarded, and they end the lease (OWNER22)
 		r.memberChanges.Add(1)
 	case m.Type == pb.Replicate:
 		r.machine.backlog.Admit(m, r.machine.applied.Load())
 	case m.Type == pb.ReplicateResp && r.Leads():
-		if m.Reject && !r.compactForFollower(m.Hint) {
+		// A rejection says where the follower's log ends. If that is far behind, Raft must not learn it until the log has been
+		// compacted. Raft then sends a snapshot, which delays the company's writes less than sending a long log would.
+		followerLastIndex := m.Hint
+		if m.Reject && !r.compactForFollower(followerLastIndex) {
 			return false
 		}
 		r.machine.lagging.Responded(m, r.machine.applied.Load())
@@ -130,12 +138,12 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 	}
 
 	t.scheduler.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
-	if chunk.ChunkId > 0 {
+	if chunk.ChunkId > 0 { // report the progress of a snapshot that has several chunks
 		id, _ := splitShard(chunk.ShardID)
 		bytesPerChunk := chunk.FileSize / max(1, chunk.ChunkCount)
 		t.scheduler.h.meter.Advance(catchup.Receiving, id, bytesPerChunk*(chunk.ChunkId+1))
 	}
-	if chunk.IsLastChunk() {
+	if chunk.IsLastChunk() { // for a hold, the complete snapshot counts as one message
 		defer t.scheduler.h.noteArrivals(from, []pb.Message{{ShardID: chunk.ShardID}})
 	}
 	return t.chunks(*chunk)
@@ -201,12 +209,12 @@ func (f *transportFactory) Validate(address string) bool {
 
 // raftTransport implements Dragonboat's transport interface on top of a Sender and an Inbox.
 type raftTransport struct {
-	owner     Config
+	owner     Config // the Host's configuration
 	guard     *leaseGuard
 	traffic   *traffic
 	votes     *voteTracer
 	scheduler *tickScheduler
-	cfg       config.NodeHostConfig
+	cfg       config.NodeHostConfig // Dragonboat's configuration
 	messages  raftio.MessageHandler // passes a batch to Dragonboat
 	chunks    raftio.ChunkHandler   // passes a chunk of a snapshot to Dragonboat
 

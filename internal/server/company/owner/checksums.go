@@ -24,7 +24,7 @@ type checksums struct {
 	mu     sync.Mutex                   // held for the whole of a Checksums call
 	want   atomic.Pointer[stateRequest] // nil if no request is waiting
 	hashed atomic.Uint64                // bytes that the running or the last request has hashed
-	last   *company.SumTree             // guarded by mu
+	last   *company.SumTree             // the tree of checksums that was computed last; guarded by mu
 }
 
 // stateRequest asks for the state after the first entry whose index is at least from.
@@ -50,9 +50,13 @@ func (s *checksums) applied(index uint64, state Machine) {
 	}
 }
 
-// Checksums returns checksums of the state. With level 0, it returns the root for the state after the first entry whose index is at
-// least from, or for the current state if no such entry is applied within timeout. Higher levels return details of the last tree
-// that was computed, whose index must be from. It stores the index of the state in captured, before it hashes that state.
+// Checksums returns checksums of the state. They form a tree, which the caller reads in several calls.
+//
+// With the level message.VerifyRoot, Checksums computes a new tree and returns its root. It uses the state after the first entry
+// whose index is at least from, or the current state if no such entry is applied within timeout. It stores the index of that
+// state in captured before it starts hashing.
+//
+// With a higher level, it returns details of the tree that was computed last. from must then be the index of that tree.
 func (r *Replica) Checksums(
 	ctx context.Context,
 	from, level uint64,
@@ -60,7 +64,7 @@ func (r *Replica) Checksums(
 	captured *atomic.Uint64,
 ) (message.Sums, error) {
 	k := &r.machine.checksums
-	for !k.mu.TryLock() {
+	for !k.mu.TryLock() { // poll, because Lock could not be interrupted by ctx
 		select {
 		case <-time.After(5 * time.Millisecond):
 		case <-ctx.Done():
@@ -93,7 +97,7 @@ func (r *Replica) Checksums(
 		if err != nil {
 			return message.Sums{}, err
 		}
-		return k.last.Sums(r.ID, 0), nil
+		return k.last.Sums(r.ID, message.VerifyRoot), nil
 	default: // the directory: small, and without pages
 		var b bytes.Buffer
 		if _, err := s.WriteTo(&b); err != nil {

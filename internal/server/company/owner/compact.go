@@ -21,13 +21,21 @@ import (
 //	               ─▶ CompactForJoin is true ─▶ Join
 
 const (
-	maxKeptEntries = 256     // entries that a snapshot may leave in the log, so that a slightly lagging follower needs no snapshot
-	minSlackBytes  = 4 << 20 // the limit for their size, or an eighth of the state if that is more
+	// A snapshot leaves the latest entries in the log, so that a slightly lagging follower needs no snapshot. Their number is at
+	// most maxKeptEntries. Their size, called the slack, is at most minSlackBytes or 1/slackDivisor of the state, whichever is
+	// more.
+	maxKeptEntries = 256
+	minSlackBytes  = 4 << 20
 	slackDivisor   = 8
 
-	snapshotTimeout    = 10 * time.Minute // for saving one snapshot, besides the time for its bytes; other companies wait for it
-	slowestSave        = 10 << 20         // bytes per second
-	joinSnapshotMaxAge = 30 * time.Second // after a snapshot, joins wait for no other for this long: writes may outpace snapshots
+	// Saving a snapshot may take snapshotTimeout, plus the time to write its bytes at slowestSave. It needs a limit, because the
+	// snapshots of other companies wait for it.
+	snapshotTimeout = 10 * time.Minute
+	slowestSave     = 10 << 20 // bytes per second
+
+	// For joinSnapshotMaxAge after a snapshot, a join does not wait for another one. Under heavy writes, the log may already be
+	// long again whenever a snapshot ends, and the join would never start.
+	joinSnapshotMaxAge = 30 * time.Second
 )
 
 // recentSizes is a ring buffer with the sizes of the latest entries.
@@ -83,7 +91,8 @@ func (c *machine) requestSnapshot() {
 func (r *Replica) CompactForJoin() bool {
 	c := r.machine
 	if c.snapshotPending.Load() {
-		return false // the cost is reset when a snapshot begins, but until it is complete an older one would be sent
+		// c.log.cost is reset when a snapshot begins, but until that snapshot is complete, Raft would send an older one.
+		return false
 	}
 
 	c.mu.RLock()
@@ -104,15 +113,18 @@ func (r *Replica) CompactForJoin() bool {
 // lagging is what a leader knows about followers that are far behind.
 type lagging struct {
 	catchup.Followers
-	round     atomic.Pointer[catchUpRound]
-	postponed atomic.Pointer[time.Time] // when a snapshot was last put off for them
-	waiting   atomic.Uint64             // followers whose logs end before this index wait for the pending snapshot
-	sent      atomic.Bool               // a snapshot has been sent since the last one began
+	round     atomic.Pointer[catchUpRound] // see CatchUpTarget
+	postponed atomic.Pointer[time.Time]    // when a snapshot was last postponed because these followers need the log
+	waiting   atomic.Uint64                // followers whose logs end before this index wait for the pending snapshot
+	sent      atomic.Bool                  // a snapshot has been sent since the last one began
 }
 
-// compactForFollower is CompactForJoin for a follower that returns with a log that ends at index last. While the result is false,
-// Raft must not learn that, or it would send the log. If a snapshot has just been sent, the follower must continue from the log.
-// Otherwise, under heavy writes, each transfer could be followed by another.
+// compactForFollower is like CompactForJoin, for a returning follower whose log ends at index last. It reports whether Raft may
+// start to bring that follower up to date. While the result is false, the caller must hide the follower's position from Raft,
+// which would otherwise send the long log.
+//
+// If a snapshot has just been sent, the result is true, and the follower continues from the log. Otherwise, under heavy writes,
+// each transfer of a snapshot could be followed by another.
 func (r *Replica) compactForFollower(last uint64) bool {
 	c := r.machine
 	if c.snapshotPending.Load() {
@@ -121,7 +133,7 @@ func (r *Replica) compactForFollower(last uint64) bool {
 
 	applied := c.applied.Load()
 	c.mu.RLock()
-	missedEntries := min(applied-min(applied, last), c.log.entries)
+	missedEntries := min(applied-min(applied, last), c.log.entries) // the inner min prevents an underflow
 	averageSize := c.log.bytes / max(1, c.log.entries)
 	far := missedEntries*averageSize > max(busyLog, c.slack())
 	c.mu.RUnlock()
@@ -165,7 +177,9 @@ func (h *Host) snapshot(r *Replica) {
 		c.lagging.postponed.Store(new(time.Now()))
 	} else {
 		cut := dragonboat.SnapshotOption{CompactionOverhead: kept}
-		if lag > 0 && kept < applied { // the snapshot may cover more entries than applied
+		// Followers need the entries from a fixed index on. CompactionOverhead would count back from the snapshot's index
+		// instead, which may be higher than applied.
+		if lag > 0 && kept < applied {
 			cut = dragonboat.SnapshotOption{CompactionIndex: applied - kept}
 		}
 		c.lagging.sent.Store(false)
@@ -174,13 +188,13 @@ func (h *Host) snapshot(r *Replica) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if kept == 0 && c.log.entries == 0 {
+	if kept == 0 && c.log.entries == 0 { // the log is empty, so its older file has been deleted
 		c.log.previous = 0
 	}
 	c.lastSnapshotEnd.Store(time.Now().UnixNano())
 	c.lagging.waiting.Store(0)
 	c.snapshotPending.Store(false)
-	if c.log.dueWhenIdle(c.state.Bytes()) { // any request that was made meanwhile has been dropped
+	if c.log.dueWhenIdle(c.state.Bytes()) { // requestSnapshot has ignored all requests while this snapshot was pending
 		c.idleTimer.Reset(c.snapshotGap)
 	}
 }

@@ -7,10 +7,12 @@ import (
 	"dmalloc/message"
 )
 
-// Dragonboat reports a change of leader from a goroutine of its own, and the report can be arbitrarily late. Until then
-// a deposed leader believes that it leads. Its ReadIndex requests still complete, because Raft forwards them to the new
-// leader, so a completed ReadIndex alone does not prove leadership. A forwarded one completes only through a message
-// from that leader, and each such message passes here first (OWNER18).
+// Dragonboat reports a change of leader from a goroutine of its own, and the report can be arbitrarily late. Until then, a
+// deposed leader believes that it leads. Its ReadIndex requests still complete, because Raft forwards them to the new leader, so
+// a completed ReadIndex alone does not prove leadership.
+//
+// However, a forwarded ReadIndex completes only when a message from the new leader arrives. This file inspects such messages
+// before Raft does, and makes the deposed leader step down at once (OWNER18).
 
 // detectNewLeaders ends every leadership on this node that the incoming messages show to be over. It must run before Dragonboat
 // gets the messages.
@@ -18,7 +20,7 @@ func (h *Host) detectNewLeaders(incoming []pb.Message) {
 	for i := range incoming {
 		m := &incoming[i]
 		switch m.Type {
-		case pb.Heartbeat, pb.Replicate, pb.ReadIndexResp:
+		case pb.Heartbeat, pb.Replicate, pb.ReadIndexResp: // only a leader sends these
 			if r := h.findReplica(m.ShardID, m.To); r != nil {
 				r.stepDown(m.Term)
 			}

@@ -86,14 +86,14 @@ func (s *diskGuard) countSyncs() (stop func()) {
 	return func() { s.counting.CompareAndSwap(began, nil) }
 }
 
-// synced is called after each sync.
+// synced is called after each sync. It reports progress if countSyncs has been in effect for at least a second.
 func (s *diskGuard) synced() {
 	if began := s.counting.Load(); began != nil && time.Since(*began) >= time.Second {
 		s.meter.Advance(catchup.Syncing, 0, s.syncs.Add(1))
 	}
 }
 
-// isSnapshot reports whether a file is a Raft snapshot or an initial state.
+// isSnapshot reports whether a file is a Raft snapshot (*.gbsnap) or an initial state (seed-*).
 func isSnapshot(path string) bool {
 	return filepath.Ext(path) == ".gbsnap" || strings.HasPrefix(filepath.Base(path), "seed-")
 }
@@ -226,7 +226,7 @@ func (s *diskGuard) prepare(dir string) error {
 }
 
 // removeAbortedStart removes dir if it holds no replica. Dragonboat writes its flag files in place, and refuses to start if an
-// interrupted first start has left a partial one. A caller that knows that a replica existed will notice that it is missing.
+// interrupted first start has left a partial one. This hides no data loss: the caller still finds that its replicas are missing.
 func (s *diskGuard) removeAbortedStart(dir string) error {
 	if had, err := s.hasReplica(dir); had || err != nil {
 		return err
@@ -255,8 +255,8 @@ func (s *diskGuard) hasReplica(dir string) (bool, error) {
 	return false, err
 }
 
-// belongsToReplica reports whether an entry of dir is a bootstrap record, or a directory of logs or snapshots. All of these are
-// stored below HOST/DEPLOYMENT.
+// belongsToReplica reports whether an entry of dir is a bootstrap record, in which Dragonboat stores a replica's initial
+// members, or a directory of logs or snapshots. All of these are stored below HOST/DEPLOYMENT.
 func belongsToReplica(dir, name string) bool {
 	switch {
 	case strings.HasPrefix(name, "BOOTSTRAP-"):
@@ -319,7 +319,7 @@ func (s *diskGuard) syncEntry(path string) error {
 		return err
 	case info.IsDir():
 		return s.syncTree(path)
-	case info.Mode().IsRegular() && filepath.Base(path) != "LOCK": // closing it would release a lock that this process may hold
+	case info.Mode().IsRegular() && filepath.Base(path) != "LOCK": // closing LOCK would release a lock that this process may hold
 		s.releaseReserved(path, info.Size())
 		return s.sync(path)
 	}
@@ -329,7 +329,7 @@ func (s *diskGuard) syncEntry(path string) error {
 // releaseReserved frees the disk space that is reserved beyond the end of an old log file. Each start creates a new file, so a
 // node that is killed repeatedly would otherwise fill the disk. A failure is harmless: the space just stays reserved.
 func (s *diskGuard) releaseReserved(path string, size int64) {
-	if isLog(path) && s.inner == powerfs.FS {
+	if isLog(path) && s.inner == powerfs.FS { // os.Truncate works only if the files are on the OS file system
 		_ = os.Truncate(path, size)
 	}
 }

@@ -9,14 +9,17 @@ import (
 	"dmalloc/message"
 )
 
-// Logs diverge if replicas forget acknowledged entries, as when a data directory is restored from a copy. Raft does not compare
-// committed entries, so a follower would then acknowledge the leader's entries without storing them. The check for that uses only
-// memory, because it runs in the goroutine that reads a connection, which must not wait for the disk.
+// Logs diverge if replicas forget acknowledged entries, as when a data directory is restored from a copy. A leader may then have
+// other entries than a follower has committed. Raft does not compare committed entries, so that follower would acknowledge the
+// leader's entries without storing them.
+//
+// To detect this, each replica remembers its newest committed entry, and compares the leader's messages with it. The comparison
+// uses only memory, because it runs in the goroutine that reads a connection, which must not wait for the disk.
 
 // lastCommitted is the newest entry that a replica knows to be committed.
 type lastCommitted struct {
 	mu          sync.Mutex
-	index, term uint64
+	index, term uint64 // of the entry
 	raftTerm    uint64 // the replica's own term, which is at least the one in which the entry was committed
 }
 
@@ -39,7 +42,7 @@ func (c *lastCommitted) contradictedBy(m *pb.Message) uint64 {
 		return 0
 	}
 
-	if c.conflictsWith(m.LogIndex, m.LogTerm) {
+	if c.conflictsWith(m.LogIndex, m.LogTerm) { // the entry that precedes those in the message
 		return m.LogIndex
 	}
 	for i := range m.Entries {
@@ -57,18 +60,20 @@ func (c *lastCommitted) conflictsWith(index, term uint64) bool {
 	return tooNew || tooOld
 }
 
-// commitObserver is a layer of the log (see logFactory.wrap). It keeps each replica's lastCommitted up to date, and passes the
-// messages of saved updates to a hold.
+// commitObserver is a layer of the log (see logFactory.wrap). It keeps each replica's lastCommitted up to date. Because it sees
+// every update, it also informs the replica's observedState and backlog and, under the fault `raft hold`, its message queue.
 type commitObserver struct {
 	raftio.ILogDB
 	replica func(shard, replica uint64) *Replica
 }
 
-// ReadRaftState is called when a replica starts. Its log may have no entries after the snapshot.
+// ReadRaftState is called when a replica starts. The log may have no entries after the snapshot, so the snapshot's last entry
+// serves as the newest committed one.
 func (l commitObserver) ReadRaftState(shard, replica, after uint64) (raftio.RaftState, error) {
 	state, err := l.ILogDB.ReadRaftState(shard, replica, after)
 	if r := l.replica(shard, replica); r != nil && err == nil {
-		snapshot, _ := l.GetSnapshot(shard, replica) // it is empty after a failure, and Dragonboat has just read it
+		// The error can be ignored: Dragonboat has just read the same record, and an empty result changes nothing below.
+		snapshot, _ := l.GetSnapshot(shard, replica)
 		r.observed.Saved(state.State)
 		r.machine.backlog.Start(after + state.EntryCount)
 		r.committed.note(state.State.Term, snapshot.Index, snapshot.Term)

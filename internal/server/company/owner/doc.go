@@ -4,6 +4,31 @@
 // A Host runs the replicas of one node (host.go). A Replica is one of them (replica.go), and its machine applies the committed
 // entries to the company's state (machine.go).
 //
+// # Terms
+//
+//   - shard: Dragonboat's name for a Raft group. Each generation of a company is one shard.
+//   - global index, global term: a Raft index or term with the generation in its high bits (generation.go). Everything outside
+//     Raft uses these. A "Raft index" or "Raft term" is the plain number.
+//   - applied index: the index of the last entry that a replica has executed.
+//   - ReadIndex: Raft's protocol for linearizable reads. The leader notes its commit index, confirms by a round of heartbeats
+//     that a majority still follows it, and waits until it has applied that index.
+//   - lease: in this package, the leader lease, unless a comment says otherwise.
+//   - promise: a follower's commitment not to vote for another leader for some time, which makes leases safe (leaseguard.go).
+//   - tick: one unit of Raft's logical clock. Raft counts all of its timeouts in ticks.
+//   - held: under the injected fault `raft hold`, which stops ticks and queues messages (hold.go).
+//   - tan: Dragonboat's storage engine for Raft logs.
+//   - journal: a file through which the logs of one node share their syncs (package logfile).
+//   - planted: a deliberate bug that only builds with the tag "planted" can enable, to test the drills (plant.go). In all other
+//     builds, the flags whose names start with "planted" are false.
+//
+// Dragonboat's messages have generic fields. The field Hint means the following:
+//
+//	Heartbeat, HeartbeatResp  if not 0, the ID of the ReadIndex that the heartbeat confirms
+//	ReplicateResp             in a rejection, the last index of the follower's log
+//	RequestVote               the sender's own ID if it is the target of a leadership transfer
+//	LocalTick                 the number of the tick
+//	Quiesce                   1 if the leader requests a reply (tickscheduler.go)
+//
 // # The path of a write
 //
 // Steps 1 to 3 and 8 run only on the leader. Every owner runs steps 4 to 7.

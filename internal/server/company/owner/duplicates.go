@@ -25,11 +25,15 @@ type requestID struct {
 	seq    uint64
 }
 
-// join returns the function that replies to m and to its later duplicates. The caller must call it exactly once. If m is itself a
-// duplicate, join returns nil, and reply gets the reply to the original. If too many duplicates are waiting, the oldest gets Busy,
-// because its client has most likely given up on it.
+// join registers the request m, whose caller expects a call of reply.
+//
+// If m is not a duplicate, join returns a function to use in place of reply. That function also replies to the duplicates that
+// arrive later, and must be called exactly once.
+//
+// If m is a duplicate, join returns nil, and reply is called when the original is answered. If too many duplicates are waiting,
+// the oldest gets Busy, because its client has most likely given up on it.
 func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func(*message.Message) {
-	if m.Client == (message.ClientID{}) || m.Seq == 0 {
+	if m.Client == (message.ClientID{}) || m.Seq == 0 { // without an ID, duplicates cannot be recognized
 		return reply
 	}
 
@@ -60,7 +64,7 @@ func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func
 		delete(c.waiting, key)
 		c.mu.Unlock()
 
-		all := make([]message.Message, len(waiting)) // each caller writes the destination into its reply
+		all := make([]message.Message, len(waiting)) // copies, because each callback writes a destination into its reply
 		for i := range all {
 			all[i] = *a
 		}

@@ -31,7 +31,8 @@ func releaseEntryBuffer(entry []byte) {
 	}
 }
 
-// encodeEntry encodes requests as the command of a Raft entry. It omits the fields and flags that matter only in transit.
+// encodeEntry encodes requests as the command of a Raft entry with the header b. It omits the fields and flags that matter only
+// in transit. versionFloor is Directory.VersionFloor, an upper bound on the key versions of dropped tables.
 func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte, error) {
 	size := 64 // an estimate, which only sizes the buffer
 	for _, q := range batch {
@@ -51,12 +52,15 @@ func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte
 			m.Caller = message.AnyCaller
 		}
 		switch m.Op {
-		case message.LEASE: // the lease is granted by this leader, in its current term
+		case message.LEASE: // a lease on pages is granted by this leader, in its current term
 			m.Term = b.Term
 		case message.CHANGE, message.PREPARE, message.BATCH, message.PAGEOUT:
-			m.Epoch = versionFloor // a node that admits a table's keys (FENCE2) knows of all drops before its creation
+			// In the log, Epoch carries the version floor, so that new keys get higher versions than those of dropped tables.
+			// This node's floor is recent enough: it has admitted the table's keys (FENCE2), so it knows of every drop that
+			// preceded the creation of the table.
+			m.Epoch = versionFloor
 		}
-		if m.Attempt.Age != 0 {
+		if isRetry := m.Attempt.Age != 0; isRetry { // add the time in the queue to its age
 			m.Attempt = m.Attempt.After(time.Since(q.at))
 		}
 

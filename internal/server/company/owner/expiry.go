@@ -12,8 +12,9 @@ import (
 	"dmalloc/message"
 )
 
-// The company stores deadlines but reads no clock. This file supplies the leader's: it stamps entries, proposes the removal of
-// overdue keys, and delays the reads that meet one. docs/design/expiry.md has the design.
+// A company stores the deadlines of its keys, but reads no clock, because all owners must compute the same state. This file
+// supplies the leader's clock. The leader stamps entries with its time, and proposes REAP requests that remove overdue keys. A
+// read that meets an overdue key waits until the key has been removed. docs/design/expiry.md has the design.
 
 const (
 	// reapsAtOnce is how many REAP requests are in flight together, so that a slow disk or link still removes keys quickly.
@@ -65,7 +66,7 @@ func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 	}
 
 	// Until its first entry is applied, a new leader may not know all deadlines.
-	if !l.begun.Load() || slices.ContainsFunc(batch, request.needsFormat6) {
+	if !l.begun.Load() || slices.ContainsFunc(batch, request.mayUseExpiry) {
 		return r.WallClock()
 	}
 	if next := r.machine.deadline.Load(); next != 0 {
@@ -76,15 +77,18 @@ func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 	return 0
 }
 
+// isBatchOfChanges reports whether the request is a BATCH of CHANGE operations. The Value of a BATCH is the kind of its
+// elements.
 func (q request) isBatchOfChanges() bool {
 	return q.m.Op == message.BATCH && q.m.Value == uint64(message.CHANGE)
 }
 
 func (q request) changesKeys() bool { return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE }
 
-func (q request) needsFormat6() bool { return q.m.NeedsFormat6() }
+// mayUseExpiry reports whether the request has items from the data format that introduced expiry (6), or from a later one.
+func (q request) mayUseExpiry() bool { return q.m.NeedsFormat6() }
 
-// noteDeadline publishes the earliest deadline, and wakes the timer if it has become earlier. The caller holds c.mu.
+// noteDeadline publishes the earliest deadline, and wakes expiryLoop if it has become earlier. The caller holds c.mu.
 func (c *machine) noteDeadline() {
 	h, ok := c.state.(*Heap)
 	if !ok {
@@ -108,7 +112,7 @@ func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 	c := r.machine
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if c.deadline.Load() == 0 {
+	if c.deadline.Load() == 0 { // no key has a deadline
 		return c.state.Read(m), 0
 	}
 
@@ -188,7 +192,8 @@ func (r *Replica) retryReads() (remain bool) {
 	return remain
 }
 
-// AwaitExpiry waits until the keys that are overdue now have been removed. It is for readers that bypass Read.
+// AwaitExpiry waits until the keys that are overdue now have been removed. It is for code that reads the state without using
+// Read.
 func (r *Replica) AwaitExpiry(ctx context.Context) error {
 	now := r.WallClock()
 	for first := true; ; first = false {
@@ -217,7 +222,7 @@ func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
 	for range reaps {
 		a := <-replies // a replica that stops answers all its requests
 		if a.Status == message.Done {
-			removed += a.Value
+			removed += a.Value // the number of keys that this REAP has removed
 		}
 	}
 
@@ -254,7 +259,8 @@ func (r *Replica) expiryLoop() {
 
 		next := r.machine.deadline.Load()
 		switch {
-		case blocked && removed == 0: // by a prepared transaction, a snapshot's hold, or a log that takes no entries
+		case blocked && removed == 0:
+			// A prepared transaction or a write freeze blocks the removal, or the log accepts no entries. Retry with backoff.
 			timer.Reset(retryDelay)
 			retryDelay = reapBackoff.Next(retryDelay)
 		case l.mine && next != 0:

@@ -7,6 +7,9 @@ import (
 	"dmalloc/message"
 )
 
+// A replica may meet an entry or a snapshot that it cannot decode, usually because a newer version of dmalloc wrote it. Skipping
+// it would make the replica differ from the others, so the node exits instead (OWNER7).
+
 // knownFormat returns an error if a cluster format has rules that this program does not have.
 func knownFormat(format int) error {
 	if format > directory.Latest {
@@ -26,19 +29,19 @@ func readEntry(r *message.BatchReader, cmd []byte) (*message.Batch, error) {
 
 func entryName(index uint64) string { return fmt.Sprintf("log entry %d", index) }
 
-// cannotApply explains why this owner cannot follow its company past an entry or a snapshot.
-func (c *machine) cannotApply(action string, cause error) error {
+// cannotApply returns the error for an entry or a snapshot that this replica cannot apply. what names it, as in "log entry 7".
+func (c *machine) cannotApply(what string, cause error) error {
 	return message.Errorf(message.Unsupported,
 		"this node cannot apply %s of company %s: %v; skipping it would serve incorrect data. "+
 			"Start the node with the same dmalloc version as the others; "+
 			"if it already has that version, run `revive ID --wipe`",
-		action, c.id, cause)
+		what, c.id, cause)
 }
 
 // stop ends the node (OWNER7). It does not return if the Host has a Failed callback, because Dragonboat would either
 // count the entry as applied or panic.
-func (c *machine) stop(action string, cause error) error {
-	err := c.cannotApply(action, cause)
+func (c *machine) stop(what string, cause error) error {
+	err := c.cannotApply(what, cause)
 	if c.halt != nil {
 		c.halt(err)
 	}

@@ -8,8 +8,9 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 )
 
-// machineHandle is Dragonboat's reference to a machine. Its worker pools keep stale pointers to stopped replicas, each of which would
-// keep a whole state in memory, so Close drops the reference.
+// machineHandle is Dragonboat's reference to a machine, to which it forwards all calls. Dragonboat's worker pools keep pointers
+// to stopped replicas, and each of those would keep a whole state in memory. Close therefore clears the handle's pointer, so
+// that the machine can be garbage collected.
 type machineHandle struct{ open atomic.Pointer[machine] }
 
 func (c *machine) handle() sm.IConcurrentStateMachine {

@@ -17,8 +17,8 @@ import (
 // handOverPoll is how often HandOver checks a condition while writes are paused.
 const handOverPoll = 500 * time.Microsecond
 
-// FlushFunc commits the data that only a company's leader has to the log, and keeps the leader from accepting more such data until
-// release is called. release is never nil, even with an error.
+// FlushFunc commits to the log any data that only a company's leader has in memory. It also keeps the leader from accepting more
+// such data until release is called. release is never nil, even with an error.
 type FlushFunc func(ctx context.Context, id message.CompanyID) (release func(), err error)
 
 // HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
@@ -53,11 +53,12 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 
 	quiet, cancel := context.WithTimeout(ctx, election)
 	defer cancel()
-	if poll(quiet, r.writes.idle) {
-		r.setDeferNotices(false)             // no entry follows that would carry the commit index
-		_ = r.awaitApplied(quiet, to, cause) // on a slow link, the transfer is worth trying anyway
+	if poll(quiet, r.writes.idle) { // the entries in flight have finished
+		// The successor must learn the commit index now, because no further entry will carry it.
+		r.setDeferNotices(false)
+		_ = r.awaitApplied(quiet, to, cause) // if this times out on a slow link, the transfer is still worth trying
 	}
-	if r.lead.Load() != l {
+	if r.lead.Load() != l { // the leadership has already changed
 		return nil
 	}
 
@@ -83,7 +84,7 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause strin
 	for {
 		m := message.New(message.APPLIED)
 		m.Company = r.ID
-		m.Value = o.Replica
+		m.Value = o.Replica // the replica that must reply
 		m.Index = index
 		m.Text = cause
 
@@ -102,7 +103,8 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause strin
 			if err != nil || reached >= index {
 				return err
 			}
-			// An APPLIED request for `--acks all` has replaced this one: an owner keeps one pending for each node.
+			// The reply came early. An owner keeps only one pending query from each node, and one for `--acks all` has replaced
+			// ours.
 			wait.Sleep(ctx, handOverPoll)
 		case <-time.After(max(queryResendInterval, r.host.ElectionTimeout())): // the request or its reply may be lost
 			forget()

@@ -16,9 +16,12 @@ import (
 	"dmalloc/message"
 )
 
-// hold is the state of a replica under the injected fault `raft hold`; package stepping has the overview. The replica gets no ticks.
-// Its messages are queued when the log has saved the update that contains them, because updates are saved in a fixed order. The
-// copies that Dragonboat passes to the transport are discarded.
+// hold is the state of a replica under the injected fault `raft hold`; package stepping has the overview. The replica gets no
+// ticks, and its outgoing messages wait in a queue until the user delivers or drops them.
+//
+// Dragonboat passes each outgoing message both to the log, as part of an update, and to the transport. The hold queues the
+// message when the log has saved the update (capture), because that happens in a fixed order. It discards the transport's copy
+// (withoutHeld).
 //
 // The lease guard sees each message before it is queued, so the queue acts only as a part of the network (STEPPING1).
 type hold struct {
@@ -27,8 +30,8 @@ type hold struct {
 	pending  []*heldMessage // oldest first
 	bytes    int            // of their entries
 	nextID   uint64         // the number that the user will see for the next message
-	// beats lets heartbeats and their replies into the queue, during a step that causes them. Any others were under way when the
-	// hold began, or confirm a read.
+	// beats is set during a step that causes heartbeats, and lets them and their replies into the queue. At other times they are
+	// dropped, because they were already under way when the hold began, or only confirm a read.
 	beats     bool
 	arrived   map[message.NodeID]uint64 // the number of messages received, by sender
 	snapshots map[uint64]chan bool      // by replica ID: whether Dragonboat may send the snapshot that it has begun
@@ -49,7 +52,8 @@ type heldMessage struct {
 	snapshot chan bool // capacity 1; nil unless m is a snapshot, which Dragonboat sends by itself
 }
 
-// Hold holds a company's replica on this node, now or when it starts, and releases any other. nil holds none.
+// Hold puts this node's replica of a company on hold, now or when it starts, and ends the hold of any other replica. If id is
+// nil, no replica is held.
 func (h *Host) Hold(id *message.CompanyID) {
 	h.holdMu.Lock()
 	defer h.holdMu.Unlock()
@@ -69,7 +73,8 @@ func (h *Host) holds(shard uint64) bool {
 // Held reports whether the replica is under the fault `raft hold`.
 func (r *Replica) Held() bool { return r.hold.Load() != nil }
 
-// setHeld begins or ends a hold. The hold counts as a request, so that the replica stays awake and gets no missed ticks afterward.
+// setHeld begins or ends a hold. A hold counts as a pending request (beginRequest), which keeps the replica from going idle. An
+// idle replica would get all the ticks that it has missed when the hold ends.
 func (r *Replica) setHeld(on bool) {
 	if on {
 		r.beginHold()
@@ -85,7 +90,7 @@ func (r *Replica) beginHold() {
 	}
 
 	begun := r.holdBegins.Swap(new(make(chan struct{})))
-	close(*begun)
+	close(*begun) // interrupts each ReadIndex in progress
 	r.writes.setHeld(true)
 	r.beginRequest()
 }
@@ -215,7 +220,7 @@ func (x *hold) take(id uint64) *heldMessage {
 func (r *Replica) transmit(p *heldMessage) error {
 	t := r.host.scheduler.transport.Load()
 	if p.snapshot != nil {
-		p.snapshot <- true
+		p.snapshot <- true // lets Dragonboat proceed: see awaitSnapshotStep
 		return nil
 	}
 
@@ -227,7 +232,7 @@ func (r *Replica) transmit(p *heldMessage) error {
 	}
 
 	p.sent++
-	if p.sent == 1 {
+	if p.sent == 1 { // further attempts must not be recorded again
 		t.scheduler.observeOutgoing(p.to, b.Requests)
 		t.observe(trace.Sent, p.To, b.Requests)
 	}
@@ -247,7 +252,8 @@ func (r *Replica) discard(p *heldMessage) {
 
 var errSnapshotDropped = errors.New("the snapshot was dropped during a hold")
 
-// awaitSnapshotStep waits until the user has decided on a snapshot that the replica has queued for another.
+// awaitSnapshotStep waits until the user has delivered or dropped the snapshot that is queued for the replica to. It returns an
+// error if the snapshot must not be sent. Without a hold, it returns nil at once.
 func (r *Replica) awaitSnapshotStep(ctx context.Context, to uint64) error {
 	var decision chan bool
 	r.withHold(func(x *hold) {
@@ -281,9 +287,9 @@ func (r *Replica) withHold(f func(*hold)) {
 // admitAged handles a message for an aged replica: one that, by `raft timeout`, acts as if an election timeout had passed. A replica
 // stays aged, even after the hold, until it hears from a leader.
 //
-// Raft ignores a request for a vote until it has had an election timeout of ticks without a leader. Ticks could also start its own
-// election, so an aged replica gets none. Instead, the request is marked like that of a leadership transfer, which lifts only that
-// rule. The lease guard has seen the unmarked request, and keeps its promise by the real clock.
+// Raft ignores vote requests until it has had an election timeout of ticks without hearing from a leader. Giving it those ticks
+// could start an election of its own. So admitAged instead marks the request as part of a leadership transfer, which Raft does
+// not ignore. The lease guard has already seen the unmarked request, so it still keeps its promise by the real clock.
 func (r *Replica) admitAged(m *pb.Message) {
 	s, _ := raftpeek.Read(r.host.nh, r.shard())
 	fromLeader := (m.Type == pb.Heartbeat || m.Type == pb.Replicate) && m.Term >= s.Term
@@ -291,7 +297,7 @@ func (r *Replica) admitAged(m *pb.Message) {
 	case s.Role == raftlog.Leader, fromLeader:
 		r.aged.Store(false)
 	case m.Type == pb.RequestPreVote, m.Type == pb.RequestVote:
-		m.Hint = m.From
+		m.Hint = m.From // the mark of a leadership transfer
 	}
 }
 

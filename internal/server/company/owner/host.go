@@ -61,7 +61,7 @@ type Config struct {
 	ObserveStages func(m *message.Message, wait, raft time.Duration)
 	Files         vfs.FS           // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
 	Disk          faultfs.Disk     // injects disk faults; may be nil
-	AwaitDisk     func()           // as in node.Config; may be nil
+	AwaitDisk     func()           // a test hook that simulates a slow disk, as in node.Config; may be nil
 	DiskLow       func() bool      // reports that the disk has no space to keep logs for followers; may be nil
 	Latency       *latency.Monitor // adapts the timing to the network and the disks; may be nil
 	// Journal is ignored unless Files is nil.
@@ -77,7 +77,7 @@ type Config struct {
 	// Format returns the cluster format that the node currently knows. Each proposed entry records it. The default is
 	// Settings.Version.
 	Format       func() int
-	VersionFloor func() uint64 // of the node's directory; the default returns 0
+	VersionFloor func() uint64 // returns Directory.VersionFloor, which entries record (see encodeEntry); the default returns 0
 	// BatchReplies runs a function that replies to many requests, so that the replies can be sent together. The default just calls
 	// it.
 	BatchReplies func(func())
@@ -139,7 +139,7 @@ type Host struct {
 
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 
-	snapshotGap time.Duration // the constant, except in tests
+	snapshotGap time.Duration // equals the constant snapshotGap, unless a test overrides it
 
 	snapshotRequests chan message.CompanyID // companies that need a snapshot; a request that finds it full is dropped
 	ctx              context.Context
@@ -204,7 +204,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		return nil, err
 	}
 
-	// Each replica that has a log may have made a promise before this process started (OWNER13).
+	// Before this process started, each replica that has a log may have promised a leader not to vote for another (OWNER13).
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			h.guard.noteRestart(n.ShardID, h.madeLongPromises())
@@ -250,7 +250,7 @@ func newHost(cfg Config, disk *diskGuard) (*Host, error) {
 	configuredGap := time.Duration(cfg.Settings.Thresholds.RaftIdleMS) * time.Millisecond
 	h := &Host{
 		cfg:               cfg,
-		origin:            binary.LittleEndian.Uint64(random[:]) | 1,
+		origin:            binary.LittleEndian.Uint64(random[:]) | 1, // never 0
 		nodes:             map[[2]uint64]message.NodeID{},
 		unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{},
 		snapshotRequests:  make(chan message.CompanyID, message.MaxCompany+1),
@@ -277,6 +277,7 @@ func (h *Host) nodeHostConfig(cluster uint64, checked tanlog.Report) config.Node
 	logdb.Shards = uint64(settings.LogShards)
 	executors := uint64(settings.Executors)
 
+	// RTTMillisecond is the period of Dragonboat's own ticker, which the tick scheduler replaces (see dragonboatTick).
 	return config.NodeHostConfig{
 		DeploymentID:        cluster,
 		RTTMillisecond:      uint64(h.scheduler.ownTick.Milliseconds()),
@@ -334,10 +335,12 @@ func (h *Host) Close() {
 	h.tasks.Wait()
 }
 
-// Progress reports whether the node is doing long work, and describes it once it has lasted for a second.
+// Progress reports whether the node is doing long work, such as loading a snapshot. text describes the work once it has lasted
+// for a second.
 func (h *Host) Progress() (text string, busy bool) { return h.meter.State() }
 
-// ReportRegisterMove counts a move of the registers as long work, because the commands that wait for replicas also wait for it.
+// ReportRegisterMove reports the progress of moving the registers to other nodes. The Host does not do that work, but commands
+// that wait for replicas also wait for the registers, and they watch only Progress.
 func (h *Host) ReportRegisterMove(done uint64) { h.meter.Advance(catchup.Moving, 0, done) }
 
 // info describes Dragonboat's shards, or returns nil once it is closing. GetNodeHostInfo is not safe to call during Close.
@@ -361,7 +364,7 @@ type Assignment struct {
 	HasInitialState bool              // its log starts from an initial state; see initialstate.go
 	// OpenInitialState opens that state. If it is nil, the state is in the file that WriteInitialState wrote.
 	OpenInitialState func() (io.ReadCloser, error)
-	// Tree is the receipt tree that the company continues, if OpenInitialState is set.
+	// Tree is the encoded Merkle tree of receipts that the company continues, if OpenInitialState is set.
 	Tree string
 }
 
@@ -480,7 +483,8 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 	r := h.Replica(id)
 	running := r != nil && r.Replica == replica
 	if running {
-		r.revokeLease(math.MaxUint64) // Host.revokeLease cannot find the replica after this
+		// Revoke the leases of all terms now, because Host.revokeLease cannot find the replica once it is unregistered.
+		r.revokeLease(math.MaxUint64)
 		h.replicas[id].Store(nil)
 	}
 	h.mu.Unlock()
@@ -582,6 +586,7 @@ func (h *Host) StoredReplicas() map[message.CompanyID]uint64 {
 	return stored
 }
 
+// observeEntry and the next two functions report latencies to the metrics callbacks in Config.
 func (h *Host) observeEntry(queued, begin, end time.Time) {
 	if h.cfg.ObserveEntry != nil {
 		h.cfg.ObserveEntry(begin.Sub(queued), end.Sub(begin))
@@ -615,12 +620,13 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 		return
 	}
 
-	// SetReplicaNodes may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat
-	// does not report the same leader twice.
+	// Keep the report, so that SetReplicaNodes repeats it when the leader's node becomes known. This must follow the call above,
+	// which has reported "no leader". Otherwise that call could overwrite the repeated report, and Dragonboat does not report
+	// the same leader twice.
 	h.mu.Lock()
 	h.unresolvedLeaders[id] = info
 	h.mu.Unlock()
-	h.SetReplicaNodes(id, nil) // it may have learned the node meanwhile
+	h.SetReplicaNodes(id, nil) // the leader's node may have become known meanwhile
 }
 
 // reportLeader passes a change of leadership on. If the leader's node is not known yet, it reports no leader and returns true.

@@ -20,8 +20,9 @@ import (
 	"dmalloc/message"
 )
 
-// The replica that founds a company's next generation starts from an initial state. That is a file next to the log, and goes
-// through these steps:
+// A recovery or a restore starts a new generation of a company, with a new Raft log. The first replica of that generation, its
+// founder, does not start empty but from an initial state. In a recovery, that is the state of a surviving replica. It is kept
+// in a file next to the log, and goes through these steps:
 //
 //	Write      saves the surviving replica's state, including the unapplied tail of its log. It writes a temporary file, and
 //	           renames it once it is complete and synced.
@@ -146,6 +147,7 @@ func (h *Host) loadInitialState(assignment Assignment, state Machine) error {
 		}
 		install()
 
+		// The state may be older than what clients have seen, so all keys get new versions.
 		if heap, ok := state.(*Heap); ok {
 			heap.Renew(FirstIndex(assignment.Generation))
 			if restoring {
@@ -208,7 +210,7 @@ func command(e pb.Entry) []byte {
 	switch {
 	case e.Type == pb.ApplicationEntry:
 		return e.Cmd
-	case e.Type == pb.EncodedEntry && len(e.Cmd) > 0 && e.Cmd[0] == 0: // version 0, not compressed, no session
+	case e.Type == pb.EncodedEntry && len(e.Cmd) > 0 && e.Cmd[0] == 0: // header: version 0, no compression, no session
 		return e.Cmd[1:]
 	}
 	return nil
@@ -244,7 +246,7 @@ func (r *Replica) Seal(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read the Raft log of company %s: %w", r.ID, err)
 		}
-		if first, _ := log.GetRange(); first > 1 && log.Snapshot().Index > 0 {
+		if first, _ := log.GetRange(); first > 1 && log.Snapshot().Index > 0 { // a snapshot has replaced entry 1
 			return nil
 		}
 

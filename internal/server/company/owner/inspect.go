@@ -41,7 +41,8 @@ func (r *Replica) Inspect(q raftlog.Query, d *message.Directory) raftlog.Replica
 	return x
 }
 
-// addObserved adds what the replica has saved, applied and heard.
+// addObserved adds to x the replica's applied and commit indexes, its lease, and what it knows of the other replicas from their
+// messages (observed.go).
 func (r *Replica) addObserved(x *raftlog.Replica) {
 	now := coalesce.Now()
 	index := func(i uint64) uint64 { return globalIndex(r.Generation, i) }
@@ -81,6 +82,7 @@ func (r *Replica) addEntries(x *raftlog.Replica, log logReader, q raftlog.Query,
 	x.First = globalIndex(r.Generation, first)
 	x.Last = globalIndex(r.Generation, last)
 
+	// The query selects the entries with the given global indexes, and the last q.Tail entries.
 	wanted := slices.Clone(q.Indexes)
 	for back := range min(uint64(q.Tail), last) {
 		wanted = append(wanted, x.Last-back)
@@ -95,13 +97,14 @@ func (r *Replica) addEntries(x *raftlog.Replica, log logReader, q raftlog.Query,
 		if i < first || i > last || bytesRead > maxInspectedBytes {
 			continue
 		}
-		if e, err := log.Entries(i, i+1, 1); err == nil && len(e) == 1 { // it may have been compacted or overwritten since
+		// Read one entry: despite the size limit of 1 byte, Entries returns at least one. It may have been compacted meanwhile.
+		if e, err := log.Entries(i, i+1, 1); err == nil && len(e) == 1 {
 			bytesRead += len(e[0].Cmd)
 			entries = append(entries, e[0])
 		}
 	}
 
-	seen := raftlog.Requests{}
+	seen := raftlog.Requests{} // the requests of earlier entries, so that retries can be recognized
 	for _, e := range slices.Backward(entries) {
 		x.Entries = append(x.Entries, raftlog.Entry{
 			Index: globalIndex(r.Generation, e.Index),

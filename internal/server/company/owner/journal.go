@@ -11,7 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Journal selects whether the logs of a node share their syncs, through the journal of package logfile.
+// Journal selects whether the Raft logs of a node use a journal (package logfile). With a journal, one write and sync of that
+// file makes the new records of several logs durable. After a crash, some records may therefore exist only in the journal.
 type Journal uint8
 
 const (
@@ -24,7 +25,7 @@ const journalFile = "journal"
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
-// isJournalRecord is the journal's tanlog.Recognizer.
+// isJournalRecord reports whether the bytes look like a record of the journal. It is a tanlog.Recognizer.
 func isJournalRecord(record []byte) bool {
 	pieces, err := logfile.Pieces(record)
 	return err == nil && len(pieces) > 0 && isLog(pieces[0].Name)
@@ -48,11 +49,11 @@ func (s *diskGuard) replayJournal(want Journal, maxBytes int) error {
 	if err != nil {
 		return s.explain("create", path, err)
 	}
-	if want == NoJournal {
+	if want == NoJournal { // the old journal has been replayed and emptied, and is not used from now on
 		return j.Close()
 	}
 	s.journal = j
-	s.wrap()
+	s.wrap() // rebuild the file system, so that it uses the journal
 	return nil
 }
 

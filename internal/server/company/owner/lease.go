@@ -14,14 +14,15 @@ import (
 
 // leaderLease allows a leader to serve reads without contacting a majority. leaseguard.go explains why that is safe.
 type leaderLease struct {
-	leadership    *leadership
-	memberChanges uint64        // as in Replica, when the ReadIndex began
+	leadership    *leadership   // the leadership for which it was granted
+	memberChanges uint64        // Replica.memberChanges when the ReadIndex began; a later change ends the lease (OWNER22)
 	until         time.Duration // when it expires, by Host.clock
-	length        time.Duration
-	used          atomic.Bool // a read has relied on it
+	length        time.Duration // its full duration
+	used          atomic.Bool   // a read has relied on it
 }
 
-// keepLeaseFor is how long after the last read a leader whose majority is far away goes on renewing its lease.
+// keepLeaseFor is how long a leader keeps renewing its lease after the last read, if its majority is far away. Without a lease,
+// the next read would wait for a slow round trip.
 const keepLeaseFor = 10 * time.Second
 
 // maxInlineRead is the size of the largest read that the receiving goroutine serves itself, provided that the leader holds a
@@ -93,9 +94,9 @@ func isSmallRead(m *message.Message) bool {
 	case message.READ, message.GET:
 		return m.Size <= maxInlineRead
 	case message.NAMES:
-		return m.Value == 1
+		return m.Value == 1 // the number of names that are requested
 	case message.TAGS:
-		return len(m.Data) <= 64
+		return len(m.Data) <= 64 // only a few names to check
 	}
 	return false
 }
@@ -125,8 +126,8 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	return a
 }
 
-// renewIfDue records a read, and starts a renewal in the background if less than half of the lease is left. If the majority is far
-// away, it also tells renewLoop about the first read under each lease.
+// renewIfDue records a read under a lease that has the time left remaining. It starts a renewal in the background if that is
+// less than half of the lease. If the majority is far away, it also tells renewLoop about the first read under each lease.
 func (r *Replica) renewIfDue(left time.Duration) {
 	lease := r.lease.Load()
 	expiresSoon := left < lease.length/2
@@ -179,7 +180,7 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 
 	begin := r.host.clock.Now()
 	memberChanges := r.memberChanges.Load()
-	stopOffers := r.offers.collect(r.host.guard.wanted(r.shard()))
+	stopOffers := r.offers.collect(r.host.guard.wanted(r.shard())) // the followers' replies may offer a longer lease (OWNER20)
 	defer stopOffers()
 
 	r.beginRequest()
@@ -223,10 +224,10 @@ func (r *Replica) readBatch(batch []request) {
 	}
 
 	begin := time.Now()
-	confirmed := plantedStale || r.confirmLeadership(l)
+	confirmed := plantedStale || r.confirmLeadership(l) // plantedStale is an injected bug, and false in a normal build
 	end := time.Now()
 	if r.lease.Load() != nil && r.host.scheduler.majorityIsFar() {
-		wait.Signal(r.renewal)
+		wait.Signal(r.renewal) // tells renewLoop about the read, so that it keeps the lease
 	}
 
 	r.host.cfg.BatchReplies(func() {

@@ -42,7 +42,7 @@ type leaseGuard struct {
 	duration   time.Duration                    // of a promise
 	revoke     func(shard, term uint64)         // revokes the leases of this and earlier terms; called before the message is sent
 	wanted     func(shard uint64) time.Duration // the lease that a shard needs, which may require a longer promise (OWNER20)
-	longWanted chan struct{}                    // capacity 1; asks for allowLong
+	longWanted chan struct{}                    // capacity 1; asks longPromisesLoop to allow longer promises
 
 	mu       sync.Mutex          // guards the fields below
 	promises map[uint64]*promise // by shard
@@ -95,12 +95,13 @@ func (g *leaseGuard) promiseOf(shard uint64) *promise {
 	return p
 }
 
-// noteRestart starts a promise for a replica that existed before this process started (OWNER13).
+// noteRestart starts a promise for a replica that existed before this process started (OWNER13). long says that the previous
+// process may have made longer promises (OWNER21).
 func (g *leaseGuard) noteRestart(shard uint64, long bool) {
 	duration := g.duration
 	if long {
 		duration = max(duration, promiseFor(maxLease))
-		wait.Signal(g.longWanted) // so that the file is eventually removed
+		wait.Signal(g.longWanted) // so that longPromisesLoop eventually removes longPromisesFile
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -109,7 +110,7 @@ func (g *leaseGuard) noteRestart(shard uint64, long bool) {
 
 // allowAck reports whether an acknowledgment of a leader may be sent. If that leader is the latest one, it renews the promise.
 func (g *leaseGuard) allowAck(m *pb.Message) bool {
-	var lease time.Duration
+	var lease time.Duration // the lease to offer to the leader; 0 for the configured duration
 	if confirmsRead(m) {
 		lease = g.wanted(m.ShardID)
 	}
@@ -120,7 +121,7 @@ func (g *leaseGuard) allowAck(m *pb.Message) bool {
 	if p.votedTerm > m.Term { // OWNER12
 		return false
 	}
-	if m.Term < p.ackedTerm {
+	if m.Term < p.ackedTerm { // an outdated leader gets no new promise
 		return true
 	}
 
@@ -129,7 +130,7 @@ func (g *leaseGuard) allowAck(m *pb.Message) bool {
 		wait.Signal(g.longWanted)
 		if g.long {
 			duration = promiseFor(lease)
-			m.LogTerm = uint64(lease.Milliseconds()) // OWNER20
+			m.LogTerm = uint64(lease.Milliseconds()) // this otherwise unused field tells the leader the lease (OWNER20)
 		}
 	}
 	p.until = max(p.until, g.now()+duration)
@@ -137,7 +138,7 @@ func (g *leaseGuard) allowAck(m *pb.Message) bool {
 	return true
 }
 
-// confirmsRead reports whether a message counts toward a ReadIndex.
+// confirmsRead reports whether a message counts toward a ReadIndex. Hint then holds the ID of that ReadIndex.
 func confirmsRead(m *pb.Message) bool { return m.Type == pb.HeartbeatResp && m.Hint != 0 }
 
 // isFromTransferTarget reports whether a vote request has Raft's mark for the target of a leadership transfer.

@@ -19,11 +19,11 @@ import (
 	"dmalloc/internal/sys/coalesce"
 )
 
-// logFactory creates the Raft log store: tan, which is Dragonboat's log engine, inside the layers that wrap lists. The factory has
-// tan's name, because the files record it.
+// logFactory creates the Raft log store. That is tan, Dragonboat's log engine, wrapped in the layers that logFactory.wrap lists.
+// The factory reports tan's name as its own, because Dragonboat records the name in its files.
 type logFactory struct {
 	h       *Host
-	records map[tanlog.ReplicaID][]tanlog.Record // where the check of the files has found the entries
+	records map[tanlog.ReplicaID][]tanlog.Record // the positions of the entries, which the check at startup has found
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
@@ -40,6 +40,7 @@ func (f logFactory) Create(
 
 	h := f.h
 	h.log = db
+	// On a slow disk, starting a new log file is not worth its syncs, unless the space is needed.
 	db.costly = func() bool { return h.slowDisk() && !h.diskLow() }
 	if h.cfg.AlignTimers { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
@@ -72,8 +73,9 @@ func (h *Host) diskLow() bool { return h.cfg.DiskLow != nil && h.cfg.DiskLow() }
 
 func (h *Host) slowDisk() bool { return h.cfg.Latency.Sync() >= timing.SlowSync }
 
-// blockingRaft runs a call in which Dragonboat syncs files while it blocks all replicas. On a slow disk, it times the call like a
-// write, so that the delay does not cause elections.
+// blockingRaft runs a call in which Dragonboat syncs files while it blocks all replicas. On a slow disk, it reports the call to
+// the latency monitor as a write in progress. The monitor extends the election timeouts meanwhile, so the delay causes no
+// elections.
 func (h *Host) blockingRaft(call func() error) error {
 	if h.slowDisk() {
 		return h.cfg.Latency.TimeWrite(false, call)
@@ -102,7 +104,7 @@ type stateLog struct {
 
 func (l *stateLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	updates = slices.Clone(updates) // Dragonboat keeps using its slice
-	var synced []trace.Event
+	var synced []trace.Event        // trace events, which are recorded once the updates have been saved
 
 	l.mu.Lock()
 	for i := range updates {
@@ -148,7 +150,7 @@ func (l *stateLog) forget(shard, replica uint64) {
 type journaledLog struct {
 	raftio.ILogDB
 	commit  func(dirs ...string) error // diskGuard.commit
-	await   func()                     // Config.AwaitDisk; may be nil
+	await   func()                     // the test hook Config.AwaitDisk; may be nil
 	latency *latency.Monitor
 }
 
@@ -183,8 +185,11 @@ func (c journaledLog) save(updates []raftpb.Update, worker uint64) error {
 	return c.commit(dirs...) // only these logs: Dragonboat's other workers sync theirs concurrently
 }
 
-// syncMembership makes tan sync a commit index that covers a membership change. A replica that forgot it in a power failure would
-// return to the old membership, whose majority may be gone for good. An update without a state causes a sync; see stateLog.
+// syncMembership makes tan sync a commit index that covers a membership change. A replica that forgot that index in a power
+// failure would return to the old membership, whose majority may be gone for good.
+//
+// tan syncs updates with entries anyway. For any other such update, syncMembership appends an empty one, which tan takes for a
+// change of the term and therefore syncs; see stateLog.
 func syncMembership(updates []raftpb.Update) []raftpb.Update {
 	for i := range updates {
 		u := &updates[i]

@@ -12,8 +12,9 @@ import (
 	"dmalloc/message"
 )
 
-// A leader lease must outlast two round trips to be of use, so it grows with the election timeout. Nodes need not agree on that
-// timeout:
+// A leader lease must outlast two round trips to be of use. On a slow network, it therefore grows with the election timeout, and
+// followers must make longer promises not to vote (see leaseGuard). Each node measures its own election timeout, so nodes may
+// disagree. These rules keep leases safe nevertheless:
 //
 //	OWNER20  A follower that confirms a ReadIndex puts the duration of the lease that its promise covers, in milliseconds, in the
 //	     unused field LogTerm. 0 means the configured duration. The leader takes the shortest that it received during the ReadIndex.
@@ -23,7 +24,7 @@ import (
 //	     have made only short promises.
 
 const (
-	maxLease         = 2 * time.Second // unless the configured one is longer; it delays the first election after a restart
+	maxLease         = 2 * time.Second // unless the configured lease is longer; it delays elections after a restart (OWNER21)
 	longPromisesFile = "long-promises"
 	longPromisesIdle = 30 * time.Second // the file is removed after this long without a longer promise
 )
@@ -32,7 +33,7 @@ const (
 func (h *Host) wantedLease(shard uint64) time.Duration {
 	id, _ := splitShard(shard)
 	r := h.Replica(id)
-	if r == nil || h.cfg.Format() < message.LongLeasesFormat {
+	if r == nil || h.cfg.Format() < message.LongLeasesFormat { // older data formats allow only the configured duration
 		return 0
 	}
 
@@ -59,6 +60,7 @@ func (h *Host) longPromisesLoop() {
 
 		created := h.disk.touch(path) == nil
 		h.guard.allowLong(created)
+		// Keep allowing longer promises until the guard has not asked for one during a whole period.
 		for wait.Sleep(h.ctx, longPromisesIdle) && len(h.guard.longWanted) > 0 {
 			<-h.guard.longWanted
 		}
@@ -91,7 +93,7 @@ func (s *diskGuard) touch(path string) error {
 // leaseOffers tracks the shortest lease that followers have offered during each ReadIndex in progress (OWNER20).
 type leaseOffers struct {
 	mu       sync.Mutex
-	shortest []*time.Duration
+	shortest []*time.Duration // one for each ReadIndex
 }
 
 // collect starts tracking. The function that it returns stops it, and returns the shortest offer, or wanted if that is shorter.

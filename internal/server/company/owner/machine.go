@@ -102,13 +102,13 @@ type machine struct {
 	generation      uint64
 	observer        Observer
 	beforeCompact   func(message.CompanyID) error // Config.BeforeCompact; may be nil
-	awaitDisk       func()                        // Config.AwaitDisk; may be nil
+	awaitDisk       func()                        // the test hook Config.AwaitDisk; may be nil
 	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
 	tracer          *rafttrace.Tracer             // may be nil
 	meter           *catchup.Meter                // may be nil
-	backlog         catchup.Backlog
-	lagging         lagging
+	backlog         catchup.Backlog               // as a follower: the entries that it has received but not applied
+	lagging         lagging                       // as a leader: the followers that are far behind
 
 	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
 	state   Machine
@@ -123,15 +123,15 @@ type machine struct {
 	changes         atomic.Uint64   // messages applied since the process started
 	applying        atomic.Int64    // nanoseconds spent in Update
 	configVersion   atomic.Uint64   // counts gaps in the applied indexes, each of which may be a membership change
-	recent          recentSizes     // under mu
-	log             retention       // under mu
-	progress        progress        // under mu
-	snapshotGap     time.Duration   // the constant, except in tests
-	reloadEntries   int             // 0 except in tests: see reload
+	recent          recentSizes     // the sizes of the latest entries; under mu
+	log             retention       // decides when to take a snapshot; under mu
+	progress        progress        // when recent entries were applied; under mu
+	snapshotGap     time.Duration   // equals the constant snapshotGap, unless a test overrides it
+	reloadEntries   int             // 0 except in tests, where reload runs once in this many entries on average
 	idleTimer       *time.Timer     // calls compactIfIdle; may be nil
-	saving          activeSnapshots // under mu
+	saving          activeSnapshots // the snapshots that are being written; under mu
 
-	deadline atomic.Uint64 // the earliest of all keys, or 0; written under mu
+	deadline atomic.Uint64 // the earliest expiry time of any key, in Unix milliseconds, or 0; written under mu
 	expiry   expiry
 
 	applyWaiters applyWaiters
@@ -205,7 +205,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	}
 	c.batches.Done()
 
-	if left := c.backlog.Left(c.applied.Load()); left > 0 {
+	if left := c.backlog.Left(c.applied.Load()); left > 0 { // report the progress of a follower that is catching up
 		c.meter.Advance(catchup.Applying, c.id, left)
 	}
 	c.notifyApplied()
@@ -218,7 +218,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
 	e := &entries[i]
 	e.Result = sm.Result{Value: e.Index}
-	if e.Index != c.applied.Load()+1 {
+	if e.Index != c.applied.Load()+1 { // Dragonboat has kept an entry to itself, which may have been a membership change
 		c.configVersion.Add(1)
 	}
 	b, err := readEntry(&c.batches, e.Cmd)
@@ -233,7 +233,7 @@ func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
 	}
 	index := globalIndex(c.generation, e.Index)
 	c.tracer.Applying(c.id, index, i, len(entries), b)
-	mine := b.Origin == c.origin
+	mine := b.Origin == c.origin // this process proposed the entry
 	if mine {
 		c.acquireResults()
 	}
@@ -250,7 +250,7 @@ func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
 	if mine {
 		c.deliver(b.Number, c.output.Results)
 		c.output.Results = nil
-	} else if c.reloadEntries > 0 && rand.N(c.reloadEntries) == 0 {
+	} else if c.reloadEntries > 0 && rand.N(c.reloadEntries) == 0 { // only in tests
 		return c.reload()
 	}
 	return nil
@@ -366,8 +366,9 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-c
 	return nil
 }
 
-// reload replaces the state with a snapshot of itself, as if the leader had sent one. If snapshots omit something, this replica
-// then differs from the others. Faults alone rarely cause a load during a brief state, such as between a commit and its FINISH.
+// reload is a test aid. It replaces the state with a snapshot of itself, as if the leader had sent one. If snapshots omit part
+// of the state, this replica then differs from the others, and the test notices. Injected faults alone would rarely make a
+// replica load a snapshot of a short-lived state, such as that between a commit and its FINISH.
 func (c *machine) reload() error {
 	c.mu.Lock()
 	s := c.state.Snapshot()

@@ -21,7 +21,7 @@ const membershipTimeout = time.Second
 
 // queryMembership makes one attempt at a linearizable read of the membership.
 func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership, err error) {
-	if r.Held() {
+	if r.Held() { // under the fault `raft hold`, Dragonboat's query would not complete
 		if r.confirmHeld(ctx, r.lead.Load()) {
 			m = raftpeek.Membership(r.host.nh, r.shard())
 		}
@@ -116,7 +116,7 @@ func (h *Host) Status() []message.ReplicaStatus {
 	// Dragonboat is locked while it creates or removes a replica's files. Waiting for it would make this node seem dead, so the
 	// previous indexes are reported meanwhile.
 	var members map[replicaKey]uint64
-	if h.disk.counting.Load() == nil {
+	if changingFiles := h.disk.counting.Load() != nil; !changingFiles {
 		members = h.configChangeIndexes()
 	}
 
@@ -147,9 +147,9 @@ func (r *Replica) IsMember(ctx context.Context, replica uint64) (bool, error) {
 // ErrHeld is the result of a membership change that waits for the steps of a hold.
 var ErrHeld = errors.New("the company is held")
 
-// ChangeMembership executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was
-// planned for.
-func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, order uint64) error {
+// ChangeMembership executes a Join, Remove or Promote step. incarnation is that of the node s.Node. configChangeID identifies
+// the membership that the step was planned for; Raft rejects the step if the membership has changed since.
+func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, configChangeID uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	if r.Held() {
 		if now, _ := raftpeek.Read(nh, shard); now.Changing || now.Busy { // Raft would append an empty entry for a second change
@@ -157,7 +157,7 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 		}
 	}
 
-	r.memberChanges.Add(1)
+	r.memberChanges.Add(1) // ends the leader lease (OWNER22)
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
 	r.beginRequest()
 	defer r.endRequest(false)
@@ -170,14 +170,14 @@ func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation
 	)
 	switch s.Kind {
 	case ring.Join:
-		state, err = nh.RequestAddNonVoting(shard, s.Replica, address, order, timeout)
+		state, err = nh.RequestAddNonVoting(shard, s.Replica, address, configChangeID, timeout)
 	case ring.Remove:
-		state, err = nh.RequestDeleteReplica(shard, s.Replica, order, timeout)
-	default:
-		state, err = nh.RequestAddReplica(shard, s.Replica, address, order, timeout)
+		state, err = nh.RequestDeleteReplica(shard, s.Replica, configChangeID, timeout)
+	default: // ring.Promote
+		state, err = nh.RequestAddReplica(shard, s.Replica, address, configChangeID, timeout)
 	}
 
-	if r.Held() {
+	if r.Held() { // the change commits only when the user delivers its messages, so do not wait for it
 		return ErrHeld
 	}
 	if err == nil {

@@ -29,11 +29,12 @@ func (r *Replica) Memory() Memory {
 	return m
 }
 
-// activeSnapshots tracks the memory that is pinned by the snapshots being written. If there are several, it measures from the
-// oldest, because each page that the state has replaced since then is held by one of them.
+// activeSnapshots tracks the memory that is pinned by the snapshots being written. Pages are copied on write, so a snapshot
+// keeps the old version of each page that the state replaces or frees. company.Memory.Left is the running total of such pages,
+// and its growth since the oldest active snapshot began is the pinned memory.
 type activeSnapshots struct {
 	count    int    // snapshots being written
-	baseline uint64 // company.Memory.Left when the oldest was prepared
+	baseline uint64 // company.Memory.Left when the oldest of them was prepared
 }
 
 // prepare records the baseline for a snapshot. A snapshot that is prepared but never written has no effect.

@@ -25,7 +25,7 @@ type commitNotices struct {
 	deferred  []commitNotice
 	timer     *time.Timer
 	closed    bool
-	streak    int // see inStreak
+	streak    int // the number of entries in quick succession: see inStreak
 	lastEntry time.Time
 }
 
@@ -56,14 +56,14 @@ func concernsFollowers(q request) bool {
 	return true
 }
 
-// setDeferNotices turns deferral on or off. more means that another entry is expected soon, and that no request is waiting for
-// the followers to apply the last one.
-func (r *Replica) setDeferNotices(more bool) {
+// setDeferNotices turns deferral on or off. Turning it off sends the deferred notices. Callers turn it on only if another entry
+// is expected soon, and no request is waiting for the followers to apply the last one.
+func (r *Replica) setDeferNotices(on bool) {
 	n := &r.notices
 	n.mu.Lock()
-	n.deferring = more
+	n.deferring = on
 	n.mu.Unlock()
-	if !more {
+	if !on {
 		r.flushNotices()
 	}
 }

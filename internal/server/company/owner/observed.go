@@ -19,20 +19,20 @@ import (
 // observedState is what has been observed of one replica. The zero value is ready to use, and it is safe for concurrent use.
 type observedState struct {
 	mu            sync.Mutex
-	saved         pb.State
-	heard         time.Duration // the last message from a leader or to one, by coalesce.Now; 0 if there was none
-	peers         map[uint64]*observedPeer
-	transferCause string // of the leadership transfer that the replica expects
+	saved         pb.State                 // the term, vote and commit index that Raft last saved
+	heard         time.Duration            // when a leader or follower last sent it a message, by coalesce.Now; 0 if never
+	peers         map[uint64]*observedPeer // by replica ID
+	transferCause string                   // the cause of the leadership transfer that the replica expects
 }
 
 // observedPeer is what another replica's messages have shown. Its numbers are Raft's own, without a generation.
 type observedPeer struct {
 	Replica            uint64
 	At                 time.Duration // of its last message, by coalesce.Now
-	Term, Last, Commit uint64
+	Term, Last, Commit uint64        // its term, the last index of its log, and its commit index
 	Leads              bool
-	// The term before Term, and the time of its last message. Dragonboat reports the end of a term only after the first messages
-	// of the next.
+	// earlierTerm is the peer's term before Term, and earlierAt is the time of its last message in that term. LastHeard needs
+	// them, because Dragonboat reports the end of a term only after the first messages of the next term have arrived.
 	earlierTerm uint64
 	earlierAt   time.Duration
 }
@@ -59,7 +59,7 @@ func (s *observedState) Received(m *pb.Message) {
 	switch m.Type {
 	case pb.Replicate, pb.Heartbeat:
 		leads = true
-	case pb.Quiesce: // an idle heartbeat, whose reply has no term
+	case pb.Quiesce: // an idle heartbeat from the leader has a term, but a follower's reply has none
 		leads = m.Term != 0
 	case pb.ReplicateResp, pb.HeartbeatResp:
 	default:
@@ -89,7 +89,7 @@ func (s *observedState) Received(m *pb.Message) {
 	}
 }
 
-// Get returns the saved state, the time of the last message from a leader or to one, which is 0 if there was none, and the peers.
+// Get returns the saved state, the time of the last message from a leader or follower (0 if there was none), and the peers.
 func (s *observedState) Get() (saved pb.State, heard time.Duration, peers []observedPeer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -101,7 +101,8 @@ func (s *observedState) Get() (saved pb.State, heard time.Duration, peers []obse
 	return s.saved, s.heard, peers
 }
 
-// LastHeard returns when the replica last heard from each of its followers in a term, or from its leader, by coalesce.Now.
+// LastHeard returns when each other replica last sent this one a message in the given global term. A leader hears from its
+// followers, and a follower from its leader. The times are those of coalesce.Now.
 func (r *Replica) LastHeard(term uint64) (byReplica map[uint64]time.Duration) {
 	byReplica = map[uint64]time.Duration{}
 	_, _, peers := r.observed.Get()
@@ -116,13 +117,13 @@ func (r *Replica) LastHeard(term uint64) (byReplica map[uint64]time.Duration) {
 	return byReplica
 }
 
-// Ballot adds to a vote request what the replica knows of its cause. sent is whether the replica sent m, and handingOver whether
-// it is giving up its leadership.
+// Ballot returns the election history's record of the vote in m. For a vote request, it adds the cause of the election, as far
+// as this replica knows it. sent says whether this replica sent m, and handingOver whether it is giving up its leadership.
 func (s *observedState) Ballot(vote message.Vote, m *pb.Message, sent, handingOver bool) election.Ballot {
 	b := election.Ballot{Vote: vote}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if vote.For != vote.By { // a reply, not a request
+	if vote.For != vote.By { // a reply; a request is the candidate's vote for itself
 		return b
 	}
 

@@ -10,15 +10,17 @@ import (
 const (
 	minZeroCopyBytes = 16 << 10 // commands of at least this size are sent without a copy; they are immutable
 
-	// Tags in the encodings of pb.MessageBatch and pb.Message (protocol buffers), and of pb.Entry (Colfer).
-	requestsKey = 1<<3 | 2
-	entriesKey  = 11<<3 | 2
-	commandKey  = 7 // the last field of an entry
-	entryEnd    = 0x7f
+	// These constants mirror Dragonboat's wire format. pb.MessageBatch and pb.Message use protocol buffers, where the key of a
+	// length-delimited field is its number<<3 | 2. pb.Entry uses the Colfer format.
+	requestsKey = 1<<3 | 2  // MessageBatch.Requests
+	entriesKey  = 11<<3 | 2 // Message.Entries
+	commandKey  = 7         // Entry.Cmd, the last field of an entry
+	entryEnd    = 0x7f      // the byte that ends an entry
 )
 
-// encodeParts encodes a batch in the format of its Marshal method, as a list of slices. Each large command is a slice of its own
-// that aliases the entry. Every entry goes to every follower, and those copies would be most of the cost of sending.
+// encodeParts encodes a batch as a list of slices, whose concatenation Unmarshal decodes like the result of Marshal. It avoids
+// copying large commands: each becomes a slice of its own that aliases the entry. Every entry goes to every follower, so the
+// copies would be most of the cost of sending.
 func encodeParts(b *pb.MessageBatch) ([][]byte, error) {
 	anyLarge := false
 	for i := range b.Requests {
@@ -99,6 +101,7 @@ func (w *partsWriter) message(m *pb.Message) error {
 			continue
 		}
 
+		// Encode the entry without its command, and add the command as a part of its own.
 		without := *e
 		without.Cmd = nil
 		if err := w.marshal(&without); err != nil {

@@ -25,7 +25,7 @@ const (
 
 	raftDir        = "raft"          // Dragonboat's part of the node's directory
 	hostFlagFile   = "dragonboat.ds" // in raftDir; it records the host name
-	flagDigestSize = 8               // a flag file begins with the last bytes of the MD5 sum of the rest
+	flagDigestSize = 8               // Dragonboat's small "flag files" begin with this many bytes of the MD5 sum of the rest
 )
 
 // virtualFS makes Dragonboat's files independent of where the node's directory is and of what the machine is called.
@@ -37,8 +37,11 @@ const (
 //	ROOT/raft/CURRENT-HOST/…                       DIR/raft/FIRST-HOST/…
 //	ANYTHING/DEPLOYMENT/snapshot-part-…            DIR/raft/FIRST-HOST/DEPLOYMENT/snapshot-part-…
 //
-// The last rule serves paths from the log, whichever directory, host or program wrote them. Nothing on disk is renamed or
-// rewritten, so there is no migration that a crash could interrupt.
+// ROOT is normally virtualDir, and DIR is the node's real directory. FIRST-HOST is the host name at the node's first start, and
+// DEPLOYMENT is the cluster's ID.
+//
+// The last rule handles the snapshot paths that are stored in the log, which may name an earlier directory or host. Nothing on
+// disk is renamed or rewritten, so there is no migration that a crash could interrupt.
 type virtualFS struct {
 	vfs.FS
 	root, dir         string // the node's directory: for Dragonboat, and on disk
@@ -128,8 +131,9 @@ func cutDir(path, dir string) (rest string, ok bool) {
 	return rest, ok && (rest == "" || rest[0] == filepath.Separator)
 }
 
-// Open hides the recorded host name, which makes Dragonboat skip its comparison. The node's identity file already ties
-// the directory to its cluster and node.
+// Open opens a file. For hostFlagFile, it returns a copy without the recorded host name, so that Dragonboat does not compare
+// that name with the current one. The check is not needed, because the node's identity file ties the directory to its cluster
+// and node.
 func (v *virtualFS) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := v.FS.Open(v.real(path), opts...)
 	if err != nil || filepath.Base(path) != hostFlagFile {

@@ -6,9 +6,11 @@ import (
 	"dmalloc/message"
 )
 
-// progress remembers enough of a replica's history to name an entry that it applied at least message.HealthyLag ago, and at most
-// about twice as long ago. Comparing that entry with the other replicas' applied indexes measures their lag in time.
-type progress [3]struct { // the newest first
+// progress remembers when a replica applied a few of its entries. That is enough to name an entry that it applied between one
+// and about two times message.HealthyLag ago. Another replica that has not applied that entry yet is lagging.
+//
+// Element 0 is the last applied entry. Elements 1 and 2 are older samples, which shift at most about once per HealthyLag.
+type progress [3]struct {
 	index uint64
 	at    time.Time
 }

@@ -33,13 +33,13 @@ type queue struct {
 	items        []request
 	bytes        int         // of the data in items
 	inFlight     int         // requests that workers have taken and not yet finished
-	urgent       bool        // holds a request from putFirst, or a SNAP, which writers of all companies wait for
+	urgent       bool        // do not delay the next batch, for example because it has a SNAP, which writers of all companies wait for
 	policy       batchPolicy // its estimate of clients stays 0 if delayTimer is nil
 	delayTimer   *time.Timer // ends a delay or a spacing; nil if the queue does not wait for clients
 	delayElapsed bool        // delayTimer has fired
 	paused       bool        // the proposal workers take no requests: see Replica.HandOver
-	gathering    int         // likewise, unless it is 0: see Replica.Together
-	held         bool        // the replica is held, so a request does not wait for the entries in flight
+	gathering    int         // calls of Replica.Together in progress, during which the workers take no requests either
+	held         bool        // the replica is under `raft hold`, so a request does not wait for the entries in flight
 	closed       bool
 	nodeBytes    *atomic.Int64 // bytes in all queues of the node
 
@@ -61,7 +61,7 @@ func newQueue(nodeBytes *atomic.Int64) *queue {
 // newBatchingQueue returns a queue that delays batches for the clients that were just answered.
 func newBatchingQueue(nodeBytes *atomic.Int64) *queue {
 	q := newQueue(nodeBytes)
-	q.delayTimer = time.AfterFunc(time.Hour, q.onDelayElapsed)
+	q.delayTimer = time.AfterFunc(time.Hour, q.onDelayElapsed) // the duration is arbitrary: the timer starts out stopped
 	q.delayTimer.Stop()
 	return q
 }
@@ -122,7 +122,8 @@ func (q *queue) due() bool {
 	return q.policy.due(len(q.items), q.bytes, q.inFlight, q.delayElapsed)
 }
 
-// spacing is batchPolicy.spacing for this queue. Bulk data gets only a short pipeline, which bounds its memory. q.mu is held.
+// spacing calls batchPolicy.spacing with this queue's state. It turns pipelining off while maxPipelineBytes are in flight, which
+// bounds the memory for bulk data. q.mu is held.
 func (q *queue) spacing() (_ time.Duration, pipelined bool) {
 	if q.roundTrip == nil || q.inFlightBytes.Load() >= maxPipelineBytes {
 		return 0, false
@@ -175,7 +176,7 @@ func (q *queue) setHeld(on bool) {
 	q.signalIfDue()
 }
 
-// isSettledWith reports whether that many batches are in flight, and no worker is about to take another.
+// isSettledWith reports whether exactly the given number of batches is in flight, and no worker is about to take another.
 func (q *queue) isSettledWith(entries int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

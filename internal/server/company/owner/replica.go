@@ -28,14 +28,13 @@ const (
 	entryTimeout = 3 * time.Second
 )
 
-// leadership is this node's latest knowledge of a company's leader. A change replaces the whole value, and closes the old value's
-// channel over.
+// leadership is this node's latest knowledge of a company's leader. When the leader changes, a new value replaces the old one.
 type leadership struct {
 	node  message.NodeID
-	term  uint64
-	known bool // there is a leader, and its node is known
-	mine  bool // this replica is the leader
-	over  chan struct{}
+	term  uint64        // a global term
+	known bool          // there is a leader, and its node is known
+	mine  bool          // this replica is the leader
+	over  chan struct{} // closed when this value is replaced
 	since time.Time
 	begun atomic.Bool // this replica leads, and has applied the first entry of its term
 }
@@ -57,7 +56,7 @@ type Replica struct {
 	workers    sync.WaitGroup
 	stopped    chan struct{} // closed by stop
 	fragmented chan struct{} // capacity 1; wakes compactValuesLoop
-	ticking    tickState
+	ticking    tickState     // guarded by the tick scheduler's mu
 
 	// Requests:
 	session         *client.Session // a no-op session: the company deduplicates requests itself
@@ -141,7 +140,7 @@ func (r *Replica) start() {
 		r.startProposer()
 	}
 	r.workers.Go(r.renewLoop)
-	if r.ID != 0 { // the directory has neither keys nor arenas
+	if isDirectory := r.ID == 0; !isDirectory { // the directory has neither keys nor arenas
 		r.workers.Go(r.expiryLoop)
 		r.workers.Go(r.compactValuesLoop)
 	}
@@ -189,7 +188,7 @@ func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
 	if r.acks.rejoin(m, reply) { // a retry of a change that is committed, and waits for the other owners
 		return
 	}
-	if len(m.Data) >= minDedupBytes || r.Held() { // during a hold, every client retries
+	if len(m.Data) >= minDedupBytes || r.Held() { // under `raft hold`, replies are so late that every client retries
 		reply = r.duplicates.join(m, reply)
 	}
 	if reply == nil { // a duplicate, which gets the reply to its original
@@ -210,7 +209,7 @@ func (r *Replica) Read(m *message.Message, reply func(*message.Message)) {
 // enqueue puts a request in one of the replica's queues, or replies NotLeader (OWNER2) or Busy (OWNER4).
 func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Message)) {
 	l := r.lead.Load()
-	servesAsFollower := plantedStale && q == r.reads
+	servesAsFollower := plantedStale && q == r.reads // an injected bug; always false in a normal build
 	if !l.mine && !servesAsFollower {
 		reply(r.notLeader(m, l))
 		return
@@ -288,7 +287,8 @@ func (r *Replica) propose(batch []request) {
 	r.setDeferNotices(r.mayDeferNotices(begin, batch))
 	r.beginRequest()
 	state, err := r.host.nh.Propose(r.session, entry, r.host.scheduler.timeout(entryTimeout))
-	defer r.endRequest(err != nil || len(entry) >= largeBatchBytes)
+	mayHitRateLimit := err != nil || len(entry) >= largeBatchBytes
+	defer r.endRequest(mayHitRateLimit)
 	releaseEntryBuffer(entry) // Dragonboat has copied it
 	if err != nil {
 		text := fmt.Sprintf("company %s cannot accept a proposal right now (%v); nothing was changed", r.ID, err)
@@ -301,8 +301,10 @@ func (r *Replica) propose(batch []request) {
 	r.proposed.Add(1)
 	select {
 	case results = <-done:
+		// Dragonboat reports completion right after the results, and only then can state return to its pool. If the leadership
+		// ends first, state is left to the garbage collector.
 		defer func() {
-			select { // Dragonboat reports completion right after the results; if not, state is garbage collected
+			select {
 			case <-state.ResultC():
 				state.Release()
 			case <-l.over:
@@ -376,8 +378,10 @@ func (r *Replica) replyToBatch(l *leadership, batch []request, results []company
 // entry (see commitNotices).
 func (r *Replica) mayDeferNotices(now time.Time, batch []request) bool {
 	inStreak := r.notices.inStreak(now, batch)
+	// A cluster for watching Raft (Settings.Learn) should behave as in the textbook, so a streak alone is not enough there.
 	expectMore := (inStreak && !r.host.cfg.Settings.Learn) || r.writes.manyClients()
-	return r.ID != 0 && expectMore && !r.lastNeededAll.Load()
+	isDirectory := r.ID == 0
+	return !isDirectory && expectMore && !r.lastNeededAll.Load()
 }
 
 // repliesPerAlloc is how many replies share one allocation. A caller that retains one of them retains all, which is 4 KiB.
@@ -399,8 +403,8 @@ func acknowledgeEarly(batch []request) {
 // maxElapsedMS limits how far one entry advances the company's clock.
 const maxElapsedMS = 60_000
 
-// elapsed returns the milliseconds by which the company's clock advances. now must be a monotonic reading: stored replies expire
-// by that clock, and a step of the wall clock must not end them.
+// elapsed returns the milliseconds since this leader's previous entry. The company adds them to its replicated clock, by which
+// stored replies expire. now must be a monotonic reading, so that a step of the wall clock cannot make them expire early.
 func (r *Replica) elapsed(now time.Time) uint64 {
 	r.elapsedMu.Lock()
 	defer r.elapsedMu.Unlock()
@@ -485,7 +489,8 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 		over:  make(chan struct{}),
 		since: time.Now(),
 	}
-	replaced := r.lead.Swap(l) // not always old; each value is swapped out, and so closed, exactly once
+	// stepDown may have replaced old meanwhile. Closing only what Swap returns ensures that each channel is closed exactly once.
+	replaced := r.lead.Swap(l)
 	close(replaced.over)
 	if old.mine && !mine {
 		r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
@@ -513,11 +518,11 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 const termRetryDelay = 50 * time.Millisecond
 
 // beginTerm proposes the TERM entry that records a leader's term in the log. Raft may drop it like any other entry, so beginTerm
-// retries. Client leases depend on the entry: without it, this leader would never expire one.
+// retries. Leases on pages depend on the entry: without it, this leader would never expire one.
 func (r *Replica) beginTerm(l *leadership) {
 	m := message.New(message.TERM)
 	m.Term = l.term
-	m.Final = l.node
+	m.Final = l.node // the new leader
 	m.Company = r.ID
 
 	onReply := func(a *message.Message) {

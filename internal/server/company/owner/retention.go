@@ -2,30 +2,38 @@ package owner
 
 import "time"
 
-// The rule for log retention; docs/design/durability.md derives the bound on disk use from it.
+// A Raft log grows until a snapshot of the state replaces it. Snapshots are expensive, so this file decides when one is worth
+// taking. It compares the size of the state with the cost of the log, which is the log's size plus a charge for each entry.
+// docs/design/durability.md derives the bound on disk use from these rules.
 const (
-	entryLookupCost = 4 << 10  // the time to look up one entry, expressed as the bytes that could be sent in it
+	entryLookupCost = 4 << 10  // the charge for each entry: looking one up takes as long as sending this many bytes
 	logMultiple     = 2        // a log's cost may reach this multiple of the state's size; bounds write amplification
-	minLog          = 4 << 20  // cost that any log may reach
-	busyLog         = 64 << 20 // cost that any log may reach within snapshotGap
+	minLog          = 4 << 20  // a log of at most this cost is never too long
+	busyLog         = 64 << 20 // a log above this cost need not wait until snapshotGap has passed
 	smallState      = 64 << 20 // below this size, a snapshot is too brief to disturb clients
-	calmShare       = 16       // a load has ended when snapshotGap adds less than this fraction to the log
+	calmShare       = 16       // a bulk load has ended when the log grows by less than 1/calmShare during snapshotGap
 
-	// snapshotGap spreads the fixed cost of a snapshot, about twenty syncs, over many writes. A replica that has applied
-	// nothing for this long is idle.
+	// snapshotGap is the usual minimum time between snapshots. It spreads their fixed cost, about twenty syncs, over many
+	// writes. A replica that has applied nothing for this long is idle.
 	snapshotGap = 10 * time.Second
 )
 
 // The limits of a log that a leader keeps for followers that are catching up.
 const (
-	catchUpLog      = 256 << 20 // bytes, or catchUpMultiple times the state if that is more
+	// The log may have catchUpLog bytes, or catchUpMultiple times the size of the state if that is more.
+	catchUpLog      = 256 << 20
 	catchUpMultiple = 4
-	catchUpEntries  = 1 << 20          // beyond the usual number; bounds the log's index in memory, and the time to replay it
-	catchUpPatience = 30 * time.Second // without progress, besides the time to load a snapshot; outlasts the timeout of a chunk
-	catchUpRecheck  = 100 * time.Millisecond
+	// It may have catchUpEntries more entries than usual. This bounds the log's index in memory, and the time to replay it.
+	catchUpEntries = 1 << 20
+	// A follower loses this protection if it makes no progress for catchUpPatience, plus the time to load a snapshot. That is
+	// longer than the timeout for sending a chunk of a snapshot.
+	catchUpPatience = 30 * time.Second
+	// After a snapshot was postponed for followers, the next request waits for catchUpRecheck.
+	catchUpRecheck = 100 * time.Millisecond
 )
 
-// retention decides when a replica takes a snapshot. Its methods take the current result of Machine.Bytes as estimate.
+// retention decides when a replica takes a snapshot. The parameter estimate of its methods is the estimated size of the state,
+// as Machine.Bytes currently returns it.
 type retention struct {
 	bytes, entries uint64    // applied since the last snapshot began
 	applied        time.Time // when the last of them was applied

@@ -24,10 +24,10 @@ const (
 	firstWorker = 1
 )
 
-// rotatingLog is tan with log rotation. tan frees disk space only by deleting whole files, and fills each file to 64 MiB,
-// however small the state is. But it also starts a new file whenever it is opened. So each replica has a tan instance of its
-// own, which is closed and opened again when a snapshot is recorded. The files are then the same as after a clean restart,
-// so crash recovery and older binaries need nothing new.
+// rotatingLog adds log rotation to tan, Dragonboat's log engine. tan frees disk space only by deleting whole files, and fills
+// each file to 64 MiB, however small the state is. But it also starts a new file whenever it is opened. So each replica has a
+// tan instance of its own, which is closed and opened again when a snapshot is recorded. The files are then the same as after a
+// clean restart, so crash recovery and older binaries need nothing new.
 //
 //	                 snapshot 1       snapshot 2
 //	000002.log  ▇▇▇▇▇▇▇▇▇▇┊                ┊           deleted after snapshot 2
@@ -54,7 +54,8 @@ type replicaLog struct {
 	first  uint64   // lowest index that was appended to file, or 0 if it has no entries
 	last   uint64   // index of the last entry that this process appended
 	state  pb.State // the last state that this process saved
-	// lastIsSpare is set while the last entry is in the previous file, and is not the only entry there.
+	// lastIsSpare is set while the last entry is in the previous file, and is not the only entry there. RemoveEntriesTo can then
+	// free that file by saving the entry again in the new one.
 	lastIsSpare bool
 }
 
@@ -91,7 +92,8 @@ type replicaFS struct {
 // Lock does nothing, because the process already holds the lock, and closing a second descriptor would release it.
 func (replicaFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
-// List hides the bootstrap records. A new instance deletes the unfinished ones, which another replica may be writing.
+// List hides the bootstrap records, in which Dragonboat stores each replica's initial members. A new tan instance would delete
+// the unfinished ones, although another replica may still be writing one.
 func (f replicaFS) List(dir string) ([]string, error) {
 	if filepath.Base(dir) == "bootstrap" {
 		return nil, nil
@@ -147,7 +149,8 @@ func (l *rotatingLog) rotate(r *replicaLog) error {
 	if r.first == 0 {
 		return nil
 	}
-	if err := r.file.Sync(); err != nil { // tan does not, although the file's index may refer to an unsynced Raft state
+	// tan does not sync the file when it closes it, although the file's index may refer to a Raft state that was never synced.
+	if err := r.file.Sync(); err != nil {
 		return err
 	}
 
@@ -325,7 +328,7 @@ func (l *rotatingLog) prepareStart(shard, replica uint64, join bool, members map
 func (l *rotatingLog) prepareRemoval(shard, replica uint64) error {
 	err := l.with(shard, replica, l.rotate)
 	if err == nil {
-		_, err = l.GetSnapshot(shard, replica)
+		_, err = l.GetSnapshot(shard, replica) // makes the new tan instance open its files
 	}
 	return err
 }

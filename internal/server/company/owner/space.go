@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// spaceShare limits the scans of a company's address space to one hundredth of a core.
+// spaceShare limits the scans of a company's address space to one hundredth of a core: the result of a scan is reused for
+// spaceShare times as long as the scan took.
 const spaceShare = 100
 
 // spaceCache holds the result of the last scan of a company's address space. Scans run only on demand.

@@ -16,6 +16,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file executes the steps with which a user drives a replica under the fault `raft hold`. Package stepping defines the
+// requests, and hold.go has the queue of messages. Each step performs its action, waits until Raft has finished reacting
+// (settle), and reports the new state.
+
 const (
 	stepWait    = 4 * time.Second // for a message to arrive, or for a replica to finish its work
 	stepPoll    = time.Millisecond
@@ -25,7 +29,7 @@ const (
 )
 
 // Step executes a request of package stepping, and returns the replica's state once it has no work left (STEPPING2). If the replica
-// then leads, Step first calls lead, which makes the proposals that a node makes by itself.
+// then leads a company whose owners are changing, Step first calls lead, which proposes the next membership change.
 func (r *Replica) Step(
 	ctx context.Context,
 	q stepping.Request,
@@ -54,12 +58,14 @@ func (r *Replica) Step(
 	case stepping.Await:
 		defer r.allowBeats(false)
 		pollStep(ctx, func() (arrived bool) {
-			r.withHold(func(x *hold) { arrived = x.arrived[q.About.From] > q.Count })
+			arrivedBefore := q.Count
+			r.withHold(func(x *hold) { arrived = x.arrived[q.About.From] > arrivedBefore })
 			return arrived
 		})
 	case stepping.Find:
 		pollStep(ctx, func() bool {
-			found = r.find(uint32(q.Count))
+			requestID := uint32(q.Count)
+			found = r.find(requestID)
 			return found.Index != 0
 		})
 	default:
@@ -70,7 +76,7 @@ func (r *Replica) Step(
 	}
 
 	s := r.settle(ctx)
-	if s.Role == raftlog.Leader && q.Epoch != 0 {
+	if ownersChanging := q.Epoch != 0; s.Role == raftlog.Leader && ownersChanging {
 		lead(ctx)
 		s = r.settle(ctx)
 	}
@@ -97,8 +103,8 @@ func (r *Replica) allowBeats(on bool) {
 	r.withHold(func(x *hold) { x.beats = on })
 }
 
-// endTimer gives Raft the ticks that make its election or heartbeat timer expire. They all have the same number, so that no request
-// times out.
+// endTimer gives Raft the ticks that make its election or heartbeat timer expire. Dragonboat times requests out by the number
+// that a tick carries, so all of these ticks carry the same number, and no request times out.
 func (r *Replica) endTimer(ctx context.Context) {
 	s := r.settle(ctx)
 	r.allowBeats(true)
@@ -108,8 +114,8 @@ func (r *Replica) endTimer(ctx context.Context) {
 	})
 }
 
-// expect prepares for a message. If the replica may vote in response, also for itself, it first waits out its promise to a leader
-// (OWNER11). The lease guard would withhold the vote otherwise.
+// expect prepares the replica to receive a message of the given kind. If the replica may vote in response, even for itself,
+// expect waits until its promise to the last leader has expired (OWNER11). The lease guard would withhold the vote otherwise.
 func (r *Replica) expect(ctx context.Context, kind trace.Kind) {
 	r.allowBeats(kind == trace.Heartbeat)
 	mayVote := kind == trace.Vote || kind == trace.PreVoteReply
@@ -188,7 +194,8 @@ func (r *Replica) hasProposedAll() bool {
 	return r.writes.isSettledWith(waiting) && int(r.proposed.Load()) == waiting
 }
 
-// hasTermEntry reports whether a leader has appended its TERM entry, which follows its no-op.
+// hasTermEntry reports whether a leader has appended its TERM entry. That is the second entry of its term, after Raft's no-op,
+// so it exists if the last entry but one is from this term.
 func (r *Replica) hasTermEntry(l *leadership) (has bool) {
 	r.readLog(func(log logReader) {
 		_, last := log.GetRange()
@@ -248,6 +255,8 @@ func (r *Replica) report(s raftpeek.State, q stepping.Request) stepping.Replica 
 		}
 	})
 
+	// Users refer to messages by number. A message whose ID is 0 has none yet, and one in q.Again shares its number with
+	// another.
 	r.withHold(func(h *hold) {
 		h.nextID = max(h.nextID, q.Next, 1)
 		for _, p := range h.pending {
@@ -291,13 +300,14 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 		}
 		voters++
 		node, known := r.host.nodeOf(r.ID, replica)
-		if replica == r.Replica || !known {
+		if replica == r.Replica || !known { // this replica counts as a yes, and one on an unknown node as a no
 			answers <- known
 			continue
 		}
 		query := stepping.Request{Do: stepping.Term, Count: replica}.Message(r.ID)
 		forget := r.host.cfg.Ask(node, query, func(a *message.Message, err error) {
 			answered := err == nil && a.Status == message.Done
+			// a.Term is the last term that the voter has saved. It must be of this generation, and not newer than the leader's.
 			answers <- answered && a.Term >= globalTerm(r.Generation, 1) && a.Term <= l.term
 		})
 		defer forget()
@@ -318,6 +328,7 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 		}
 	}
 
+	// As in a ReadIndex, wait until the entries that were committed at the start have been applied.
 	return pollStep(ctx, func() bool {
 		now, _ := raftpeek.Read(r.host.nh, r.shard())
 		return now.Applied >= s.Commit

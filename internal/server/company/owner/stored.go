@@ -30,9 +30,9 @@ type Stored struct {
 	Damage error
 
 	snapshot tanlog.SnapshotFile // the newest intact one; its Index is 0 if there is none
-	patches  tanlog.Patches
-	logs     []string
-	spans    []span // the entries after the snapshot, in order
+	patches  tanlog.Patches      // the writes in the journal, which may not have reached the log files
+	logs     []string            // the paths of the log files, oldest first
+	spans    []span              // the entries after the snapshot, in order
 }
 
 // span says which entries of a log record are still part of the log. A later leader may have overwritten the others.
@@ -97,7 +97,7 @@ func (s *Stored) readLog(log int, each func(record int, u *pb.Update) error) err
 	})
 }
 
-// scan finds the entries that follow the snapshot without a gap.
+// scan finds the entries that follow the snapshot without a gap, and records them in s.spans, s.Term and s.Index.
 func (s *Stored) scan() (damage error) {
 	s.Index = s.snapshot.Index
 	scan := logScan{Stored: s, base: s.snapshot.Index}
@@ -127,7 +127,8 @@ type logScan struct {
 	reached  uint64 // the end of the log, with or without gaps
 }
 
-// addSnapshot processes the snapshot in a record, which is empty for most records.
+// addSnapshot processes the snapshot in a record, which is empty for most records. Only the record of the snapshot that Load
+// starts from affects the result. It supplies the term if no entry follows that snapshot.
 func (s *logScan) addSnapshot(snapshot *pb.Snapshot) {
 	s.reached = max(s.reached, snapshot.Index)
 	if s.base == 0 || snapshot.Index != s.base {
@@ -193,7 +194,7 @@ func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Appli
 
 	var batches message.BatchReader
 	var out company.Applied
-	done := errors.New("the file has no more entries to apply")
+	done := errors.New("the file has no more entries to apply") // not a failure: it only ends readLog early
 	for spans := s.spans; len(spans) > 0; {
 		log := spans[0].log
 		err := s.readLog(log, func(record int, u *pb.Update) error {
@@ -212,7 +213,7 @@ func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Appli
 						entryName(e.Index), s.logs[log], err)
 				}
 				state.ApplyTo(&out, globalIndex(s.Generation, e.Index), b)
-				for _, cut := range out.Cuts {
+				for _, cut := range out.Cuts { // release the snapshots that the entry has captured, which nobody will write
 					cut.End()
 				}
 				applied(b, &out)

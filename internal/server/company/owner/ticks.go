@@ -10,15 +10,18 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// dragonboatTick is the period of Dragonboat's own ticker, which the tick scheduler replaces. Two other things depend on that
-// period, and this file compensates for both. Dragonboat divides timeouts by it, and it waits for several ticks before it tells
-// Raft the result of sending a snapshot.
+// dragonboatTick is the period of Dragonboat's own ticker. It is so long because the tick scheduler supplies the real ticks.
+// This has two side effects, and this file compensates for both:
+//   - Dragonboat converts a timeout to ticks by dividing it by this period. timeout therefore scales timeouts up.
+//   - Dragonboat waits for several of its own ticks before it tells Raft the result of sending a snapshot. snapshotSent
+//     therefore delivers that result itself.
 //
-// When that ticker does fire, it sets the clock for timeouts back until the tick scheduler's next tick. A request at that moment
-// may time out at once, and is retried like any other.
+// When the ticker does fire, it sets Dragonboat's clock for timeouts back until the tick scheduler's next tick. A request at
+// that moment may time out at once, and is retried like any other.
 const dragonboatTick = 24 * time.Hour
 
-// timeout returns the timeout to pass to Dragonboat so that a request times out after d, or later if the ticks are stretched.
+// timeout returns the timeout to pass to Dragonboat so that a request times out after d. The request gets longer if the ticks
+// have been slowed down for a slow network or disk.
 func (p *tickScheduler) timeout(d time.Duration) time.Duration {
 	ticks := d/p.times.Tick + 1
 	maxTicks := math.MaxInt64 / p.ownTick / 2 // so that the result does not overflow
@@ -28,6 +31,7 @@ func (p *tickScheduler) timeout(d time.Duration) time.Duration {
 // scaleDeadline returns a context that ends with ctx, but whose Deadline is scaled for Dragonboat as in timeout.
 func (p *tickScheduler) scaleDeadline(ctx context.Context) context.Context {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
+		// The extra half tick keeps Dragonboat from rounding down by a whole tick when it reads the deadline a moment later.
 		return scaledContext{ctx, time.Now().Add(p.timeout(time.Until(deadline)) + p.ownTick/2)}
 	}
 	return ctx

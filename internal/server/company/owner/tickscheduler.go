@@ -29,7 +29,7 @@ import (
 type tickScheduler struct {
 	h         *Host
 	times     quiesce.Times
-	ownTick   time.Duration // dragonboatTick, except in tests
+	ownTick   time.Duration // the period of Dragonboat's own ticker: dragonboatTick, except in tests
 	transport atomic.Pointer[raftTransport]
 	wake      chan struct{} // capacity 1; signals that a replica became active while allIdle was set
 
@@ -105,7 +105,7 @@ func (p *tickScheduler) untilTick() time.Duration {
 func (p *tickScheduler) step() time.Duration {
 	var ticks []pb.Message
 	idleBeats := map[nodeAddr][]pb.Message{}
-	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing)))
+	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing))) // Latency.Step also updates the timeouts that are used below
 	p.electing = false
 
 	at := coalesce.Now()
@@ -137,7 +137,7 @@ func (p *tickScheduler) step() time.Duration {
 				Commit:  f.Beat.Commit,
 			}
 			if due.Ask {
-				m.Hint = 1
+				m.Hint = 1 // requests a reply
 			}
 			to := r.ticking.followers[f.Replica]
 			idleBeats[to] = append(idleBeats[to], m)
@@ -219,7 +219,7 @@ func (p *tickScheduler) update(f func(now time.Duration) []pb.Message) {
 	p.deliverLocal(ticks)
 }
 
-// wakeIfActive returns the timer to the tick rate if r is active. p.mu is held.
+// wakeIfActive makes tickLoop run at every tick again, if all replicas were idle and r no longer is. p.mu is held.
 func (p *tickScheduler) wakeIfActive(r *Replica) {
 	if p.allIdle && !r.ticking.Idle() {
 		p.allIdle = false
@@ -243,7 +243,8 @@ func (r *Replica) beginRequest() {
 	})
 }
 
-// endRequest ends what beginRequest began. heavy means that the request may have made Raft rate-limit proposals.
+// endRequest ends what beginRequest began. heavy means that the request may have made Raft limit the rate of proposals. The
+// replica then stays active for longer, because Raft needs ticks to lift that limit.
 func (r *Replica) endRequest(heavy bool) {
 	p := r.host.scheduler
 	p.mu.Lock()
@@ -290,7 +291,7 @@ func beatOf(m *pb.Message) quiesce.Beat {
 	return quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit}
 }
 
-// observeOutgoing reports the messages that Dragonboat sends to package quiesce.
+// observeOutgoing tells package quiesce about the messages that Dragonboat sends.
 func (p *tickScheduler) observeOutgoing(to nodeAddr, batch []pb.Message) {
 	p.update(func(now time.Duration) (ticks []pb.Message) {
 		for i := range batch {
@@ -327,9 +328,9 @@ func (p *tickScheduler) filterIncoming(from nodeAddr, batch []pb.Message) []pb.M
 			}
 
 			switch {
-			case m.Type == pb.Quiesce && m.Term != 0:
+			case m.Type == pb.Quiesce && m.Term != 0: // an idle heartbeat from the leader
 				answers = r.handleIdleHeartbeat(now, m, answers)
-			case m.Type == pb.Quiesce && !m.Reject:
+			case m.Type == pb.Quiesce && !m.Reject: // a follower's reply; a refusal reaches the last case, and wakes the leader
 				r.ticking.Answered(m.From)
 			case m.Type == pb.Heartbeat:
 				r.ticking.Heartbeat(beatOf(m))
@@ -384,7 +385,7 @@ func (p *tickScheduler) connectionLost(node message.NodeID) {
 			case l.mine:
 				ticks = p.activate(r, now, ticks) // it may have lost its majority
 			case l.known && l.node == node:
-				promiseLeft := p.h.guard.remaining(r.shard())
+				promiseLeft := p.h.guard.remaining(r.shard()) // the replica may not vote before this has passed (OWNER11)
 				ticks = r.appendTicks(ticks, r.ticking.LeaderDisconnected(now, promiseLeft))
 				p.wakeIfActive(r)
 			}

@@ -20,6 +20,7 @@ func (h *Host) initTracer() {
 	}
 }
 
+// describeGroup returns a shard's company and leader, and the offsets that turn its Raft terms and indexes into global ones.
 func (h *Host) describeGroup(shard uint64) rafttrace.Group {
 	id, generation := splitShard(shard)
 	g := rafttrace.Group{Company: id, TermBase: generation << generationBits, IndexBase: FirstIndex(generation)}

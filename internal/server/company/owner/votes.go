@@ -57,7 +57,7 @@ func (v *voteTracer) vote(m *pb.Message) (_ message.Vote, ok bool) {
 	return vote, candidateKnown && voterKnown
 }
 
-// record keeps what Inspect and the election history need of the messages that this node sends or receives.
+// record passes the messages that this node sends or receives to the election history and to each replica's observedState.
 func (h *Host) record(batch []pb.Message, sent bool) {
 	for i := range batch {
 		m := &batch[i]

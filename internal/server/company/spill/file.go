@@ -53,12 +53,12 @@ type File struct {
 
 	mu        sync.Mutex // guards what follows
 	blocks    []block    // all blocks of the file
-	listed    []int      // a stack of blocks that may have free pages
+	listed    []int      // a stack of blocks that may have free pages; next checks whether they still do
 	holes     []int      // blocks that use no disk space
 	empty     int        // preallocated blocks that are entirely free
 	allocated int        // pages in use
 	full      bool       // the last attempt to get a block failed, and Config.Full has been called
-	spares    []int      // blocks that were entirely free, and may still be
+	spares    []int      // blocks that have become entirely free; shrink checks whether they still are
 
 	shrinking bool           // shrink is running
 	tasks     sync.WaitGroup // the goroutine of shrink, which ends by itself
@@ -67,7 +67,7 @@ type File struct {
 // block records which of blockPages consecutive pages are free.
 type block struct {
 	free      [words]uint64 // a bit for each page
-	untouched [words]bool   // no page of that word has been allocated since the block was a hole
+	untouched [words]bool   // for each word of free: none of its 64 pages has been allocated since the block got its disk space
 	freeCount int           // the number of bits set in free
 	listed    bool          // it is in File.listed
 	spare     bool          // it is in spares
@@ -105,7 +105,8 @@ func Open(cfg Config) (*File, error) {
 			return refuse("map scratch file", errors.Join(err, file.Close()))
 		}
 	}
-	_ = unix.Madvise(f.memory, unix.MADV_RANDOM) // otherwise each fault reads 31 more pages; Ahead prefetches those that are needed
+	// Without this advice, each fault reads 31 more pages. Ahead prefetches only those that are needed.
+	_ = unix.Madvise(f.memory, unix.MADV_RANDOM)
 	runtime.AddCleanup(f, func(memory []byte) { _ = unix.Munmap(memory) }, f.memory)
 	f.base = uintptr(unsafe.Pointer(unsafe.SliceData(f.memory)))
 
@@ -147,7 +148,7 @@ func (a *Arena) take() (p, around []byte) {
 	defer f.mu.Unlock()
 	if a.at < 0 || f.blocks[a.at].freeCount == 0 {
 		at, err := f.next()
-		if err != nil {
+		if err != nil { // no disk space, so use the Go heap (SPILL3)
 			if !f.full && f.cfg.Full != nil {
 				f.cfg.Full(err)
 			}
@@ -164,6 +165,7 @@ func (a *Arena) take() (p, around []byte) {
 	}
 	b.freeCount--
 	f.allocated++
+	// Take the lowest free page of the block.
 	for i, word := range b.free {
 		if word != 0 {
 			b.free[i] = word & (word - 1) // clears the lowest bit that is set
@@ -179,7 +181,7 @@ func (a *Arena) take() (p, around []byte) {
 	panic("spill: a block has a nonzero free count but no free pages")
 }
 
-// Ahead asks the kernel to prefetch n pages, if they are not in memory.
+// Ahead asks the kernel to prefetch n consecutive pages, if they are not in memory. It ignores pages from the Go heap.
 func (a *Arena) Ahead(first *[pageSize]byte, n int) {
 	at := uintptr(unsafe.Pointer(first)) - a.f.base
 	if end := at + uintptr(n)*pageSize; end <= uintptr(len(a.f.memory)) && at < end {
@@ -197,7 +199,7 @@ func (a *Arena) Give(p *[pageSize]byte) {
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	k := int(at / blockSize)
+	k := int(at / blockSize) // the index of the page's block
 	page := at % blockSize / pageSize
 	word, bit := page/64, uint64(1)<<(page%64)
 	b := &f.blocks[k]
@@ -321,6 +323,7 @@ func (f *File) shrink() {
 			continue
 		}
 
+		// Mark the block as full, so that nothing is allocated from it while the lock is released.
 		b.freeCount = 0
 		b.free = [words]uint64{}
 		f.empty--

@@ -11,8 +11,8 @@ import (
 // archive is the last state of a company that has left this node. It is a Source that does not keep the replica's data alive.
 type archive struct {
 	id      message.CompanyID
-	records []archivedRecord        // by address
-	special map[message.Addr]Extent // the records that are not plain
+	records []archivedRecord        // all records, sorted by address
+	special map[message.Addr]Extent // the records that need more than an address and a size (see Extent.isPlain)
 	leases  []message.Lease
 	summary Summary
 }
@@ -69,7 +69,7 @@ func (a *archive) Extents(from message.Addr, n int) (out []Extent) {
 func (a *archive) Summary() Summary        { return a.summary }
 func (a *archive) Leases() []message.Lease { return a.leases }
 
-// bytes estimates the archive's memory.
+// bytes estimates the archive's memory, at 16 bytes for each record and 128 more for each special one.
 func (a *archive) bytes() uint64 { return uint64(16*cap(a.records) + 128*len(a.special)) }
 
 // archiveDetached replaces the Source of each detached company with an archive.
@@ -82,7 +82,7 @@ func (t *Table) archiveDetached(ctx context.Context) {
 		a := newArchive(ctx, c.id, c.source)
 		t.mu.Lock()
 		now := t.companies[c.id]
-		reattached := now.attaches != c.attaches
+		reattached := now.attaches != c.attaches // the company has returned to this node during the copy
 		if a != nil && !reattached {
 			now.source = a
 		}

@@ -29,9 +29,9 @@ type database struct {
 	writer        *sql.Conn
 	stmts         map[string]*sql.Stmt // the writer's statements, prepared on first use
 
-	stale  []staleRange // what the current round has yet to load
-	loaded uint64       // the last round whose extents are complete
-	logged uint64       // seq of the newest log line that was written
+	stale  []staleRange // the ranges that the current round of loadExtents has yet to load
+	loaded uint64       // the number of the last round that has finished
+	logged uint64       // the sequence number (line.seq) of the newest log line that was written
 }
 
 var databases atomic.Uint64 // makes database names unique, because a process has one namespace for them

@@ -8,6 +8,18 @@
 //	                                       │                  ▼ writes them in short transactions
 //	                                       └── read-only connection ──▶ SQLite
 //
+// # Terms
+//
+//   - page table: the name of this database in messages to users. It has nothing to do with virtual memory.
+//   - extent, record: a company's record of one allocation or one reserved range of addresses.
+//   - plain extent: an ordinary allocation of one block, which its address and size describe completely.
+//   - page: the extents that are read from a replica in one call.
+//   - round: one reload of all ranges of addresses that were dirty when the round began.
+//   - log line: a description of one applied operation, for the table log.
+//   - attached, detached: this node has a replica of the company, or no longer has one.
+//
+// # Invariants
+//
 //	SQLVIEW1  Replies to clients never wait for the view. Attach, Detach, Changed and SetDirectory only record pending
 //	    changes. They use neither SQL nor a Source, and never wait for a call that does.
 //	SQLVIEW2  A query sees every change that was recorded before Query was called. It does not wait for all later ones, so

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	recordsPerPage = 1000 // the most that is read at once under the replica's lock
-	firstPage      = 4    // a range's first read is small, because most ranges hold one record; later ones double
-	pagesPerStep   = 16   // in one transaction, during which other queries wait
+	recordsPerPage = 1000 // the most records that are read at once under the replica's lock
+	firstPage      = 4    // records in a range's first read, because most ranges hold only one; each later read doubles this
+	pagesPerStep   = 16   // pages that are written in one transaction, during which other queries wait
 )
 
 // staleRange is a range of a company's addresses whose rows must be read again.
@@ -23,8 +23,9 @@ type staleRange struct {
 	page        int // how many records to read next
 }
 
-// loadExtents brings the tables extents and spans up to date. It works in rounds: a round takes all dirty ranges and reloads them.
-// Concurrent queries share the work, and each waits for the first round that begins after its call (SQLVIEW2).
+// loadExtents does one step toward bringing the tables extents and spans up to date, and reports whether the given round is
+// complete. A round takes all dirty ranges and reloads them. Concurrent queries share the work, and each waits for the first
+// round that begins after its call (SQLVIEW2).
 func (t *Table) loadExtents(ctx context.Context, db *database, round uint64) (done bool, err error) {
 	if db.loaded >= round {
 		return true, nil
@@ -68,10 +69,10 @@ func (t *Table) takeDirty() (all []staleRange) {
 
 	for _, id := range slices.Sorted(maps.Keys(taken)) {
 		d := taken[id]
-		if !d.tracking {
+		if !d.tracking { // changes were not tracked, so all addresses must be loaded
 			all = append(all, staleRange{company: id, first: 0, last: math.MaxInt64, page: recordsPerPage})
 		}
-		for _, n := range slices.Sorted(maps.Keys(d.ranges)) {
+		for _, n := range slices.Sorted(maps.Keys(d.ranges)) { // range n has the addresses a with a>>d.shift == n
 			first := n << d.shift
 			last := (n+1)<<d.shift - 1
 			all = append(all, staleRange{company: id, first: first, last: last, page: firstPage})
@@ -89,9 +90,9 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 	last := r.last
 	page := s.Extents(r.first, r.page)
 	if len(page) == r.page {
-		last = min(last, max(r.first, page[len(page)-1].Address)) // max guarantees an end even if s is out of order
+		last = min(last, max(r.first, page[len(page)-1].Address)) // max makes r advance even if s returns records out of order
 	}
-	if last-r.first >= recordsPerPage {
+	if last-r.first >= recordsPerPage { // otherwise the range cannot have more rows than a page
 		if stored, ok := b.number(sqlNthExtent, id, first, recordsPerPage-1); ok {
 			last = min(last, message.Addr(stored))
 		}
@@ -112,7 +113,7 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 		}
 	}
 	if len(plain) > 0 {
-		b.exec(sqlPutPlain, id, "{"+string(plain[1:])+"}")
+		b.exec(sqlPutPlain, id, "{"+string(plain[1:])+"}") // without the leading comma
 	}
 
 	r.first = last + 1

@@ -34,7 +34,7 @@ func (d *dirtySet) mark(a message.Addr, limit int) {
 	}
 	d.ranges[a>>d.shift] = struct{}{}
 	for len(d.ranges) > limit {
-		const widen = 6 // bits; few large steps keep the work of the apply goroutine low
+		const widen = 6 // each range grows 64-fold; this runs while entries are applied, so it should seldom repeat
 		wider := map[message.Addr]struct{}{}
 		for n := range d.ranges {
 			wider[n>>widen] = struct{}{}

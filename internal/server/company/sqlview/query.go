@@ -33,7 +33,7 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 		return message.Rows{}, err
 	}
 
-	round := t.rounds.Load() + 1
+	round := t.rounds.Load() + 1 // the first round of loadExtents that begins after this call (SQLVIEW2)
 	for {
 		if rows, done, err := t.step(ctx, query, limit, round); done || err != nil {
 			return rows, err
@@ -81,7 +81,7 @@ func (t *Table) step(
 	}
 
 	s := &statement{begin: time.Now()}
-	if extents || mentions(lower, "documents") {
+	if extents || mentions(lower, "documents") { // only these tables grow with the data
 		s.allowance = time.Duration(t.bytes.Load()) * timePerByte
 	}
 	t.running.Store(s)
@@ -112,11 +112,13 @@ func (t *Table) refreshError(ctx context.Context, err error) error {
 	return &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "cannot refresh the page table", Err: err}
 }
 
-// timePerByte allows a statement about 20 µs for each row, which is many times what a scan takes.
+// timePerByte is a statement's allowance for each byte of the database. That is about 20 µs for each row, many times what a scan
+// takes.
 const timePerByte = 500 * time.Nanosecond
 
-// statement is a running SQL statement. The driver does not report its progress, and it may be endless. So it counts as advancing
-// only for an allowance that is proportional to the size of the database.
+// statement is a running SQL statement. A client keeps waiting for as long as a query makes progress, but the driver does not
+// report progress, and a statement may be endless. So Progress treats the statement as advancing until its allowance of time is
+// used up.
 type statement struct {
 	begin     time.Time
 	allowance time.Duration

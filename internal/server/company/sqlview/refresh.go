@@ -23,7 +23,7 @@ func mentions(query string, tables ...string) bool {
 	return slices.ContainsFunc(tables, func(name string) bool { return strings.Contains(query, name) })
 }
 
-// refresh rewrites the tables that a query mentions, other than the extents.
+// refresh rewrites the tables that a query mentions, except for those that loadExtents maintains. query must be in lower case.
 func (t *Table) refresh(ctx context.Context, db *database, query string) error {
 	t.mu.Lock()
 	d := cmp.Or(t.directory, &message.Directory{})
@@ -127,7 +127,7 @@ func (t *Table) writeLog(b *batch, after uint64) (newest uint64) {
 	t.mu.Unlock()
 
 	for _, id := range ids {
-		t.mu.Lock() // for one company at a time, because Changed waits
+		t.mu.Lock() // locked for one company at a time, because it blocks Changed, and with it the applying of entries
 		log := &t.companies[id].log
 		lines := log.after(after, t.maxLog)
 		oldest := log.oldest()

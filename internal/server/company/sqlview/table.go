@@ -51,7 +51,7 @@ type Table struct {
 	close    context.CancelFunc
 	used     chan struct{} // tells Run that a query has used the database
 	detached chan struct{} // tells Run that a company has left
-	maxDirty int           // the constant, except in tests
+	maxDirty int           // equals the constant maxDirty, unless a test overrides it
 	maxLog   int           // likewise
 
 	bytes     atomic.Uint64 // size of the database
@@ -68,7 +68,7 @@ type Table struct {
 	mu        sync.Mutex
 	companies map[message.CompanyID]*pending
 	directory *message.Directory
-	seq       uint64 // of the last log line
+	seq       uint64 // the sequence number of the last log line
 }
 
 // New returns an empty Table.
@@ -258,8 +258,8 @@ func (t *Table) SetDirectory(d *message.Directory) {
 	t.directory = cmp.Or(d, t.directory)
 }
 
-// Log returns the last count lines of one company, or of all companies, in the order in which this node saw them. A count below 1
-// returns all retained lines.
+// Log returns the last count lines of one company or, if all is true, of all companies. They are in the order in which this node
+// saw them. A count below 1 returns all retained lines.
 func (t *Table) Log(company message.CompanyID, all bool, count int) []message.LogLine {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -296,7 +296,7 @@ func (t *Table) Run(ctx context.Context) {
 		case <-idle:
 			select {
 			case t.busy <- struct{}{}:
-				_ = t.freeDatabase() // nothing depends on it
+				_ = t.freeDatabase() // an error is harmless, because the next query opens a new database
 				<-t.busy
 			default: // a query is running, and signals when it ends
 			}

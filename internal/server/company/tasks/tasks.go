@@ -56,6 +56,9 @@ type task struct {
 }
 
 // Serve handles a request that starts, polls or cancels a task. It uses w only to start one.
+//
+// m.Token is a number that the client has chosen for the task. The first request with that token starts the task, and later ones
+// poll it. A request whose Length is not 0 cancels it. A request without a token runs as an ordinary query, with a timeout.
 func (s *Set) Serve(h service.Host, m *message.Message, reply service.Reply, w Work) {
 	id := taskID{m.Op, m.Token}
 	a := m.Answer(message.Done, "")
@@ -152,7 +155,8 @@ func (s *Set) findOrStart(h service.Host, id taskID, w Work) *task {
 	return t
 }
 
-// end cancels and forgets a task. If only is not nil, it spares a later task with the same ID.
+// end cancels and forgets the task with the given ID. If only is not nil, end does nothing unless the ID still refers to that
+// task: a resent poll may have started a new one (TASKS3).
 func (s *Set) end(id taskID, only *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

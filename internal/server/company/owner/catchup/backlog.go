@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// windowBytes is how many bytes of entries a replica accepts before it must have applied the earlier ones. It then holds at most
-	// two windows, which is below Dragonboat's limit for unapplied entries.
+	// windowBytes is the size of a window: the bytes of entries that a replica accepts before it must have applied those of the
+	// previous window. It thus holds at most two windows, which is below Dragonboat's limit for unapplied entries.
 	windowBytes = 16 << 20
-	// stallTime is how long a replica may apply nothing before it gets a new window. It may be waiting for an entry that the state
-	// machine never sees, or that the leader has yet to overwrite.
+	// stallTime is how long a replica may apply nothing before it gets a new window anyway. The index that it waits for may
+	// belong to an entry that the state machine never sees, or to one that the leader has yet to overwrite.
 	stallTime = time.Second
 )
 
@@ -54,13 +54,14 @@ func (b *Backlog) Saved(u *pb.Update) {
 // Left returns the number of entries that the replica must apply to catch up.
 func (b *Backlog) Left(applied uint64) uint64 { return max(b.target.Load(), applied) - applied }
 
-// Admit removes the entries from a leader's message if the replica's window is full. The rest is a valid message, and the
-// leader sends the entries again after its next heartbeat.
+// Admit removes the entries from a leader's message if the replica's window is full. What remains is a valid message, and the
+// leader sends the entries again after its next heartbeat. applied is the replica's applied index.
 func (b *Backlog) Admit(m *pb.Message, applied uint64) {
 	if len(m.Entries) == 0 {
 		return
 	}
-	if m.Entries[len(m.Entries)-1].Index < m.Commit { // a follower that keeps up gets entries before they are committed
+	// A follower that keeps up gets entries before they are committed. If these are older than the commit index, it is behind.
+	if m.Entries[len(m.Entries)-1].Index < m.Commit {
 		b.target.Store(m.Commit)
 	}
 	if b.Left(applied) == 0 {
@@ -70,7 +71,7 @@ func (b *Backlog) Admit(m *pb.Message, applied uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	if applied != b.applied || b.Loading.Load() {
+	if applied != b.applied || b.Loading.Load() { // loading a snapshot also counts as progress
 		b.applied = applied
 		b.moved = now
 	}

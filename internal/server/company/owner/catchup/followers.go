@@ -7,8 +7,9 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
-// Followers is a leader's record of the followers that are catching up. That begins when one rejects entries or is sent a snapshot,
-// and ends when it has all applied entries or stops making progress. The zero value is ready, and it is safe for concurrent use.
+// Followers is a leader's record of the followers that are catching up. A follower is added when it rejects entries or is sent a
+// snapshot. It is removed when it has all entries that the leader has applied, or stops making progress. The zero value is ready
+// to use, and it is safe for concurrent use.
 type Followers struct {
 	mu        sync.Mutex
 	byReplica map[uint64]follower
@@ -41,16 +42,17 @@ func (f *Followers) Responded(m *pb.Message, applied uint64) {
 	x, known := f.byReplica[m.From]
 	switch {
 	case m.Reject && !known:
-		f.advance(m.From, m.Hint)
+		f.advance(m.From, m.Hint) // in a rejection, Hint is the last index of the follower's log
 	case m.Reject || !known: // no progress, or a follower that keeps up
-	case m.LogIndex >= applied:
+	case m.LogIndex >= applied: // LogIndex is the last entry that the follower has acknowledged
 		delete(f.byReplica, m.From)
 	case m.LogIndex > x.last:
 		f.advance(m.From, m.LogIndex)
 	}
 }
 
-// Lag returns how many applied entries the slowest follower still needs. It forgets those without progress for the given time.
+// Lag returns how many of the entries up to applied the slowest follower still needs. It forgets the followers that have made no
+// progress for longer than patience.
 func (f *Followers) Lag(applied uint64, patience time.Duration) (entries uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -110,7 +110,8 @@ func (m *Meter) State() (text string, busy bool) {
 	return m.text, true
 }
 
-// quietBytes is how many bytes of a stream pass before it reports progress. A company with little data saves snapshots all the time.
+// quietBytes is how many bytes a Stream transfers before it reports progress. A company with little data saves small snapshots
+// all the time, and those are not long work.
 const quietBytes = 8 << 20
 
 // Stream counts the bytes of a snapshot that is read from R or written to W, and reports them as progress.

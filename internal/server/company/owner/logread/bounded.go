@@ -19,9 +19,11 @@ const (
 	MaxEntries = 256     // each entry is looked up separately, which takes about 0.1 ms
 )
 
-// While clients write, every commit makes the leader read more entries for a follower that has restarted, and the next write
-// waits for that read. The limit is therefore lower for a log that has just been appended to, and after a read, for twice
-// as long as that took. Each reply to a heartbeat causes a read, so slow reads would otherwise follow each other without a pause.
+// A busy log has lower limits. While clients write, every commit makes the leader read more entries for a lagging follower, and
+// the next write waits for that read. A log therefore counts as busy for busyFor after an append.
+//
+// It also counts as busy after a read, for twice as long as the read took. Each reply to a heartbeat causes a read, so large,
+// slow reads would otherwise follow each other without a pause.
 const (
 	maxBusyReadBytes   = 256 << 10
 	maxBusyReadEntries = 24
@@ -31,7 +33,9 @@ const (
 // boundedLog is a log that limits how much one call to IterateEntries reads.
 type boundedLog struct {
 	raftio.ILogDB
-	busyUntil [256]atomic.Int64 // by coalesce.Now, indexed by the shard's lowest byte; a collision only makes reads smaller
+	// busyUntil holds the time, by coalesce.Now, until which each log is busy. The index is the lowest byte of the shard ID. If
+	// two shards share one, their reads only get smaller.
+	busyUntil [256]atomic.Int64
 }
 
 func (p *boundedLog) SaveRaftState(updates []pb.Update, worker uint64) error {
@@ -50,7 +54,7 @@ func (p *boundedLog) IterateEntries(
 	ents []pb.Entry,
 	size, shard, replica, low, high, maxSize uint64,
 ) ([]pb.Entry, uint64, error) {
-	if maxSize == 0 { // one entry
+	if maxSize == 0 { // Dragonboat only looks up the term of one entry
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
 
@@ -72,7 +76,7 @@ func (p *boundedLog) IterateEntries(
 	hitByteLimit := size > limit
 	hitEntryLimit := end < high && uint64(len(ents))-had == end-low
 	if err == nil && (hitByteLimit || hitEntryLimit) {
-		size = max(size, maxSize+1)
+		size = max(size, maxSize+1) // tells Dragonboat that more entries follow
 	}
 	return ents, size, err
 }

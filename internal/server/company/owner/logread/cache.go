@@ -24,14 +24,14 @@ const (
 // readCache is a log that keeps slow reads from blocking elections forever. Dragonboat reads the log in the goroutine that
 // also votes and sends heartbeats, and it always reads whole records, which can be several MiB. Two kinds of reads repeat:
 //
-//   - The term of an entry. After a start, Raft looks up that of the last entry for every vote and for every log line, even
-//     a discarded one. Terms are always cached.
+//   - The term of an entry. After a start, Raft looks up the term of its last entry for every vote, and for every diagnostic
+//     message, even one that the logger discards. Terms are always cached.
 //   - Entries. A new leader reads the uncommitted end of its log before its first heartbeat, and then whatever a follower
 //     lacks. If that takes longer than an election timeout, the others elect a leader who does the same. Entries are cached
 //     only once a slow read has been repeated, so replaying a log and reading from a fast disk cost no memory.
 type readCache struct {
 	raftio.ILogDB
-	slow time.Duration
+	slow time.Duration // a read that takes this long is slow
 
 	mu       sync.Mutex // guards replicas and what it points to
 	replicas map[replicaKey]*cachedReads
@@ -39,12 +39,12 @@ type readCache struct {
 
 // cachedReads is what the cache holds for one replica.
 type cachedReads struct {
-	writes uint64      // a read that overlapped a write may be out of date, and is not cached
+	writes uint64      // counts the writes to the log; a read that overlapped one may be out of date, and is not cached
 	terms  []indexTerm // oldest lookup first
 
 	lastSlow uint64       // index at which the last slow read began
 	expiry   *time.Timer  // not nil while slow reads are cached
-	runs     [][]pb.Entry // their results, oldest first
+	runs     [][]pb.Entry // the consecutive entries that each cached read returned, oldest read first
 }
 
 type indexTerm struct{ index, term uint64 }
@@ -82,7 +82,7 @@ func (c *readCache) IterateEntries(
 
 	if len(cached) > 0 {
 		if uint64(len(ents)-had) < high-low {
-			size = max(size, maxSize+1)
+			size = max(size, maxSize+1) // tells Dragonboat that more entries follow
 		}
 		return ents, size, nil
 	}
@@ -129,11 +129,11 @@ func (c *readCache) addSlowRead(r *cachedReads, run []pb.Entry) {
 	advanced := run[0].Index > r.lastSlow
 	r.lastSlow = run[0].Index
 	switch {
-	case r.expiry != nil:
+	case r.expiry != nil: // caching is already on
 		r.expiry.Reset(cachedFor)
-	case advanced:
+	case advanced: // a sequential scan, which will not read these entries again
 		return
-	default:
+	default: // a read was repeated, so turn caching on
 		r.expiry = time.AfterFunc(cachedFor, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()

@@ -65,12 +65,15 @@ func (l *replayLog) with(key replicaKey, f func(*replay) (more bool)) {
 	}
 }
 
-// ReadRaftState is called when a replica starts. The records lack a file that had no index after a crash, and that file may have
-// overwritten some of their entries. By Raft's log matching property, it has not if tan has the same term for the last of them.
+// ReadRaftState is called when a replica starts, and decides whether its replay can be used.
+//
+// The records come from the log files' indexes. After a crash, the newest file has no index, so its records are unknown here,
+// and it may have overwritten some of the known entries. To rule that out, ReadRaftState compares the term of the last entry to
+// serve with the term that tan has for it. If they are equal, so are all earlier entries, by Raft's log matching property.
 func (l *replayLog) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState, error) {
 	state, err := l.ILogDB.ReadRaftState(shard, replica, snapshot)
 	l.with(replicaKey{shard, replica}, func(r *replay) bool {
-		if err != nil || r.last != 0 {
+		if err != nil || r.last != 0 { // if r.last is set, the replica is starting for the second time
 			return false
 		}
 		r.last = min(state.State.Commit, r.records[len(r.records)-1].Last)
@@ -91,7 +94,7 @@ func (l *replayLog) IterateEntries(
 	size, shard, replica, low, high, maxSize uint64,
 ) ([]pb.Entry, uint64, error) {
 	had := len(ents)
-	if maxSize > 0 { // otherwise it looks up a term
+	if maxSize > 0 { // otherwise Dragonboat only looks up a term
 		l.with(replicaKey{shard, replica}, func(r *replay) bool {
 			if low > r.last {
 				return false
@@ -112,7 +115,7 @@ func (l *replayLog) IterateEntries(
 		return l.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
 	if low < high {
-		size = max(size, maxSize+1)
+		size = max(size, maxSize+1) // tells Dragonboat that more entries follow
 	}
 	return ents, size, nil
 }

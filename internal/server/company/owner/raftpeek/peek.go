@@ -27,7 +27,7 @@ type State struct {
 	Commit, Applied    uint64
 	Grants             int                 // the votes or pre-votes of its current campaign, including its own
 	Members            map[uint64]Progress // by replica ID, including its own
-	Ticks              uint64              // until a leader sends heartbeats, or another replica starts an election
+	Ticks              uint64              // ticks until a leader sends heartbeats, or until any other replica starts an election
 	Changing           bool                // a leader has proposed a membership change, and has not applied it
 	Busy               bool                // it has input to handle, or output to save, send or apply
 }
@@ -63,7 +63,7 @@ func Read(nh *dragonboat.NodeHost, shard uint64) (s State, ok bool) {
 	}
 
 	s.Members = map[uint64]Progress{}
-	for name, votes := range map[string]bool{"remotes": true, "nonVotings": false} {
+	for name, votes := range map[string]bool{"remotes": true, "nonVotings": false} { // Raft's maps of voters and of learners
 		for id, pointer := range raft.FieldByName(name).Seq2() {
 			remote := pointer.Elem()
 			s.Members[id.Uint()] = Progress{
@@ -78,7 +78,7 @@ func Read(nh *dragonboat.NodeHost, shard uint64) (s State, ok bool) {
 	if s.Role == raftlog.Leader {
 		elapsed, timeout = number("heartbeatTick"), number("heartbeatTimeout")
 	}
-	s.Ticks = timeout - min(elapsed, timeout-1)
+	s.Ticks = timeout - min(elapsed, timeout-1) // at least 1
 
 	s.Busy = hasInput(node) || s.Applied < s.Commit || hasOutput(peer)
 	return s, true
@@ -110,6 +110,7 @@ func hasInput(node reflect.Value) bool {
 	defer lock(messages.FieldByName("mu"))()
 	defer lock(proposals.FieldByName("mu"))()
 
+	// idx is the length of a queue. nodrop holds the messages that must not be dropped when the queue is full.
 	hasMessages := messages.FieldByName("idx").Uint() > 0 || messages.FieldByName("nodrop").Len() > 0
 	hasProposals := proposals.FieldByName("idx").Uint() > 0 || node.FieldByName("configChangeC").Len() > 0
 	return hasMessages || hasProposals

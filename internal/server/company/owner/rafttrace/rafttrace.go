@@ -94,17 +94,17 @@ func (t *Tracer) Describe(m *pb.Message) trace.Event {
 	case pb.ReplicateResp:
 		e.Kind = trace.Ack
 		e.Index = g.index(m.LogIndex)
-		e.Last = g.index(m.Hint)
+		e.Last = g.index(m.Hint) // in a rejection, the last index of the follower's log
 	case pb.Heartbeat:
 		e.Kind = trace.Heartbeat
 		e.Commit = g.index(m.Commit)
-		if m.Hint != 0 { // it confirms a read
+		if m.Hint != 0 { // Hint is the ID of a read that the heartbeat confirms
 			e.Kind = trace.Confirm
 			e.ID = uint32(m.Hint)
 		}
 	case pb.HeartbeatResp:
 		e.Kind = trace.HeartbeatAck
-		if m.Hint != 0 {
+		if m.Hint != 0 { // likewise
 			e.Kind = trace.ConfirmAck
 			e.ID = uint32(m.Hint)
 		}
@@ -117,7 +117,7 @@ func (t *Tracer) Describe(m *pb.Message) trace.Event {
 	case pb.RequestPreVote, pb.RequestVote:
 		e.Index = g.index(m.LogIndex)
 		e.LogTerm = g.term(m.LogTerm)
-		e.Other = g.Leader
+		e.Other = g.Leader // the leader that this node knows of, if any
 		e.Kind = trace.Vote
 		if m.Type == pb.RequestPreVote {
 			e.Kind = trace.PreVote
@@ -127,14 +127,14 @@ func (t *Tracer) Describe(m *pb.Message) trace.Event {
 	case pb.RequestVoteResp:
 		e.Kind = trace.VoteReply
 		if vote, ok := t.votes.Load(m.ShardID); ok && m.Reject {
-			e.Other = t.node(g, vote.(uint64))
+			e.Other = t.node(g, vote.(uint64)) // the node that got this node's vote
 		}
 	case pb.TimeoutNow:
 		e.Kind = trace.Transfer
-	case pb.InstallSnapshot: // only a hold sees it as a message
+	case pb.InstallSnapshot: // only under the fault `raft hold`; otherwise a snapshot is traced by Chunk
 		e.Kind = trace.Snapshot
 		e.Index = g.index(m.Snapshot.Index)
-	case pb.NoOP:
+	case pb.NoOP: // tells an outdated leader about a newer term
 		e.Kind = trace.NewerTerm
 	}
 	return e
@@ -146,7 +146,8 @@ var changes = map[pb.ConfigChangeType]string{
 	pb.RemoveNode:   trace.Leaves,
 }
 
-// describeChange adds to e the uncommitted change of membership in m. Raft allows at most one.
+// describeChange adds to e the uncommitted change of membership in m, if there is one. Raft allows at most one. e.Other becomes
+// the node that the change concerns, and e.Last the index of its entry.
 func (t *Tracer) describeChange(e *trace.Event, g Group, m *pb.Message) {
 	for _, entry := range m.Entries {
 		var c pb.ConfigChange
@@ -199,8 +200,9 @@ func (t *Tracer) Chunk(way trace.Way, from, to message.NodeID, c *pb.Chunk) {
 	})
 }
 
-// Saving records what Raft has decided in an update that is about to be saved. before is the state that was saved last, or
-// empty. Saving appends the events to record once the update is on disk.
+// Saving traces an update that is about to be saved. before is the Raft state that was saved last, or empty. Events that have
+// already happened are recorded at once. Those that depend on the sync are appended to synced, and the caller must record them
+// when the update is on disk.
 func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []trace.Event {
 	if t == nil || !t.On() {
 		return synced
@@ -238,7 +240,7 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 			LastTerm:  g.term(last.Term),
 		}
 		if old := t.LastIndex(u.ShardID); old >= u.EntriesToSave[0].Index {
-			e.Last = g.index(old)
+			e.Last = g.index(old) // the end of the log that is overwritten
 			overwrites = true
 		}
 		synced = append(synced, e)
@@ -252,7 +254,7 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 			Index:   g.index(u.Commit),
 			Count:   u.Commit - before.Commit,
 		}
-		if overwrites { // before the sync, the commit would seem to be that of the replaced entries
+		if overwrites { // if it preceded the sync, the event would seem to commit the entries that are being replaced
 			return append(synced, e)
 		}
 		t.Record(e)
@@ -264,7 +266,8 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 // filling the recorder.
 const maxSingleApplies = 8
 
-// Applying records that entry i of n, which has the given index and content, is about to be applied.
+// Applying records that an entry with the given index and content is about to be applied. It is number i of n entries that are
+// applied together. If n is large, one event covers all of them.
 func (t *Tracer) Applying(id message.CompanyID, index uint64, i, n int, b *message.Batch) {
 	switch {
 	case t == nil || !t.On():

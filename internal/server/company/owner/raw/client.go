@@ -32,9 +32,9 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 
 	c := &Client{transport: t}
 	for i := 0; ; i++ {
-		g := len(c.leaders)
+		g := len(c.leaders) // the first group whose leader is not known yet
 		a, err := c.call(ctx, message.NodeID(i%len(addresses)), g, message.WHOISLEADER, nil)
-		hasLeader := err == nil && a.Value < uint64(len(addresses))
+		hasLeader := err == nil && a.Value < uint64(len(addresses)) // a.Value is the leader's index in addresses
 		expected := uint64(g % len(addresses))
 		if hasLeader && (groups == 1 || a.Value == expected) {
 			c.leaders = append(c.leaders, message.NodeID(a.Value))

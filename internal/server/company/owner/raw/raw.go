@@ -47,7 +47,7 @@ const (
 type Group struct {
 	dir    string
 	hosts  []*dragonboat.NodeHost
-	leader int
+	leader int // index in hosts
 }
 
 // Config configures a Group, or a single replica for Serve.
@@ -108,7 +108,7 @@ func Start(ctx context.Context, cfg Config) (_ *Group, err error) {
 
 	for {
 		if id, _, ok, err := g.hosts[0].GetLeaderID(firstShard); err == nil && ok {
-			g.leader = int(id - 1)
+			g.leader = int(id - 1) // replica IDs start at 1
 			return g, nil
 		}
 		select {
@@ -200,7 +200,7 @@ func FreeAddresses(n int) ([]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("find a free port: %w", err)
 		}
-		defer l.Close()
+		defer l.Close() // each stays open until the end, so that the ports differ
 		all = append(all, l.Addr().String())
 	}
 	return all, nil

@@ -145,6 +145,6 @@ func (s *server) leaderReply(m *message.Message, group int) *message.Message {
 		return m.Answer(message.Unavailable, "this replica knows of no leader")
 	}
 	a := m.Answer(message.Done, "")
-	a.Value = id - 1
+	a.Value = id - 1 // replica IDs start at 1, and indexes at 0
 	return a
 }

@@ -74,7 +74,7 @@ func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...Repli
 type checker struct {
 	report   Report
 	replicas map[replicaKey]*replica
-	order    []replicaKey // the keys of replicas, in order of discovery
+	order    []replicaKey // the keys of the map replicas, in order of discovery
 	leaving  []ReplicaID
 	progress func(bytes uint64) // may be nil
 	read     uint64             // bytes, so far
@@ -100,7 +100,7 @@ type ReplicaID struct{ Shard, Replica uint64 }
 
 // replicaKey identifies a replica, whose files are spread over several directories under host.
 type replicaKey struct {
-	host             string
+	host             string // the HOST/DEPLOYMENT directory
 	shard, replicaID uint64
 }
 
@@ -212,7 +212,8 @@ func (c *checker) open(path string) (*os.File, int64, error) {
 	return f, st.Size(), nil
 }
 
-// scanFile calls each for every record in a file, and returns how the file ends.
+// scanFile calls each for every record in a file, and returns how the file ends. each gets the record's data only if keepData is
+// set.
 func (c *checker) scanFile(path string, keepData bool, each func(begin, end int64, data []byte) error) (tail, error) {
 	f, size, err := c.open(path)
 	if err != nil {
@@ -221,7 +222,7 @@ func (c *checker) scanFile(path string, keepData bool, each func(begin, end int6
 	defer func() { _ = f.Close() }() // opened for reading only
 
 	s := &scanner{r: countedReader{f, c}, keepData: keepData, each: each}
-	if filepath.Ext(path) == ".log" {
+	if filepath.Ext(path) == ".log" { // only log files may have preallocated space
 		s.file = f
 		s.size = size
 	}

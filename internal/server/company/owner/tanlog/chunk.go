@@ -9,6 +9,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
+// This file parses tan's record format. A file is a sequence of 32 KiB blocks. A record is stored as one chunk or, if it does
+// not fit in the rest of its block, as several. Each chunk has a header with a checksum. If no header fits at the end of a
+// block, the block is padded with zeros.
+
 const (
 	blockSize  = 32 << 10
 	headerSize = 7  // of a chunk: checksum 4, length 2, type 1
@@ -65,7 +69,7 @@ type scanner struct {
 	// preallocated space.
 	file io.ReaderAt
 	size int64
-	own  Recognizer // may be nil
+	own  Recognizer // tells a journal's own records from the log records inside them; nil for other files
 
 	eachFailed bool // each returned an error
 	block      [blockSize]byte
@@ -112,10 +116,11 @@ func (s *scanner) scan() (tail, error) {
 
 // scanBlock parses the chunks in the first n bytes of s.block. If it finds a torn tail, it returns a description of it.
 func (s *scanner) scanBlock(n int) (torn string, err error) {
-	for p := int(max(0, s.end-s.base)); p < n; { // a scan may begin in the middle of its first block
+	// A scan may begin in the middle of its first block, at s.end.
+	for p := int(max(0, s.end-s.base)); p < n; {
 		rest := s.block[p:n]
 		at := s.base + int64(p)
-		if len(rest) <= slackSize && allZero(rest) {
+		if len(rest) <= slackSize && allZero(rest) { // padding
 			return "", nil
 		}
 		if len(rest) < headerSize {
@@ -217,9 +222,9 @@ func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, e
 	return "the file ends in the middle of a record", nil
 }
 
-// lengthAltered reports whether the chunk's checksum matches for a length other than the one in its header. It tries the length
-// of the available data and the lengths that differ in one byte. It tries no others, because each attempt could match by
-// accident.
+// lengthAltered reports whether the chunk's checksum matches for a length other than the one in its header. That means that the
+// chunk is complete, and its length field is damaged. It tries only the length of the available data, and the lengths that
+// differ from the stated one in one of their two bytes, because each further attempt could match by accident.
 func lengthAltered(c []byte) bool {
 	stated := chunkLength(c)
 	for n := range len(c) - headerSize + 1 {
@@ -232,8 +237,9 @@ func lengthAltered(c []byte) bool {
 	return false
 }
 
-// A Recognizer reports whether a record is one of the file's own. A journal needs one, because its records contain those of the
-// logs, which would otherwise look like later records when a write is torn. It is nil for all other files.
+// A Recognizer reports whether a record is one of the file's own, as opposed to data that is embedded in a record. Only a
+// journal needs one. Its records contain records of the logs, in the same format. After a torn write, those would look like
+// valid records that follow an invalid one, which counts as damage.
 type Recognizer func(record []byte) bool
 
 // findChunk returns the first offset in b at which a chunk with a valid checksum begins. b ends with a block or with the file. With

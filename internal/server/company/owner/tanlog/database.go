@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// databaseFiles are the files that make up one replica's log.
+// databaseFiles are the files that make up one replica's log, which tan calls a database. The slices hold the files' numbers.
 type databaseFiles struct {
 	current   bool // the file CURRENT exists
 	manifests []uint64
@@ -72,7 +72,7 @@ func parsePair(prefix, name string) (shard, id uint64, ok bool) {
 // checkDatabase checks a replica's log: CURRENT names the manifest, and the manifest lists the log files.
 func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 	c.report.Logs++
-	r := &replica{}
+	r := &replica{} // stays unregistered if the directory is not named after a replica
 	if shard, id, ok := parsePair("node-", filepath.Base(dir)); ok {
 		r = c.replica(hostOf(dir), shard, id)
 	}
@@ -97,7 +97,8 @@ func (c *checker) checkDatabase(dir string, files databaseFiles) error {
 }
 
 // checkUnlistedLogs reports damage if a log file has records but the manifest does not mention it, because tan would delete it as
-// obsolete. Files that are older than the manifest really are obsolete, and a crash can leave a new file that is still empty.
+// obsolete. There are two exceptions. A file whose number is below the manifest's is older, and really is obsolete. And a crash
+// can leave a new file that is still empty.
 func checkUnlistedLogs(dir string, files databaseFiles, m *manifest) error {
 	for _, n := range files.logs {
 		if m.live[n] || m.dropped[n] || n < m.number {
@@ -133,8 +134,8 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 		}
 
 		if indexed {
-			// Only the last log file's index is final. A later file may hold a newer state and snapshot than this index refers
-			// to.
+			// Only the last log file's index is final. An earlier index may refer to a Raft state or a snapshot that has been
+			// superseded, and whose file has been deleted.
 			index := &indexReader{
 				log:      n,
 				manifest: m,
@@ -153,7 +154,8 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 			}
 		}
 
-		records, err := c.checkLogFile(dir, n, !indexed, refs.take(n))
+		mayBeTorn := !indexed // TANLOG2
+		records, err := c.checkLogFile(dir, n, mayBeTorn, refs.take(n))
 		if err != nil {
 			return err
 		}

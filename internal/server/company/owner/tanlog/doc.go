@@ -22,6 +22,18 @@
 // As in LevelDB's log format, a record is split into chunks that never cross the boundary of a 32 KiB block. A chunk consists
 // of a checksum, a length, a type and data. A log file is finished once it has an index.
 //
+// # Terms
+//
+//   - torn write, torn tail: a write that a crash has left incomplete, and its remains at the end of a file. It was never
+//     acknowledged, so it may be dropped.
+//   - damage: any other difference from what was written.
+//   - database: tan's name for the directory with one replica's log files, their indexes and their manifest.
+//   - live log file: one that the manifest lists as in use.
+//   - Raft state: a replica's term, vote and commit index, which tan stores in the log's records.
+//   - journal: a file of package logfile that holds recent writes to several logs. It uses the same record format.
+//
+// # Invariants
+//
 //	TANLOG1  Check modifies nothing. It reports damage as a *DamageError and leaves the files as they are.
 //	TANLOG2  Only the manifest and the last log file, as long as it has no index, may have a torn tail. Every other file was
 //	    completely written and synced before it got its name.

@@ -5,6 +5,10 @@ import (
 	"path/filepath"
 )
 
+// Each finished log file N.log has an index N.index. It gives the offsets of the Raft entries in N.log, and the positions of the
+// latest snapshot and Raft state, which may be in an earlier log file. This file parses an index and collects those offsets, so
+// that checkLogFile can verify that a record begins at each of them (TANLOG4).
+
 // recordRef is an offset at which a record must begin, with the number of the index file that refers to it.
 type recordRef struct {
 	offset int64
@@ -26,7 +30,8 @@ const (
 	snapshotEnd = math.MaxUint64 - 1
 )
 
-// indexEntry gives the location of the Raft entries from start to end, or of the latest state or snapshot.
+// indexEntry gives the location of the Raft entries from start to end, or of the latest state or snapshot. log is the number of
+// the log file. For a snapshot, start is its Raft index.
 type indexEntry struct{ start, end, log, offset, length uint64 }
 
 // An index begins with a record that holds the number of replicas. These four records follow for each replica.
@@ -40,12 +45,12 @@ const (
 
 // indexReader parses the records of one log file's index.
 type indexReader struct {
-	log      uint64
+	log      uint64 // the number of the log file, and of its index
 	manifest *manifest
 	refs     *recordRefs
 	final    bool // no later log file exists, so every file that the index refers to must be live
 
-	replicas uint64 // as the first record states
+	replicas uint64 // the number of replicas in the index, as its first record states
 	records  uint64 // read so far
 	snapshot uint64 // Raft index of the latest snapshot
 	file     string // the path of the log file
@@ -67,6 +72,7 @@ func (c *checker) readIndex(dir string, r *indexReader) (uint64, error) {
 	return r.snapshot, nil
 }
 
+// readRecord parses the next record of the index. begin is its offset, for error messages.
 func (r *indexReader) readRecord(begin int64, data []byte) error {
 	d := decoder{data}
 	part := (r.records - 1) % partCount // meaningless for the first record

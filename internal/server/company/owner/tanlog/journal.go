@@ -42,7 +42,7 @@ func AppendRecord(b []byte, at int64, record []byte) []byte {
 }
 
 // ReadRecords calls each for every complete record in a file that was written with AppendRecord. It verifies the whole file
-// first, so each is not called if the file is damaged. A torn tail is allowed (TANLOG3, TANLOG6).
+// first, so each is not called if the file is damaged. A torn tail is allowed (TANLOG3, TANLOG6). For own, see Recognizer.
 func ReadRecords(path string, own Recognizer, each func(record []byte) error) error {
 	f, size, err := new(checker).open(path)
 	if err != nil {

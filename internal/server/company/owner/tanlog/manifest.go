@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// Tags in a manifest's records.
+// Each record of a manifest is a sequence of pairs of a tag and a file number. These are the tags.
 const (
-	nextFileTag = 1
-	dropFileTag = 2
-	newFileTag  = 3
+	nextFileTag = 1 // the number that the next new file will get; not needed for the check
+	dropFileTag = 2 // the log file is no longer in use
+	newFileTag  = 3 // the log file is in use
 )
 
-// manifest is the state that results from applying all records of a manifest file.
+// manifest lists the log files that are in use. It is the result of applying all records of a manifest file.
 type manifest struct {
 	number  uint64
 	live    map[uint64]bool // log files in use
@@ -59,8 +59,8 @@ func (c *checker) readManifest(dir string) (*manifest, error) {
 	}
 	m.end = t.end
 
-	// The first manifest starts with one record. CURRENT points to a later manifest only after that has a second record: the edit
-	// for which it was created.
+	// tan writes one record to the first manifest before CURRENT points to it. It writes two to each later manifest: the second
+	// is the change for which that manifest was created.
 	minRecords := 1
 	if m.number > 1 {
 		minRecords = 2

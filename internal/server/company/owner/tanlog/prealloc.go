@@ -4,6 +4,13 @@ import (
 	"io"
 )
 
+// Package logfile extends a log file ahead of its data, and fills the new space with a pattern. After a crash, the last complete
+// record may therefore be followed by that pattern, mixed with some sectors of an unfinished write. This file distinguishes such
+// a tail, which can be dropped, from a damaged record (TANLOG6). It uses these offsets:
+//
+//	▇▇▇▇▇▇▇▇▇▇▇▇▒▒▓▓▒▒▓▓▒▒▒▒▒▒▒▒▒▒▒▒     ▇ complete records   ▓ written sectors   ▒ fill pattern
+//	            end     stop        size
+
 // fillPattern fills the preallocated space of a log file. It repeats, aligned to the start of the file. None of its bytes is a
 // valid chunk type, so it cannot be parsed as a record, and unlike zeros it is not something that a disk returns for lost data.
 const fillPattern = "room for the log"
@@ -110,14 +117,17 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 		at = to
 	}
 
-	if written < headerSize { // too little to parse; a write leaves that only where a sector boundary cuts off its beginning or end
+	// Less than a header cannot be parsed. A torn write leaves so little only if a sector boundary cuts off its beginning or its
+	// end.
+	if written < headerSize {
 		toBoundary := diskSector - end%diskSector
-		startOnly := toBoundary < headerSize && stop <= end+toBoundary
+		startOnly := toBoundary < headerSize && stop <= end+toBoundary // only the bytes before the first boundary were written
 		return missing > 0 || startOnly, nil
 	}
-	if missing > 0 || stop == size {
+	if missing > 0 || stop == size { // with no sector missing and no space left, the whole record was written, and is damaged
 		return missing > 0, nil
 	}
+	// All sectors up to stop were written, so the write is torn only if the record goes on beyond them.
 	return continuesInUnwrittenSectors(file, size, begin, stop)
 }
 
@@ -151,18 +161,18 @@ func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (boo
 		size := headerSize + chunkLength(b)
 		end := p + int64(size)
 		switch {
-		case end > blockEnd(p) || !validChunkType(kind):
+		case end > blockEnd(p) || !validChunkType(kind): // the header is damaged
 			return false, nil
-		case end > unwritten:
+		case end > unwritten: // the chunk is torn, unless only a damaged length makes it seem so long
 			return !lengthAltered(b) && !lengthAltered(rest), nil
 		case size > len(b) || !checksumMatches(b[:size]): // the chunk was written completely, and is damaged
 			return false, nil
-		case endsRecord(kind):
+		case endsRecord(kind): // the record is complete
 			return false, nil
 		}
 		p = end
 	}
-	return p+headerSize > unwritten, nil
+	return p+headerSize > unwritten, nil // the next chunk's header is in the unwritten sectors, at least in part
 }
 
 // countFillBytes returns how many bytes of b, which was read at file offset at, match the fill pattern.

@@ -13,6 +13,8 @@ import (
 	"strings"
 )
 
+// This file reads whatever is intact in the files of a stopped node, for salvage. Unlike Check, it does not give up at damage.
+
 // Files locates the files of one replica, for reading them without Dragonboat.
 type Files struct {
 	ReplicaID
@@ -46,6 +48,7 @@ func List(dir string) (all []*Files) {
 		return all[len(all)-1]
 	}
 
+	// The paths are HOST/DEPLOYMENT/tandb/node-S-R and HOST/DEPLOYMENT/snapshot-part-P/snapshot-S-R/snapshot-I/FILE; see doc.go.
 	logs, _ := fs.Glob(os.DirFS(dir), "*/*/tandb/node-*") // the patterns are valid
 	for _, path := range logs {
 		parts := strings.Split(path, "/")
@@ -76,7 +79,7 @@ func (s SnapshotFile) Read(load func(io.Reader) error) error {
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
 
-	var blocks []io.Reader
+	var blocks []io.Reader // the data of each block, without the checksum that follows it
 	end := size - snapshotTrailerSize
 	for at := int64(snapshotHeaderSize); at < end; at += snapshotBlockSize + checksumSize {
 		length := min(snapshotBlockSize, end-at-checksumSize)
@@ -97,7 +100,7 @@ func (p Patch) end() int64 { return p.At + int64(len(p.Bytes)) }
 // Patches holds the writes of a journal, by the path of the log file.
 type Patches map[string][]Patch
 
-// Add appends a write. It copies data.
+// Add appends a write, and merges it with the previous one if they are adjacent. It copies data.
 func (all Patches) Add(path string, at int64, data []byte) {
 	p := all[path]
 	if n := len(p) - 1; n >= 0 && p[n].end() == at {
@@ -170,7 +173,8 @@ func (f *Files) Logs(patches Patches) (paths []string, damage error) {
 		return paths, cmp.Or(fileError(f.log, err), c.checkDatabase(f.log, files))
 	}
 
-	m, err := c.readManifest(f.log) // without the journal's writes, the log files may look damaged
+	// Without the journal's writes, the log files may look damaged, so check only that they exist.
+	m, err := c.readManifest(f.log)
 	if err != nil {
 		return paths, err
 	}

@@ -15,8 +15,9 @@ type Record struct {
 	First, Last uint64
 }
 
-// addRecords adds the records of a log file to those of the newer files, which are listed newest first. It leaves out the entries
-// that those have overwritten.
+// addRecords appends the records of an older log file to newer, the records of the later files. file is in ascending order, but
+// newer and the result are in descending order. A Raft leader can overwrite the end of a log, so the newer files may repeat an
+// index. addRecords leaves out such overwritten entries.
 func addRecords(newer, file []Record) []Record {
 	for _, r := range slices.Backward(file) {
 		if n := len(newer); n > 0 {

@@ -14,6 +14,9 @@ import (
 	"strings"
 )
 
+// A Raft snapshot file consists of a header of fixed size, blocks of data that are each followed by a checksum, and a trailer.
+// The header holds a checksum of all the blocks' checksums.
+
 const (
 	snapshotHeaderSize  = 1 << 10
 	snapshotTrailerSize = 16      // 8 bytes for the total size of the blocks and their checksums, 8 bytes of magic
@@ -120,7 +123,7 @@ func checkSnapshot(r io.Reader, size int64) error {
 	return nil
 }
 
-// checkSnapshotBlocks verifies each block, and returns the checksum of the blocks' checksums.
+// checkSnapshotBlocks verifies the blocks in the next left bytes of r, and returns the checksum of the blocks' checksums.
 func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
 	at := int64(snapshotHeaderSize)
 	all, one := crc32.NewIEEE(), crc32.NewIEEE()
@@ -205,7 +208,7 @@ func checkSnapshotHeader(head []byte) ([]byte, error) {
 	if len(own) != checksumSize || binary.BigEndian.Uint32(own) != sum {
 		return nil, corruptionf(0, "header checksum mismatch")
 	}
-	if format != snapshotFormat || kind != 0 {
+	if format != snapshotFormat || kind != 0 { // checksum type 0 is CRC-32 (IEEE)
 		return nil, corruptionf(0, "unsupported snapshot format %d with checksum type %d", format, kind)
 	}
 	return blocks, nil
