@@ -167,7 +167,7 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			row[usedColumn] = "?"
 			row[allocationsColumn] = "?"
 		}
-		if x.ID == 0 { // the directory stores no part of the heap
+		if x.ID == 0 { // company 0 is the directory, which stores no part of the heap
 			row[baseColumn] = "directory"
 			row[limitColumn] = ""
 			row[usedColumn] = ""
@@ -206,7 +206,8 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// underReplicatedNote says that a company has fewer live owners than it should, or too few to serve.
+// underReplicatedNote says that a company has fewer live owners than it should, or too few to serve. The note ends with "; ", so
+// that the caller can append the next one. It is empty if the company lacks no owner.
 func underReplicatedNote(x client.Company) string {
 	if x.Missing == 0 {
 		return ""
@@ -221,7 +222,7 @@ func underReplicatedNote(x client.Company) string {
 	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, len(x.Owners))
 }
 
-// moveNote describes a membership change of a company.
+// moveNote describes a membership change of a company. Like underReplicatedNote, it ends with "; ".
 func moveNote(id message.CompanyID, m client.Moving) string {
 	if m.Leaving {
 		return fmt.Sprintf("node %s is leaving company %s; ", m.Node, id)
@@ -229,6 +230,9 @@ func moveNote(id message.CompanyID, m client.Moving) string {
 	if m.Applied == 0 {
 		return fmt.Sprintf("node %s is joining company %s and has not applied any log entries yet; ", m.Node, id)
 	}
-	// Only the difference is a count: after `recover` or a restore, the indexes include the company's generation.
-	return fmt.Sprintf("node %s is joining company %s and is behind by %d log entries; ", m.Node, id, m.Of-min(m.Applied, m.Of))
+	// Show the difference of the two log indexes. The indexes themselves are not counts: after `recover` or a restore, they
+	// include the company's generation.
+	lastIndex := m.Of
+	behind := lastIndex - min(m.Applied, lastIndex)
+	return fmt.Sprintf("node %s is joining company %s and is behind by %d log entries; ", m.Node, id, behind)
 }

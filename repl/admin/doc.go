@@ -1,3 +1,25 @@
 // Package admin has the shell commands that monitor and administer the cluster, such as status, top, graph, kill, revive, node
 // and recover.
+//
+// # Terms
+//
+//	held      of a company: `raft hold` has stopped its timers and queues its messages
+//	verdict   the sentence that sums up the cluster's health
+//	narrow    to shrink a table in steps until it fits the terminal (narrow.go)
+//	Control   the shell's connection to the launcher, which starts and stops the nodes; nil if there is none
+//
+// # Conventions
+//
+// Feature describes the commands to the shell (package repl). The shell checks a line against the command's forms, and then
+// calls its function with the shell s and the call c. The function returns a repl.Result, which the shell prints as a table, CSV
+// or JSON.
+//
+//   - c.Args has the words after the command's name, without the options. A subcommand is c.Args[0].
+//   - A command that is marked Long has no overall timeout. It calls c.RequestContext to limit a single request.
+//   - In a Result, Fields are for JSON, and Columns and Rows for tables and CSV. Right marks the right-aligned columns. In table
+//     output, Text replaces the rows. Note goes to standard error.
+//   - format.Escape(text, false) makes text safe for a terminal. With true, it keeps newlines and tabs.
+//   - repl.StateOf returns a map in which the package keeps state between the commands of one shell.
+//   - repl.Partial lets a listing return what it can get while some companies are down.
+//   - Shell.QuickDirectory and Shell.QuickTable fetch optional information. They return nil if the node is slow.
 package admin

@@ -103,7 +103,7 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}, nil
 }
 
-// writeGraph replaces a file with a graph.
+// writeGraph replaces a file with a graph. If the graph is marked as confidential, only the file's owner may read it.
 func writeGraph(file, dot string) error {
 	if dotgen.IsConfidential(dot) {
 		return userfile.ReplacePrivate(file, atomicfile.Bytes([]byte(dot)))
@@ -135,8 +135,8 @@ func renderHint(name string) string {
 	return ""
 }
 
-// WithLayoutCheck returns a Grapher that calls warn if the installed Graphviz cannot render its first graph. That is not an
-// error, because the file is valid and may be meant for another machine.
+// WithLayoutCheck wraps draw, so that it calls warn if the installed Graphviz cannot render the first graph that is drawn. That
+// is not an error, because the file is valid and may be meant for another machine.
 func WithLayoutCheck(draw repl.Grapher, warn func(string)) repl.Grapher {
 	var first sync.Once
 	return func(ctx context.Context, view string) (string, error) {
@@ -192,7 +192,7 @@ func KeepCurrent(
 	}()
 
 	return func() {
-		failed := ctx.Err() != nil
+		failed := ctx.Err() != nil // the goroutine cancels ctx when an update fails
 		cancel()
 		<-done
 		if failed {

@@ -146,7 +146,7 @@ func showLog(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	for i, l := range lines {
 		entries[i] = entry{l, l.String()}
-		// Tables call this operation "prepare". JSON and CSV keep its original name, on which scripts may depend.
+		// Table output calls this operation "prepare". JSON and CSV keep its original name, on which scripts may depend.
 		if l.Operation == message.PREPARE.Spec().LogText && s.Output == "table" {
 			l.Operation = "prepare"
 		}

@@ -56,7 +56,7 @@ func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields: []repl.Field{{"company", company}, {"node", node}},
 	}
 
-	// The transfer has succeeded. If the directory is at hand, also say whether the master will undo it.
+	// The transfer has succeeded. If the directory can be read quickly, also say whether the master will undo the transfer.
 	d := s.QuickDirectory(c)
 	if d == nil || d.Company(company) == nil {
 		return r, nil

@@ -75,7 +75,7 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		host = c.Args[1].Text
 	}
 	if zone, ok := c.Option("--zone"); ok {
-		host += " zone=" + zone.Text
+		host += " zone=" + zone.Text // the syntax of a hostfile, which AddNode accepts
 	}
 
 	begin := s.Now()
@@ -101,9 +101,9 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // directoryPoll is how often a command rereads the directory while it waits for a membership change.
 const directoryPoll = 20 * time.Millisecond
 
-// awaitHeldJoin applies while the shell holds a company, so that its Raft group advances only step by step. If that company grows
-// onto every node, awaitHeldJoin waits until the directory lists the new node as an owner. The user's next step then finds the
-// leader's proposal to add the node, however quickly that step follows.
+// awaitHeldJoin does nothing unless a company is held (`raft hold`), so that the user steps through its Raft messages by hand.
+// If that company is to have a replica on every node, awaitHeldJoin waits until the directory lists the new node as an owner.
+// The user's next `raft step` then finds the leader's proposal to add the node, however quickly that command follows.
 func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 	company, held := s.Held()
 	ctx, cancel := c.RequestContext()
@@ -116,7 +116,7 @@ func awaitHeldJoin(s *repl.Shell, c *repl.Call, id message.NodeID) {
 		if d.Node(id) == nil {
 			continue // this copy of the directory does not have the node yet
 		}
-		staysSpare := ring.CompanyFactor(d) < len(d.Present())
+		staysSpare := ring.CompanyFactor(d) < len(d.Present()) // there are more nodes than a company has owners
 		if staysSpare || slices.Contains(d.Company(company).OwnerNodes(), id) {
 			return
 		}
@@ -152,16 +152,17 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	took := format.Elapsed(s.Now().Sub(begin))
-	consequence := afterRemoval(directoryWithout(s, c, id), id, r.Of)
+	companiesOwned := r.Of
+	consequence := afterRemoval(directoryWithout(s, c, id), id, companiesOwned)
 	return repl.Result{
 		Text:   fmt.Sprintf("node %s left the cluster in %v%s\n", id, took, consequence),
-		Fields: []repl.Field{{"node", id}, {"moved", r.Of}},
+		Fields: []repl.Field{{"node", id}, {"moved", companiesOwned}},
 		Note:   r.Note,
 	}, nil
 }
 
-// directoryWithout returns the directory after a node's removal. For a learning cluster, `node remove` reports the company's new
-// size, so it waits briefly until the shell's node knows that the removal has finished.
+// directoryWithout returns the directory after a node's removal. In a cluster for learning Raft, `node remove` reports the new
+// size of its only company, so this function waits briefly until the shell's node knows that the removal has finished.
 func directoryWithout(s *repl.Shell, c *repl.Call, id message.NodeID) *message.Directory {
 	ctx, cancel := context.WithTimeout(c.Ctx, s.QuickTimeout())
 	defer cancel()
@@ -186,7 +187,8 @@ func removalFinished(d *message.Directory, id message.NodeID) bool {
 	return !ring.HasReplica(d, id) && !d.Companies[1].Changing()
 }
 
-// afterJoin returns the end of the message of `node add`: what the node will own. d may be nil or out of date.
+// afterJoin returns the end of the message of `node add`: what the node will own. A cluster for learning Raft gets the details
+// of its only company. d may be nil or out of date.
 func afterJoin(d *message.Directory, id message.NodeID) string {
 	if d != nil && !d.Settings.Learn {
 		return "; companies are moving to it"
@@ -220,7 +222,8 @@ func groupSize(owners int) string {
 	return fmt.Sprintf("%s, with a majority of %d", plural.Count(owners, "owner"), owners/2+1)
 }
 
-// whileAvailable waits for a change of a node's membership for as long as the change can advance.
+// whileAvailable runs change, which waits for a change of the membership of node id. It stops waiting if the cluster's status
+// shows that the change cannot advance. id is NoNode for a node that is being added.
 func whileAvailable(s *repl.Shell, c *repl.Call, id message.NodeID, change func(context.Context) error) error {
 	status := func(ctx context.Context) (health.Report, error) { return backgroundStatus(ctx, s) }
 	return control.WhileAvailable(c.Ctx, status, id, change)
@@ -242,16 +245,18 @@ func wipeNode(s *repl.Shell, c *repl.Call, id message.NodeID) error {
 
 	var reviveErr error
 	err := control.WhileAvailable(c.Ctx, status, id, func(ctx context.Context) error {
-		reviveErr = s.Options.Control.Revive(ctx, id, true, c.Progress.Step)
+		const wipe = true
+		reviveErr = s.Options.Control.Revive(ctx, id, wipe, c.Progress.Step)
 		return reviveErr
 	})
-	if err != reviveErr {
+	if err != reviveErr { // WhileAvailable has stopped waiting, and returned its own error
 		return fmt.Errorf("node %s was wiped, but has not caught up: %w", id, err)
 	}
 	return err
 }
 
-// backgroundStatus returns the cluster's status on a goroutine other than the command's, where a panic would end the shell.
+// backgroundStatus returns the cluster's status. It is for goroutines other than the command's, where a panic would end the
+// whole shell, so it turns a panic into an error.
 func backgroundStatus(ctx context.Context, s *repl.Shell) (r health.Report, err error) {
 	err = repl.CatchPanic(func() (err error) {
 		r, err = s.Heap.Status(ctx)

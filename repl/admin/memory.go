@@ -46,7 +46,7 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"},
 		Narrow:  narrowMemory,
 	}
-	needsColumn := func(part string) bool { return part != "pages" && part != "cache" }
+	needsColumn := func(part string) bool { return part != "pages" && part != "cache" } // those two are already listed above
 	for _, p := range (message.MemoryUse{}).Parts() {
 		if needsColumn(p.Name) {
 			r.Columns = append(r.Columns, p.Name)
@@ -58,7 +58,7 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if spills {
 		r.Columns = append(r.Columns, "spill")
 	}
-	mapds := heap(s).Mapds(listing.Optional(c.Ctx))
+	mapds := heap(s).Mapds(listing.Optional(c.Ctx)) // the paging daemons' reports, which the listing can do without
 	programs := slices.ContainsFunc(nodes, func(n client.Node) bool { return mapds[n.ID].Bytes() > 0 })
 	if programs {
 		r.Columns = append(r.Columns, "mapped")

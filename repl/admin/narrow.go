@@ -41,11 +41,11 @@ var narrowNodes = []func(*format.Layout){
 
 // narrowCompanies are the steps that narrow the table of `companies`, in the order in which they are tried.
 var narrowCompanies = []func(*format.Layout){
-	func(l *format.Layout) {
+	func(l *format.Layout) { // replace the column "limit" with a footnote
 		l.Remove("limit")
 		l.Footer = append(l.Footer, "each company covers "+message.SizeText(message.WindowSize)+" of addresses, starting at its base")
 	},
-	func(l *format.Layout) {
+	func(l *format.Layout) { // merge "used" and "capacity", and abbreviate
 		l.Shorten()
 		capacity := l.Remove("capacity")
 		l.Edit("used", "used/capacity", func(i int, cell string) string { return strings.Trim(cell+"/"+capacity[i], "/") })
@@ -60,7 +60,7 @@ var narrowMemory = []func(*format.Layout){
 	(*format.Layout).Shorten,
 	func(l *format.Layout) {
 		varies := func(column string) bool { return !l.Uniform(column) }
-		uniform := slices.DeleteFunc(slices.Clone(l.Columns[2:]), varies)
+		uniform := slices.DeleteFunc(slices.Clone(l.Columns[2:]), varies) // "node" and "resident" always stay
 		l.ToFooter(", ", uniform...)
 	},
 }

@@ -87,8 +87,8 @@ type machines interface {
 	PauseMachine(ctx context.Context, id message.NodeID) error
 }
 
-// stopFunc returns the action that kills or pauses a node: node, which affects only its process, or machine if the command has
-// the flag --machine.
+// stopFunc returns the action that kills or pauses a node. That is normally the function node, which affects only the node's
+// process. With the flag --machine it is the method machine, which also affects the node's paging daemon (mapd).
 func stopFunc(
 	s *repl.Shell, c *repl.Call, node nodeAction, machine func(machines, context.Context, message.NodeID) error,
 ) nodeAction {

@@ -120,7 +120,7 @@ func nodeArguments(s *repl.Shell, c *repl.Call, state string) (ids []message.Nod
 	return ids, nil
 }
 
-// outcome is the result of an action on several nodes. Like kill(1), a command continues after a node for which it fails.
+// outcome is the result of an action on several nodes. Like kill(1), a command goes on to the next node if it fails for one.
 type outcome struct {
 	done []message.NodeID
 	errs []error
@@ -171,7 +171,7 @@ func (o outcome) result(c *repl.Call, action string) repl.Result {
 	return r
 }
 
-// noneToChange is the result of `all` if no node is in the state that the command ends.
+// noneToChange is the result of a command with the argument `all` if no node is in the state that it applies to.
 func noneToChange(state string) repl.Result {
 	return repl.Result{Text: "no node is " + state + "\n", Fields: []repl.Field{{"nodes", []message.NodeID{}}}}
 }
@@ -185,7 +185,7 @@ func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	ids, err := nodeArguments(s, c, "")
+	ids, err := nodeArguments(s, c, "") // no state, because `kill all` was handled above
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -236,6 +236,7 @@ func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 // takeDown kills or pauses nodes, schedules their return if duration is positive, and reports the new leaders of their companies.
+// action is the word for the result, such as "killed", and down stops one node.
 func takeDown(
 	ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.NodeID, action string, duration time.Duration, down nodeAction,
 ) (repl.Result, error) {
@@ -251,7 +252,8 @@ func takeDown(
 	}
 	var o outcome
 	f, err := failover(ctx, s, ids, func(ctx context.Context) error {
-		o = onEach(ctx, ids, false, stopOne)
+		const together = false
+		o = onEach(ctx, ids, together, stopOne)
 		return o.err()
 	})
 	if err != nil {
@@ -294,6 +296,7 @@ func takeDown(
 }
 
 // failover calls down once to stop all the nodes, and waits until the companies that any of them led have new leaders.
+// Heap.Failover watches only one node, so failover nests one call for each node, with down innermost.
 func failover(
 	ctx context.Context, s *repl.Shell, ids []message.NodeID, down func(context.Context) error,
 ) (client.Failover, error) {
@@ -314,7 +317,8 @@ func failover(
 	return f, err
 }
 
-// knownDirectory returns the directory without waiting for paused nodes, which would delay a fault. It may be the client's copy.
+// knownDirectory returns the directory, which may be the client's cached copy. It waits only briefly, because a paused node
+// would otherwise delay the fault that is about to be injected.
 func knownDirectory(ctx context.Context, s *repl.Shell) *message.Directory {
 	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
@@ -327,7 +331,7 @@ func knownDirectory(ctx context.Context, s *repl.Shell) *message.Directory {
 func replacedAfter(
 	ctx context.Context, s *repl.Shell, d *message.Directory, ids []message.NodeID, leaderless []message.CompanyID,
 ) time.Duration {
-	if d == nil || slices.Contains(leaderless, 0) {
+	if d == nil || slices.Contains(leaderless, 0) { // company 0 is the directory
 		return 0
 	}
 	ms, enabled := d.Settings.ReplacementDelay()
@@ -359,7 +363,8 @@ func replacedAfter(
 	return 0
 }
 
-// killCost describes the majorities that would be lost without the nodes. It returns "" if none would, or if no user would be asked.
+// killCost describes the majorities that would be lost without the nodes. It returns "" if none would be lost, or if the shell
+// would not ask for confirmation anyway.
 func killCost(s *repl.Shell, c *repl.Call, ids []message.NodeID) string {
 	return s.CostOf(c, func(r health.Report) string { return health.KillCosts(r, ids) })
 }
@@ -391,11 +396,12 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	// Nodes start together, because one may need another for a majority. Wiped nodes take turns, so that the launcher can check
 	// before each that enough copies remain.
-	o := onEach(c.Ctx, ids, !wipe, func(ctx context.Context, id message.NodeID) error {
+	together := !wipe
+	o := onEach(c.Ctx, ids, together, func(ctx context.Context, id message.NodeID) error {
 		if wipe {
 			return wipeNode(s, c, id)
 		}
-		return s.Options.Control.Revive(ctx, id, false, c.Progress.Step) // the node stops waiting for a majority by itself
+		return s.Options.Control.Revive(ctx, id, wipe, c.Progress.Step) // the node stops waiting for a majority by itself
 	})
 	stopReporting()
 	if err := o.err(); err != nil {
@@ -433,7 +439,8 @@ func resume(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(ids) == 0 {
 		return noneToChange("paused"), nil
 	}
-	o := onEach(c.Ctx, ids, false, s.Options.Control.Resume)
+	const together = false
+	o := onEach(c.Ctx, ids, together, s.Options.Control.Resume)
 	if err := o.err(); err != nil {
 		return repl.Result{}, err
 	}
@@ -504,7 +511,8 @@ func obstacle(r health.Report, starting func(health.Node) bool) (what, why strin
 		}
 	}
 
-	// r.Revive lists the sets of nodes that would restore all majorities. One of them must be starting in full.
+	// r.Revive lists alternative sets of nodes, each of which would restore all majorities. The starting nodes are enough if
+	// they include one whole set.
 	notStarting := func(id message.NodeID) bool { return !slices.Contains(ids, id) }
 	enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
 		return !slices.ContainsFunc(set, notStarting)
@@ -514,7 +522,7 @@ func obstacle(r health.Report, starting func(health.Node) bool) (what, why strin
 		return "other nodes", r.Verdict
 	}
 
-	isKill := func(f health.Fault) bool { return f.Kind == "kill" } // the command is about to end those
+	isKill := func(f health.Fault) bool { return f.Kind == "kill" } // no advice about these: the command is reviving the nodes
 	why = health.Advice(ids, nil, slices.DeleteFunc(slices.Clone(r.Faults), isKill))
 	disks := slices.DeleteFunc(r.Faults, func(f health.Fault) bool { return !strings.HasPrefix(f.Kind, "disk") })
 	if health.DescribeFaults(disks, ids) != "" {
@@ -523,7 +531,8 @@ func obstacle(r health.Report, starting func(health.Node) bool) (what, why strin
 	return "other nodes", why
 }
 
-// refreshNodes makes the client notice that a node is reachable again. It may be the shell's own node.
+// refreshNodes asks all nodes for their state, only so that the client notices which ones are reachable again. One of them may
+// be the shell's own node.
 func refreshNodes(s *repl.Shell, c *repl.Call) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()

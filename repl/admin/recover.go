@@ -30,9 +30,10 @@ func recoverVerb() repl.Verb {
 	}
 }
 
-// recoverCompany starts a new generation of a company. Unlike other commands, it requires --yes in a script.
+// recoverCompany is the command `recover`. It starts a new generation of a company. Unlike other commands, it requires --yes in
+// a script.
 func recoverCompany(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	company := admin.Registers
+	company := admin.Registers // a pseudo company ID that stands for the registers
 	subject := "the registers"
 	if c.Args[0].Text != "registers" {
 		var err error
@@ -44,7 +45,7 @@ func recoverCompany(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	yes := s.Yes || c.Flag("--yes")
 	c.Progress.Set("looking for surviving replicas of %s", subject)
-	if !yes && s.Ask != nil {
+	if !yes && s.Ask != nil { // there is a user to ask; in a script without --yes, Recover refuses
 		ctx, cancel := c.RequestContext()
 		survey, err := heap(s).Survey(ctx, company)
 		cancel()

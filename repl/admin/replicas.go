@@ -32,7 +32,7 @@ func setReplicas(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	before := s.QuickDirectory(c)
+	before := s.QuickDirectory(c) // nil if the node is slow; both warnings are then given to be safe
 	mayShrink := before == nil || n < ring.CompanyFactor(before)
 	tolerated := (n - 1) / 2
 	if mayShrink {

@@ -41,7 +41,7 @@ func stats(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx := c.Ctx
 	oneNode := len(c.Args) > 0 && c.Args[0].Text != "all"
 	if oneNode {
-		ctx = listing.Optional(ctx)
+		ctx = listing.Optional(ctx) // other nodes that are unreachable are then not reported as missing
 	}
 	nodes, err := heap(s).Stats(ctx)
 	if err != nil {

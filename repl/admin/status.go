@@ -123,6 +123,7 @@ func writeUnhealthy(b *strings.Builder, r health.Report) {
 		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
 	}
 
+	// NoneSeen means that no reachable node stores a register, so the cluster probably does not use any.
 	registers := r.Registers
 	if registers.NoneSeen && registers.Unavailable > 0 {
 		fmt.Fprintf(w, "registers\tunknown\tthe reachable nodes store none; any that were written have no quorum\n")
@@ -144,7 +145,7 @@ func writeUnhealthy(b *strings.Builder, r health.Report) {
 func nodeProblems(n health.Node) string {
 	var problems []string
 	switch {
-	case n.Answers:
+	case n.Answers: // it is reachable
 	case n.State == "starting":
 		return "still opening its files; wait for it"
 	case n.State == "silent":

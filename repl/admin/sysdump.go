@@ -37,7 +37,7 @@ func writeSysdump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Version:  s.Options.Version,
 		Progress: func(text string) { c.Progress.Set("%s", text) },
 	}
-	if s.Options.AdaptTimeout != nil {
+	if s.Options.AdaptTimeout != nil { // the shell's timeout follows the cluster's speed; it was not set by the user
 		o.Timeout = s.Timeout
 	}
 

@@ -41,8 +41,8 @@ func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 
-	// Check for a majority first. The launcher would keep waiting for one after this command has given up, and could not say why
-	// it does not reply.
+	// Check for a majority first. Without one, the launcher would keep waiting after this command has given up, and the user
+	// would get a timeout without a reason.
 	err = heap(s).CheckUpgrade(c.Ctx)
 	if message.CodeOf(err) == message.Unavailable || c.Ctx.Err() != nil {
 		return repl.Result{}, fmt.Errorf("the cluster was not upgraded: %w", cmp.Or(err, c.Ctx.Err()))

@@ -20,7 +20,8 @@ import (
 const (
 	// xdotGrace is how long `graph` waits to see whether xdot starts. A later failure is reported in the background.
 	xdotGrace = 300 * time.Millisecond
-	// xdotGraceWithoutDisplay is longer, because xdot is then expected to fail, but may have another way to open a window.
+	// xdotGraceWithoutDisplay replaces it if no display seems to exist. xdot will then probably fail, which is worth waiting
+	// for. It is still started, because it may have another way to open a window.
 	xdotGraceWithoutDisplay = 5 * time.Second
 )
 

@@ -135,7 +135,7 @@ func sendEdit(ctx context.Context, s *repl.Shell, req editRequest) (repl.Result,
 		}
 	case err != nil:
 		return repl.Result{}, err
-	case len(done.Dropped) > 0 && x.Kind == client.DocumentInsert:
+	case len(done.Dropped) > 0 && x.Kind == client.DocumentInsert: // Dropped has the changes that were skipped
 		return repl.Result{}, message.Errorf(message.Taken,
 			"%s already has an entry with the _id %s; use `doc set` to change it", name, message.Quote(x.Entry.ID))
 	case len(done.Dropped) > 0:
@@ -166,7 +166,7 @@ func editResult(ctx context.Context, s *repl.Shell, name string, done client.Edi
 	if err == nil {
 		r.Fields = append(r.Fields, repl.Field{"document", d})
 	}
-	if len(done.Met) > 0 {
+	if len(done.Met) > 0 { // the concurrent changes that the edit ran into
 		r.Fields = append(r.Fields, repl.Field{"met", done.Met})
 	}
 	r.Note = strings.Join(format.Map(done.Met, describeConflict), "\n")
@@ -199,9 +199,9 @@ func describeConflict(m client.DocumentMet) string {
 
 // addEntry is `doc add`. Without a position, it appends the entry.
 func addEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	x := client.DocumentChange{Kind: client.DocumentInsert, Index: math.MaxInt32}
+	x := client.DocumentChange{Kind: client.DocumentInsert, Index: math.MaxInt32} // an index beyond the end appends
 	text := c.Args[len(c.Args)-1].JSON()
-	if len(c.Args) > 3 {
+	if len(c.Args) > 3 { // add DOCUMENT AT JSON
 		at, ok := repl.ParsePosition(c.Args[2].Text)
 		if !ok {
 			return repl.Result{}, c.Usage("invalid position %s", message.Quote(c.Args[2].Text))
@@ -218,7 +218,7 @@ func addEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	return applyChange(ctx, s, c.Args[1].Text, 0, x)
+	return applyChange(ctx, s, c.Args[1].Text, 0, x) // an insertion is not based on any revision
 }
 
 // onEntry changes the entry that the third argument names. makeChange returns the change, given the document and the entry's position.
@@ -343,7 +343,7 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 	}
 
 	ifVersion := rev
-	if rev == 0 { // the open transaction has changed it
+	if rev == 0 { // the open transaction has changed the document, which has no revision until the commit
 		ifVersion = client.AnyVersion
 	}
 	ctx, cancel = c.RequestContext()
@@ -400,7 +400,7 @@ func putDocument(s *repl.Shell, c *repl.Call, b []byte) (repl.Result, error) {
 
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // a document may be saved under a different name
+	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // the JSON may be a copy of a document with another name
 		d.ID = ""
 	}
 	done, err := heap(s).PutDocument(ctx, name, d, client.AnyVersion)

@@ -106,14 +106,14 @@ func editUntilValid(s *repl.Shell, c *repl.Call, file string, text []byte, origi
 		}
 		if err == nil {
 			updated.ID = original.ID
-			updated = document.Sign(updated, original, client.NewDocumentID)
+			updated = document.Sign(updated, original, client.NewDocumentID) // gives new and changed entries their ids and sigs
 			err = updated.Check()
 		}
 		if err == nil {
 			return updated, nil
 		}
 
-		if s.Ask == nil {
+		if s.Ask == nil { // there is no user to ask
 			return nil, err
 		}
 		if declined := s.Confirm(c, err.Error()+"\nGo back to the editor?"); declined != nil {

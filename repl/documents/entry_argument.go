@@ -22,7 +22,7 @@ func findEntry(name string, d *client.Document, w repl.Word) (at int, note strin
 	switch {
 	case w.Text == "":
 		return 0, "", message.Errorf(message.InvalidArgument, "the entry id is empty; run `doc r %s` to see the ids", name)
-	case isID && (w.Quoted || !isPosition || position == at):
+	case isID && (w.Quoted || !isPosition || position == at): // the word can mean only this entry
 		return at, "", nil
 	case isID && hasAtSign:
 		return 0, "", message.Errorf(message.InvalidArgument,

@@ -163,9 +163,8 @@ func addInstances(ctx context.Context, s *repl.Shell, r *repl.Result, all []name
 		n := &all[i]
 		x := instances[n.Name]
 		switch {
-		case n.Pager != message.PagerCustom:
-		// Both cells stay empty.
-		case err != nil: // not fatal, because the rest of the listing does not depend on company 1
+		case n.Pager != message.PagerCustom: // both cells stay empty
+		case err != nil: // not fatal: unlike PagerInstances, the rest of the listing does not depend on company 1
 			active, standbys = "(unknown)", "(unknown)"
 		default:
 			n.ServedBy = &x.Active

@@ -65,8 +65,8 @@ type member struct{ name, value string }
 // membersOf returns the fields of an entry in their stored order, or nil if it has no valid body.
 func membersOf(e client.DocumentEntry) (all []member) {
 	d := json.NewDecoder(bytes.NewReader(e.Body))
-	if _, err := d.Token(); err != nil {
-		return nil // it has none
+	if _, err := d.Token(); err != nil { // skip the opening brace
+		return nil // the entry has no body
 	}
 	for d.More() {
 		name, err := d.Token()
@@ -145,7 +145,8 @@ func showDocument(s *repl.Shell, d *client.Document) (string, error) {
 	}
 
 	var b strings.Builder
-	err := format.WriteTable(&b, columns, rows, []bool{true}, s.Console.Width(), func(column, cell string) string {
+	rightAligned := []bool{true} // only the first column
+	err := format.WriteTable(&b, columns, rows, rightAligned, s.Console.Width(), func(column, cell string) string {
 		switch {
 		case !s.Console.Colors():
 		case column == "": // the header

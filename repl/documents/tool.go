@@ -73,12 +73,12 @@ func findTool(name string) (*document.Tool, error) {
 func runTool(ctx context.Context, t *document.Tool, words []string, read func(name string) ([]byte, error)) ([]byte, error) {
 	in := map[string]document.Input{}
 	for i, name := range t.Takes {
+		// Every input is a file, except one that is named "id", or "id?" if it may be omitted.
 		suffix, isID := strings.CutPrefix(name, "id")
 		optional := isID && suffix == "?"
 		missing := i >= len(words)
 		switch {
-		case missing && optional:
-		// The tool runs without it.
+		case missing && optional: // the tool generates an ID
 		case missing:
 			return nil, message.Errorf(message.InvalidArgument, "%s is missing; usage: doc tool %s", strings.ToUpper(name), t.Form())
 		case isID:

@@ -11,6 +11,9 @@ import (
 // This file has the methods that behave differently between `begin` and `commit`. Changes to documents join the open transaction,
 // and changes to namespaces are refused.
 
+// makesChange tells OpenTx.Within that an operation makes a change that takes effect at the commit.
+const makesChange = true
+
 func (b inTransaction) MakeNamespace(context.Context, string, message.Pager) (message.Table, error) {
 	return message.Table{}, repl.NotInTransaction("create a namespace")
 }
@@ -22,7 +25,7 @@ func (b inTransaction) DropNamespace(context.Context, string) error {
 func (b inTransaction) PutDocument(
 	ctx context.Context, name string, d *client.Document, ifVersion uint64,
 ) (done client.Edited, err error) {
-	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		done, err = b.Heap.PutDocument(ctx, name, d, ifVersion)
 		return err
 	})
@@ -32,7 +35,7 @@ func (b inTransaction) PutDocument(
 func (b inTransaction) EditDocument(
 	ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64,
 ) (done client.Edited, err error) {
-	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		done, err = b.Heap.EditDocument(ctx, name, e, ifVersion)
 		return err
 	})
@@ -40,7 +43,7 @@ func (b inTransaction) EditDocument(
 }
 
 func (b inTransaction) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
-	return b.tx.Within(ctx, true, func(ctx context.Context) error {
+	return b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		return b.Heap.DropDocument(ctx, name, ifVersion)
 	})
 }

@@ -114,7 +114,7 @@ func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), e
 	defer cancelRequest()
 	select {
 	case <-first:
-	case err := <-done: // there is no such namespace
+	case err := <-done: // the watch has failed at once, for example because there is no such namespace
 		cancel()
 		return nil, err
 	case <-request.Done():
@@ -177,7 +177,7 @@ func documentLine(e *client.DocumentEvent) []byte {
 // eventPrinter describes events. It tracks the last known state of each document, which is nil if it does not exist.
 type eventPrinter struct {
 	known  map[string]*client.Document
-	cached map[string]bool // the last event was one that a custom pager had not confirmed
+	cached map[string]bool // the document's last event came from the cache, and its custom pager had not confirmed it
 }
 
 // describe records an event and returns its text, or "" if the event is not worth printing.
@@ -193,13 +193,13 @@ func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 	name := format.Escape(e.Name, false)
 
 	switch e.Kind {
-	case client.DocumentState:
+	case client.DocumentState: // the owners have become unreachable, or reachable again
 		if e.Fresh {
 			return "the owners of the watched documents are reachable again"
 		}
 		return fmt.Sprintf("no owner of a watched document has responded for %.1f s; the state shown may be stale",
 			float64(e.SinceMS)/1000)
-	case client.DocumentCurrent:
+	case client.DocumentCurrent: // the state that was last shown is confirmed
 		if wasCached {
 			return name + " is up to date"
 		}

@@ -358,11 +358,12 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	announce(c.Ctx, s, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
 
 	cluster := drillCluster(s, c, snapshots)
-	if q.cfg.Liars > 0 {
+	if q.cfg.Liars > 0 { // replicas of signed registers may lie, so the drill needs the evidence against them
 		cluster.Evidence = heap(s)
 	}
 
-	// A drill causes outages and restores, so it inherits neither the command's step timeout nor its restore fence.
+	// A drill causes outages and restores. The command's context would fail its requests after a timeout or a restore, so the
+	// drill gets a new context that only follows the command's cancellation.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer context.AfterFunc(c.Ctx, cancel)()
@@ -390,7 +391,7 @@ func drillCluster(s *repl.Shell, c *repl.Call, snapshots drill.SnapshotStore) dr
 		Command:   s.Options.Drill.Command,
 		Announce:  func(line string) { announce(c.Ctx, s, "drill: "+line) },
 	}
-	if snapshots != nil { // the format that added snapshots also added shared memory
+	if snapshots != nil { // the data format that added snapshots also added shared memory
 		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
 			return startProbe(ctx, s, n, a)
 		}
@@ -399,10 +400,11 @@ func drillCluster(s *repl.Shell, c *repl.Call, snapshots drill.SnapshotStore) dr
 	return cluster
 }
 
-// canDrill checks, before any load is generated, that a cluster without a launcher will accept the drill's faults.
+// canDrill checks, before any load is generated, that a cluster without a launcher will accept the drill's faults. A cluster
+// with a launcher accepts all of them.
 func canDrill(s *repl.Shell, c *repl.Call, cfg drill.Config) error {
 	remote, ok := s.Options.Control.(*client.Control)
-	if !ok {
+	if !ok { // only a client.Control may turn out to have no launcher behind it
 		return nil
 	}
 	if _, err := remote.States(c.Ctx); message.CodeOf(err) != message.Unsupported { // only a launcher supports States
@@ -414,7 +416,7 @@ func canDrill(s *repl.Shell, c *repl.Call, cfg drill.Config) error {
 				"choose faults such as --faults partition,slow,clock, or use `dmalloc drill`",
 			verb)
 	}
-	_, err := remote.Faults(c.Ctx)
+	_, err := remote.Faults(c.Ctx) // fails if the nodes do not allow injected faults
 	return err
 }
 
@@ -456,7 +458,7 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots 
 	for _, n := range d.Present() {
 		cfg.IDs = append(cfg.IDs, n.ID)
 	}
-	cfg.Next = message.NodeID(len(d.Nodes))
+	cfg.Next = message.NodeID(len(d.Nodes)) // the ID that the next new node will get
 	if ms, enabled := d.Settings.ReplacementDelay(); enabled {
 		cfg.ReplaceAfter = time.Duration(ms) * time.Millisecond
 	}
@@ -490,7 +492,8 @@ func (f drillFaults) Do(ctx context.Context, line string) error {
 	return f.s.RunQuietly(ctx, f.c, line)
 }
 
-// lossReport returns a node's session as a lease holder, and its count of lost cached writes.
+// lossReport returns how many cached writes a node has lost. The session identifies one run of the node's process, by its
+// incarnation and its number of starts.
 func lossReport(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.LossReport, error) {
 	reply, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
 	if err != nil {
@@ -506,7 +509,8 @@ func lossReport(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.Los
 // awaitEqualReplicas verifies the replicas after healing. It retries until all of them are available, and fails if they differ.
 func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 	for {
-		all, err := heap(s).Verify(ctx, 0, true)
+		const allCompanies = true // the company argument is then ignored
+		all, err := heap(s).Verify(ctx, 0, allCompanies)
 		missing := ""
 		for _, v := range all {
 			if v.Wrong != "" {

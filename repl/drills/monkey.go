@@ -197,7 +197,7 @@ func monkey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Text = fmt.Sprintf("monkey started with seed %d: one fault about every %s; run `monkey stop` to stop it\n",
 			state.Seed, interval)
 		return r, nil
-	case q.Do == "" && len(state.Script) > 0:
+	case q.Do == "" && len(state.Script) > 0: // `monkey` without arguments
 		script := strings.Join(state.Script, "\n")
 		r.Text = fmt.Sprintf("# seed %d: %s\n%s\n", state.Seed, format.Escape(state.Text, false), format.Escape(script, true))
 	default:

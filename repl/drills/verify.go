@@ -46,12 +46,12 @@ func verify(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		v.Owners = format.NonNil(v.Owners)
 		finding := "equal"
 		switch {
-		case v.Wrong != "":
+		case v.Wrong != "": // the owners differ
 			finding = v.Wrong
 			if r.Failure == nil {
 				r.Failure = message.Errorf(message.Broken, "%s", v.Wrong)
 			}
-		case v.Missing != "":
+		case v.Missing != "": // some owners could not be compared
 			finding = v.Missing
 		}
 		r.Rows = append(r.Rows, []string{v.Company.String(), format.Plain(v.Index), v.Root, format.List(v.Owners), finding})
@@ -65,7 +65,7 @@ func verify(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			verified[i].Company.Name(), verified[i].Missing)
 	}
 
-	// Scripts iterate over the companies of the heap, so the directory has a separate field.
+	// Scripts iterate over the companies of the heap, so the directory (company 0) has a separate field.
 	r.Fields = []repl.Field{{"companies", verified}}
 	if i := slices.IndexFunc(verified, func(v client.Verified) bool { return v.Company == 0 }); i >= 0 {
 		directory := verified[i]

@@ -26,7 +26,7 @@ func jobVerb() repl.Verb {
 	return repl.Verb{
 		Name:    "job",
 		Run:     runJobCommand,
-		Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange}, // `receipt` ignores what a job writes
+		Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange}, // a job's own writes do not count
 		Long:    true,
 		Forms:   []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
 		Does:    "run a program on the node that stores its data",
@@ -84,7 +84,7 @@ func parseInput(s *repl.Shell, c *repl.Call, w repl.Word) (message.JobAddress, e
 		return a, nil
 	}
 
-	// A number, or a word with a prefix other than "heap:", is simply invalid. Anything else may be a name or a reference.
+	// If the word is a number, or has a prefix other than "heap:", the error stands. Anything else may be a name or `_`.
 	address := strings.TrimPrefix(w.Text, "heap:")
 	_, numberErr := message.ParseAddr(address)
 	if numberErr == nil || strings.Contains(address, ":") {
@@ -194,7 +194,7 @@ func answerText(answer []byte) string {
 	return format.Escape(b.String(), true) + "\n"
 }
 
-// addJob is `job add MODULE FILE`. The timeout applies to each part of a large module.
+// addJob is `job add MODULE FILE`. A large module is uploaded in pieces, and gets the shell's timeout once for each piece.
 func addJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	if err := message.CheckJobName(name); err != nil {
@@ -219,7 +219,7 @@ func addJob(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	c.Progress.Set("uploading the module (%s)", message.RoughSize(uint64(len(module))))
-	pieces := time.Duration(1 + len(module)/message.MaxData)
+	pieces := time.Duration(1 + len(module)/message.MaxData) // a count; the type allows multiplying by the timeout
 	ctx, cancel := context.WithTimeout(c.Ctx, pieces*s.Timeout)
 	defer cancel()
 	j, err := heap(s).AddJob(ctx, name, module)

@@ -99,7 +99,7 @@ func lockOptions(c *repl.Call) (o client.LockOptions, err error) {
 			return o, err
 		}
 	}
-	o.Wait = cmp.Or(o.Wait, client.NoWait)
+	o.Wait = cmp.Or(o.Wait, client.NoWait) // the shell waits only if --wait asks for it
 	return o, nil
 }
 
@@ -136,13 +136,13 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, cmp.Or(err, unsupported)
 	case s.Tx != nil:
 		return repl.Result{}, repl.NotInTransaction("acquire a lock")
-	case s.Watching:
+	case s.Watching: // the command runs under `watch`
 		return repl.Result{}, message.Errorf(message.InvalidArgument,
 			"`watch` cannot acquire a lock; use `lock --wait` to wait for one")
 	case old != nil && old.Context().Err() == nil:
 		return repl.Result{}, message.Errorf(message.Taken,
 			"this shell already holds lock %s, with token %d", message.Quote(name), old.Token())
-	case old != nil: // the client considers it lost, but it may not have expired yet
+	case old != nil: // the shell has lost this lock, but the cluster may not have expired it yet, so release it first
 		ctx, cancel := c.RequestContext()
 		_ = old.Unlock(ctx)
 		cancel()
@@ -153,7 +153,7 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		c.Progress.Pause() // the note explains the wait
 		s.Console.Say(format.Gray, fmt.Sprintf("note: %v; waiting", &client.LockHeldError{Info: held}))
 	}
-	ctx, cancel := context.WithTimeout(c.Ctx, max(o.Wait, 0)+s.Timeout)
+	ctx, cancel := context.WithTimeout(c.Ctx, max(o.Wait, 0)+s.Timeout) // NoWait is negative
 	defer cancel()
 	l, err := service.Lock(ctx, name, o)
 	if message.CodeOf(err) == message.Taken && o.Wait == client.NoWait {
@@ -234,7 +234,7 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if len(c.Args) > 0 {
 			page[0], err = service.GetLock(ctx, c.Args[0].Text)
 		} else {
-			page, from, err = service.Locks(ctx, from, 0)
+			page, from, err = service.Locks(ctx, from, 0) // a limit of 0 selects the largest page
 		}
 		cancel()
 		if err != nil {
@@ -266,7 +266,7 @@ func lockNames(ctx context.Context, h repl.Heap) ([]string, error) {
 	if !ok {
 		return nil, nil
 	}
-	all, _, err := service.Locks(ctx, "", 0)
+	all, _, err := service.Locks(ctx, "", 0) // only the first page
 	simple := slices.DeleteFunc(all, func(l client.LockInfo) bool {
 		return repl.QuoteWord(l.Name) != l.Name || format.Escape(l.Name, false) != l.Name
 	})
@@ -283,15 +283,15 @@ func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 	defer func() {
 		if err != nil {
 			s.Tx.Failed = "begin"
-			s.Tx.Crashed = true
+			s.Tx.Crashed = true // makes `commit` abort without asking
 			err = fmt.Errorf("%w; the transaction is open but cannot commit, so run `abort`", err)
 		}
 	}()
 
 	service, unsupported := lockService(s)
 	token, err := tokenOption(c)
-	tx, ended := s.Tx.Transaction.Tx(c.Ctx)
-	err = cmp.Or(err, unsupported, ended)
+	tx, txErr := s.Tx.Transaction.Tx(c.Ctx)
+	err = cmp.Or(err, unsupported, txErr)
 	if err != nil {
 		return err
 	}

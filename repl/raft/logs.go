@@ -33,7 +33,7 @@ func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	pending := v.Pending
+	pending := v.Pending // addOtherSides builds a new view, so restore these afterwards
 	if d != nil && len(d.Settings.Topology) > 0 && s.Options.Dialer != nil {
 		v = addOtherSides(s, c, v, d.Settings.ElectionTimeout())
 	}
@@ -173,7 +173,7 @@ func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 				}
 				holders[e.Term] = append(holders[e.Term], name(r.Node))
 			}
-			if ok || index <= r.Last || r.Last == 0 {
+			if ok || index <= r.Last || r.Last == 0 { // Last is 0 if the replica's log is unknown
 				mayHave++
 			}
 		}

@@ -53,7 +53,7 @@ func ranges(ids []uint64) string {
 		for n < len(ids) && ids[n] == ids[n-1]+1 {
 			n++
 		}
-		if n < 3 {
+		if n < 3 { // two numbers are listed as 1,2 and not as a range
 			parts = append(parts, format.Plain(ids[0]))
 			ids = ids[1:]
 		} else {
@@ -97,8 +97,8 @@ func stepsText(steps []stepping.Step, width int) string {
 		who := name(first.Node)
 		sent := slices.Clone(first.Sent)
 		indent := ""
-		n := 1 // how many steps are shown together
-		if first.Message != nil {
+		n := 1                    // how many steps are shown together
+		if first.Message != nil { // otherwise the step is a timeout
 			r := run{*first.Message}
 			for n < len(steps) && steps[n].Text == first.Text && r.accepts(*steps[n].Message) {
 				r = append(r, *steps[n].Message)

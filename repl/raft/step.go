@@ -127,7 +127,7 @@ func isQuiet(v raftlog.View) bool {
 
 // hold is `raft hold`.
 func hold(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	if _, held := s.Held(); !held && len(c.Args) == 1 {
+	if _, held := s.Held(); !held && len(c.Args) == 1 { // no company was given, so the company of `_` will be held
 		if err := s.CheckCurrentCompany(c, "raft hold", "a company number"); err != nil {
 			return repl.Result{}, err
 		}
@@ -149,7 +149,7 @@ func hold(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	f, err := s.Options.Control.Fault(ctx, "raft hold "+id.String(), 0)
+	f, err := s.Options.Control.Fault(ctx, "raft hold "+id.String(), 0) // no duration: it lasts until it is healed
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -176,7 +176,7 @@ func step(s *repl.Shell, c *repl.Call, do string) (repl.Result, error) {
 	}
 
 	steps, failure := heap(s).StepRaft(c.Ctx, id, a)
-	if len(steps) == 0 {
+	if len(steps) == 0 { // otherwise show the steps that were taken before the failure
 		return repl.Result{}, failure
 	}
 	r := repl.Result{Text: stepsText(steps, s.Console.Width()), Fields: []repl.Field{{"steps", steps}}}

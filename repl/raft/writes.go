@@ -18,6 +18,13 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// This file lets the user change data while a company is held. Such a command cannot finish until the user has delivered enough
+// messages to commit its entry, so it must not block the shell:
+//
+//  1. heldChange starts the command in the background, and sends its request only to the current leader.
+//  2. Once the request appears in that leader's log, the shell returns to the prompt. The command is now a pending write.
+//  3. After each later command, takeDecided checks the logs, and reports the writes whose entries are committed or replaced.
+
 // maxPendingWrites bounds the commands that wait for a held company.
 const maxPendingWrites = 12
 
@@ -53,6 +60,7 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	writes := repl.StateOf[pendingWrites](s)
 	full := len(writes) >= maxPendingWrites
 	w := &pendingWrite{company: id, requests: make(chan proposal, 1)}
+	// steer chooses the node for each change. only is the node that the user has chosen, or NoNode.
 	steer := func(m *message.Message, only message.NodeID) (message.NodeID, error) {
 		leader := newestLeader(v)
 		switch {
@@ -69,7 +77,7 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		select {
 		case w.requests <- proposal{only, trace.RequestID(m)}:
-		default: // one of several concurrent requests stands for the command
+		default: // the command has several requests in flight, and it is enough to track one
 		}
 		return only, nil
 	}
@@ -96,7 +104,8 @@ func heldChange(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	})
 }
 
-// newestLeader returns the running replica that leads in the highest term, even if another has a later term. It may return nil.
+// newestLeader returns the running replica that leads in the highest term, even if a replica that does not lead has a later
+// term. It returns nil if none leads.
 func newestLeader(v raftlog.View) (leader *raftlog.Replica) {
 	for i := range v.Replicas {
 		r := &v.Replicas[i]
@@ -161,7 +170,8 @@ func hasUndecided(s *repl.Shell, v raftlog.View) bool {
 	})
 }
 
-// isDecided reports whether a replica has committed the write's entry, or one that excludes it.
+// isDecided reports whether a replica has committed the write's entry, or another entry that rules it out. A write also counts
+// as decided if the commit index has passed it, although its entry is too old for the view to show which one was committed.
 func (w *pendingWrite) isDecided(v raftlog.View) bool {
 	if stepping.FateOf(w.entry, v) != stepping.Undecided {
 		return true
@@ -196,7 +206,7 @@ func takeDecided(ctx context.Context, s *repl.Shell, v raftlog.View) (all []outc
 			Line:      w.Line,
 			Index:     w.entry.Index,
 			Term:      w.entry.Term,
-			Committed: err == nil || fate == stepping.Committed,
+			Committed: err == nil || fate == stepping.Committed, // the entry can be committed although the reply was lost
 		}
 		index := message.IndexText(w.entry.Index)
 		switch {

@@ -50,7 +50,7 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
-	if s.NoReceipt != "" {
+	if s.NoReceipt != "" { // it says why the last change has no receipt
 		return repl.Result{}, message.Errorf(message.Missing, "%s", s.NoReceipt)
 	}
 	if len(s.Receipts) == 0 {

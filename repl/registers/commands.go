@@ -165,8 +165,8 @@ func registerAt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return showRegister(s, number, x, repl.Field{"node", node})
 }
 
-// showRegister prints a value, with one extra field. JSON output uses base64 for invalid UTF-8, and CSV output also uses it for
-// control characters (REPL4).
+// showRegister prints a register's value, with one extra field. A value that is not valid UTF-8 goes into the field "data", in
+// base64. CSV output does that for a value with control characters too (REPL4). Table output shows such values as a hex dump.
 func showRegister(s *repl.Shell, number uint64, x client.Register, extra repl.Field) (repl.Result, error) {
 	text := string(x.Value)
 	value := repl.Field{"value", text}
@@ -178,7 +178,7 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, extra repl.Fi
 	if format.Printable(text, true) {
 		textCell = text
 	} else {
-		quoted := format.Plain(string(format.JSON(x.Value)))
+		quoted := format.Plain(string(format.JSON(x.Value))) // JSON encodes bytes as a base64 string
 		base64Cell = strings.Trim(quoted, `"`)
 	}
 
@@ -193,7 +193,7 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, extra repl.Fi
 	case text == "":
 		r.Text = "\n"
 		r.Note = fmt.Sprintf("the value of register %d is empty", number)
-	case base64Cell == "":
+	case base64Cell == "": // printable text
 		r.Text = strings.TrimSuffix(text, "\n") + "\n"
 	default:
 		h := hexdump.NewOffsets(s.Console).Fit(s.Console.Width())

@@ -15,6 +15,10 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
+// This file has the subcommands for signed registers. Their writers sign each value with a key, and their replicas sign each
+// answer. A liar is a replica whose signed answers prove that it has broken the protocol; those answers are the evidence against
+// it.
+
 // withLiars adds the replicas that were caught lying to the result of `reg who`.
 func withLiars(r repl.Result, liars []client.Liar) repl.Result {
 	var nodes []message.NodeID

@@ -105,7 +105,7 @@ func mapMemory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	switch {
 	case len(c.Args) == 1: // map ADDRESS
 		if first.IsLastAddress() {
-			s.KeepReference()
+			s.KeepReference() // `map _` would set `_` to the same address, so a failure need not unset it
 		}
 		m.Address, err = s.ParseAddress(c, first)
 		if err == nil {
@@ -189,7 +189,8 @@ func listMaps(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// isJobHeap reports whether m is the region from which the programs of a job allocate with dm_malloc.
+// isJobHeap reports whether m is the region from which the ranks of a parallel program (a job) allocate with dm_malloc. Such a
+// region is marked by a prefix in the field Unlinked, which otherwise names the program that has unlinked the region.
 func isJobHeap(m message.Mapped) bool { return strings.HasPrefix(m.Unlinked, message.ArenaPrefix) }
 
 // noteOn returns what `maps` says about a memory below its table, if anything.
@@ -202,7 +203,7 @@ func noteOn(m message.Mapped) string {
 		return fmt.Sprintf("run `map accept %s` to continue without the lost data", name)
 	case m.Unlinked != "" && !isJobHeap(m):
 		return fmt.Sprintf("%s unlinked %s, which will be freed when its last program detaches", m.Unlinked, name)
-	case m.Copies == 1:
+	case m.Copies == 1: // a program's private heap, of which some remote page has no second copy
 		return fmt.Sprintf("pages of %s are stored on only one other node", programsOf(m))
 	}
 	return ""

@@ -152,7 +152,7 @@ func shortID(id string) string { return id[:min(8, len(id))] }
 
 // takeSnapshot is `snap [NOTE...]` and `snap as TEXT`.
 func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	note := strings.TrimSpace(c.Tail)
+	note := strings.TrimSpace(c.Tail) // only `snap as` has a tail: the rest of the line
 	if c.HasTail && note == "" {
 		return repl.Result{}, c.Usage("`snap as` requires TEXT")
 	}
@@ -205,7 +205,7 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// parseWithout returns the companies that the option --without lists. The registers count as a company.
+// parseWithout returns the companies that the option --without lists. The registers are represented by a pseudo company ID.
 func parseWithout(c *repl.Call) ([]message.CompanyID, error) {
 	ids, ok := c.Option("--without")
 	if !ok {
@@ -228,12 +228,13 @@ func parseWithout(c *repl.Call) ([]message.CompanyID, error) {
 // roundUpToMS converts microseconds to milliseconds, rounding up.
 func roundUpToMS(us int64) int64 { return (us + 999) / 1000 }
 
-// contents says what a snapshot contains. total is the result of snapshots.TotalSize.
+// contents says what a snapshot contains. total is its size including tables and registers. It is nil if that is unknown,
+// or if the snapshot has only allocations.
 func contents(x message.Snapshot, t message.TableCount, total *uint64) string {
 	parts := otherContents(x, t)
 	if total != nil {
 		parts = append(parts, message.RoughSize(*total))
-	} else if len(parts) == 0 {
+	} else if len(parts) == 0 { // there are only allocations, so their size is the total
 		parts = append(parts, message.RoughSize(x.Size))
 	}
 	return fmt.Sprintf("%s, %s in %s",
@@ -263,7 +264,7 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	var planned *message.Schedule
-	if d, err := s.Heap.Directory(ctx); err == nil { // it is as recent as the list
+	if d, err := s.Heap.Directory(ctx); err == nil { // KeptSnapshots has just refreshed the directory
 		planned = d.Schedule
 	}
 
@@ -288,10 +289,11 @@ func listFootnotes(all []client.KeptSnapshot, planned *message.Schedule) string 
 	if planned != nil {
 		notes = append(notes, snapshots.DescribeSchedule(*planned))
 	}
-	if len(all) > 0 && all[0].Unanswered > 0 {
+	if len(all) > 0 && all[0].Unanswered > 0 { // the count is the same for all snapshots
 		notes = append(notes, plural.Count(all[0].Unanswered, "node")+" did not answer, so there may be more copies; see `nodes`")
 	}
 
+	// Alone is the space that only this snapshot uses.
 	stillComputing := func(x client.KeptSnapshot) bool {
 		return x.AloneUnknown && x.Copies != snapshots.UnknownCopies
 	}
@@ -312,7 +314,7 @@ func listRow(s *repl.Shell, x client.KeptSnapshot) []string {
 	if x.TotalSize != nil {
 		size = format.Plain(*x.TotalSize)
 	}
-	if s.Output == "csv" { // its columns mean the same as the JSON fields
+	if s.Output == "csv" { // CSV columns mean the same as the JSON fields
 		id = x.ID
 		taken = x.Taken
 		size = format.Plain(x.Size)
@@ -438,7 +440,7 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if c.Ctx.Err() != nil {
 			return repl.Result{}, c.Ctx.Err()
 		}
-		if message.CodeOf(err) == message.Missing && len(c.Args) == 1 {
+		if message.CodeOf(err) == message.Missing && len(c.Args) == 1 { // the user did not name this snapshot
 			// If the snapshot is no longer listed, the schedule has removed it in the meantime.
 			_, findErr := findSnapshot(s, c, repl.Word{Text: x.ID})
 			if message.CodeOf(findErr) == message.Missing {
@@ -483,7 +485,7 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r, err := heap(s).Restore(c.Ctx, x.ID)
 	if err != nil {
 		if canRepeatRestoreOfLast(s, c, x.ID, err) {
-			s.KeepReference()
+			s.KeepReference() // otherwise the failure would unset `last`
 		}
 		return repl.Result{}, err
 	}
@@ -506,8 +508,9 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return result, nil
 }
 
-// canRepeatRestoreOfLast reports whether the command is `snap restore last`, and would restore the same snapshot after its failure.
-// It would not if the attempt has taken its undo snapshot, or may still do so.
+// canRepeatRestoreOfLast reports whether the failed command is `snap restore last`, and repeating it would restore the same
+// snapshot. A restore first takes a snapshot for undoing it, which becomes `last`. So the answer is no if the failed attempt has
+// taken that snapshot, or may still do so.
 func canRepeatRestoreOfLast(s *repl.Shell, c *repl.Call, id string, failure error) bool {
 	if c.Args[1].Text != message.LastSnapshot {
 		return false

@@ -170,7 +170,7 @@ func diffRow(x client.PastChange) []string {
 	case "allocation":
 		subject = x.Address.String()
 		size = format.Plain(x.Size)
-		if x.Differ == 1 {
+		if x.Differ == 1 { // Differ counts the pages that differ
 			facts = append(facts, "1 of "+plural.Count(x.Pages, "page")+" differs")
 		} else if x.Differ > 1 {
 			facts = append(facts, fmt.Sprintf("%d of %d pages differ", x.Differ, x.Pages))

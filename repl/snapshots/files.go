@@ -132,7 +132,7 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	switch {
 	case wasLost:
 		r.Text = fmt.Sprintf("repaired snapshot %s, which had no complete copy; `last` now refers to it\n", shortID(f.ID))
-	case f.Known:
+	case f.Known: // the cluster already had the snapshot
 		r.Text = fmt.Sprintf("snapshot %s already exists; `last` now refers to it\n", shortID(f.ID))
 	}
 	return r, nil

@@ -14,7 +14,7 @@ import (
 // This file distinguishes notes from such mistakes.
 
 // snapSynonyms lists, for a subcommand of `snap` (own), what other tools call it (words). Words that mean "take a snapshot" are
-// absent, because treating them as notes does what the user asked.
+// absent, because treating them as notes does what the user asked. The order matters: see neverNotes.
 var snapSynonyms = []struct{ own, words string }{
 	{"restore", "rollback roll-back revert undo checkout"},
 	{"rm", "delete del remove destroy drop forget prune purge erase"},
@@ -36,7 +36,8 @@ const (
 	// maxSnapWords is the usual length of a subcommand with its arguments. More words are a sentence.
 	maxSnapWords = 3
 
-	// A synonym or subcommand needs this many letters before a near miss counts as its typo, or a prefix as its abbreviation.
+	// A subcommand or a synonym must have this many letters before a near miss counts as a typo of it. A prefix must have
+	// minAbbreviation letters before it counts as an abbreviation.
 	minTypoSubcommand = 4
 	minTypoSynonym    = 6
 	minAbbreviation   = 3
@@ -61,15 +62,15 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 	short := len(words) <= maxSnapWords
 	namesSnapshot := len(words) > 1 && isSnapshotID(s, c, words[1])
 	own, certain := meantSubcommand(first)
-	if short && len(words) > 1 && own == "" && isSnapshotID(s, c, words[0]) { // snap last restore
+	if short && len(words) > 1 && own == "" && isSnapshotID(s, c, words[0]) { // the words are swapped, as in `snap last restore`
 		own, _ = meantSubcommand(strings.ToLower(words[1].Text))
 	}
 
 	advice := "`h snap` lists the subcommands."
 	switch {
-	case own != "" && (certain || short || namesSnapshot):
+	case own != "" && (certain || short || namesSnapshot): // as in `snap list` or `snap rollback to monday`
 		advice = "did you mean `snap " + own + "`?"
-	case short && namesSnapshot && !slices.Contains(linkingWords, first):
+	case short && namesSnapshot && !slices.Contains(linkingWords, first): // an unknown word before a snapshot's ID
 		if near := nearestOf(first, snapSubcommands(), 2); near != "" {
 			advice = "did you mean `snap " + near + "`?"
 		}
@@ -135,7 +136,7 @@ func isDestination(words []repl.Word, i int) bool {
 // certain reports that w cannot begin a note, whatever follows it.
 func meantSubcommand(w string) (own string, certain bool) {
 	subcommands := snapSubcommands()
-	if slices.Contains(subcommands, w) && w != "as" { // it was typed in capitals
+	if slices.Contains(subcommands, w) && w != "as" { // w is in lower case, so the user has typed a subcommand with capitals
 		return w, false
 	}
 	for i, row := range snapSynonyms {
@@ -196,8 +197,8 @@ func snapSubcommands() (all []string) {
 	return all
 }
 
-// isSnapshotID reports whether w is `last` or the beginning of an existing snapshot's ID. A short number, such as a
-// year, may begin an ID by chance and does not count.
+// isSnapshotID reports whether w is `last`, or at least four digits at the beginning of an existing snapshot's ID. A decimal
+// number of fewer than eight digits, such as a year, may begin an ID by chance and does not count.
 func isSnapshotID(s *repl.Shell, c *repl.Call, w repl.Word) bool {
 	id := strings.ToLower(w.Text)
 	if id == message.LastSnapshot {

@@ -14,13 +14,16 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// snapshotHeap serves the reads of other features' commands from a snapshot.
+// `snap r`, `snap t`, `snap kv` and `snap doc` have no readers of their own. They run the ordinary commands `r`, `t`, `kv` and
+// `doc` in a copy of the shell whose heap is a snapshotHeap.
+
+// snapshotHeap is a repl.Heap that reads from a snapshot. The methods that it does not override use the live cluster.
 type snapshotHeap struct {
 	repl.Heap
 	id string
 
-	mu   sync.Mutex // guards past; parts of a file are read concurrently
-	past *client.Past
+	mu   sync.Mutex   // guards past; parts of a file are read concurrently
+	past *client.Past // the snapshot's reader
 }
 
 // wrap adds the snapshot's ID to an error. It returns nil for nil.
@@ -228,8 +231,8 @@ func keysSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if len(args) > 1 {
 			return append([]repl.Word{{Text: "get"}}, args...), nil
 		}
-		from, _ := c.Option("--from")
-		args = []repl.Word{{Text: "ls"}, args[0], from}
+		from, _ := c.Option("--from")                   // empty without the option
+		args = []repl.Word{{Text: "ls"}, args[0], from} // kv ls TABLE FROM [COUNT]
 		if count, ok := c.Option("--limit"); ok {
 			args = append(args, count)
 		}

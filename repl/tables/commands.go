@@ -235,7 +235,7 @@ func getKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if len(c.Args) > 3 {
+	if len(c.Args) > 3 { // get TABLE KEY FILE
 		return saveKey(s, c, name, key)
 	}
 
@@ -251,9 +251,8 @@ func getKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Note:    expiresIn("", row),
 	}
 	switch {
-	case s.Output != "table":
-	// The fields and rows are the whole output.
-	case row.Bytes == nil:
+	case s.Output != "table": // the fields and rows are the whole output
+	case row.Bytes == nil: // the value's type is not bytes, so show its JSON
 		r.Text = format.Escape(string(row.Value), false) + "\n"
 	case format.Printable(string(row.Bytes), true):
 		r.Text = strings.TrimSuffix(string(row.Bytes), "\n") + "\n"
@@ -324,7 +323,7 @@ func inspectKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	row, err := s.Heap.TableSave(ctx, name, key, io.Discard)
+	row, err := s.Heap.TableSave(ctx, name, key, io.Discard) // unlike TableGet, this also works for a large file
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -409,11 +408,12 @@ func collectGarbage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 func batchKey(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
 	name := c.FullName()
 	switch {
-	case name == "kv get" && len(c.Args) == 3:
+	case name == "kv get" && len(c.Args) == 3: // get TABLE KEY
 		op = group.Op{Table: c.Args[1].Text, Key: c.Args[2].Text}
 		return op, op.Table != ""
-	case name == "kv put" && len(c.Args) == 4:
-		// The table's type is not known here, so the value must be JSON whether or not the table holds strings.
+	case name == "kv put" && len(c.Args) == 4: // put TABLE KEY VALUE
+		// Whether a word names a file can depend on whether the table holds strings, which is not known here. So batch the put
+		// only if its value is JSON in both cases.
 		for _, stringsFit := range []bool{false, true} {
 			file, _, err := valueSource(c.Args[3], stringsFit)
 			if file != "" || err != nil {

@@ -70,7 +70,7 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	if next != "" {
 		command := "kv ls " + name
-		if c.Verb.Name != "kv" { // `snap kv SNAPSHOT`
+		if c.Verb.Name != "kv" { // `snap kv SNAPSHOT` has delegated to this function, and takes FROM as an option
 			command = c.Verb.Name + " " + name + " --from"
 		}
 		r.Note = fmt.Sprintf("more keys follow; continue with `%s %s%s`", command, repl.QuoteWord(next), options)
@@ -130,7 +130,7 @@ const previewRunes = 200
 func valuePreview(x client.TableRow) string {
 	value := string(x.Value)
 	switch {
-	case x.Value == nil:
+	case x.Value == nil: // a listing omits a value that is stored in chunks
 		return "(a large file)"
 	case x.Bytes != nil && !format.Printable(string(x.Bytes), true):
 		return "(binary)"

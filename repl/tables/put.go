@@ -51,14 +51,15 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		row, err = heap(s).TablePutTTL(ctx, name, key, []byte(value.JSON()), ifVersion, ttl)
 	}
 	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
-		return repl.Result{}, noTableError(name, key != "", file != "")
+		hasKey, isFile := key != "", file != ""
+		return repl.Result{}, noTableError(name, hasKey, isFile)
 	}
 	if err != nil {
 		return repl.Result{}, inKey(err, name, key)
 	}
 
 	line := name + "/" + row.Key
-	if row.Version != 0 {
+	if row.Version != 0 { // in a transaction, the key has no version until the commit
 		line += " @" + message.IndexText(row.Version)
 	}
 	return repl.Result{
@@ -72,7 +73,7 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // putKeyArgument returns the key of a `kv put`, or "" if the table derives its keys from the values. t is nil if the table is unknown.
 func putKeyArgument(c *repl.Call, t *message.Table) (string, error) {
-	hasKey := len(c.Args) > 3
+	hasKey := len(c.Args) > 3 // put TABLE KEY VALUE
 	hasContentKeys := t != nil && t.Key == "content"
 	switch {
 	case hasKey && hasContentKeys:
@@ -112,12 +113,13 @@ func holdsStrings(t *message.Table) bool {
 	if t == nil || len(t.Types) == 0 {
 		return true
 	}
-	kind := strings.Trim(string(t.Types[len(t.Types)-1]), `"?`)
+	kind := strings.Trim(string(t.Types[len(t.Types)-1]), `"?`) // the newest type, without its quotes and its mark as optional
 	return kind == "text" || kind == "any"
 }
 
-// valueSource decides whether the value of a put is a file or JSON; file is "" for JSON. A word in double quotes could be either, so
-// note tells the user which was chosen wherever the other may have been meant. stringsFit says that the table accepts JSON strings.
+// valueSource decides whether the value of a put is a file name or JSON. It returns the file's name, or "" for JSON. A word in
+// double quotes could be either. If the user may have meant the other, note says which was chosen. stringsFit says that the
+// table accepts JSON strings as values.
 func valueSource(w repl.Word, stringsFit bool) (file, note string, err error) {
 	name := w.Path()
 	info, statErr := os.Stat(name)
@@ -151,13 +153,13 @@ func valueSource(w repl.Word, stringsFit bool) (file, note string, err error) {
 
 	quotedPath := isString && isPath
 	switch {
-	case isJSON && !quotedPath:
+	case isJSON && !quotedPath: // JSON, unless it is a string that looks like a path
 		return "", "", nil
 	case strings.ContainsAny(repl.FirstRune(w.JSON()), "{["):
 		return "", "", nil // the table reports the mistake in the JSON
 	case isPath || statErr == nil || strings.HasPrefix(name, "/"):
-		return name, "", nil // opening it reports the cause
-	case isString:
+		return name, "", nil // it was meant as a file, and opening it reports what is wrong
+	case isString: // an invalid JSON string, which the table reports
 		return "", "", nil
 	}
 	return "", "", message.Errorf(message.InvalidArgument,

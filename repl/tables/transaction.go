@@ -14,6 +14,12 @@ import (
 // This file has the methods that behave differently between `begin` and `commit`. Operations on keys join the open transaction, and
 // those that a transaction cannot include are refused.
 
+// These values tell OpenTx.Within whether an operation makes a change that takes effect at the commit.
+const (
+	makesChange = true
+	onlyReads   = false
+)
+
 func (b inTransaction) MakeTable(context.Context, message.Table) (message.Table, error) {
 	return message.Table{}, repl.NotInTransaction("create a table")
 }
@@ -29,7 +35,7 @@ func (b inTransaction) TableTidy(context.Context, string) (int, error) {
 func (b inTransaction) TablePutTTL(
 	ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration,
 ) (row client.TableRow, err error) {
-	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		row, err = b.Heap.TablePutTTL(ctx, table, key, value, ifVersion, ttl)
 		return err
 	})
@@ -39,7 +45,7 @@ func (b inTransaction) TablePutTTL(
 func (b inTransaction) TableLoadTTL(
 	ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration,
 ) (row client.TableRow, err error) {
-	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		row, err = b.Heap.TableLoadTTL(ctx, table, key, from, ifVersion, ttl)
 		return err
 	})
@@ -49,7 +55,7 @@ func (b inTransaction) TableLoadTTL(
 func (b inTransaction) TableIncrement(
 	ctx context.Context, table, key string, delta int64, ttl time.Duration,
 ) (x client.TableCounter, err error) {
-	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		x, err = b.Heap.TableIncrement(ctx, table, key, delta, ttl)
 		return err
 	})
@@ -57,25 +63,25 @@ func (b inTransaction) TableIncrement(
 }
 
 func (b inTransaction) TableExpire(ctx context.Context, table, key string, ifVersion uint64, ttl time.Duration) error {
-	return b.tx.Within(ctx, true, func(ctx context.Context) error {
+	return b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		return b.Heap.TableExpire(ctx, table, key, ifVersion, ttl)
 	})
 }
 
 func (b inTransaction) TablePersist(ctx context.Context, table, key string, ifVersion uint64) error {
-	return b.tx.Within(ctx, true, func(ctx context.Context) error {
+	return b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		return b.Heap.TablePersist(ctx, table, key, ifVersion)
 	})
 }
 
 func (b inTransaction) TableRemove(ctx context.Context, table, key string, ifVersion uint64) error {
-	return b.tx.Within(ctx, true, func(ctx context.Context) error {
+	return b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		return b.Heap.TableRemove(ctx, table, key, ifVersion)
 	})
 }
 
 func (b inTransaction) TableCount(ctx context.Context, table, prefix string) (n uint64, err error) {
-	err = b.tx.Within(ctx, false, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, onlyReads, func(ctx context.Context) error {
 		n, err = b.Heap.TableCount(ctx, table, prefix)
 		return err
 	})
@@ -83,7 +89,7 @@ func (b inTransaction) TableCount(ctx context.Context, table, prefix string) (n 
 }
 
 func (b inTransaction) TableRemovePrefix(ctx context.Context, table, prefix string) (n uint64, err error) {
-	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		n, err = b.Heap.TableRemovePrefix(ctx, table, prefix)
 		return err
 	})
@@ -93,7 +99,7 @@ func (b inTransaction) TableRemovePrefix(ctx context.Context, table, prefix stri
 func (b inTransaction) TableLoad(
 	ctx context.Context, table, key string, from io.Reader, ifVersion uint64,
 ) (row client.TableRow, err error) {
-	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+	err = b.tx.Within(ctx, makesChange, func(ctx context.Context) error {
 		row, err = b.Heap.TableLoad(ctx, table, key, from, ifVersion)
 		return err
 	})

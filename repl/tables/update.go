@@ -28,7 +28,7 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	delta := int64(1)
 	if len(c.Args) > 3 {
 		text := c.Args[3].Text
-		n, err := message.ParseWord(text)
+		n, err := message.ParseWord(text) // a 64-bit word; a negative number is returned in two's complement
 		delta = int64(n)
 		overflowed := delta < 0 && !strings.HasPrefix(text, "-")
 		if err != nil || overflowed {
@@ -44,7 +44,8 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	defer cancel()
 	x, err := heap(s).TableIncrement(ctx, name, key, delta, ttl)
 	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
-		err = noTableError(name, true, false)
+		const hasKey, isFile = true, false
+		err = noTableError(name, hasKey, isFile)
 	}
 	if err != nil {
 		return repl.Result{}, err

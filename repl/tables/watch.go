@@ -17,6 +17,9 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// A watch first delivers the current keys: WatchReset, a WatchPut for each key, and then WatchReady. The changes follow. If it
+// has missed changes, it starts over with another WatchReset.
+
 // backgroundKeys limits how many of the initial keys a background watch prints as text, because it prints between prompts.
 const backgroundKeys = 20
 
@@ -114,7 +117,7 @@ func incompleteWatchError(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 	defer cancel()
 	companies, _ := s.Heap.Companies(ctx) // only to find the cause
 
-	lacksMajority := func(x client.Company) bool { return x.ID != 0 && 2*x.Alive <= len(x.Owners) }
+	lacksMajority := func(x client.Company) bool { return x.ID != 0 && 2*x.Alive <= len(x.Owners) } // 0 is the directory
 	if i := slices.IndexFunc(companies, lacksMajority); i >= 0 {
 		return message.Errorf(message.Unavailable,
 			"the watch could not read all of %s: company %s has no majority; run `status` for advice",

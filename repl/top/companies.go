@@ -88,7 +88,7 @@ func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 	var rows [][]cell
 	for i, c := range all[first:last] {
 		name := c.ID.String()
-		if c.ID == 0 && compact {
+		if c.ID == 0 && compact { // company 0 is the directory
 			name = "dir"
 		} else if c.ID == 0 {
 			name = "directory"
@@ -100,7 +100,7 @@ func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 
 		term := word(message.TermText(c.Term))
 		var used, bar cell
-		if c.Unknown {
+		if c.Unknown { // no owner is reachable
 			term = word("?")
 			used = word("?")
 		} else if c.ID != 0 {
@@ -109,7 +109,7 @@ func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 		}
 
 		var note cell
-		if !ownTab { // there, the details below the table include the note
+		if !ownTab { // on the companies tab, the details below the table include the note
 			note = f.note(c)
 		}
 		rows = append(rows, []cell{label, owners(c), term, used, bar, note})
@@ -123,14 +123,16 @@ func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 	f.more(len(all), first, last, "companies", hint)
 }
 
-// matrix chooses how to show a company's owners: in one column per node, or as a list if there are too many nodes.
+// matrix chooses how to show a company's owners: in one column per node, or as a list if there are too many nodes. It returns
+// the function that draws the owners of one company, and the title of their column.
 func (f *frame) matrix() (owners func(picture.Company) cell, title string) {
 	widest := 1
 	for _, n := range f.Nodes {
 		widest = max(widest, len(n.ID.String()))
 	}
 
-	// A node's column has space for "n", its ID and a gap. If that gets too wide, the "n" is left out.
+	// A node's column has space for "n", its ID and a gap. If that gets too wide, the "n" is left out. If the columns still need
+	// more than four fifths of the screen, the owners are listed instead.
 	columnWidth := widest + 2
 	if f.width > 0 && len(f.Nodes)*columnWidth > f.width*matrixShare/5+len(f.Nodes)*widest {
 		columnWidth = widest + 1
@@ -183,7 +185,7 @@ func list(c picture.Company) (row cell) {
 // note describes an unhealthy company. During an election, it shows the candidate and the votes.
 func (f *frame) note(c picture.Company) cell {
 	if v := c.Votes; v != nil {
-		text := fmt.Sprintf("candidate n%s", v.Asks)
+		text := fmt.Sprintf("candidate n%s", v.Asks) // the node that asks for votes
 		if v.PreVote {
 			text = "pre-" + text
 		}
@@ -229,7 +231,8 @@ func (f *frame) companies(room int) {
 	maxDetails := max(room-minTableLines, 0)
 	details = details[:min(len(details), maxDetails)]
 
-	f.companyTable(max(room-len(details)-1, 2), all, true)
+	const ownTab = true
+	f.companyTable(max(room-len(details)-1, 2), all, ownTab) // at least the titles and one row
 	f.blank()
 	for _, text := range details {
 		f.add(span{" " + text, plain})
@@ -285,8 +288,9 @@ func (f *frame) space(c picture.Company, width int) string {
 		return usageBar(c.Used, c.Capacity, min(barWidth, width)) // the layout has not been measured
 	}
 
-	// Each cell of the address space is a digit from 0 to 9 that says how full it is. Fragmentation can place allocations beyond
-	// the capacity, so the map covers the larger of the two.
+	// The node divides the address space into cells of c.Space.Cell bytes, and reports each as a digit from 0 to 9 that says how
+	// full it is. The map covers the company's capacity, or all reported cells if fragmentation has placed allocations beyond
+	// it.
 	cells := c.Space.Used
 	cellCount := max(len(cells), 1)
 	if c.Space.Cell > 0 {

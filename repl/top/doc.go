@@ -16,5 +16,16 @@
 // Run starts one goroutine that watches the cluster and one per running command, and waits for all of them. Bubbletea has
 // goroutines of its own, and only this package imports it.
 //
-// Next: package picture, which defines the State.
+// # Terms
+//
+//	state       the cluster at one time: a picture.State. Package picture defines it.
+//	frame       one rendered screen
+//	verdict     the sentence that sums up the cluster's health, and ends with advice
+//	span, cell  a span is text in one style; a cell is the spans of one table cell
+//	room        the number of lines, or of columns in a table, that a part of the frame may use
+//	rewound     of the view: it shows a recorded state instead of the live one
+//	trend       a node's recent operations per second, drawn as a sparkline
+//	fault keys  the keys that kill, pause or cut off a node; View.Break enables them
+//
+// A width or a height of 0 means no limit. `top --once` prints a frame of unlimited height.
 package top

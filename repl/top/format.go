@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// rate formats a per-second rate.
+// rate formats a per-second rate, such as 950, 12.5k or 310k.
 func rate(n uint64) string { return short(n, 1000, 100, "", "k", "M", "G", "T", "P", "E") }
 
-// size formats a number of bytes.
+// size formats a number of bytes, such as 1.5M or 310M.
 func size(n uint64) string {
 	if n == 0 {
 		return "-"

@@ -33,7 +33,7 @@ type View struct {
 	Tab      Tab
 	Node     message.NodeID              // the selected node
 	Row      int                         // the chosen company or fault, or how many lines the events are scrolled back
-	NowMS    int64                       // by the clock of State.AtMS
+	NowMS    int64                       // the time at which the state is shown, on the same clock as State.AtMS
 	PastMS   int64                       // age of the state if the view is rewound; 0: live
 	Break    bool                        // the fault keys are enabled
 	Duration time.Duration               // duration of new faults; 0: until healed
@@ -50,6 +50,13 @@ const (
 	overviewEventLines = 3               // lines that the overview reserves for events, if the screen is tall enough
 	narrow             = 60              // width below which the layout is compact
 	minTableLines      = 3               // minimum lines to reserve for a table
+)
+
+// Names for arguments of the methods that draw sections.
+const (
+	noLimit     = 0     // as room: any number of lines
+	notScrolled = 0     // the events end with the newest one
+	notOwnTab   = false // the table of companies is not on the companies tab
 )
 
 // Frame renders a state. The result never exceeds the view's height or width (TOP1).
@@ -102,16 +109,16 @@ type frame struct {
 func (f *frame) everything() {
 	f.header()
 	f.blank()
-	f.nodes(0)
+	f.nodes(noLimit)
 	f.blank()
-	f.companyTable(0, f.ordered(0), false)
+	f.companyTable(noLimit, f.ordered(noLimit), notOwnTab)
 	if len(f.State.Faults)+len(f.impairedLinks())+len(f.Warnings) > 0 {
 		f.blank()
 		f.faultsAndWarnings()
 	}
 	if len(f.State.Events) > 0 {
 		f.blank()
-		f.events(0, 0)
+		f.events(noLimit, notScrolled)
 	}
 }
 
@@ -130,8 +137,8 @@ func (f *frame) overview(room int) {
 
 	before := len(f.lines)
 	f.nodes(nodes)
-	f.companyTable(companies, f.ordered(companies-1), false)
-	f.events(room-(len(f.lines)-before), 0)
+	f.companyTable(companies, f.ordered(companies-1), notOwnTab)
+	f.events(room-(len(f.lines)-before), notScrolled)
 }
 
 // banners has the style in which the header shows each health state.
@@ -145,7 +152,7 @@ func (f *frame) header() {
 		load += "  p99 " + latency(f.P99US)
 	}
 	prefix := []span{{" ", plain}, {state, banners[f.State.State]}, {"  ", plain}}
-	prefixWidth := len(state) + 3
+	prefixWidth := len(state) + 3 // with the three spaces around the state
 	verdict := strings.TrimPrefix(f.Verdict, string(f.State.State)+": ")
 	if f.Partial != "" {
 		verdict = f.Partial + "; " + verdict
@@ -279,10 +286,10 @@ func (f *frame) nodes(room int) {
 	if f.Height == 0 { // output for scripts shows a single sample, so it omits the trend column
 		columns[trendColumn] = column{}
 	}
-	if room == 1 {
+	if room == 1 { // only the titles would fit
 		return
 	}
-	if f.width == 0 || f.width >= 130 {
+	if f.width == 0 || f.width >= 130 { // a wide screen has space for more columns
 		columns = append(columns,
 			column{title: "disk free", right: true, dropOrder: 8},
 			column{title: "owns", dropOrder: 7, maxWidth: 30},
@@ -317,7 +324,7 @@ func (f *frame) nodes(room int) {
 				row[linksColumn] = word("?")
 			}
 		}
-		if len(columns) > len(row) {
+		if len(columns) > len(row) { // the columns of a wide screen
 			row = append(row, word(size(n.DiskFree)), word(ids(n.Owns)), word(n.Address))
 		}
 		rows = append(rows, row)
@@ -330,7 +337,8 @@ func (f *frame) nodes(room int) {
 	f.more(len(f.Nodes), first, last, "nodes", "↑↓ scroll")
 }
 
-// more appends the range of visible rows to the table's title, if some rows do not fit.
+// more appends the range of visible rows to the title of the table that was just drawn, if some rows do not fit. The table shows
+// the rows from first up to last, out of all.
 func (f *frame) more(all, first, last int, noun, hint string) {
 	titleLine := len(f.lines) - 1 - (last - first)
 	if last-first == all || f.width == 0 || titleLine < 0 {

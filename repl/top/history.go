@@ -117,7 +117,7 @@ func (p *history) add(s picture.State) (forgotten int, err error) {
 func (p *history) evict(nowMS int64) (forgotten int) {
 	for len(p.segments) > 1 {
 		tooLarge := p.size > maxHistoryBytes
-		expired := nowMS-p.segments[1].moments[0].at >= historyMS
+		expired := nowMS-p.segments[1].moments[0].at >= historyMS // the later segments alone reach back far enough
 		if !tooLarge && !expired {
 			break
 		}

@@ -182,6 +182,7 @@ func moveLabel(f *frame) string {
 	return labels[f.Tab]
 }
 
+// breakLabel returns the label of the key that enables or disables the fault keys. f.Control reports that there is a launcher.
 func breakLabel(f *frame) string {
 	switch {
 	case !f.Control || f.PastMS > 0:
@@ -310,7 +311,7 @@ func (f *frame) keyLine(s *lineBuffer) {
 	}
 
 	// Drop the keys with the highest rank until the rest fit.
-	for total > f.width+1 {
+	for total > f.width+1 { // total counts a gap of two before the first key, but the line has only one space there
 		highest := slices.MaxFunc(labels, func(a, b label) int { return cmp.Compare(a.rank, b.rank) })
 		if highest.rank == 0 {
 			break
@@ -351,7 +352,7 @@ func (f *frame) aboutNode() string {
 	if len(n.Owns) > 0 {
 		text += ", owns " + ids(n.Owns)
 	}
-	if f.Break && n.KillCosts != "" {
+	if f.Break && n.KillCosts != "" { // KillCosts describes the majorities that would be lost without the node
 		text = "Without node " + n.ID.String() + ", " + n.KillCosts
 	}
 	return text
@@ -434,7 +435,7 @@ func (f *frame) faultTable(all []health.Fault, chosen int) {
 
 // healCommand returns the command that heals one fault.
 func healCommand(x health.Fault) string {
-	if x.ID != 0 {
+	if x.ID != 0 { // a killed or paused node has no fault ID
 		return fmt.Sprintf("heal %d", x.ID)
 	}
 	return x.Ends()

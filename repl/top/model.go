@@ -74,7 +74,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case tea.KeyPressMsg:
 		if msg.String() == "ctrl+z" {
 			if !m.jobs {
-				m.say(false, "cannot suspend: the parent shell has no job control; press q to quit")
+				m.say(asInfo, "cannot suspend: the parent shell has no job control; press q to quit")
 				return m, nil
 			}
 			return m, tea.Suspend
@@ -88,7 +88,7 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	case doneMsg:
 		m.ended(msg)
 	case watchEndedMsg:
-		m.say(true, "cannot watch the cluster: %v", msg.err)
+		m.say(asError, "cannot watch the cluster: %v", msg.err)
 	case tickMsg:
 		return m, tick()
 	}
@@ -122,7 +122,7 @@ func (m *model) seen() *frame {
 	v := m.view
 	v.NowMS = m.now.AtMS + max(m.clock().Sub(m.received).Milliseconds(), 0)
 	if m.at != present {
-		v.PastMS = max(v.NowMS-m.shown.AtMS, 1)
+		v.PastMS = max(v.NowMS-m.shown.AtMS, 1) // never 0, which would mean live
 		v.NowMS = m.shown.AtMS
 	}
 	v.Trends = m.history.trends(m.shown.AtMS, maxTrend)
@@ -134,7 +134,7 @@ func (m *model) seen() *frame {
 func (m *model) take(s picture.State) {
 	forgotten, err := m.history.add(s)
 	if err != nil {
-		m.say(true, "cannot record this state in the history: %v", err)
+		m.say(asError, "cannot record this state in the history: %v", err)
 	}
 	m.now = s
 	m.received = m.clock()
@@ -142,7 +142,7 @@ func (m *model) take(s picture.State) {
 	if m.at == present {
 		m.shown = s
 	} else {
-		m.at = max(m.at-forgotten, 0)
+		m.at = max(m.at-forgotten, 0) // the eviction has shifted the indexes
 	}
 
 	// If the selected node has left the cluster, select the first one.
@@ -151,6 +151,12 @@ func (m *model) take(s picture.State) {
 		m.view.Node = s.Nodes[0].ID
 	}
 }
+
+// The values for the first argument of say.
+const (
+	asInfo  = false
+	asError = true
+)
 
 // say shows a message in the footer. failed marks it as an error or a warning.
 func (m *model) say(failed bool, format string, args ...any) {
@@ -170,7 +176,7 @@ func (m *model) press(name string) {
 		if name == "y" || name == "Y" {
 			m.do(asked)
 		} else {
-			m.say(false, "canceled; nothing was changed")
+			m.say(asInfo, "canceled; nothing was changed")
 		}
 		return
 	}
@@ -181,7 +187,7 @@ func (m *model) press(name string) {
 		}
 		if k.disabled != nil {
 			if why := k.disabled(m.seen()); why != "" {
-				m.say(false, "%s", why)
+				m.say(asInfo, "%s", why)
 				return
 			}
 		}
@@ -193,11 +199,11 @@ func (m *model) press(name string) {
 // do starts a shell command.
 func (m *model) do(line string) {
 	if len(m.running) >= maxCommands {
-		m.say(true, "%d commands are already running; wait for one to finish", len(m.running))
+		m.say(asError, "%d commands are already running; wait for one to finish", len(m.running))
 		return
 	}
 	m.running = append(m.running, line)
-	m.say(false, "%s …", line)
+	m.say(asInfo, "%s …", line)
 	m.run(line)
 }
 
@@ -222,13 +228,15 @@ func (m *model) durationOption() string {
 // injectFault runs a command that takes the selected node down. It asks for confirmation if a company would lose its majority.
 func (m *model) injectFault(verb, line string) {
 	line += m.durationOption()
-	if n := m.seen().selected(); n != nil && n.KillCosts != "" {
+	if n := m.seen().selected(); n != nil && n.KillCosts != "" { // KillCosts describes the majorities that would be lost
 		m.unconfirmed = line
-		m.say(true, "Without node %s, %s. %s? Press y to confirm, or any other key to cancel.", n.ID, n.KillCosts, verb)
+		m.say(asError, "Without node %s, %s. %s? Press y to confirm, or any other key to cancel.", n.ID, n.KillCosts, verb)
 		return
 	}
 	m.do(line)
 }
+
+// The methods below are the actions of the keys in keys.go. Their argument is the name of the key that was pressed.
 
 func (m *model) kill(string) { m.injectFault("Kill it", "kill "+m.view.Node.String()) }
 
@@ -243,7 +251,7 @@ func (m *model) cut(string) {
 		}
 	}
 	if len(others) == 0 {
-		m.say(false, "node %s has no links: it is the only node", m.view.Node)
+		m.say(asInfo, "node %s has no links: it is the only node", m.view.Node)
 		return
 	}
 	m.injectFault("Cut it off", "partition "+m.view.Node.String()+"|"+strings.Join(others, ","))
@@ -289,7 +297,7 @@ func (m *model) revive(string) {
 func (m *model) switchTab(name string) {
 	step := Tab(1)
 	if name == "shift+tab" {
-		step = tabs - 1
+		step = tabs - 1 // one back, modulo the number of tabs
 	}
 	m.view.Tab = (m.view.Tab + step) % tabs
 	m.view.Row = 0
@@ -326,7 +334,7 @@ func (m *model) show(at, total int) {
 
 	s, err := m.history.state(at)
 	if err != nil {
-		m.say(true, "cannot show that point in time: %v", err)
+		m.say(asError, "cannot show that point in time: %v", err)
 		return
 	}
 	m.at = at

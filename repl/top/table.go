@@ -18,7 +18,7 @@ const gap = 2 // spaces between columns
 func widths(columns []column, rows [][]cell, width int) []int {
 	// Make each column as wide as its content.
 	out := make([]int, len(columns))
-	total := -gap
+	total := -gap // there is no gap before the first column
 	for i, c := range columns {
 		out[i] = max(c.minWidth, cols(c.title))
 		for _, row := range rows {
@@ -34,7 +34,7 @@ func widths(columns []column, rows [][]cell, width int) []int {
 
 	// Drop columns until the table fits.
 	for width > 0 && total > width {
-		drop := 0
+		drop := 0 // the index of the remaining column with the highest dropOrder
 		for i, c := range columns {
 			if out[i] > 0 && c.dropOrder > columns[drop].dropOrder {
 				drop = i
@@ -61,7 +61,7 @@ func widths(columns []column, rows [][]cell, width int) []int {
 
 // table draws the titles and the rows. fill draws the cells of the flexible column, once its width is known.
 func (s *lineBuffer) table(columns []column, rows [][]cell, fill func(row, width int) cell) {
-	room := widths(append([]column(nil), columns...), rows, s.width)
+	room := widths(append([]column(nil), columns...), rows, s.width) // a copy, because widths modifies it
 	for k, c := range columns {
 		for i := range rows {
 			if c.flexible && room[k] > 0 {

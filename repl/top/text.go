@@ -99,6 +99,7 @@ func (s *lineBuffer) draw(spans []span) string {
 // clip escapes a text and truncates it to a width. The last column of a truncated text shows a marker.
 func (s *lineBuffer) clip(text string, width int) string {
 	width = max(width, 0)
+	// Skip the slow measuring for the two common kinds of text that fit: ASCII, and sparklines or bars.
 	if simple(text) && len(text) <= width {
 		return text
 	}

@@ -91,7 +91,8 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	// After a failed command, only a user who can be asked may commit the remaining changes.
+	// Failed names the first command of the transaction that failed. Only a user who can be asked may commit the remaining
+	// changes. Crashed rules that out too: a command may have left partial changes, or a required lock is missing.
 	failedInScript := open.Failed != "" && s.Ask == nil
 	if open.Crashed || failedInScript {
 		err := open.Transaction.Abort(c.Ctx)
@@ -114,7 +115,8 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if open.Transaction.Over() {
 		s.LeaveTransaction()
 	} else if err != nil {
-		// The transaction accepts further changes only if the commit has had no effect.
+		// The transaction stays open. Tx refuses it if the commit may have been applied, and then no further changes are
+		// accepted.
 		_, closedErr := open.Transaction.Tx(c.Ctx)
 		open.Sent = closedErr != nil
 		err = &message.Error{

@@ -1,2 +1,8 @@
 // Package transactions has the shell commands that open and end a transaction: begin, commit and abort.
+//
+// # Conventions
+//
+// Feature describes the commands to the shell (package repl). The shell checks a line against the command's forms, and then
+// calls its function with the shell s and the call c. The function returns a repl.Result, which the shell prints as a table, CSV
+// or JSON.
 package transactions
