@@ -35,7 +35,7 @@ type collector struct {
 	firstPicture chan struct{} // closed by the first call of annotate
 
 	mu        sync.Mutex              // guards what follows
-	chronicle []message.LauncherEvent // pending for annotate, like elections
+	chronicle []message.LauncherEvent // these events and the elections below wait for the next call of annotate
 	elections []message.Tenure
 	leaders   []companyLeader // from the last picture
 	occupancy map[message.CompanyID]picture.Space
@@ -131,14 +131,14 @@ func (col *collector) annotate(s *picture.State) {
 	chronicle, elections := col.chronicle, col.elections
 	col.chronicle, col.elections = nil, nil
 	setOccupancy(s, col.occupancy)
-	if col.leaders == nil {
+	if col.leaders == nil { // this is the first call, because leadersIn never returns nil
 		close(col.firstPicture)
 	}
 	col.leaders = leadersIn(s)
 	col.mu.Unlock()
 
-	col.timeline.Tell(s, chronicle, elections)
-	if col.timeline.Behind(s) {
+	col.timeline.Tell(s, chronicle, elections) // fills in s.Events
+	if col.timeline.Behind(s) {                // s has a leader whose election is not in the history yet
 		wait.Signal(col.needElections)
 	}
 }
@@ -161,7 +161,7 @@ func (ac AdminClient) collectOnce(parent context.Context) (annotate func(*pictur
 		wg.Wait()
 		cancel()
 
-		leaders, _ := nextBatch(leadersIn(s), 0)
+		leaders, _ := nextBatch(leadersIn(s), 0) // a single picture gets the occupancy of only the first batch of companies
 		ctx, cancel := rpc.WithTimeout(parent, ac.backend, occupancyOnceTimeout)
 		setOccupancy(s, ac.queryOccupancy(ctx, leaders))
 		cancel()

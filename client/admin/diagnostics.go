@@ -17,8 +17,8 @@ import (
 	"dmalloc/message"
 )
 
-// callHome sends a request to the user's node or, if that does not answer, to the next node that does. It probes a node that
-// has been quiet first, so that a dead node does not use up the timeout.
+// callHome sends a request to the user's node or, if that does not answer, to the next node that does. If a node has not been
+// heard from for a second, callHome first sends it a short probe, so that a dead node does not use up the timeout.
 func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout time.Duration) (*message.Message, error) {
 	if n, ok := rpc.FixedNode(ctx); ok {
 		return rpc.AskNode(ctx, ac.backend, n, m)
@@ -85,7 +85,8 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 		return rows, err
 	}
 
-	// The node's copy of a company that has no leader may be out of date.
+	// Warn the caller about companies without a leader, because the node's copies of them may be out of date. m.Target is the
+	// node that ran the query.
 	if l := listing.From(ctx); l != nil {
 		for _, r := range rpc.NodeStatus(ctx, ac.backend, m.Target).Replicas {
 			if r.Leader == nil {
@@ -106,7 +107,8 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 		return nil, err
 	}
 
-	// Report this client's register reads first, because no node has counted them yet.
+	// Only the client knows how many rounds its register reads took. Report those counts to a node first, so that the result has
+	// them.
 	oneRound, twoRounds := ac.backend.TakeReadCounts()
 	if oneRound+twoRounds > 0 {
 		m := message.New(message.STATS)
@@ -123,6 +125,7 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 		}
 	})
 
+	// Tell the caller which nodes are missing from the result, unless it has asked for only one node (OnNode).
 	_, fixed := rpc.FixedNode(ctx)
 	for _, n := range ac.backend.Directory().Present() {
 		answered := slices.ContainsFunc(all, func(s message.NodeStats) bool { return s.Node == n.ID })

@@ -5,12 +5,12 @@
 //
 //	health       Status                                    status.go
 //	inventory    Directory, Nodes, Companies               inventory.go
-//	diagnostics  SQL, Log, Stats                           diagnostics.go
+//	diagnostics  SQL, Stats                                diagnostics.go
 //	history      Chronicle, (Explain)Elections, TookOver   history.go
 //	stepping     StepRaft, FindProposal, Steered           stepping.go
 //	logs         Log, RaftLogs, OnNode                     logs.go
 //	monitoring   Picture, WatchPicture, Graph, WatchGraph  picture.go, graph.go
-//	replication  SetReplicas                                replicas.go
+//	replication  SetReplicas                               replicas.go
 //	leadership   Lead, LeadAll, ClearMaster, Failover       leadership.go, failover.go
 //	repair       Verify, Recover                           verify.go, recovery.go
 //
@@ -30,4 +30,15 @@
 //
 // No method takes part in a transaction or reads a snapshot (SCOPE1 in package scope). Package control has the operations
 // that act on the nodes' processes.
+//
+// # Terms
+//
+//   - A picture (picture.State) is the state of the whole cluster at one time, as the web page and `dmalloc top` display it.
+//   - A pulse is one node's contribution to a picture: its status and its recent activity.
+//   - The chronicle is the launcher's log of events, such as the death of a node. A tenure is one leader's time in office.
+//   - A company's occupancy says which parts of its address range are allocated. Its map (heapmap.Map) lists ranges of blocks.
+//   - A voter is an owner that has finished joining its company, and so counts toward a majority.
+//   - A step of a context is one period of waiting with its own timeout (wait.Step). Long work starts a new step whenever it has
+//     made progress, so the timeout limits the time without progress, and not the whole call.
+//   - The slack (rpc.Slack) is the extra time that timeouts allow for a distant or slow cluster.
 package admin

@@ -33,7 +33,7 @@ type Successor struct {
 const leaderPollInterval = 10 * time.Millisecond
 
 // Failover calls down, which must kill or pause node. It then waits until the companies that the node led have new leaders,
-// or ctx ends. It does not wait for companies that cannot elect a leader, or are held. It returns the error of down.
+// or ctx ends. It does not wait for companies that cannot elect a leader, or are under `raft hold`. It returns the error of down.
 //
 // If this client runs inside the node that goes down, it cannot observe the outcome, and the result is empty.
 func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (Failover, error) {
@@ -67,12 +67,12 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 			continue // it keeps its leader
 		}
 		if id, held := health.HeldBy(faults); held && id == c.ID {
-			owners = nil
+			owners = nil // `raft hold` has stopped its timers, so it will not elect a leader
 		}
 
 		wg.Go(func() {
 			if len(owners) > 0 {
-				owners = append(owners, node) // it may be back before another owner is elected
+				owners = append(owners, node) // the old leader may be back before another owner is elected
 			}
 			successor, ok := ac.awaitSuccessor(ctx, c.ID, term, owners)
 
@@ -169,7 +169,8 @@ func (ac AdminClient) awaitSuccessor(
 				reply, err := ac.backend.Call(ctx, n, m, rpc.StatusWait)
 				if err == nil && claimsLeadership(reply, n, minTerm) {
 					ac.backend.Leaders().Learn(c, n, reply.Term)
-					found <- Successor{Company: c, Node: n, GapMS: int64(reply.Value), term: reply.Term}
+					gapMS := int64(reply.Value) // the time for which the company had no leader
+					found <- Successor{Company: c, Node: n, GapMS: gapMS, term: reply.Term}
 					cancel()
 					return
 				}
@@ -192,5 +193,6 @@ func (ac AdminClient) awaitSuccessor(
 
 // claimsLeadership reports whether a reply to WHOISLEADER says that node leads the company, in minTerm or a later term.
 func claimsLeadership(reply *message.Message, node message.NodeID, minTerm uint64) bool {
-	return reply.Op == message.LEADEROK && reply.Final == node && reply.Term >= minTerm
+	leader := reply.Final
+	return reply.Op == message.LEADEROK && leader == node && reply.Term >= minTerm
 }

@@ -114,7 +114,7 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 
 	heap := dotgen.Heap{State: s, Maps: r.maps.refresh(ctx, s)}
 	for _, n := range r.admin.backend.Directory().Names {
-		if n.Tag == 0 {
+		if n.Tag == 0 { // a name from data format 5, which only the directory stores; the companies' maps have the others
 			heap.Names = append(heap.Names, n)
 		}
 	}

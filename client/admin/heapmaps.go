@@ -15,11 +15,16 @@ import (
 	"dmalloc/message"
 )
 
+// This file reads the data for the allocations graph. A company's map (heapmap.Map) lists the ranges of blocks in it. A node has
+// to scan the company's blocks to produce one, so the client caches each map, and reads it again only if a new picture of the
+// cluster shows that the company has applied more log entries or has another leader.
+
 const (
 	// mapTimeout limits the reading of one company's map.
 	mapTimeout = 3 * time.Second
 	// blocksPerIdleMS limits the load that a large heap causes. After a read, a node is left alone for one millisecond per this many
-	// blocks scanned, which is about ten times as long as the scan takes. A measured time would include the delays of injected faults.
+	// blocks scanned, which is about ten times as long as the scan takes. The pause is not derived from the measured duration of
+	// the read, because that would include the delays of injected faults.
 	blocksPerIdleMS = 1000
 	// mapMaxLag is how long a map may lag behind its company before it is marked as old.
 	mapMaxLag = 1500 * time.Millisecond
@@ -36,7 +41,7 @@ type mapReader struct {
 	busy       map[message.NodeID]bool      // the nodes that are being read
 	nextRead   map[message.NodeID]time.Time // when each node may be read again
 	round      uint64                       // counts the calls of refresh
-	lastChange uint64                       // the greatest changedIn
+	lastChange uint64                       // the last round in which any company's map changed
 	reporting  bool                         // a call of ReportRuns is in progress
 }
 
@@ -54,7 +59,10 @@ type cachedMap struct {
 	have         mapVersion // the version of Map
 	want         mapVersion // the version in the latest picture
 	behindSince  time.Time  // when have and want were first seen to differ after a read
-	changedIn    uint64     // the round in which Map.Last was seen to change; companies share no clock that could order their changes
+
+	// changedIn is the round in which Map.Last, the company's latest change, was seen to advance. Rounds order the changes of
+	// different companies, which share no clock.
+	changedIn uint64
 }
 
 func newMapReader(ac AdminClient, readWait time.Duration) *mapReader {
@@ -125,7 +133,7 @@ func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []
 	byNode := map[message.NodeID][]mapVersion{}
 	for _, company := range s.Companies {
 		if company.ID == 0 {
-			continue
+			continue // the directory has no blocks
 		}
 		c := r.companies[company.ID]
 		if c == nil {
@@ -142,7 +150,7 @@ func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []
 			c.behindSince = time.Now()
 		}
 
-		// A follower's copy may be older than the last map of a leader.
+		// Read from a follower only if there is no map yet, because its copy may be older than the last map of a leader.
 		useful := c.want.leads || c.Map == nil
 		if n := c.want.node; useful && r.mayRead(n) {
 			byNode[n] = append(byNode[n], c.want)
@@ -232,7 +240,7 @@ func (ac AdminClient) readMap(ctx context.Context, id message.CompanyID, n messa
 	if err := json.Unmarshal(a.Data, m); err != nil {
 		return nil, err
 	}
-	if m.Ranges == nil {
+	if m.Ranges == nil { // compatibility: an older node does not know SpaceRanges
 		return ac.listBlocks(ctx, id)
 	}
 	return m, nil

@@ -77,7 +77,7 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 
 	soon, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
-	events, _ := ac.Chronicle(soon, 0, 0) // without them, the report does not say what happened to a leader
+	events, _ := ac.Chronicle(soon, 0, 0) // on failure, the report only lacks what happened to each leader
 	return election.Explain(records, events), ctx.Err()
 }
 

@@ -66,7 +66,7 @@ func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error)
 	return ac.backend.Directory(), ctx.Err()
 }
 
-// refreshQuickly bounds Refresh, which would wait for one paused node after another.
+// refreshQuickly updates the cached directory, with a time limit. Without one, Refresh would wait for each paused node in turn.
 func (ac AdminClient) refreshQuickly(ctx context.Context) {
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
@@ -82,7 +82,7 @@ func (ac AdminClient) nodeStatuses(ctx context.Context) map[message.NodeID]messa
 			all[n] = s
 		}
 	})
-	ac.backend.ChooseHome(func(n message.NodeID) bool {
+	ac.backend.ChooseHome(func(n message.NodeID) (alive bool) {
 		if _, answers := all[n]; answers {
 			return true
 		}
@@ -235,7 +235,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 func describeCompany(d *message.Directory, c message.Company, statuses map[message.NodeID]message.NodeStatus) Company {
 	out := Company{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
 	var applied uint64 // the highest index that a voter has applied
-	following := 0     // the voters that answer and are not stranded
+	following := 0     // the voters that answer, without those that have had no leader for longer than an election takes
 	for _, o := range c.Owners {
 		if !o.Joining {
 			out.Owners = append(out.Owners, o.Node)
@@ -254,7 +254,7 @@ func describeCompany(d *message.Directory, c message.Company, statuses map[messa
 				continue
 			}
 			if o.Joining { // a learner: it has no vote, and its state lags
-				out.Moves[len(out.Moves)-1].Applied = r.Applied
+				out.Moves[len(out.Moves)-1].Applied = r.Applied // the last move is that of o
 				continue
 			}
 
@@ -286,7 +286,7 @@ func describeCompany(d *message.Directory, c message.Company, statuses map[messa
 		}
 	}
 
-	if following*2 <= len(out.Owners) {
+	if hasMajority := following*2 > len(out.Owners); !hasMajority {
 		out.Leader = nil // without a majority it cannot serve, even if it claims to lead
 	}
 	for j := range out.Moves {

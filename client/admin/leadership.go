@@ -20,7 +20,8 @@ func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node 
 	return ac.lead(ctx, company, node, false)
 }
 
-// Rebalance is Lead for a transfer that the cluster has decided on itself, which the election history records. Only nodes need it.
+// Rebalance is Lead for a transfer that the cluster has decided on by itself. The election history then shows rebalancing as the
+// cause. Only nodes need it.
 func Rebalance(ctx context.Context, ac AdminClient, company message.CompanyID, node message.NodeID) error {
 	return ac.lead(ctx, company, node, true)
 }
@@ -47,9 +48,9 @@ func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node 
 	// A transfer may fail without an error, so request it again until the node confirms that it leads.
 	for {
 		m := message.New(message.LEADER)
-		m.Value = uint64(node)
+		m.Value = uint64(node) // the new leader
 		if rebalance {
-			m.Text = election.Rebalance
+			m.Text = election.Rebalance // the cause, for the election history
 		}
 		reply, err := ac.backend.Do(ctx, company, m)
 		if err == nil {
@@ -74,7 +75,9 @@ const (
 
 // confirmTransfer polls a node for a short time, and reports whether it has become the leader of a company. It fails only if ctx ends.
 func (ac AdminClient) confirmTransfer(ctx context.Context, company message.CompanyID, node message.NodeID) (bool, error) {
-	minTerm := uint64(0) // the node may still claim an earlier term in which it led
+	// The node may still claim an earlier term in which it led. Accept only the last known term or, if another node led in that
+	// term, a later one.
+	minTerm := uint64(0)
 	if leader, known := ac.backend.Leaders().Get(company); known {
 		minTerm = leader.Term
 		if leader.Node != node {
@@ -151,7 +154,7 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 		mu sync.Mutex // guards m
 		wg sync.WaitGroup
 	)
-	slots := make(chan struct{}, maxParallelTransfers)
+	slots := make(chan struct{}, maxParallelTransfers) // a semaphore
 	for i := range d.Companies {
 		c := &d.Companies[i]
 		at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Node == node })
@@ -192,7 +195,7 @@ func (ac AdminClient) ClearMaster(ctx context.Context) error {
 	if err := idempotency.Once(ctx, ac.backend, message.MASTER, commit); err != nil {
 		return err
 	}
-	_, err := ac.backend.Decided(ctx)
+	_, err := ac.backend.Decided(ctx) // so that the cached directory has the change
 	return err
 }
 

@@ -34,8 +34,8 @@ func noSuchCompany(d *message.Directory, company message.CompanyID) error {
 const raftTail = 16
 
 // RaftLogs returns the Raft state and the newest log entries of a company's replicas. It asks each owner, and needs no majority.
-// before is an earlier result or the zero View. An owner that does not answer has its last known state, from there or from the
-// other owners. For a held company, it also lists the pending messages.
+// before is an earlier result or the zero View. For an owner that does not answer, the result has its last known state, taken
+// from before or from the other owners. For a company under `raft hold`, the result also lists the pending messages.
 func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return raftlog.View{}, err
@@ -95,7 +95,8 @@ func unreachableOwners(c *message.Company) (all []raftlog.Replica) {
 }
 
 // markPartitioned marks the voters that an injected fault separates from the leader or, if no leader reaches a majority, from a
-// majority. Package health has the same rule. Their own state shows it only after a timeout.
+// majority. It uses the launcher's list of faults, because a replica's own state shows a partition only after a timeout. Package
+// health has the same rule.
 func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory, c *message.Company, v raftlog.View) {
 	listFaults := ac.backend.Launcher().Faults
 	if listFaults == nil {
@@ -161,7 +162,7 @@ func (ac AdminClient) askReplica(ctx context.Context, company message.CompanyID,
 	if err != nil || reply.Status != message.Done {
 		return
 	}
-	if !bytes.HasPrefix(reply.Data, []byte("{")) {
+	if !bytes.HasPrefix(reply.Data, []byte("{")) { // an older node takes the request for a plain LOG, and returns a JSON array
 		r.State = raftlog.OldVersion
 		return
 	}
@@ -209,7 +210,7 @@ func (ac AdminClient) logSources(ctx context.Context, d *message.Directory) map[
 		if leader >= 0 && halfAnswered {
 			best = all[leader]
 		} else {
-			best.status.Leader = nil
+			best.status.Leader = nil // so that leads reports false, and the user is warned
 		}
 		chosen[id] = best
 	}
@@ -231,6 +232,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	byNode, err := ac.assignLogSources(ctx, d, company, all)
 	if err != nil {
 		return nil, err
+		// Read the operations from all nodes in parallel, and merge them by the time at which they were applied.
 	}
 
 	nodes := slices.Sorted(maps.Keys(byNode))
@@ -250,7 +252,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 		lines = lines[max(0, len(lines)-count):]
 	}
 	for i := range lines {
-		lines[i].AppliedUS = 0 // good enough for the order, but not the time of the operation: see LogLine
+		lines[i].AppliedUS = 0 // it served for sorting, but callers must not take it for the time of the operation; see LogLine
 	}
 	return lines, cmp.Or(errs...)
 }

@@ -35,11 +35,12 @@ func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 	p.tasks.Go(func() { p.queryLauncher() })
 	for _, n := range ac.backend.Directory().Present() {
 		p.tasks.Go(func() {
-			pulse, version, err := p.pulse(n.ID, 0, 0)
-			if err != nil { // a message may have been lost with its connection
+			pulse, version, err := p.pulse(n.ID, 0, 0) // version 0 makes the node reply at once
+			if err != nil {                            // a message may have been lost with its connection
 				pulse, version, err = p.pulse(n.ID, 0, 0)
 			}
-			// If the node is not measuring its rates yet, ask again after it has had time to do so.
+			// A node measures its operation rates (pulse.Work) only while it has viewers, so ask again after it has had time to
+			// do so. Version 0 means that the node has answered STATUS instead, which has no rates.
 			if err == nil && pulse.Work == nil && version > 0 {
 				_, _, _ = p.pulse(n.ID, version, rateWindow) // on failure, the first reply is used
 			}

@@ -61,6 +61,7 @@ func newPoller(ctx context.Context, ac AdminClient) *poller {
 	nodes := len(ac.backend.Directory().Present())
 	p.pollTime = max(pulseInterval/2, time.Duration(nodes)*pulseInterval/100)
 	p.interval = max(pulseInterval, p.pollTime)
+	// A node's report counts as fresh until the reply to the next poll is overdue.
 	p.reports.Fresh = (p.pollTime + pulseGrace + rpc.Slack(ac.backend)).Milliseconds()
 	return p
 }
@@ -144,7 +145,7 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 	m := message.New(message.PULSE)
 	message.Set(m, message.PulseRequest{After: seen, WaitMS: uint64(wait.Milliseconds())})
 	if seen == 0 {
-		wait = 0
+		wait = 0 // a node answers the first poll at once
 	}
 
 	begin := time.Now()
@@ -183,7 +184,7 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 // pollLauncher fetches the process states and active faults once per interval, and immediately when needLauncher is
 // signalled.
 func (p *poller) pollLauncher() {
-	if p.launcherTried {
+	if p.launcherTried { // before the first query, this means that there is no launcher
 		return
 	}
 	for {
@@ -237,6 +238,8 @@ func (p *poller) queryLauncher() bool {
 	defer p.mu.Unlock()
 	p.launcherTried = true
 	wait.Signal(p.responded)
+
+	// A cluster of standalone nodes has no launcher, and refuses both queries as Unsupported.
 	refused := message.CodeOf(statesErr) == message.Unsupported && message.CodeOf(faultsErr) == message.Unsupported
 	hasLauncher := p.admin.backend.Launcher().States != nil && !refused
 	return p.reports.Launched(hasLauncher, processes, faults)

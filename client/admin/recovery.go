@@ -15,6 +15,16 @@ import (
 	"dmalloc/message"
 )
 
+// This file recovers a company that has lost the majority of its owners for good, and so can never elect a leader again.
+//
+//  1. Survey asks the owners for their state. It refuses if a majority may still exist, and otherwise picks the surviving replica
+//     that has applied the most log entries.
+//  2. Recover sends RECOVER to the directory, which makes that replica's node the only founder (initial member) of a new Raft
+//     group.
+//  3. awaitRecovery waits until that group has a leader.
+//
+// recovery_registers.go does the same for registers.
+
 // Recovery is the plan for recovering a company that has lost its majority: which replicas survive, and which one it
 // restarts from.
 type Recovery struct {
@@ -181,7 +191,7 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 		return r, nil, message.Errorf(message.Unavailable,
 			"company %s is already being recovered on node %s, which has the only remaining copy but is not serving yet; "+
 				"restart that node if it is down", company, c.Owners[0].Node)
-	case len(r.Survivors) == 0 || r.Survivors[0].Index == 0:
+	case len(r.Survivors) == 0 || r.Survivors[0].Index == 0: // even the best survivor has applied nothing
 		return r, nil, message.Errorf(message.Unavailable,
 			"cannot recover company %s: no reachable owner has any of its data; restart one of its owners (%s)",
 			company, rpc.Nodes(c.OwnerNodes()))
@@ -213,7 +223,8 @@ func isRecovering(c *message.Company) bool {
 		return false
 	}
 	founder := c.Founders[0]
-	return founder.From != 0 && founder.Replica == c.Owners[0].Replica
+	fromSurvivor := founder.From != 0 // From is the ID of the replica whose state the company was restarted from
+	return fromSurvivor && founder.Replica == c.Owners[0].Replica
 }
 
 // replicaStatuses returns the status of a company's owners by replica ID. It leaves out a node that does not run the replica
@@ -327,9 +338,12 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 	return founder.Node == r.Node && founder.From == r.replica
 }
 
-// awaitRecovery waits until the recovered company has a leader, and the directory has loaded its names. Until then, the rollback is
-// not complete: freeing a name that has been reused lets the survivor's old allocation take it back. The node first saves and
-// loads the company's whole state, so a step ends whenever it reports such work.
+// awaitRecovery waits until the recovered company has a leader, and the directory has loaded the company's names. Until the names
+// are loaded, the rollback is not complete: if a name has been reused elsewhere and is freed now, the survivor's old allocation
+// would take it back.
+//
+// The node first saves and loads the company's whole state, which can take long. Whenever it reports such work, the timeout of
+// ctx therefore starts again.
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 	ac.backend.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
 	poll := func(ctx context.Context) (serving, working bool) {

@@ -73,8 +73,11 @@ func (ac AdminClient) surveyOnlyRegisters(ctx context.Context) (Recovery, error)
 	return Recovery{Company: Registers, Survivors: []Survivor{}, Missing: r.Missing, Registers: r}, nil
 }
 
-// surveyRegisters plans the recovery of the registers, and returns nil if an ordinary move could still copy all of them. If lost is
-// not nil, the user has given up only those nodes.
+// surveyRegisters plans the recovery of the registers. It returns nil if they need none, because an ordinary move could still
+// copy all of them.
+//
+// When the registers are recovered along with a company, lost lists the nodes that the user gives up for that company. The plan
+// is then refused if the registers would have to give up any other node.
 func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID) (*RegisterRecovery, error) {
 	d, err := ac.backend.Decided(ctx)
 	if err != nil {
@@ -84,7 +87,8 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 	reachable := ac.reachableMembers(ctx, d)
 	unreachable := func(m message.Member) bool { return !reachable[m] }
 
-	// Count the shards that have too few replicas left.
+	// Count the shards that have too few replicas left. needed is how many replicas a copy must read to find every completed
+	// write.
 	r := &RegisterRecovery{epoch: config.Epoch}
 	needed := registers.IntersectionSize
 	if d.Settings.Signed {
@@ -107,6 +111,7 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 	// Choose the nodes that will store the registers: the reachable members and, if those are too few, the other reachable nodes.
 	var spare []message.NodeID
 	for _, n := range d.Present() {
+		// members has the node's entries in the current and the next configuration. They may differ in their incarnations.
 		members := slices.Concat(config.Members, config.Next)
 		members = slices.DeleteFunc(members, func(m message.Member) bool { return m.Node != n.ID })
 		if slices.ContainsFunc(members, unreachable) {
@@ -171,11 +176,12 @@ func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery)
 	ac.backend.Notify("recovering the registers on " + rpc.Nodes(r.nodes))
 	for try := 1; ; try++ {
 		m := message.New(message.REGRECOVER)
-		m.Value = r.epoch
+		m.Value = r.epoch // the directory refuses the plan if the configuration has changed since
 		m.Data = message.JSON(r.nodes)
 		err := ac.backend.Commit(ctx, m)
 
-		// Stale means that the planner is moving the registers, or that a reply was lost. Plan again.
+		// Stale means that the configuration has changed: the cluster is moving the registers by itself, or an earlier copy of
+		// this request was applied and its reply was lost. Plan again.
 		if message.CodeOf(err) == message.Stale && try < maxRecoverAttempts {
 			var again *RegisterRecovery
 			again, err = ac.surveyRegisters(ctx, r.Missing)
@@ -193,8 +199,8 @@ func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery)
 	}
 }
 
-// awaitRegisters waits until the recovery of the registers is complete. The directory's leader copies all of them, so a step ends
-// whenever an owner of the directory reports long work.
+// awaitRegisters waits until the recovery of the registers is complete. The directory's leader has to copy all of them, which can
+// take long. Whenever an owner of the directory reports long work, the timeout of ctx therefore starts again.
 func (ac AdminClient) awaitRegisters(ctx context.Context) error {
 	return awaitWork(ctx, ac.pollRegisters, message.Errorf(message.Timeout,
 		"the registers are still being recovered; that continues in the background, and `reg members` shows when it is complete"))
@@ -207,7 +213,7 @@ func (ac AdminClient) pollRegisters(ctx context.Context) (done, working bool) {
 	if err != nil {
 		return false, false
 	}
-	if len(d.Registers.Lost) == 0 {
+	if len(d.Registers.Lost) == 0 { // the directory lists the lost members only during a recovery
 		return true, false
 	}
 

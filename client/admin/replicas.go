@@ -44,7 +44,8 @@ func (ac AdminClient) planReplicas(ctx context.Context, n int) (*message.Message
 		return nil, err
 	}
 
-	for _, c := range d.Companies[1:] { // a read waits until the leader has applied its log, and so knows its usage
+	// Send an empty read to each company. It waits until the leader has applied its log, so that the usage below is current.
+	for _, c := range d.Companies[1:] {
 		if _, err := rpc.Ask(ctx, ac.backend, c.ID, message.New(message.LOOK)); err != nil {
 			return nil, err
 		}
@@ -61,14 +62,16 @@ func (ac AdminClient) planReplicas(ctx context.Context, n int) (*message.Message
 	needs, err := ring.CheckReplicas(d, n, running, Usage(companies))
 
 	m := message.New(message.REPLICAS)
-	m.Value = uint64(n)
-	m.Size = uint64(registerReplicas(d, n))
-	m.Data = message.JSON(needs)
+	m.Value = uint64(n)                     // the replicas of each company
+	m.Size = uint64(registerReplicas(d, n)) // the replicas of each register
+	m.Data = message.JSON(needs)            // the capacity that companies need for their data
 	return m, cmp.Or(ctx.Err(), err)
 }
 
-// registerReplicas returns the number of replicas with which registers tolerate as many failures as a company of n owners. Signed
-// registers come as close to that as they can. Registers that were created with more replicas than the companies keep that number.
+// registerReplicas returns the number of replicas with which registers tolerate as many failures as a company of n owners.
+//
+// Signed registers have either signed.MinReplicas or signed.MaxReplicas, and grow to the latter if that is needed and there are
+// enough nodes. Registers that were created with more replicas than the companies keep at least that number.
 func registerReplicas(d *message.Directory, n int) int {
 	s := d.Settings
 	staying := slices.DeleteFunc(d.Present(), func(x message.Node) bool { return x.Leaving })

@@ -71,7 +71,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 		if err == nil {
 			v.Statuses[n] = s
 			v.Clocks[n] = clock
-		} else if v.Processes[n] == "" && strings.Contains(err.Error(), health.Opening) {
+		} else if v.Processes[n] == "" && strings.Contains(err.Error(), health.Opening) { // the node is still opening its files
 			v.Processes[n] = "starting"
 		}
 	}
@@ -135,7 +135,7 @@ func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s messag
 	c = health.Clock{
 		AheadMS:    s.TimeMS - begin.Add(half).UnixMilli(),
 		WithinMS:   half.Milliseconds() + 1,
-		Unmeasured: s.TimeMS == 0,
+		Unmeasured: s.TimeMS == 0, // the node has not reported its time
 	}
 	return s, c, err
 }

@@ -17,6 +17,16 @@ import (
 	"dmalloc/message"
 )
 
+// This file lets a user step through Raft by hand. Under the fault `raft hold`, a company's timers stop, and each replica queues
+// the messages that it wants to send. The client acts as the network and the clock:
+//
+//  1. newStepper asks every replica for its state and its queued (pending) messages.
+//  2. stepper.number has the replicas give each pending message an ID that is unique in the company, by which the user names it.
+//  3. stepper.dispose delivers or drops a message, or stepper.timeout expires a timer. Both compare the replica's state before
+//     and after, to explain what happened.
+//
+// Package stepping defines the requests.
+
 // lookTimeout is how long a stepper waits for a replica's state before it does without that replica.
 const lookTimeout = 8 * time.Second
 
@@ -73,7 +83,7 @@ func (ac AdminClient) FindProposal(
 		return raftlog.Entry{}, err
 	}
 	s := &stepper{ac: ac, company: company}
-	r, err := s.call(ctx, leader, stepping.Request{Do: stepping.Find, Count: uint64(request)})
+	r, err := s.call(ctx, leader, stepping.Request{Do: stepping.Find, Count: uint64(request)}) // for Find, Count is the trace ID
 	return r.Found, err
 }
 
@@ -110,7 +120,7 @@ func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID,
 		all := unreachableOwners(c)
 		ac.addProcessStates(ctx, all)
 		for _, r := range all {
-			if r.State == raftlog.Unreachable {
+			if r.State == raftlog.Unreachable { // the state is unchanged unless the launcher knows that the node is dead or paused
 				nodes = append(nodes, r.Node)
 			}
 		}
@@ -132,7 +142,7 @@ func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request
 	q.Next = s.next
 	q.Epoch = s.epoch
 	a, err := rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
-	for a != nil && a.Status == message.Busy && wait.Sleep(ctx, leaderPollInterval) { // the node has not executed it
+	for a != nil && a.Status == message.Busy && wait.Sleep(ctx, leaderPollInterval) { // after Busy, the request is safe to repeat
 		a, err = rpc.AskNode(ctx, s.ac.backend, n, q.Message(s.company))
 	}
 	if err == nil {
@@ -142,7 +152,8 @@ func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request
 }
 
 // ask sends a request to one replica and records the reply. The replica also assigns IDs to its new messages, unless the request is
-// Send: a sender may be a leader that is already reacting to the receiver's progress.
+// Send. The sender may be a leader that is already reacting to the receiver's progress, and those messages must not be numbered
+// yet.
 func (s *stepper) ask(ctx context.Context, n message.NodeID, q stepping.Request) (stepping.Replica, error) {
 	q.Number = q.Do != stepping.Send
 	r, err := s.call(ctx, n, q)
@@ -195,7 +206,7 @@ func (s *stepper) nodes() []message.NodeID { return slices.Sorted(maps.Keys(s.re
 func (s *stepper) number(ctx context.Context) {
 	used := map[uint64]bool{}
 	for _, n := range s.nodes() {
-		var again []uint64
+		var again []uint64 // the IDs that the replica must assign anew: 0 for a new message, and those that another replica has used
 		for _, m := range s.replicas[n].Pending {
 			if m.ID == 0 || used[m.ID] {
 				again = append(again, m.ID)
@@ -228,6 +239,7 @@ func (s *stepper) timeout(ctx context.Context, n message.NodeID) (stepping.Step,
 		return stepping.Step{}, message.Errorf(message.InvalidArgument,
 			"node %s has no replica of company %s that answers; run `raft %[2]s` to list the replicas", n, s.company)
 	}
+	// A voter ignores a request for its vote while it has recently heard from a leader, so time must pass for all of them.
 	if before.Role != raftlog.Leader && before.Role != raftlog.Learner {
 		_ = s.askAll(ctx, s.nodes(), stepping.Age)
 	}
@@ -250,6 +262,7 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 		return stepping.Step{Message: &m, Node: m.To, Lost: true, Text: "misses it, because " + why, Sent: []uint64{}}
 	}
 
+	// Have the receiver prepare for the message, and note its state.
 	var before stepping.Replica
 	if s.isRunning(m.To) && do == stepping.Deliver {
 		before, _ = s.ask(ctx, m.To, stepping.Request{Do: stepping.Expect, About: m}) // on failure, it no longer counts as running
@@ -262,13 +275,14 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 		return lost("it is dead, paused or unreachable"), err
 	}
 
+	// The sender releases the message, and the receiver waits until its count of arrived messages has grown.
 	sender, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Send, About: m})
 	if err != nil || sender.Lost != "" {
 		return lost(sender.Lost), err
 	}
 
 	after, err := s.ask(ctx, m.To, stepping.Request{Do: stepping.Await, About: m, Count: before.Arrived})
-	if s.epoch != 0 { // the leader may react to the progress of a learner
+	if s.epoch != 0 { // the membership is changing, so the leader may react to the progress of a learner
 		_ = s.askAll(ctx, s.nodes(), stepping.Look)
 	}
 	s.number(ctx)

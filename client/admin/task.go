@@ -11,14 +11,17 @@ import (
 	"dmalloc/message"
 )
 
+// A task is a request whose work grows with the data: SQL or VERIFY. It has no time limit. Until the result is ready, the node
+// replies with a report of its progress, and the client sends the same request again. The token identifies the task in all
+// copies.
+
 // stallTimeout is how long a task may make no progress, if the caller has set no timeout. It also limits each poll.
 const stallTimeout = 20 * time.Second
 
 // errStalled is the error of a task whose node responds, but reports no progress.
 var errStalled = message.Errorf(message.Timeout, "the request has stopped making progress")
 
-// newTask returns a request whose work grows with the data, and which the node therefore answers with its progress until it has
-// finished. An older node sends only the result.
+// newTask returns the request that starts a task. An older node sends no reports of progress, only the result.
 func newTask(op message.Op) *message.Message {
 	m := message.New(op)
 	m.Token = rand.Uint64() | 1 // identifies the task; never 0
@@ -37,7 +40,7 @@ func (ac AdminClient) finishTask(
 
 	for unfinished() {
 		// A new step, with a new timeout, begins whenever the progress counter changes.
-		progress := reply.Value
+		progress := reply.Value // a counter that changes while the work advances
 		step, cancel := stallContext(ctx)
 		for unfinished() && reply.Value == progress {
 			err = observe(reply)

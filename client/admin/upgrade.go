@@ -13,14 +13,15 @@ import (
 func CheckUpgrade(ctx context.Context, c rpc.Caller) error {
 	m := message.New(message.FORMAT)
 	m.Value = directory.Latest
-	reply, err := c.Do(ctx, 0, m)
+	reply, err := c.Do(ctx, 0, m) // to the directory's leader
 	if err != nil {
 		return err
 	}
 
-	// An older leader does not know FORMAT, or approves any format above its own. It would log an UPGRADE that only newer owners apply.
+	// The leader itself may run an older version. It then either does not know FORMAT, or approves the request and reports its
+	// own, lower format in Value. Such a leader would log an UPGRADE that only the newer owners apply.
 	unknownRequest := reply.Status == message.InvalidArgument
-	olderFormat := reply.Status == message.Done && reply.Value < m.Value
+	olderFormat := reply.Status == message.Done && reply.Value < directory.Latest
 	if unknownRequest || olderFormat {
 		return message.Errorf(message.Unsupported,
 			"cannot upgrade to format %d: node %s runs an older version of dmalloc; nothing was changed; "+

@@ -16,6 +16,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file checks that the replicas of a company have the same state. Each owner hashes its state into a tree of checksums with
+// three levels: the root, parts (groups of pages), and pages. Checksums are comparable only if they are from the same log index,
+// and the company keeps applying writes, so the client asks all owners to hash an index that is slightly in the future. If the
+// roots differ, it descends the trees of two owners to find the first page that differs.
+
 // Verified is the result of comparing the replicas of one company.
 type Verified struct {
 	Company message.CompanyID `json:"company"`
@@ -79,7 +84,7 @@ func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Ver
 	for try := 1; ; try++ {
 		last := try == maxVerifyAttempts
 		got := ac.collectChecksums(ctx, c, from, last)
-		if len(got.indexes) < 2 || last || ctx.Err() != nil {
+		if sameIndex := len(got.indexes) < 2; sameIndex || last || ctx.Err() != nil {
 			return ac.compareChecksums(ctx, c, got)
 		}
 
@@ -128,7 +133,7 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 		wg sync.WaitGroup
 	)
 	got := checksums{sums: map[message.NodeID]message.Sums{}, missing: map[message.NodeID]string{}}
-	captured := func(index uint64) {
+	captured := func(index uint64) { // index is 0 until an owner has captured its state
 		if index != 0 && !slices.Contains(got.indexes, index) {
 			got.indexes = append(got.indexes, index)
 		}
@@ -186,7 +191,8 @@ func (ac AdminClient) fetchChecksums(
 	m.Company = c
 	m.Index = index
 	message.Set(m, message.VerifyRequest{Level: level, WaitMS: applyWaitMS})
-	reply, err := ac.backend.Call(ctx, node, m, stallTimeout) // not a step, because an older node reports no progress
+	// The step timeout of ctx could be too short for this first request, because an older node reports no progress.
+	reply, err := ac.backend.Call(ctx, node, m, stallTimeout)
 	reply, err = ac.finishTask(ctx, m, reply, err, observe)
 	if err == nil {
 		err = json.Unmarshal(reply.Data, &sums)
@@ -277,7 +283,8 @@ func (ac AdminClient) firstDivergentPage(
 	if !ok {
 		return 0, false
 	}
-	page, ok := ac.firstDivergentPart(ctx, c, index, message.VerifyPages+part, a, b)
+	pagesOfPart := message.VerifyPages + part // the level selects the part too
+	page, ok := ac.firstDivergentPart(ctx, c, index, pagesOfPart, a, b)
 	return c.Base + message.Addr(page*message.PageSize), ok
 }
 

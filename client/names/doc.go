@@ -3,10 +3,23 @@
 //
 // A company stores the names of its allocations, and the directory has an index of all names, so the two are in different Raft
 // groups. A tag ties them together: an entry of the index is valid only while its company has the entry's tag. A lookup therefore
-// reads the index and then checks the tag ([Ended]), and never returns the address of an allocation that has been freed. The client
+// reads the index and then checks the tag, and never returns the address of an allocation that has been freed. The client
 // remembers recent entries as hints, so a repeated lookup needs only the check. Section 23 of package message and
 // docs/design/names.md have the protocol.
 //
 // A named MALLOC creates the allocation and its name atomically. Clusters of format 5 have no tags, so there [Finish] adds
 // the name in a second step, and frees the allocation if that fails.
+//
+// # Terms
+//
+//   - An entry (message.Name) is one row of the index: a name, an address and a tag.
+//   - A tag is a number that identifies one use of a name. The allocation's company issues it, and never reuses it. A tag is live
+//     while the allocation has the name, and has ended once the allocation is freed or the name is removed. It is undecided while
+//     the name is being created, or while a prepared transaction may free the allocation.
+//   - An entry is untagged (its Tag is 0) if it was created in data format 5. It is valid without a check.
+//   - A reference (message.Reference) is the result of a lookup: the address, and what a later request needs to have the company
+//     check that the allocation still has the name.
+//   - The home of an entry is the company that contains its address.
+//   - The directory is reindexing after a restore or a recovery, until it has loaded the names from the companies again.
+//   - A request is keyed if it has an idempotency key.
 package names

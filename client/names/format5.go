@@ -19,7 +19,8 @@ const rollbackTimeout = 2 * time.Second
 // nameAfterwards gives a new allocation its name, or frees it if the directory refuses.
 func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, name string) (message.Allocation, error) {
 	setName := func() error {
-		return Set(ctx, New(idempotency.Unkeyed(nc.b)), message.Name{Name: name, Address: x.Address}, false)
+		const remove = false
+		return Set(ctx, New(idempotency.Unkeyed(nc.b)), message.Name{Name: name, Address: x.Address}, remove)
 	}
 
 	var refusal error
@@ -49,10 +50,14 @@ func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, n
 
 // firstOutcome runs f unless an earlier attempt at this keyed request has recorded an outcome, and returns the first outcome.
 //
-// The directory of format 5 does not deduplicate, so the record is kept among a company's stored answers. FINISH of an unknown
-// transaction changes nothing and echoes the transaction's ID, which makes each sequence number a write-once slot. An attempt takes
-// the first free slot to announce itself and the next one for the outcome. All attempts stop at the first slot with an outcome, so
-// their later messages have equal numbers.
+// The directory of format 5 does not deduplicate, so the record is kept among the replies that company c stores for
+// deduplication. A FINISH of an unknown transaction changes nothing, and its reply echoes the transaction's ID. All attempts use
+// the same sequence numbers, and the company answers each number with the first reply that it gave. Each sequence number is
+// therefore a write-once slot that holds a transaction ID.
+//
+// An attempt goes through the slots in order. It writes an announcement into the first free one, runs f, and writes the outcome
+// into the next free one. Every attempt stops at the first slot that has an outcome, so the later messages of all attempts have
+// equal sequence numbers again.
 func (nc NameClient) firstOutcome(ctx context.Context, c message.CompanyID, f func() error) (message.Code, error) {
 	// The number of the transaction ID says what a slot holds.
 	const (

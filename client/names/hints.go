@@ -12,7 +12,8 @@ import (
 const (
 	maxHints = 16384 // about 2 MiB
 
-	// hintTimeout is how long a lookup waits for the company of a hint. That company may be down, and the name in another one by now.
+	// hintTimeout is how long a lookup waits for the company of a hint. It is short, because that company may be down while the
+	// name already belongs to an allocation in another company.
 	hintTimeout = 250 * time.Millisecond
 )
 
@@ -65,6 +66,7 @@ func (nc NameClient) confirmHint(ctx context.Context, name string) (lookupResult
 		return lookupResult{}, false
 	}
 
+	// A restore or a recovery raises the company's generation, and invalidates the hint.
 	d := nc.b.Directory()
 	if home := rpc.CompanyIn(d, x.Address); home != nil && home.Generation == x.generation {
 		ctx, cancel := rpc.WithTimeout(ctx, nc.b, hintTimeout)

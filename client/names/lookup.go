@@ -20,6 +20,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file looks up and lists names. The directory's index may still have the entry of an allocation that has been freed, so
+// every read has two steps:
+//
+//  1. Read the entries from the index (readIndex). A lookup skips this step if it remembers the entry as a hint (hints.go).
+//  2. Ask the company of each entry whether the entry's tag is still live (confirm in reference.go, Ended in tags.go).
+//
+// A restore or a recovery between the steps makes their results incompatible. The functions here then return Stale, and their
+// callers start again. doc.go defines the terms.
+
 // Named returns the address of the allocation with a name. The lookup is linearizable, because an outdated address could
 // belong to another allocation. NotAllocated means that nothing has this name. Under an idempotency key, retries get the first
 // result, or TooOld if the allocation's company has been restored or recovered since.
@@ -32,7 +41,7 @@ func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, erro
 		if err != nil {
 			return pinned{}, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
 		}
-		plan.NoteName(ctx, nc.b.Directory(), found.home)
+		plan.NoteName(ctx, nc.b.Directory(), found.home) // later requests with ctx fail if a restore follows this lookup
 		if found.Address == 0 {
 			return pinned{}, nil, message.Errorf(message.NotAllocated,
 				"name %s does not exist; run `name ls` to list the names", message.Quote(name))
@@ -41,26 +50,29 @@ func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, erro
 		return pinned(found.Reference), found.home, nil
 	}
 
-	r, err := idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
+	// PinLookup calls lookup. Under an idempotency key, it then returns the result that the first attempt stored in the
+	// directory. The type pinned is a message.Reference with the JSON encoding for that.
+	ref, err := idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
 	if err == nil && !untagged {
-		r.Name = name
-		byname.From(ctx).Add(message.Reference(r))
+		// Record the reference in ctx, so that later requests for this address carry a check of the name.
+		ref.Name = name
+		byname.From(ctx).Add(message.Reference(ref))
 	}
-	return r.Address, err
+	return ref.Address, err
 }
 
 // lookupResult is what a lookup has found. Its Address is 0 if nothing has the name.
 type lookupResult struct {
 	message.Reference
 	home   *message.Company // the company that has confirmed it; nil for a snapshot
-	tagged bool             // that company stores the name
+	tagged bool             // the entry has a tag, which home can check; false for a name from format 5
 }
 
 // lookup finds a name in the snapshot of ctx, by a hint, or in the index.
 func (nc NameClient) lookup(ctx context.Context, name string) (lookupResult, error) {
-	if p := nc.b.Snapshot(ctx); p != nil {
-		a, err := p.Named(name)
-		return lookupResult{Reference: uncheckable(message.Name{Name: name, Address: a})}, err
+	if snapshot := nc.b.Snapshot(ctx); snapshot != nil {
+		address, err := snapshot.Named(name)
+		return lookupResult{Reference: uncheckable(message.Name{Name: name, Address: address})}, err
 	}
 	if found, ok := nc.confirmHint(ctx, name); ok {
 		return found, nil
@@ -74,7 +86,8 @@ func (nc NameClient) lookup(ctx context.Context, name string) (lookupResult, err
 	}
 }
 
-// shouldRetry reports whether a lookup that failed with err must be repeated. If so, it waits for pollBackoff.Max first.
+// shouldRetry reports whether a lookup that failed with err must be repeated: err is Stale, and ctx has not ended. It pauses
+// before it returns true.
 func shouldRetry(ctx context.Context, err error) bool {
 	if message.CodeOf(err) != message.Stale {
 		return false
@@ -88,6 +101,7 @@ func (nc NameClient) lookUpInIndex(ctx context.Context, name string) (lookupResu
 	if err != nil {
 		return lookupResult{}, err
 	}
+	// The page starts at the first name that is not less than name, so another name means that this one is not in the index.
 	if len(page.entries) == 0 || page.entries[0].Name != name {
 		if page.reindexing {
 			return lookupResult{}, errReindexing
@@ -95,7 +109,7 @@ func (nc NameClient) lookUpInIndex(ctx context.Context, name string) (lookupResu
 		return lookupResult{}, nil
 	}
 
-	if err := scope.Refuse(ctx); err != nil {
+	if err := scope.Refuse(ctx); err != nil { // a lookup cannot be part of a transaction
 		return lookupResult{}, err
 	}
 	entry := page.entries[0]
@@ -111,11 +125,11 @@ func (nc NameClient) lookUpInIndex(ctx context.Context, name string) (lookupResu
 	return found, nil
 }
 
-// errReindexing is Stale, so that the caller reads again.
+// errReindexing means that the index is incomplete. Its code is Stale, so that the caller reads again.
 var errReindexing = message.Errorf(message.Stale, "the directory is still loading the names after a restore or recovery; "+
 	"run `companies` to check that all companies have a leader, then try again")
 
-// explainWait turns the error of a lookup that ran out of time while it was polling into a timeout.
+// explainWait turns Stale into Timeout. A lookup ends with Stale only if ctx ended while it was retrying.
 func explainWait(err error) error {
 	if message.CodeOf(err) == message.Stale {
 		return message.Errorf(message.Timeout, "%v", err)
@@ -126,12 +140,14 @@ func explainWait(err error) error {
 // indexPage is a run of consecutive entries of the directory. Their tags have not been checked.
 type indexPage struct {
 	entries    []message.Name
-	dir        *message.Directory // has the generations to which the entries belong
-	reindexing bool               // entries may be missing
+	dir        *message.Directory // has the entries' companies, in the generations in which they issued the tags
+	reindexing bool               // the directory is still loading the names, so entries may be missing
 }
 
 // readIndex reads at most limit entries, starting at the name from, linearizably. Stale means that it must be called again.
 func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (page indexPage, err error) {
+	// Compatibility with format 5, which has no index: the directory itself lists all names. The cached copy is not enough, both
+	// because it may lack names and because the cluster may have been upgraded since.
 	page.dir = nc.b.Directory()
 	if !directory.HasTags(page.dir) {
 		page.dir, err = nc.b.Decided(ctx)
@@ -139,15 +155,15 @@ func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (pag
 			return page, err
 		}
 	}
-	if !directory.HasTags(page.dir) { // in format 5, the current directory contains all names
+	if !directory.HasTags(page.dir) {
 		page.entries = pageOf(page.dir.Names, from, limit)
 		return page, nil
 	}
 
 	m := message.New(message.NAMES)
-	m.Data = []byte(from[:min(len(from), message.MaxNameLen+1)])
+	m.Data = []byte(from[:min(len(from), message.MaxNameLen+1)]) // no name is longer, so the rest cannot affect the order
 	m.Value = uint64(limit)
-	reply, err := rpc.Ask(ctx, nc.b, 0, m)
+	reply, err := rpc.Ask(ctx, nc.b, 0, m) // company 0 is the directory
 	if err != nil {
 		return page, err
 	}
@@ -157,7 +173,9 @@ func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (pag
 		return page, err
 	}
 
-	// page.dir must have the entries' companies, in the generations to which the entries belong. Otherwise, fetch the current one.
+	// The tags can be checked only with a directory that has the entries' companies in the right generations. Generations is the
+	// sum over all companies, so it differs after any restore or recovery. If the cached directory does not fit, fetch the
+	// current one.
 	generations := reply.NamesReply().Generations
 	unknownCompany := func(n message.Name) bool { return n.Tag != 0 && rpc.CompanyIn(page.dir, n.Address) == nil }
 	if generations == page.dir.Generations() && !slices.ContainsFunc(page.entries, unknownCompany) {
@@ -180,7 +198,7 @@ func pageOf(all []message.Name, from string, limit int) []message.Name {
 
 // Names lists all names in alphabetical order. It reads them in pages, as [NameClient.NamesFrom] does.
 func (nc NameClient) Names(ctx context.Context) ([]message.Name, error) {
-	ctx = multistep.Begin(ctx)
+	ctx = multistep.Begin(ctx) // fail if a restore replaces the heap between two pages
 	all := []message.Name{}
 	from := ""
 	for {
@@ -210,10 +228,10 @@ func (nc NameClient) NamesFrom(ctx context.Context, from string, limit int) (nam
 			"cannot list %d names at once; the limit must be 1 to %d", limit, message.MaxNameBatch)
 	}
 
-	var ended []message.Name
-	if p := nc.b.Snapshot(ctx); p != nil {
-		err = p.LoadNames()
-		names = pageOf(p.Record.Names, from, limit)
+	var ended []message.Name // the entries whose allocations no longer have the name
+	if snapshot := nc.b.Snapshot(ctx); snapshot != nil {
+		err = snapshot.LoadNames()
+		names = pageOf(snapshot.Record.Names, from, limit)
 	} else {
 		names, ended, err = nc.checkedPage(ctx, from, limit)
 	}
@@ -230,7 +248,7 @@ func (nc NameClient) NamesFrom(ctx context.Context, from string, limit int) (nam
 	}
 	names = slices.DeleteFunc(names, func(n message.Name) bool { return omit[n] })
 	for i := range names {
-		names[i].Tag = 0
+		names[i].Tag = 0 // tags are internal
 	}
 	return names, next, nil
 }
@@ -246,6 +264,8 @@ func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (e
 			check, cancel := rpc.WithTimeout(ctx, nc.b, listTimeout)
 			ended, err = Ended(check, nc, page.dir, page.entries)
 			cancel()
+			// Other errors only mean that some company did not answer, and its entries are then listed unchecked. The error of
+			// Check means that the heap was restored since the listing began.
 			if message.CodeOf(err) != message.Stale {
 				return page.entries, ended, multistep.From(ctx).Check(page.dir)
 			}
@@ -259,8 +279,8 @@ func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (e
 // NamesOf returns the names of the allocations that start at the given addresses, for display. It omits those without a name. With an
 // error, the result covers only the companies that answered. Names from data format 5 come from the cached directory.
 func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map[message.Addr]string, error) {
-	if p := nc.b.Snapshot(ctx); p != nil {
-		return p.NamesOf(addresses)
+	if snapshot := nc.b.Snapshot(ctx); snapshot != nil {
+		return snapshot.NamesOf(addresses)
 	}
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -285,7 +305,7 @@ func (nc NameClient) NamesOf(ctx context.Context, addresses []message.Addr) (map
 		return found, nil
 	}
 
-	// Each company stores the other names of its allocations.
+	// The tagged names are stored with their allocations, so ask the company of each address.
 	groups := byCompany(d, asked)
 	var mu sync.Mutex // guards found
 	err := wait.Each(slices.Collect(maps.Keys(groups)), func(c message.CompanyID) error {

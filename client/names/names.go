@@ -46,14 +46,14 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 	if err := message.CheckName(name); err != nil {
 		return err
 	}
-	if named, ok := byname.From(ctx).Checkable(a); ok {
+	if named, ok := byname.From(ctx).Checkable(a); ok { // this command got a by looking up another name
 		return rename(named, name, a)
 	}
 
 	// In a format with tags, the company checks the address when it issues the tag. Without them, the client has to.
 	hasTags := directory.HasTags(nc.b.Directory())
 	if !hasTags {
-		hasTags = directory.HasTags(rpc.CurrentDirectory(ctx, nc.b))
+		hasTags = directory.HasTags(rpc.CurrentDirectory(ctx, nc.b)) // the cluster may have been upgraded
 	}
 	if !hasTags {
 		x, err := nc.b.Lookup(ctx, a)
@@ -93,7 +93,7 @@ func (nc NameClient) Unname(ctx context.Context, name string) error {
 func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error {
 	m := message.New(message.NAME)
 	m.Data = message.JSON(n)
-	m.Size = message.KnowsIndex
+	m.Size = message.KnowsIndex // unlike older clients, this one does not expect Directory.Names to list all names
 	if remove {
 		m.Value = message.NameRemove
 		byname.From(ctx).ForgetName(n.Name)
@@ -102,7 +102,8 @@ func Set(ctx context.Context, nc NameClient, n message.Name, remove bool) error 
 		return err
 	}
 
-	// In format 5, a FREE carries the cached epoch, and so tells the company's leader of the name.
+	// In format 5, a company's leader has to remove the name when the allocation is freed, so it must know of the name. A FREE
+	// carries the epoch of the client's directory, which tells the leader to catch up. Refresh the cached directory for that.
 	if !directory.HasTags(nc.b.Directory()) {
 		rpc.CurrentDirectory(ctx, idempotency.Unkeyed(nc.b))
 	}

@@ -11,7 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// uncheckable returns the reference to an entry for which companies cannot check requests.
+// uncheckable returns a reference that has only the entry's name and address. Without a tag, a company cannot check in later
+// requests that the allocation still has the name.
 func uncheckable(n message.Name) message.Reference {
 	return message.Reference{NameCheck: message.NameCheck{Name: n.Name, Address: n.Address}}
 }
@@ -26,7 +27,7 @@ func (nc NameClient) askTag(
 	}
 
 	r := uncheckable(n)
-	if reply.Size != 0 { // only from message.AccessByNameFormat on
+	if reply.Size != 0 { // the company reports the allocation's size only from message.AccessByNameFormat on
 		r.Tag = n.Tag
 		r.Seen = reply.Index
 		r.Size = reply.Size
@@ -47,7 +48,7 @@ func (nc NameClient) confirm(ctx context.Context, d *message.Directory, n messag
 		r, state, err := nc.askTag(ctx, d, home.ID, n)
 		if err != nil {
 			if message.CodeOf(err) != message.Stale {
-				listing.From(ctx).MarkStale(home.ID)
+				listing.From(ctx).MarkStale(home.ID) // tell the caller that this company did not answer
 			}
 			return r, false, err
 		}

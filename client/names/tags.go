@@ -73,7 +73,7 @@ func (nc NameClient) askTags(
 ) (*message.Message, error) {
 	m := message.New(message.TAGS)
 	m.Value = question
-	m.Data = make([]byte, 0, 16*len(names))
+	m.Data = make([]byte, 0, 16*len(names)) // the capacity is only an estimate
 	for _, n := range names {
 		m.Data = message.AppendName(m.Data, n)
 	}
@@ -105,7 +105,7 @@ func (nc NameClient) tagStates(
 		reply, err := nc.askTags(ctx, d, c, message.TagsState, names...)
 		if err != nil {
 			if message.CodeOf(err) != message.Stale {
-				listing.From(ctx).MarkStale(c)
+				listing.From(ctx).MarkStale(c) // tell the caller that this company did not answer
 			}
 			return err
 		}
@@ -124,8 +124,8 @@ func (nc NameClient) tagStates(
 	return wait.Each(companies, func(c message.CompanyID) error { return ask(c, groups[c]) })
 }
 
-// InSnapshot returns the names that a snapshot's manifest lists: those in d that are live. The caller holds the snapshot's companies.
-// An undecided tag cannot be decided during that hold, and the snapshot omits such tags.
+// InSnapshot returns the names that a snapshot's manifest lists: those in d that are live. The caller has frozen the writes of
+// the given companies. An undecided tag cannot be decided during that freeze, so the snapshot omits its name.
 func InSnapshot(
 	ctx context.Context, nc NameClient, d *message.Directory, companies []message.Company,
 ) (all []message.Name, err error) {
@@ -141,7 +141,8 @@ func InSnapshot(
 		switch {
 		case !asked || state == message.TagLive:
 			all = append(all, n)
-		case state == message.TagAdopting: // listed without its tag, so that it is adopted again after a restore
+		case state == message.TagAdopting:
+			// This name from format 5 is being given a tag. List it without the tag, so that it gets one again after a restore.
 			all = append(all, message.Name{Name: n.Name, Address: n.Address})
 		}
 	}

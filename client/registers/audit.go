@@ -83,7 +83,8 @@ func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (foun
 	defer cancel()
 
 	read := signed.NewRead(rc.trust(), id, newNonce())
-	_ = rc.runSigned(limited, read, false) // without a value there is nothing to test
+	const writes = false                    // an audit needs no writer key
+	_ = rc.runSigned(limited, read, writes) // if the read fails, there is no value, and so nothing to test
 	found = read.Evidence()
 
 	if r, _ := read.Result(); !r.Tag.IsZero() {
@@ -92,7 +93,7 @@ func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (foun
 		_ = wait.Each(t.Groups(id).Members(), func(m message.Member) error {
 			for range auditAttempts {
 				op := signed.NewAudit(t, id, newNonce(), m, r)
-				err := rc.runSigned(limited, op, false)
+				err := rc.runSigned(limited, op, writes)
 				e := op.Evidence()
 				mu.Lock()
 				found = append(found, e...)

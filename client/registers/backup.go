@@ -16,6 +16,8 @@ import (
 	"dmalloc/message"
 )
 
+// This file has what snapshots need to save and restore registers: a list of all of them, and reads and writes by a majority.
+
 const (
 	listPage        = 4096                  // registers in one reply to REGLIST, which is the most that a node sends
 	listTimeout     = 5 * time.Second       // for one page
@@ -116,7 +118,7 @@ func (rc RegisterClient) listMember(
 	for {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
-		m.Value = listPage
+		m.Value = listPage // the limit
 		m.Length = message.KnowsLayouts
 		a, err := rc.backend.Call(ctx, member.Node, m, listTimeout)
 		if err == nil {
@@ -127,7 +129,7 @@ func (rc RegisterClient) listMember(
 			return nil, err
 		case a.RegisterEpoch() > epoch:
 			return nil, errMoved
-		case a.Index != member.Incarnation:
+		case a.Incarnation() != member.Incarnation:
 			return nil, message.Errorf(message.Unavailable, "node %s has lost its registers", member.Node)
 		}
 
@@ -139,7 +141,7 @@ func (rc RegisterClient) listMember(
 			return nil, fmt.Errorf("decode the register list of node %s: %w", member.Node, err)
 		}
 		for _, r := range rows {
-			if r.Space != message.UserSpace {
+			if r.Space != message.UserSpace { // the list is sorted by space, and the users' space comes first
 				return all, nil
 			}
 			if len(all) > 0 && r.Address <= all[len(all)-1] {
@@ -169,7 +171,7 @@ func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID) 
 	defer run.close()
 	run.writeAll = false
 	c := run.call()
-	c.Values = run.order.nearest(nil)
+	c.Values = run.order.nearest(nil) // only the nearest replica returns a value that is larger than inlineBytes
 	c.Inline = inlineBytes
 	if err := run.run(ctx, registers.NewRead(c)); err != nil {
 		return Register{}, err

@@ -51,7 +51,7 @@ type coordinator struct {
 	resendAt   time.Time // when unanswered requests are sent again
 
 	// These are rarely needed, and nil until they are.
-	busy         map[message.Member]int   // consecutive Busy replies per replica; see backOff
+	busy         map[message.Member]int   // consecutive Busy replies per replica; negated while no backoff timer runs
 	configSent   map[message.NodeID]bool  // nodes that were sent this client's configuration since the last resend
 	failed       map[message.NodeID]error // nodes that have failed since the last resend
 	permanentErr error                    // a refusal that retrying cannot fix
@@ -96,6 +96,8 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 		return err
 	}
 
+	// Send the first round. The loop below then handles replies, and two timeouts: the hedge, and the resend of unanswered
+	// requests.
 	interval := max(minResendInterval, r.order.quorumRTT)
 	r.roundStart = r.begin
 	r.resendAt = r.begin.Add(interval)
@@ -182,11 +184,11 @@ func (r *coordinator) handleReply(got reply) {
 func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) {
 	q := got.q
 	node := q.To.Node
-	if errors.Is(got.err, errRetry) {
+	if errors.Is(got.err, errRetry) { // not a reply: a backoff has ended, or the replica has received the configuration
 		if refusals, ok := r.busy[q.To]; ok {
 			r.busy[q.To] = -refusals // its backoff timer no longer runs
 		}
-		if round, _ := r.op.Phase(); q.ID == round {
+		if round, _ := r.op.Phase(); q.ID == round { // the request still belongs to the current round
 			r.sendRequest(q, got.at)
 		}
 		return nil, false
@@ -225,7 +227,7 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 		Tag:      got.a.Tag(),
 		Size:     got.a.Size,
 		Value:    got.a.Data,
-		HasValue: q.Kind == registers.Get && got.a.Size == uint64(len(got.a.Data)),
+		HasValue: q.Kind == registers.Get && got.a.Size == uint64(len(got.a.Data)), // a reply omits a value that is too large
 	})
 	after, _ := r.op.Phase()
 	return next, before != after
@@ -256,6 +258,8 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 		return next, len(next) > 0
 	}
 
+	// The replica is behind, or has another incarnation. Sending it the configuration is pointless if the request was from an
+	// earlier epoch, or if that has just been tried.
 	if got.q.Epoch != r.op.Epoch() || r.configSent[got.q.To.Node] {
 		r.fail(got.q.To.Node, got.a.Err())
 		return nil, false
@@ -275,9 +279,9 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 	return nil, false
 }
 
-// followConfig restarts the operation if a newer configuration is known. Otherwise it could wait forever: the silent
-// replicas may have been removed, and those that answered are not asked again. With refresh it first fetches the directory,
-// which the caller requests after a long wait.
+// followConfig restarts the operation if a newer configuration is known, and returns the requests of its new first round. Without
+// the restart, the operation could wait forever: the silent replicas may have been removed, and those that answered are not asked
+// again. If refresh is set, as it is after a long wait, followConfig first fetches the directory.
 func (r *coordinator) followConfig(ctx context.Context, refresh bool) []registers.Request {
 	if refresh {
 		r.rc.backend.Refresh(ctx)
@@ -299,7 +303,7 @@ func (r *coordinator) backOff(q registers.Request) {
 	if timerRuns {
 		return
 	}
-	refusals := -r.busy[q.To] + 1
+	refusals := -r.busy[q.To] + 1 // the entry is negative or 0 here
 
 	if r.busy == nil {
 		r.busy = map[message.Member]int{}

@@ -14,6 +14,23 @@
 // (coordinator.go, ranking.go). For signed registers, every round goes to all replicas, a write also collects a certificate, and
 // the client reports evidence against replicas that lie (signed.go, signed_coordinator.go, audit.go).
 //
+// # Terms
+//
+//   - A tag is the version of a register's value. It orders the writes by a counter (TS), then by writer and by operation.
+//   - A member is a node that stores registers, in one incarnation. A node that has lost its disk is a different member.
+//   - The configuration (message.Registers) lists the members, and has an epoch. While the registers move to other nodes, its
+//     field Next lists the new members.
+//   - The registers are hashed into 1,024 shards. The placement assigns each shard its replicas, a subset of the members. A
+//     register has one such group of replicas, or two during a move: the old and the new one. An operation needs a quorum of each
+//     group.
+//   - A round is one request to the replicas, and the wait for a quorum of replies.
+//   - To hedge is to send a query to the remaining replicas too, because the first ones are slow.
+//   - A space is a range of register numbers: message.UserSpace for users, and message.JobSpace for job modules and notes
+//     (notes.go).
+//   - A liar is a replica of signed registers that breaks the protocol. Evidence is signed statements that prove it, and an audit
+//     tests the replicas in order to obtain evidence. The trust (signed.Trust) has the members and keys by which signatures are
+//     verified.
+//
 // # Invariants
 //
 //   - Ranking, hedging and suspicion affect only latency. The state machine alone decides what a quorum is (REGISTER1).

@@ -36,7 +36,7 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 	for len(all) < limit {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Address: from})
-		m.Value = uint64(min(limit-len(all), 1000))
+		m.Value = uint64(min(limit-len(all), 1000)) // the number of rows in one reply
 		m.Length = message.KnowsLayouts
 		a, err := rc.askNode(ctx, node, m)
 		if err != nil {
@@ -60,7 +60,7 @@ func (rc RegisterClient) ListRegisters(ctx context.Context, node message.NodeID,
 			break
 		}
 		last := rows[len(rows)-1]
-		if last.Space != message.UserSpace || last.Address == math.MaxUint64 {
+		if last.Space != message.UserSpace || last.Address == math.MaxUint64 { // the users' space, which comes first, has ended
 			break
 		}
 		from = last.Address + 1
@@ -105,7 +105,7 @@ func (rc RegisterClient) RegisterPlace(ctx context.Context, address uint64) (Pla
 			nodes[j] = m.Node
 		}
 		sort.Slice(nodes, func(a, b int) bool { return nodes[a] < nodes[b] })
-		if i == 0 {
+		if i == 0 { // a second group exists only while the registers move
 			out.Nodes = nodes
 		} else {
 			out.Next = nodes

@@ -154,7 +154,7 @@ func (r *coordinator) sendRequest(q registers.Request, now time.Time) {
 		m.Op = message.REGPUT
 		m.SetTag(q.Tag)
 		m.Data = q.Value
-	default:
+	default: // registers.Get
 		m.Size = min(q.MaxValueSize, message.MaxData)
 		oneRound, twoRounds := TakeReadCounts(r.rc) // for the node's statistics
 		m.SetReadCounts(oneRound, twoRounds)

@@ -28,7 +28,7 @@ func ReadNote(ctx context.Context, rc RegisterClient, number uint32) ([]byte, er
 
 // WriteNote stores a note on a quorum. An empty value erases it.
 func WriteNote(ctx context.Context, rc RegisterClient, number uint32, value []byte) error {
-	// The tags are fixed, so a delayed write can never undo the erasure.
+	// The tags are fixed, and that of the erasure is greater, so a delayed write can never undo the erasure.
 	tag := message.Tag{TS: 1, Writer: message.ClientID{1}, Op: 1}
 	if len(value) == 0 {
 		tag.TS++

@@ -10,6 +10,9 @@ import (
 	"dmalloc/message"
 )
 
+// The WebAssembly module of a job is stored in pieces, each of which is a register in message.JobSpace. To delete a piece, a
+// client writes an empty value. The addresses below firstAfterNotes have another use (notes.go).
+
 // maxPiecePages bounds the listing of one replica, which may lie. Emptied pieces stay in the list, so the bound is generous: about
 // a million pieces.
 const maxPiecePages = 256
@@ -37,7 +40,7 @@ func (rc RegisterClient) listPieces(ctx context.Context, node message.NodeID) (p
 	for range maxPiecePages {
 		m := message.New(message.REGLIST)
 		m.SetRegister(message.RegisterID{Space: message.JobSpace, Address: from})
-		m.Value = listPage
+		m.Value = listPage // the limit
 		m.Length = message.KnowsLayouts
 		a, err := rc.backend.Call(ctx, node, m, listTimeout)
 		if err == nil {

@@ -12,10 +12,12 @@ import (
 // ranking is the order in which an operation asks the replicas of a register. It affects only latency, never what counts as
 // a quorum.
 type ranking struct {
-	groups    [][]message.Member // each replica group, in that order
-	ranks     []rank             // scratch space for the group that is being sorted
-	timeouts  []time.Duration    // likewise
-	quorumRTT time.Duration      // the expected time of a round: the timeout of the slowest replica in the fastest quorum
+	groups   [][]message.Member // each replica group, in that order
+	ranks    []rank             // scratch space for the group that is being sorted
+	timeouts []time.Duration    // likewise
+	// quorumRTT is the expected time of a round: the timeout of the slowest replica in the fastest quorum. A replica's timeout is
+	// derived from its measured round-trip times.
+	quorumRTT time.Duration
 }
 
 // rank classifies a replica. Lower ranks are asked first.
@@ -75,6 +77,7 @@ func (r *coordinator) rank(now time.Time) {
 		}
 		order.groups[i] = sorted
 
+		// The fastest quorum of this group has replied when its slowest replica has.
 		slices.Sort(order.timeouts)
 		if n := len(g); n > 0 {
 			order.quorumRTT = max(order.quorumRTT, order.timeouts[registers.Quorum(n)-1])
@@ -93,7 +96,8 @@ func (r *coordinator) rankOf(n message.NodeID, now time.Time, farLimit time.Dura
 		return rankSuspected
 	case n == cfg.Home && cfg.HomeFirst:
 		return rankHome
-	case stats.rtt.Min() > farLimit && now.Sub(stats.lastReply) < suspicionPeriod: // an old estimate is measured again
+	case stats.rtt.Min() > farLimit && now.Sub(stats.lastReply) < suspicionPeriod:
+		// A node with an older estimate counts as healthy, so that it is asked and measured again.
 		return rankFar
 	}
 	return rankHealthy

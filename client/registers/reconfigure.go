@@ -16,6 +16,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file moves the registers to another set of nodes. The client only starts the move and waits for it:
+//
+//  1. checkNewMembers makes sure that enough of the new nodes answer.
+//  2. reconfigure sends REGCHANGE to the directory, which records the new members in Registers.Next, beside the current ones in
+//     Registers.Members. From then on, every read and write needs a quorum of both.
+//  3. The cluster copies the registers, makes the new members the current ones, and empties Registers.Next. awaitMove polls for
+//     that.
+
 // RegisterMembers returns the configuration of the registers: their epoch and the nodes that store them.
 func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers, error) {
 	d, err := rc.refreshDirectory(ctx)
@@ -30,6 +38,8 @@ func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers
 // Unavailable means that too few of the nodes answer, and Fenced that another change came first. In both cases nothing was
 // changed.
 func (rc RegisterClient) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
+	// Under an idempotency key, Decide calls the second function instead of the first if an earlier attempt has already committed
+	// the change. Both must send through the Backend b that Decide passes.
 	_, err := idempotency.Decide(ctx, rc.backend, message.REGCHANGE,
 		func(b Backend) (struct{}, error) {
 			return struct{}{}, Derive(rc, b).reconfigure(ctx, nodes, progress)
@@ -53,7 +63,8 @@ func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
 	})
 }
 
-// awaitMove polls until done reports true. After each step timeout of ctx, it checks that the move can still advance.
+// awaitMove polls until done reports true. A move may take any time, so the timeout for one step of ctx (see wait.Step) does not
+// end the wait. Each time that it expires, awaitMove only checks that the move can still advance.
 func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Context) bool) error {
 	for {
 		step, cancel := wait.Step(ctx)
@@ -66,6 +77,8 @@ func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Contex
 			return nil
 		}
 
+		// The move needs a quorum of the directory, of the current members, and of the next ones. checkNewMembers works for any
+		// set of nodes. Decided has updated the cached directory, which unlike d is available after an error too.
 		d, err := rc.backend.Decided(ctx)
 		current := rc.backend.Directory().Registers.Members
 		next := rc.backend.Directory().Registers.Next
@@ -103,7 +116,7 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 	isWanted := func(members []message.Member) bool {
 		return slices.EqualFunc(members, wanted, func(m message.Member, n message.NodeID) bool { return m.Node == n })
 	}
-	if !isWanted(d.Registers.Members) { // the current members need no check
+	if !isWanted(d.Registers.Members) { // if the members stay the same, there are no new ones to check
 		if err := rc.checkNewMembers(ctx, d, wanted); err != nil {
 			return err
 		}
@@ -111,7 +124,7 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 
 	m := message.New(message.REGCHANGE)
 	m.Data = message.JSON(nodes)
-	message.Set(m, message.RegChangeRequest{Epoch: d.Registers.Epoch})
+	message.Set(m, message.RegChangeRequest{Epoch: d.Registers.Epoch}) // the change is Fenced if another one has come first
 	if err := rc.backend.Commit(ctx, m); err != nil {
 		return err
 	}
@@ -123,8 +136,9 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 			return false
 		}
 		r := d.Registers
+		// An empty Next is not enough: a directory from before the change has that too, but with the old members.
 		if len(r.Next) == 0 && isWanted(r.Members) {
-			return true // a stale directory would still list the old members
+			return true
 		}
 		text := fmt.Sprintf("moving registers from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted))
 		if progress != nil && text != reported {
@@ -138,14 +152,17 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 // checkNewMembers refuses a membership in which some shard has no reachable quorum. Once the change begins, every operation
 // also needs a quorum of the new replicas, and without one the change never ends.
 func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directory, nodes []message.NodeID) error {
+	// Build the configuration that the move would lead to. The layout is the number of replicas, and the nodes' zones and hosts.
 	layout := d.Registers.Target()
 	next := message.Registers{Replicas: layout.Replicas, Sites: layout.Sites}
 	for _, id := range nodes {
-		if n := d.Node(id); n != nil { // the directory refuses unknown nodes
+		if n := d.Node(id); n != nil { // an unknown node is left for the directory to refuse
 			next.Members = append(next.Members, message.Member{Node: id, Incarnation: n.Incarnation})
 		}
 	}
 
+	// Probe each member with a REGCONF without data, which changes nothing. A node that answers with another incarnation has lost
+	// its disk, and does not count.
 	var (
 		wg        sync.WaitGroup
 		mu        sync.Mutex // guards reachable
@@ -154,7 +171,7 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 	for _, to := range next.Members {
 		wg.Go(func() {
 			a, err := rc.backend.Call(ctx, to.Node, message.New(message.REGCONF), diskQueryTimeout)
-			if err == nil && a.Status == message.Done && a.Index == to.Incarnation {
+			if err == nil && a.Status == message.Done && a.Incarnation() == to.Incarnation {
 				mu.Lock()
 				reachable[to] = true
 				mu.Unlock()
@@ -163,19 +180,20 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 	}
 	wg.Wait()
 
-	shard, lacksQuorum := ring.ShardWithoutQuorum(next, quorumFunc(d), func(m message.Member) bool { return reachable[m] })
+	isReachable := func(m message.Member) bool { return reachable[m] }
+	replicas, lacksQuorum := ring.ShardWithoutQuorum(next, quorumFunc(d), isReachable) // the replicas of the first such shard
 	if err := ctx.Err(); err != nil || !lacksQuorum {
 		return err
 	}
 
 	var silent []message.Member
-	for _, m := range shard {
+	for _, m := range replicas {
 		if !reachable[m] {
 			silent = append(silent, m)
 		}
 	}
 	return message.Errorf(message.Unavailable, "cannot move the registers to nodes %s: the replicas on nodes %s would have no quorum (unreachable or wiped: %s); nothing was changed; revive those nodes, or choose others",
-		rpc.NodeList(nodes), memberList(shard), memberList(silent))
+		rpc.NodeList(nodes), memberList(replicas), memberList(silent))
 }
 
 // quorumFunc returns the function that gives the cluster's quorum size for n replicas.

@@ -107,7 +107,7 @@ func (rc RegisterClient) readOnce(ctx context.Context, id message.RegisterID) (R
 	defer run.close()
 
 	c := run.call()
-	run.values = run.order.nearest(run.values[:0])
+	run.values = run.order.nearest(run.values[:0]) // only these return a value that is larger than inlineBytes
 	c.Values = run.values
 	c.Inline = inlineBytes
 	if err := run.run(ctx, registers.NewRead(c)); err != nil {
@@ -186,7 +186,8 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 	return run.op.Result().Tag, err
 }
 
-// Coordinate answers a REGTAG, REGGET, REGPUT or REGLIST with a whole operation on the replicas. Nodes call it for older clients.
+// Coordinate answers a REGTAG, REGGET, REGPUT or REGLIST by running a whole operation on the register's replicas. Nodes call it
+// for older clients, which do not know how replicas are spread over zones and hosts, and so would ask the wrong ones.
 func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*message.Message, error) {
 	a := m.Answer(message.Done, "")
 	a.SetReplica(m.RegisterEpoch(), m.Incarnation())
@@ -213,7 +214,7 @@ func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*me
 	}
 	a.SetTag(got.Tag)
 	a.Size = uint64(len(got.Value))
-	if m.Op == message.REGGET && a.Size <= m.Size {
+	if m.Op == message.REGGET && a.Size <= m.Size { // m.Size is the largest value that the client wants
 		a.Data = got.Value
 	}
 	return a, nil

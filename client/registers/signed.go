@@ -17,6 +17,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file reads and writes signed registers. A replica permits each writer only one open write per register (SIGNED6). If a
+// caller gives up on a write that has already chosen its tag, the write is abandoned but still open. The client remembers it, and
+// must finish it before its next write to that register.
+
 // maxUnfinished is how many abandoned writes may wait for the next write to their register. Beyond it, every write first
 // finishes one of them.
 const maxUnfinished = 64
@@ -65,7 +69,7 @@ func (rc RegisterClient) trust() *signed.Trust {
 	d := rc.backend.Directory()
 	for {
 		old := s.trust.Load()
-		if old != nil && old.Directory >= d.Epoch {
+		if old != nil && old.Directory >= d.Epoch { // old.Directory is the epoch of the directory that old was built from
 			return old
 		}
 		s.trust.CompareAndSwap(old, signed.NewTrust(d, sigcache.Verify))
@@ -75,7 +79,8 @@ func (rc RegisterClient) trust() *signed.Trust {
 func (rc RegisterClient) readSigned(ctx context.Context, id message.RegisterID) (Register, error) {
 	rc.shared.signer.lastUsed.Store(&id)
 	op := signed.NewRead(rc.trust(), id, newNonce())
-	r, err := rc.runAndAccuse(ctx, op, false)
+	const writes = false
+	r, err := rc.runAndAccuse(ctx, op, writes)
 	if err != nil {
 		return Register{}, withOutcome(err, "nothing was read")
 	}
@@ -120,7 +125,8 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 // runSignedWrite runs a write while the register's writeLock is held. If the write is abandoned after it chose its tag, it
 // is recorded, and the next write finishes it.
 func (rc RegisterClient) runSignedWrite(ctx context.Context, id message.RegisterID, op *signed.Operation) (signed.Record, error) {
-	r, err := rc.runAndAccuse(ctx, op, true)
+	const writes = true
+	r, err := rc.runAndAccuse(ctx, op, writes)
 
 	s := rc.shared.signer
 	s.mu.Lock()
@@ -209,6 +215,7 @@ func CopyRegister(ctx context.Context, rc RegisterClient, id message.RegisterID,
 		return message.Tag{}, message.Errorf(message.Stale, "%s was not copied: the register epoch is %d, not %d", id, t.Registers.Epoch, epoch)
 	}
 
-	r, err := rc.runAndAccuse(ctx, signed.NewCopy(t, id, newNonce()), false)
+	const writes = false // a copy stores an existing certified value, and needs no writer key
+	r, err := rc.runAndAccuse(ctx, signed.NewCopy(t, id, newNonce()), writes)
 	return r.Tag, err
 }

@@ -55,7 +55,7 @@ func (rc RegisterClient) runAndAccuse(ctx context.Context, op *signed.Operation,
 	return op.Result()
 }
 
-// runSigned runs op until it is done or ctx ends.
+// runSigned runs op until it is done or ctx ends. writes says whether op needs this client's key to be listed in the directory.
 func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, writes bool) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 		refused:  map[message.NodeID]message.Code{},
 		refusals: map[message.NodeID]*message.Message{},
 	}
-	defer r.cancelOldest(0)
+	defer r.cancelOldest(0) // cancels all requests
 	defer r.timer.Stop()
 
 	// Replies can be verified only with the keys of their replicas.
@@ -80,7 +80,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 	if slices.ContainsFunc(op.Waiting(), func(m message.Member) bool { return !t.Knows(m) }) {
 		rc.backend.Refresh(ctx)
 	}
-	op.Follow(rc.trust())
+	op.Follow(rc.trust()) // adopts a newer configuration, if there is one
 
 	r.newRound()
 	for !op.Done() && stall.CallerWaiting(ctx) {
@@ -130,7 +130,7 @@ func (r *signedCoordinator) send() {
 
 	template := r.op.Request().Message()
 	round := r.op.Rounds()
-	template.Epoch = r.rc.trust().Directory
+	template.Epoch = r.rc.trust().Directory // the epoch of the client's directory
 	for _, to := range waiting {
 		m := *template
 		m.Target = to.Node
@@ -193,6 +193,7 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 		}
 	}
 
+	// The longer the round has taken, the harder the client looks for a newer configuration.
 	if !r.earlyRetry {
 		r.backoff = max(r.backoff, minResendInterval)
 	}
@@ -203,6 +204,7 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 	}
 	r.backoff = refusalBackoff.Next(r.backoff)
 
+	// The replicas permit a write only if the directory lists the writer's key, and the key may have been removed meanwhile.
 	if r.writes && r.op.Request().Op == message.REGPERMIT {
 		if err := ListKey(ctx, rc); err != nil {
 			return err

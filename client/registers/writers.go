@@ -105,6 +105,7 @@ func (rc RegisterClient) BanWriter(ctx context.Context, key message.PublicKey) e
 		return err
 	}
 
+	// The ban has started a new epoch. It takes effect when a quorum of every shard has stored the configuration of that epoch.
 	for {
 		config := rc.backend.Directory().Registers
 		acked := rc.fence(ctx, config)
