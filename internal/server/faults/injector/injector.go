@@ -55,7 +55,9 @@ func (in *Injector) Service() service.Service {
 	return svc
 }
 
-// Execute serves FAULT, HEAL and FAULTS, and returns the data of the reply.
+// Execute serves FAULT, HEAL and FAULTS, and returns the data of the reply. Nodes also use FAULT among themselves, and m.Size
+// tells the uses apart: FaultExchange carries another node's copy of the faults, and FaultForwarded marks a request that was
+// passed on.
 func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error) {
 	switch {
 	case !in.cfg.Allowed:
@@ -69,7 +71,7 @@ func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error
 		return in.current(), nil
 	}
 
-	// The lowest node that answers makes all changes, so that concurrent ones are not lost.
+	// The node with the lowest ID among those that answer makes all changes, so that concurrent ones are not lost.
 	members := in.exchange(ctx)
 	first := in.host.ID()
 	for id, err := range members {
@@ -141,7 +143,7 @@ func (in *Injector) current() state {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if end, ok := in.state.Faults.Next(); ok && !end.After(time.Now()) {
-		in.install(in.state)
+		in.install(in.state) // which removes the expired faults
 	}
 	return in.state
 }
@@ -182,7 +184,7 @@ func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
 
 // call sends a request to another node's Injector, and returns the data of the reply.
 func (in *Injector) call(ctx context.Context, to message.NodeID, m *message.Message) (json.RawMessage, error) {
-	m.Length = message.WithoutLauncher
+	m.Length = message.WithoutLauncher // so that the node acts as if the cluster had no launcher
 	a, err := in.link.Call(ctx, to, m, nil)
 	if err != nil {
 		return nil, message.Errorf(message.Unavailable, "node %s is unreachable: %v", to, err)

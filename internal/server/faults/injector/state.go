@@ -19,7 +19,7 @@ const keptReplies = 16
 // state is one version of the cluster's faults. Its slices are never modified.
 type state struct {
 	Version uint64         `json:"version"`
-	Writer  message.NodeID `json:"writer"` // orders two versions that were made on both sides of a real partition
+	Writer  message.NodeID `json:"writer"` // the node that made this version; breaks ties after a real network partition
 	Faults  faults.Set     `json:"faults"`
 	Replies []reply        `json:"replies,omitempty"`
 }
@@ -104,6 +104,7 @@ func parse(
 		f.Until = now.Add(time.Duration(q.ForMS) * time.Millisecond)
 	}
 
+	// Refuse the fault if it affects a node that has no --drills. Such a node has answered the last exchange with Unsupported.
 	var alone faults.Set
 	_, _ = alone.Add(f) // cannot fail, because the set is empty
 	for _, n := range d.Present() {

@@ -16,8 +16,9 @@ type Disk struct {
 	failing   atomic.Bool  // Fail has begun
 	power     sync.RWMutex // each operation in progress holds it for reading; Fail locks it and never unlocks it
 
-	mu      sync.Mutex        // guards entries, and the path, handles and names of each; taken before an entry's own
-	entries map[string]*entry // by path: what is open, or has unsynced changes
+	// mu guards entries, and the fields path, handles and names of each entry. It is locked before an entry's own mutex.
+	mu      sync.Mutex
+	entries map[string]*entry // by path: the files and directories that are open, or have unsynced changes
 }
 
 // entry is a file or a directory.
@@ -29,9 +30,9 @@ type entry struct {
 
 	mu         sync.Mutex // guards what follows
 	size       int64
-	syncedSize int64
-	undo       []overwrite // oldest first
-	undoBytes  int
+	syncedSize int64       // the size at the last sync
+	undo       []overwrite // the synced content that unsynced writes have replaced, oldest first
+	undoBytes  int         // the total size of undo
 }
 
 // watched are the Disks of this process. A node has one.

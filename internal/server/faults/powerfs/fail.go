@@ -13,8 +13,10 @@ import (
 	"time"
 )
 
-// Fail cuts the power. During the grace period, writes continue and syncs hang. Then all tracked operations hang, and the unsynced
-// changes are randomly dropped or torn. The caller must end the process afterwards, and may call Fail only once.
+// Fail simulates a power failure. During the grace period, writes continue and syncs hang. Then all tracked operations hang, and
+// each file's unsynced changes are either dropped or torn, which means that a random part of them survives. The caller must end
+// the process afterwards, and may call Fail only once.
+//
 // Each step leaves a state that a power failure could have left, so the process may also be killed in the middle.
 func (d *Disk) Fail(grace time.Duration, random *rand.Rand) error {
 	d.failing.Store(true)
@@ -60,7 +62,7 @@ func (e *entry) loseData(target string, random *rand.Rand) (err error) {
 	defer func() { err = errors.Join(err, f.Close()) }()
 	info, err := os.Stat(e.path)
 	if err != nil || !os.SameFile(info, e.info) {
-		return err
+		return err // nil if another file has taken the path, to which the recorded changes do not apply
 	}
 
 	// Cut off what was appended: all of it, or, for a torn file, all after a random block boundary.
@@ -116,11 +118,11 @@ func (e *entry) loseNames(target string, random *rand.Rand) error {
 		path := filepath.Join(target, c.name)
 		var err error
 		switch {
-		case c.from == "":
+		case c.from == "": // a creation
 			err = os.RemoveAll(path)
-		case c.replaced == nil:
+		case c.replaced == nil: // a rename to a new name
 			err = os.Rename(path, filepath.Join(target, c.from))
-		default:
+		default: // a rename over an existing file
 			err = restore(path, filepath.Join(target, c.from), c.replaced)
 		}
 		if err != nil {
@@ -130,7 +132,8 @@ func (e *entry) loseNames(target string, random *rand.Rand) error {
 	return nil
 }
 
-// restore undoes a rename that replaced a file. At each moment path has either the new or the old content.
+// restore undoes a rename of from to path that replaced a file. It gives the renamed file its old name again, and puts a copy of
+// the replaced file at path. At each moment, path has either the new or the old content.
 func restore(path, from string, replaced *os.File) error {
 	info, err := replaced.Stat()
 	if err != nil {

@@ -8,6 +8,9 @@ import (
 	"slices"
 )
 
+// Creating or renaming a file is durable only once its directory has been synced. This file records such changes until then, so
+// that Disk.Fail can undo them. To commit a change is to forget it, which makes it survive the simulated power failure.
+
 // maxNameChanges bounds the unsynced changes of one directory. The oldest then counts as durable.
 const maxNameChanges = 256
 
@@ -145,8 +148,9 @@ func Remove(path string) error { return remove(path, os.Remove) }
 // RemoveAll is os.RemoveAll.
 func RemoveAll(path string) error { return remove(path, os.RemoveAll) }
 
-// remove treats a removal as durable: to undo it, the file would have to keep its disk space until the directory is synced.
-// The earlier changes of the directory become durable with it, because they reach the disk in order.
+// remove removes a path by calling do. It treats the removal as durable at once, because the file would otherwise have to keep
+// its disk space until the directory is synced. The earlier changes of the directory become durable with it, because a
+// directory's changes reach the disk in order.
 func remove(path string, do func(string) error) error {
 	d, abs := diskOf(path)
 	if d == nil {

@@ -14,6 +14,10 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
+// This file records what Disk.Fail needs in order to undo a file's unsynced writes: the file's size at its last sync, and the
+// old content of the synced bytes that have been overwritten since. A sync commits the writes, which means that it forgets that
+// record.
+
 const (
 	blockSize = 4096     // what the disk writes completely or not at all
 	maxUndo   = 16 << 20 // bytes of overwritten content kept for one file; beyond them its writes count as durable
@@ -117,7 +121,7 @@ func (t *Tracker) WriteAt(at int64, n int, write func() error) error {
 	}
 	err := write()
 	e.size = max(e.size, at+int64(n)) // an overestimate if the write failed, which only lets Fail undo less
-	if !saved {
+	if !saved {                       // the write cannot be undone, so treat the whole file as synced
 		e.commitData()
 	}
 	return err
@@ -132,7 +136,7 @@ func (t *Tracker) save(at int64, n int) bool {
 	}
 
 	var old []byte
-	if at%blockSize == 0 && n%blockSize == 0 {
+	if at%blockSize == 0 && n%blockSize == 0 { // the file may have been opened with O_DIRECT, which requires an aligned buffer
 		old = alignedBlocks(want)
 	} else {
 		old = make([]byte, want)
@@ -203,7 +207,8 @@ func (t *Tracker) Sync(sync func() error) error {
 }
 
 // sync calls the real sync, and then commits the changes. That includes those made during the call, which may well be on the disk.
-// It also commits them after an error, because the disk's state is then unknown.
+// It also commits them after an error, because the disk's state is then unknown. size is the end of the write for WriteSync, and
+// otherwise 0.
 func (t *Tracker) sync(size int64, sync func() error) error {
 	t.disk.power.RLock()
 	defer t.disk.power.RUnlock()
