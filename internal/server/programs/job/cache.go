@@ -135,7 +135,7 @@ func (c *cache) evict() {
 		oldest := "" // the hash of the least recently used module that no job is using
 		for hash, e := range c.entries {
 			if e.c == nil {
-				continue
+				continue // still being compiled
 			}
 			count++
 			bytes += e.c.cost

@@ -73,7 +73,9 @@ func (t *task) writeAt(ctx context.Context, i int, p []byte, offset uint64) erro
 	return t.finishCall(ctx, i, err)
 }
 
-// finishCall annotates the error of a Data call, and records it if an outage has used up the job's time.
+// finishCall adds address i to the error of a Data call. If the job's time ran out while that call waited for unavailable data,
+// it also records the error in t.outage, so that the job fails with that error instead of being blamed for exceeding its time
+// limit.
 func (t *task) finishCall(ctx context.Context, i int, err error) error {
 	err = t.annotate(i, err)
 	code := message.CodeOf(err)

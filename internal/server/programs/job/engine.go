@@ -16,6 +16,10 @@ import (
 	"github.com/tetratelabs/wazero/sys"
 )
 
+// This file drives wazero, the WebAssembly engine. compile turns an untrusted module into native code once, and run creates a
+// new instance of it for each job. limit is always a job's memory limit in bytes. WASI is the standard system interface of
+// WebAssembly.
+
 // compiled is a module that can have any number of concurrent instances. It has its own wazero runtime, so that closing it frees
 // everything that it allocated.
 type compiled struct {
@@ -152,8 +156,8 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 		args = []byte("{}") // programs start by decoding their input, and empty input is not valid JSON
 	}
 	config := wazero.NewModuleConfig().
-		WithName("").
-		WithStartFunctions().
+		WithName("").         // an anonymous instance, so that several can exist at once
+		WithStartFunctions(). // none, because the entry points are called below
 		WithArgs(t.request.Job).
 		WithStdin(bytes.NewReader(args)).
 		WithStdout(out).
@@ -204,6 +208,8 @@ func explainFailure(ctx context.Context, err error, state *callState, mem *memor
 	if state.lastErr != nil {
 		text += "\nlast failed host call: " + truncate(state.lastErr.Error(), 512)
 	}
+	// The error's text is limited to MaxText. Give the explanation up to half, and standard error the rest, less a margin for
+	// prefixes.
 	text = truncate(text, message.MaxText/2)
 	if output := stderr.String(message.MaxText - len(text) - 256); output != "" {
 		text += "\nstandard error: " + output

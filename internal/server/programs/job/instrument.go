@@ -1,24 +1,25 @@
 package job
 
 // The engine cannot preempt a module reliably. While a module runs without yielding, Go's garbage collector waits for it, and so
-// does the whole node. We therefore add fuel metering to the module's code, at the start of each function and each loop:
+// does the whole node. We therefore add fuel metering to the module's code: it counts its work down from a budget, the fuel, and
+// yields to Go when that is used up. This check is inserted at the start of each function and each loop:
 //
 //	fuel -= cost of the function; if fuel < 0 { yield() }
 //
-// We also add an unconditional yield before each bulk instruction, whose cost depends on its operands. fuel is a global and yield
-// is a function. Both are appended after the module's own, so that no existing index changes:
+// We also add an unconditional yield before each bulk instruction, such as memory.copy, whose cost depends on its operands. fuel
+// is a global and yield is a function. Both are appended after the module's own, so that no existing index changes:
 //
 //	yield() { fuel = fuelPerYield; memory.grow(yieldPages) }
 //
 // memory.grow is the only way to call into Go without an import. It calls memory.Reallocate, which stops the job if its context
-// is done.
+// is done. yieldPages is so large that the memory never really grows.
 //
 // The engine has a similar feature, WithCloseOnContextDone, but that calls into Go on every loop iteration (measured: 28 ns
 // instead of 1 ns), and checks only loops. A module with f() { g(); g() }, g() { h(); h() }, and so on, 40 levels deep, would run
 // for a day.
 const (
 	fuelPerYield = 20_000 // a few hundred microseconds of work
-	yieldPages   = 40_000 // more than any job's limit, but below 65536 when added to the job's current pages
+	yieldPages   = 40_000 // more than any job's limit, but small enough that the total stays below WebAssembly's 65536 pages
 )
 
 // Opcodes of WebAssembly's binary format.
@@ -127,7 +128,7 @@ func (s *rewriter) instrument(out []byte, body []byte) []byte {
 		p.fail("the functions have more than %d locals in total", maxAllLocals)
 	}
 
-	head := p.at
+	head := p.at // the end of the local declarations; later, the end of what has been copied to out
 	insertions, calls, blocks := scanInstructions(p, s.fuel)
 	s.compileCost += blocks * blocks
 	if p.err != nil {
@@ -170,8 +171,8 @@ func (c insertion) code(check, yield []byte) []byte {
 }
 
 // scanInstructions parses a function's code. It returns the insertion points, whether the function makes calls, and an estimate
-// of its basic blocks. It rejects global.set with an index of fuel or higher: the module defines no such global, and could
-// otherwise refill its fuel and never yield.
+// of its basic blocks. fuel is the index of the added fuel global, which follows the module's own globals. The function rejects
+// a global.set with that index or a higher one, because the module could otherwise refill its fuel and never yield.
 func scanInstructions(p *parser, fuel uint32) (insertions []insertion, calls bool, blocks uint64) {
 	depth := 1
 	for depth > 0 && p.err == nil {

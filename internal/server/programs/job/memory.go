@@ -23,7 +23,7 @@ type memory struct {
 	denied bool   // the module tried to exceed the limit
 }
 
-// Allocate is called at most once per job, because a module has only one memory.
+// Allocate implements experimental.MemoryAllocator. It is called at most once per job, because a module has only one memory.
 func (m *memory) Allocate(_, limit uint64) experimental.LinearMemory {
 	if n := min(m.limit, limit); n > 0 && m.mapped == nil {
 		const readWrite = syscall.PROT_READ | syscall.PROT_WRITE
@@ -36,8 +36,9 @@ func (m *memory) Allocate(_, limit uint64) experimental.LinearMemory {
 	return m
 }
 
-// Reallocate resizes the memory, and returns nil if size exceeds the limit, as it does for every yield. It panics if the job has
-// been canceled, and the engine turns the panic into the module's error.
+// Reallocate resizes the memory, and returns nil if size exceeds the limit. A yield always exceeds it, because it asks for
+// yieldPages more, but does not count as a denied request. Reallocate panics if the job has been canceled, and the engine turns
+// the panic into the module's error.
 func (m *memory) Reallocate(size uint64) []byte {
 	if m.ctx.Err() != nil {
 		panic(context.Cause(m.ctx))

@@ -38,7 +38,7 @@ func (p *parser) take(n uint32) []byte {
 	return p.b[p.at-int(n) : p.at]
 }
 
-// u32 reads an unsigned LEB128 number.
+// u32 reads an unsigned LEB128 number: 7 bits per byte, lowest first, with the top bit set in all bytes but the last.
 func (p *parser) u32() uint32 {
 	var v uint64
 	for shift := 0; shift < 35; shift += 7 {

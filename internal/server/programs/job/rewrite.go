@@ -7,6 +7,12 @@ import (
 	"dmalloc/message"
 )
 
+// This file checks an untrusted module against the limits below, and rewrites it so that it yields regularly (instrument.go). A
+// module is a sequence of sections. Most are vectors: a count, followed by that many items. The rewriter appends one item to
+// four of them: the type, the declaration and the body of the function yield, and the global fuel.
+//
+// In the calls of p.count, the first number is the fewest bytes that an item takes, and the second is the most items allowed.
+
 // Limits on a module. The engine allocates according to the sizes that a module declares, and compilation cannot be canceled, so
 // everything that makes either expensive is bounded here.
 const (
@@ -220,7 +226,7 @@ func (s *rewriter) typeSection() []byte {
 		s.p.take(uint32(s.p.count("parameters", 1, maxParams)))
 		s.p.take(uint32(s.p.count("results", 1, maxParams)))
 	}
-	return s.extendVector(s.types, from, typeFunction, 0, 0)
+	return s.extendVector(s.types, from, typeFunction, 0, 0) // 0 parameters, 0 results
 }
 
 func (s *rewriter) importSection() {
@@ -243,7 +249,8 @@ func (s *rewriter) functionSection() []byte {
 	for range s.functions {
 		s.p.u32()
 	}
-	return s.extendVector(s.functions, from, appendU32(nil, uint32(s.types))...)
+	yieldType := uint32(s.types) // the index of the type that typeSection has appended
+	return s.extendVector(s.functions, from, appendU32(nil, yieldType)...)
 }
 
 // tableSection rewrites the section to give every table a maximum size, because each element costs the node 8 bytes.
@@ -273,8 +280,8 @@ func (s *rewriter) tableSection() []byte {
 	return out
 }
 
-// memorySection rewrites the section without the memory's maximum. The engine would reject a yield's memory.grow against that
-// maximum without calling Reallocate, which enforces the job's limit anyway.
+// memorySection rewrites the section without the memory's maximum. A yield is a memory.grow that must reach memory.Reallocate,
+// and the engine would reject it earlier if it exceeded a declared maximum. Reallocate enforces the job's limit anyway.
 func (s *rewriter) memorySection() []byte {
 	s.memories = s.p.count("memories", 2, 1)
 	if s.memories == 0 {
@@ -291,7 +298,7 @@ func (s *rewriter) memorySection() []byte {
 	if uint64(initial)*wasmPage > s.memoryLimit {
 		s.p.fail("the initial memory is %d bytes, but the limit for a job is %s", uint64(initial)*wasmPage, message.SizeText(s.memoryLimit))
 	}
-	return appendU32([]byte{1, limitsMin}, initial)
+	return appendU32([]byte{1, limitsMin}, initial) // one memory, with only an initial size
 }
 
 // globalSection appends the fuel global.

@@ -94,6 +94,7 @@ func (t *accumulator) addWord(wordType string, w uint64) {
 // unit is the number 1 in the fixed-point representation of accumulator.exact.
 var unit = new(big.Int).Exp(big.NewInt(10), big.NewInt(fractionDigits), nil)
 
+// addFloat adds f with Neumaier summation: it collects the low-order bits that each addition rounds away in t.compensation.
 func (t *accumulator) addFloat(f float64) {
 	s := t.float + f
 	if math.Abs(t.float) >= math.Abs(f) {
@@ -141,6 +142,7 @@ func (t *accumulator) json() json.RawMessage {
 		return b
 	}
 
+	// Format the fixed-point sum: pad it to at least one digit before the point, insert the point, and trim trailing zeros.
 	digits := new(big.Int).Abs(&t.exact).String()
 	if n := fractionDigits + 1 - len(digits); n > 0 {
 		digits = strings.Repeat("0", n) + digits

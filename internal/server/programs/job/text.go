@@ -169,8 +169,8 @@ func compilePattern(s string) (*regexp.Regexp, error) {
 
 func (f *grepResult) add(m match) {
 	f.Total++
-	b, _ := json.Marshal(m) // an address, a number and a string always encode
-	if len(f.Matches) >= f.max || f.bytes+len(b)+1 > maxMatchBytes {
+	b, _ := json.Marshal(m)                                          // an address, a number and a string always encode
+	if len(f.Matches) >= f.max || f.bytes+len(b)+1 > maxMatchBytes { // 1 for the comma
 		f.More = true
 		return
 	}

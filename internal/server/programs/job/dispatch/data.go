@@ -50,7 +50,7 @@ type jobData struct {
 	heap         *client.Heap
 	readRegister func(context.Context, uint64) (client.Register, error) // that of heap, except in tests
 	beforeWrite  func(context.Context) error                            // returns nil once the job may write
-	touched      bool                                                   // the job has called Size or WriteAt
+	touched      bool                                                   // the job has called Size or WriteAt, so it has started
 	cachedAt     message.JobAddress                                     // address of the cached register
 	cached       *client.Register
 	sized        bool // the last call returned the size of the cached register
@@ -74,7 +74,8 @@ func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error
 	d.touched = true
 	d.sized = false
 	if !a.Heap {
-		r, err := d.register(ctx, a, true)
+		const fresh = true
+		r, err := d.register(ctx, a, fresh)
 		if err != nil {
 			return 0, err
 		}

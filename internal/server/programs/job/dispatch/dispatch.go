@@ -18,6 +18,10 @@ import (
 	"dmalloc/message"
 )
 
+// A client sends JOB to any node. That node ranks the nodes by how much of the job's data they hold, and runs the job itself or
+// forwards it with JOBRUN. If the chosen node fails, it tries the next one, but only if the job cannot have written anything. To
+// make that certain, a job pauses before its first write, and continues only when it gets a permit (see doc.go).
+
 const (
 	jobTimeout      = 35 * time.Second // for a whole request, unless the client sets a shorter one
 	validateTimeout = 10 * time.Second // for reading and validating a new module
@@ -93,7 +97,7 @@ func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 		return message.Errorf(message.InvalidArgument, "%s is a built-in job; choose another name for the module", j.Name)
 	}
 
-	s.leftovers.spare(j) // DISPATCH3
+	s.leftovers.spare(j) // keep the module's pieces from being removed as garbage in the meantime (DISPATCH3)
 	module, err := s.host.Heap().JobModule(ctx, j)
 	if err != nil {
 		return err
@@ -106,7 +110,8 @@ func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
 	s.serve(m, reply, s.runWithFailover)
 }
 
-// runWithFailover tries the nodes in the order of job.Place, and fails over while that is safe (DISPATCH1).
+// runWithFailover is the runFunc for JOB. It tries the nodes in the order of job.Place, and fails over while that is safe
+// (DISPATCH1). It gives up once message.MaxJobLost nodes have become unreachable while they ran the job.
 func (s *Dispatcher) runWithFailover(
 	ctx context.Context, q message.JobRequest, run *runningJob,
 ) (message.JobResult, bool, error) {
@@ -212,12 +217,13 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do runFunc) 
 		inTime := func() bool { return s.cfg.Uptime.Exact() < end } // expires also if the machine was suspended
 		ctx, cancel = stall.WithCaller(ctx, inTime)
 		defer cancel()
-		ctx = caller.With(ctx, caller.Job{For: uint64(m.Caller)})
+		ctx = caller.With(ctx, caller.Job{For: uint64(m.Caller)}) // the job's requests are made on behalf of its sender
 
 		run := &runningJob{s: s, m: m, reply: reply}
 		out, begun, err := do(ctx, q, run)
 		if err != nil {
 			a := run.m.Fail(err)
+			// A nonzero Value tells the sender that the job had no effects, so that it can run elsewhere.
 			switch {
 			case s.host.Context().Err() != nil && !run.mayHaveWritten:
 				a.Value = message.JobAbandoned
@@ -238,8 +244,9 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do runFunc) 
 	}
 }
 
-// forward runs the job on another node and waits. If the job pauses before a write, the client decides and gets the result
-// directly from that node. If the client did not set AskFirst, this node gives the permit.
+// forward runs the job on another node and waits. That node always pauses the job before its first write, and replies with a
+// token. If the client set AskFirst, forward passes the token on, and the client then resumes the job and gets the result
+// directly from that node. Otherwise forward resumes the job itself.
 func (s *Dispatcher) forward(
 	ctx context.Context, to message.NodeID, q message.JobRequest, run *runningJob,
 ) (out message.JobResult, begun bool, err error) {
@@ -247,7 +254,7 @@ func (s *Dispatcher) forward(
 	m.Flags = message.AskFirst
 	m.Data = message.JSON(q)
 	if deadline, ok := ctx.Deadline(); ok {
-		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
+		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1)) // the timeout; 0 would mean the default
 	}
 	a, err := s.host.Heap().Ask(ctx, to, m) // resends, which is safe until the job may write
 	if a != nil {

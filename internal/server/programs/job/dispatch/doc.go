@@ -11,6 +11,9 @@
 //
 // A client that does not set AskFirst accepts from the start that a failed job may have written.
 //
+// A module is a job's WebAssembly code. A client uploads it in pieces, each of which is a register, and then has the directory
+// list it under a name.
+//
 //	DISPATCH1  A job that may have written is never started again.
 //	DISPATCH2  A module is validated before the directory lists its name.
 //	DISPATCH3  The directory's leader empties the pieces of modules that are not listed, except those that it has just validated.

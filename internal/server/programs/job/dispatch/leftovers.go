@@ -12,8 +12,12 @@ import (
 	"dmalloc/message"
 )
 
-// A leftover is a stored piece of a module that the directory does not list. A client leaves some if it dies while it adds, replaces
-// or removes a module, or if its module is refused. An upload in progress looks the same, except that it keeps adding pieces.
+// This file collects garbage. A job's module is stored in pieces, each of which is a register. A leftover is a piece of a module
+// that the directory does not list. A client leaves some if it dies while it adds, replaces or removes a module, or if its
+// module is refused. The directory's leader searches for leftovers periodically, and removes them by emptying their registers.
+//
+// An upload in progress looks like leftovers too, except that it keeps adding pieces. So nothing is removed while new ones
+// appear.
 
 const (
 	searchInterval = time.Minute
@@ -76,10 +80,10 @@ func (s *Dispatcher) collectLeftovers() {
 
 // collectOnce searches for leftovers, and empties them if they are due.
 func (s *Dispatcher) collectOnce(ctx context.Context) error {
-	r := s.host.Replica(0)
+	r := s.host.Replica(0) // this node's replica of the directory, if it has one
 	heap := s.host.Heap()
 	if r == nil || !r.Leads() {
-		s.leftovers.observe(nil)
+		s.leftovers.observe(nil) // forget the earlier searches
 		return nil
 	}
 

@@ -9,8 +9,12 @@ import (
 	"dmalloc/message"
 )
 
-// runningJob is a job in progress, with the request that waits for its result. Only the job's goroutine uses it. The package
-// comment describes the handshake before the first write.
+// A job that may have written must not be started again on another node, and a node that has died cannot say whether its job
+// wrote. So if the request has the flag AskFirst, the job pauses before its first write, and the node replies with a token. The
+// client then sends a second request with that token, the permit, which resumes the job and gets its result. A client that has
+// sent no permit knows that nothing was written.
+
+// runningJob is a job in progress, with the request that waits for its result. Only the job's goroutine uses it.
 type runningJob struct {
 	s              *Dispatcher
 	m              *message.Message
@@ -40,7 +44,7 @@ func (j *runningJob) awaitPermit(ctx context.Context) error {
 	}
 
 	waiting := j.s.paused.remove(token, nil)
-	if !waiting { // the permit arrived at the same moment
+	if !waiting { // the permit arrived at the same moment, so it must get the error
 		p := <-permits
 		j.m = p.m
 		j.reply = p.reply
@@ -53,7 +57,7 @@ func (j *runningJob) reportPaused(token uint64, at message.NodeID) {
 	a := j.m.Answer(message.Done, "")
 	a.Flags = message.AskFirst
 	a.Token = token
-	a.Final = at
+	a.Final = at // the node to which the client must send the permit
 	j.reply(a)
 	j.reply = discardReply
 }
