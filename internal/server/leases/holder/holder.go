@@ -126,13 +126,13 @@ func (h *Holder) waitUntil(ctx context.Context, ready func() bool) bool {
 }
 
 // runRequest runs f for a request in a new goroutine, or replies Busy if there is no slot. Duplicates that arrive
-// meanwhile share the response, so a request never runs twice at the same time.
+// meanwhile share the response, so a request never runs twice at the same time. It reports whether f will run.
 func (h *Holder) runRequest(
 	m *message.Message,
 	reply func(*message.Message),
 	limit time.Duration,
 	f func(ctx context.Context) *message.Message,
-) {
+) (started bool) {
 	key := requestID{m.Client, m.Seq}
 	deduplicate := m.Seq != 0
 	if deduplicate {
@@ -142,7 +142,7 @@ func (h *Holder) runRequest(
 				h.inflight[key] = append(others, reply)
 			}
 			h.mu.Unlock()
-			return
+			return false
 		}
 		h.inflight[key] = nil
 		h.mu.Unlock()
@@ -167,9 +167,9 @@ func (h *Holder) runRequest(
 	case h.slots <- struct{}{}:
 	default:
 		finish(m.Answer(message.Busy, "the node has too many pending lease requests; nothing was changed; try again"))
-		return
+		return false
 	}
-	started := h.host.Go(func() {
+	started = h.host.Go(func() {
 		defer func() { <-h.slots }()
 		ctx, cancel := wait.Within(h.host.Context(), limit)
 		defer cancel()
@@ -179,6 +179,7 @@ func (h *Holder) runRequest(
 		<-h.slots
 		finish(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
 	}
+	return started
 }
 
 // forward sends m to the company's leader. After an error the outcome is unknown.
@@ -405,10 +406,18 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 		return
 	}
 
-	h.runRequest(m, reply, message.MaxLease*time.Millisecond, func(ctx context.Context) *message.Message {
+	started := h.runRequest(m, reply, message.MaxLease*time.Millisecond, func(ctx context.Context) *message.Message {
 		h.flushLease(ctx, l, pieces)
 		return m.Answer(message.Done, "")
 	})
+	if !started {
+		// The cache regards the pieces as being flushed, and would never offer them again. Make them dirty again, so that the
+		// background loop flushes them.
+		for _, p := range pieces {
+			h.recordLost(h.cache.Flushed(p, cache.Refused))
+		}
+		h.wakeUp()
+	}
 }
 
 // flushLease writes back the dirty ranges of a lease that is no longer in use. Data that is still dirty when ctx ends is lost.
