@@ -68,9 +68,10 @@ func startAgent(
 		pending:    map[uint64]chan agentReport{},
 	}
 	a.cmd = exec.Command(command[0], command[1:]...)
+	// program may return a path such as /proc/self/exe. Let ps show the binary's real name instead.
 	self, _ := program("")
 	if name, err := executable(); err == nil && command[0] == self {
-		a.cmd.Args[0] = name // what ps shows
+		a.cmd.Args[0] = name
 	}
 	// Use a separate session, because Ctrl-C in the terminal is meant for the shell and must not reach the nodes.
 	a.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -111,7 +112,7 @@ func startAgent(
 		status := a.cmd.ProcessState.ExitCode()
 		cannotRun := status == notFound || status == notRunnable
 		if !isLocal(host) && cannotRun {
-			binary := command[len(command)-len(c.HostAgentArgs)-1]
+			binary := command[len(command)-len(c.HostAgentArgs)-1] // the word before the host agent's arguments
 			why = fmt.Sprintf("dmalloc was not found or is not executable at %s on that host (use --remote-binary to set the path)", binary)
 		}
 		err = a.unavailableError(why)

@@ -25,7 +25,8 @@ const (
 	opReach    = "reach"   // connect to each address in To; returns Failures
 )
 
-// agentRequest is a line from the launcher to a host agent. Field comments name the operations that use the field.
+// agentRequest is a line from the launcher to a host agent. A field's comment begins with the operations that use the field, by
+// their names in the protocol: "home", for example, is opOpenRoot.
 type agentRequest struct {
 	Number  uint64         `json:"number"` // the reply repeats it
 	Do      string         `json:"do"`     // the operation

@@ -25,7 +25,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	if c := h.nodes[req.Node]; c != nil && c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is already running (process %d)", req.Node, c.cmd.Process.Pid)
 	}
-	if req.Kept && !hasNodeFiles(req.Dir) {
+	if req.Kept && !hasNodeFiles(req.Dir) { // the node has run before, so it must not start empty (LAUNCHER4)
 		return agentReport{}, message.Errorf(message.Corrupt,
 			"the files of node %s in %s are missing; run `revive %s --wipe` to start it empty", req.Node, req.Dir, req.Node)
 	}
@@ -33,7 +33,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	if err := os.MkdirAll(req.Dir, 0o700); err != nil {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "node %s cannot use %s: %v; choose a writable directory", req.Node, req.Dir, err)
 	}
-	h.writeCopy(req.Dir)
+	h.writeCopy(req.Dir) // the backup copy of cluster.json
 
 	path, err := program("")
 	if err != nil {
@@ -71,9 +71,9 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	}
 
 	c.input = newStdinWriter(in)
-	c.input.put(req.Line)
+	c.input.put(req.Line) // the node's configuration
 	h.nodes[req.Node] = c
-	h.sockets.open(req.Node, req.Line)
+	h.sockets.open(req.Node, req.Line) // the socket through which programs reach the node's mapd
 	h.tasks.Go(func() { h.reap(c) })
 	return agentReport{Pid: c.cmd.Process.Pid}, nil
 }
@@ -102,7 +102,7 @@ func (c *child) alive() bool {
 	}
 }
 
-// program returns path, or the path of the running binary if path is empty.
+// program returns path or, if that is empty, a path with which to execute the running binary again.
 func program(path string) (string, error) {
 	if path != "" {
 		return path, nil

@@ -19,7 +19,7 @@ func (l *Launcher) Kill(ctx context.Context, id message.NodeID) error {
 	return l.kill(ctx, id)
 }
 
-// killable returns the node, or an error if a command may not kill it (LAUNCHER6). l.mu is held.
+// killable returns the node, or an error if it is already dead or is the last one running (LAUNCHER6). l.mu is held.
 func (l *Launcher) killable(id message.NodeID) (*member, error) {
 	m, err := l.member(id)
 	switch {
@@ -34,7 +34,8 @@ func (l *Launcher) killable(id message.NodeID) (*member, error) {
 	return m, err
 }
 
-// stopCommand returns the command that stops the cluster. A launcher that restarts nodes has no shell of its own.
+// stopCommand returns the command with which the user stops the cluster. Config.Restart is set for a detached launcher, which
+// has no shell in which to type exit.
 func (l *Launcher) stopCommand() string {
 	if l.cfg.Restart {
 		return "dmalloc down"
@@ -45,7 +46,7 @@ func (l *Launcher) stopCommand() string {
 // kill implements Kill. The chaos monkey calls it directly, so that it does not preempt itself.
 func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
-	if l.cancelRestart(id) {
+	if l.cancelRestart(id) { // the node has crashed and was about to be restarted; now it stays dead
 		l.mu.Unlock()
 		return nil
 	}
@@ -158,7 +159,7 @@ func (l *Launcher) changeRunState(
 	}
 	m.state = state
 	m.since = time.Now()
-	m.restoreAt = time.Time{}
+	m.restoreAt = time.Time{} // a change of state cancels any scheduled return
 	l.wake()
 	return nil
 }
@@ -189,7 +190,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	}
 
 	m.beginRun()
-	m.waiters++
+	m.waiters++ // this call reports a failure of the node, so the user needs no separate notice
 	run := m.run
 	l.mu.Unlock()
 	defer func() {
@@ -227,7 +228,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	if !fresh {
 		return nil
 	}
-	return l.awaitCopies(ctx, id, progress)
+	return l.awaitCopies(ctx, id, progress) // a node without files must also fetch its data from the others
 }
 
 // revivable returns an error unless the node is dead. Launcher.mu is held.
@@ -267,7 +268,8 @@ func (l *Launcher) prepareRevive(
 		}
 	}
 
-	// A wipe begins by saving the next incarnation, and that the node's files are lost.
+	// A wipe begins by saving the next incarnation, and that the node's files are lost. The directory may know a later
+	// incarnation than the launcher does, so the next one must exceed both.
 	var recorded uint64
 	if wipe {
 		recorded = l.recordedIncarnation(ctx, m.id)
@@ -277,7 +279,7 @@ func (l *Launcher) prepareRevive(
 	if wipe {
 		latest := max(*l.state.incarnation(m.id), recorded)
 		*l.state.incarnation(m.id) = latest + 1
-		l.state.forgetLoss(m.id)
+		l.state.forgetLoss(m.id) // so that the node is not listed twice
 		l.state.Lost = append(l.state.Lost, m.id)
 		lost = true
 		err = l.save()
@@ -309,7 +311,8 @@ func (l *Launcher) prepareRevive(
 	return true, l.save()
 }
 
-// relaunch starts the node on its previous ports, or on free ports if those are now taken. It returns the number of the run.
+// relaunch starts the node on its previous ports, or on free ports if those are now taken. fresh means that it starts without
+// files. The second attempt is a new run, so relaunch returns the number of the run that it started last.
 func (l *Launcher) relaunch(ctx context.Context, m *member, run uint64, fresh bool) (uint64, error) {
 	l.mu.Lock()
 	listen := withPort(m.listen, m.address)

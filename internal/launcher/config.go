@@ -126,7 +126,7 @@ type Config struct {
 	ReplaceAfter int    // ms that a node may be dead before its replicas are replaced; negative: never
 	Cache        uint64 // bytes of leased pages that a node caches
 	WriteBack    *bool  // holders of exclusive leases may buffer writes
-	Runs         *int   // small blocks that a node preallocates at a time; 0: none
+	Runs         *int   // how many small blocks a node preallocates at a time (unrelated to a node's runs); 0: none
 	Acks         string // "majority" or "all": how many owners must have a change before it is acknowledged
 }
 
@@ -253,7 +253,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 		return c.newSettings()
 	}
 
-	c.usualPorts(portsNeeded(found.ids()))
+	c.usualPorts(portsNeeded(found.ids())) // sets c.Port and c.HTTP, if c.DefaultPorts asks for that
 	s := found.Settings
 	c.applyMutable(&s)
 	if s.Version < message.RunsFormat && s.Runs != 0 {
@@ -269,7 +269,7 @@ func (c *Config) newSettings() (message.Settings, error) {
 	if err := c.learnDefaults(); err != nil {
 		return message.Settings{}, err
 	}
-	c.usualPorts(cmp.Or(c.Nodes, DefaultNodes))
+	c.usualPorts(cmp.Or(c.Nodes, DefaultNodes)) // sets c.Port and c.HTTP, if c.DefaultPorts asks for that
 
 	s := message.Settings{
 		Version:          DataVersion,
@@ -291,7 +291,9 @@ func (c *Config) newSettings() (message.Settings, error) {
 		return s, err
 	}
 	s.Companies = cmp.Or(c.Companies, ring.Companies(s.Nodes, s.Memory))
-	s.Packed = c.Companies == 0 // a user who specifies the number of companies wants that many active logs
+	// A packed cluster fills companies with the same owners one after another. A user who specifies the number of companies wants
+	// that many in use, so new data is then spread over all of them.
+	s.Packed = c.Companies == 0
 
 	if s.Election == 0 {
 		roundTrip := transport.LongestRoundTrip(s.Nodes, s.Topology)
@@ -398,7 +400,9 @@ func (c *Config) applyMutable(s *message.Settings) {
 // checkImmutable returns an error if c conflicts with a setting that the existing cluster's files depend on.
 func (c *Config) checkImmutable(found *clusterState, format int) error {
 	s := &found.Settings
-	fixedReplicas := format < message.ReplicasFormat // otherwise only the directory knows them: see IgnoredReplicas
+	// In newer formats, the numbers of replicas can change while the cluster runs, and only the directory knows them.
+	// IgnoredReplicas then warns about a difference.
+	fixedReplicas := format < message.ReplicasFormat
 	differ := func(field string, created, asked any) error {
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
 			c.Data, field, created, asked)

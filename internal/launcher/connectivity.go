@@ -74,7 +74,7 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 		return nil
 	}
 
-	// With certificates, listen on all interfaces and advertise the certificate's name.
+	// With certificates, listen on all interfaces (an empty host) and advertise the name that the certificate was issued for.
 	listen, advertised := "", name
 	if l.cfg.Certs == "" {
 		address, err := l.routableAddress(ctx, host, name)
@@ -88,7 +88,7 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	defer l.mu.Unlock()
 	l.hostAddresses[host] = advertised
 	for _, m := range l.nodes {
-		if m.host == host && m.state == Dead {
+		if m.host == host && m.state == Dead { // a node that has not been started yet; only the host part of its address changes
 			m.listen = withPort(net.JoinHostPort(listen, "0"), m.listen)
 		}
 	}
@@ -96,7 +96,8 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 }
 
 // routableAddress returns the address at which the other hosts reach a host. Unless it is already known, the host's agent
-// determines it. name is the last resort among the destinations that the agent tries to find a route to.
+// determines it, as its source address on the route to another host. name, the host's own name, is the last destination that it
+// tries.
 func (l *Launcher) routableAddress(ctx context.Context, host, name string) (string, error) {
 	l.mu.Lock()
 	a := l.agents[host]
@@ -106,7 +107,7 @@ func (l *Launcher) routableAddress(ctx context.Context, host, name string) (stri
 		return known, nil
 	}
 	if a == nil {
-		return "", l.errIfClosing(true)
+		return "", l.errIfClosing(true) // the host agent is gone
 	}
 
 	targets := append(l.routeTargets(ctx, host), name)
@@ -121,8 +122,9 @@ func (l *Launcher) routableAddress(ctx context.Context, host, name string) (stri
 	return r.Address, nil
 }
 
-// routeTargets returns addresses and names of the other hosts, for the host from to find a route to. Addresses come before names.
-// The host's own addresses come last, as a fallback: if the others are unreachable, checkConnectivity gives a better error.
+// routeTargets returns the destinations for which the host from looks up a route, in order of preference: the addresses of the
+// other hosts, then their names, and then its own addresses. Those last ones only keep this step from failing if the others are
+// unreachable, because checkConnectivity then gives a better error.
 func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -132,7 +134,7 @@ func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string)
 		l.mu.Lock()
 		known := l.hostAddresses[host]
 		if a := l.agents[host]; known == "" && a != nil && !isLocal(host) {
-			known = a.address
+			known = a.address // where the remote shell connected
 		}
 		l.mu.Unlock()
 
@@ -176,7 +178,8 @@ func (h *hostAgent) findAddress(req agentRequest) (agentReport, error) {
 	defer cancel()
 	for _, to := range req.To {
 		for _, a := range lookUp(ctx, to) {
-			c, err := net.Dial("udp", net.JoinHostPort(a.String(), "9")) // sends nothing; the kernel only selects a route
+			// Connecting a UDP socket sends nothing. It only makes the kernel select a route, so the port does not matter.
+			c, err := net.Dial("udp", net.JoinHostPort(a.String(), "9"))
 			if err != nil {
 				continue
 			}
@@ -196,7 +199,8 @@ func sshServerAddress() string {
 	if len(words) != 4 {
 		return ""
 	}
-	// If the launcher itself was started over ssh, a remote shell other than ssh may pass on the launcher's variable.
+	// The variable may belong to another machine: if the launcher itself was started over ssh, a remote shell other than ssh may
+	// pass on the launcher's value. So accept only an address of this host.
 	a, err := netip.ParseAddr(words[2])
 	if err != nil || a.IsLoopback() || !localhost.Address(a) {
 		return ""
@@ -301,7 +305,7 @@ func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget)
 	}
 
 	var failures []string
-	if from == "" {
+	if from == "" { // this machine
 		failures = dialAll(ctx, addresses)
 	} else {
 		l.mu.Lock()

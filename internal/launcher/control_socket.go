@@ -13,12 +13,13 @@ import (
 )
 
 // controlSockets holds, for each node of a host agent, the control socket through which programs reach the node's mapd (its
-// shared memory daemon). A socket survives restarts of its node, but not a simulated failure of the node's machine.
+// shared memory daemon). A socket survives restarts of its node, but not a simulated failure of the node's machine. The methods
+// of an Activator accept nil, so a node without a socket needs no check.
 type controlSockets map[message.NodeID]*ctlsock.Activator
 
 // open creates the socket of a node that starts with the given configuration, unless it already exists.
 func (d controlSockets) open(node message.NodeID, config string) {
-	d.signal(node, "CONT") // an existing socket may belong to a paused machine
+	d.signal(node, "CONT") // if the socket exists and its machine was paused, resume it
 	if d[node] != nil {
 		return
 	}
@@ -43,7 +44,7 @@ func (d controlSockets) sendPeers(node message.NodeID, line string) {
 	d[node].Update(func(c *ctlsock.Config) { c.NodeState = line })
 
 	var list Peers
-	_ = json.Unmarshal([]byte(line), &list) // another kind of line has no peers
+	_ = json.Unmarshal([]byte(line), &list) // after an error, the list is empty and nothing is published
 	for _, n := range list.Peers {
 		if n.ID == node {
 			d[node].SetAddress(n.Address)
@@ -88,7 +89,7 @@ func (d controlSockets) each(f func(*ctlsock.Activator)) {
 // unmap makes each mapd save its shared pages and fetch back its private ones, while all nodes still run.
 func (h *hostAgent) unmap(agentRequest) (agentReport, error) {
 	for _, c := range h.nodes {
-		_ = c.cmd.Process.Signal(syscall.SIGCONT)
+		_ = c.cmd.Process.Signal(syscall.SIGCONT) // a paused node could not take the pages
 	}
 	h.sockets.each((*ctlsock.Activator).Leave)
 	return agentReport{}, nil

@@ -111,6 +111,8 @@ func (k *clusterState) logicalVersion() []int {
 		}
 	}
 
+	// The order matters: a change that decreases an element also increases an earlier one. A completed removal, for example,
+	// shortens Added and Leaving, but lengthens Gone.
 	return []int{
 		k.Settings.Version,
 		len(k.Gone),
@@ -124,7 +126,7 @@ func (k *clusterState) logicalVersion() []int {
 }
 
 // checkSameCluster returns an error if dir contains the node files of another cluster. A missing cluster.json does not mean that
-// the files may be reused. If fresh is set, it accepts those of an unfinished restore.
+// the files may be reused. If fresh is set, a restore is starting again, and may replace the files of an unfinished one.
 func checkSameCluster(dir, cluster, host string, fresh bool) error {
 	all, paths := readCopies(dir)
 	for i, state := range all {

@@ -27,8 +27,20 @@
 //	  ▲                 │                  │                 │
 //	  └─────────────────┴───Kill, exit─────┴─────────────────┘
 //
-// A run is one process of a node. An incarnation lasts as long as the node's files do: wiping a node starts a new one. "The
-// directory" is the replicated cluster metadata, as opposed to the data directory on disk.
+// # Terms
+//
+//   - A run is one process of a node. Runs are numbered, so that a late report about an earlier process can be ignored.
+//   - An incarnation lasts as long as the node's files do. To wipe a node is to move its files aside, which starts a new one.
+//   - "The directory" is the replicated cluster metadata, as opposed to the data directory on disk.
+//   - A persistent cluster has a data directory that outlives the launcher, whose own state is stored there in cluster.json. Any
+//     other cluster is temporary. A cluster is formed once its first start has completed.
+//   - The founders, or original nodes, are those that the cluster was created with. Others are added later.
+//   - A member is the launcher's record of one node. A host's root is the directory that contains its nodes' directories.
+//   - Peers are the addresses of all nodes, which the launcher sends to each node.
+//   - mapd is a daemon beside each node that holds the pages of programs. It is a separate process, so it survives a kill of
+//     the node. Operations on a node's "machine" affect both.
+//
+// # Invariants
 //
 //	LAUNCHER1  No process, port or temporary file outlives the launcher, however it dies. When a host agent's input closes, it
 //	    kills its nodes, including paused ones, and removes the temporary directory. If the host agent is killed, the kernel

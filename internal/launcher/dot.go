@@ -204,7 +204,8 @@ func (p *dotParser) statement() ([]nodeRef, error) {
 		if err := p.advance(); err != nil {
 			return nil, err
 		}
-		p.warnIfLatency(first, false)
+		const ofEdges = false // NAME=VALUE is an attribute of the graph
+		p.warnIfLatency(first, ofEdges)
 		return nil, p.expect(word)
 	}
 	return p.chain(first)
@@ -221,7 +222,7 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 		if p.next.kind == arrow {
 			return nil, p.errorAt(p.next, "directed edges (->) are not supported, because links are bidirectional; use --")
 		}
-		if p.next.kind != line {
+		if p.next.kind != line { // the token --
 			break
 		}
 
@@ -242,7 +243,8 @@ func (p *dotParser) chain(first token) ([]nodeRef, error) {
 		ends = append(ends, nodes)
 	}
 
-	latency, given, err := p.attributes(len(ends) > 1)
+	hasEdges := len(ends) > 1
+	latency, given, err := p.attributes(hasEdges)
 	if err != nil {
 		return nil, err
 	}
@@ -439,6 +441,7 @@ func (p *dotParser) checkConnected() error {
 		neighbors[ends[1]] = append(neighbors[ends[1]], ends[0])
 	}
 
+	// Search breadth-first from node 0.
 	reached := make([]bool, p.nodes)
 	reached[0] = true
 	for queue := []message.NodeID{0}; len(queue) > 0; queue = queue[1:] {

@@ -223,7 +223,7 @@ func (l *lexer) html(t token) (token, error) {
 	depth := 0
 	for i := 0; i < len(rest); i++ {
 		switch {
-		case strings.HasPrefix(rest[i:], "<!--"):
+		case strings.HasPrefix(rest[i:], "<!--"): // skip a comment, in which < and > do not count
 			n := strings.Index(rest[i:], "-->")
 			if n < 0 {
 				n = len(rest) - i

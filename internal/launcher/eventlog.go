@@ -63,6 +63,7 @@ func (l *Launcher) openEventLog() {
 	l.events.add(time.Now(), message.ClusterUp, message.NoNode, "")
 	l.events.open = true
 	for _, m := range l.nodes {
+		// Assume that every node is alive, so that the first check logs those that did not start.
 		l.events.known[m.id] = observedState{state: Alive, incarnation: *l.state.incarnation(m.id), wasAlive: true}
 	}
 	l.wake()
@@ -95,7 +96,7 @@ func (l *Launcher) logStateChanges() {
 // addTransition adds the event, if there is one, for a node whose state has changed from was to now.
 func (log *eventLog) addTransition(m *member, was, now observedState) {
 	switch {
-	case m.state == Dead && was.state == "": // not started yet
+	case m.state == Dead && was.state == "": // a node that was just added, and has not been started yet
 	case m.state == Dead && m.reason == reasonKilled && m.powerFailed:
 		log.add(m.since, message.NodeKilled, m.id, "power failure")
 	case m.state == Dead && m.reason == reasonKilled:

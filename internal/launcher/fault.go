@@ -29,7 +29,7 @@ func (l *Launcher) Fault(ctx context.Context, words string, duration time.Durati
 // fault implements Fault. The chaos monkey calls it directly, so that it does not preempt itself.
 func (l *Launcher) fault(ctx context.Context, words string, duration time.Duration) (client.Fault, error) {
 	l.mu.Lock()
-	idLimit := l.idLimit()
+	idLimit := l.idLimit() // the highest node ID plus one
 	l.mu.Unlock()
 	f, err := faults.Parse(strings.Fields(words), idLimit)
 	if err != nil {
@@ -45,7 +45,7 @@ func (l *Launcher) fault(ctx context.Context, words string, duration time.Durati
 			return client.Fault{}, err
 		}
 	}
-	falsifies := f.Kind == faults.Lying && f.Lie != faults.Silent
+	falsifies := f.Kind == faults.Lying && f.Lie != faults.Silent // only signed registers survive false answers
 	if falsifies && !l.Settings().Signed {
 		if err := l.checkDamageAllowed("making a node lie about unsigned registers"); err != nil {
 			return client.Fault{}, err
@@ -79,7 +79,7 @@ func (l *Launcher) fault(ctx context.Context, words string, duration time.Durati
 		return client.Fault{}, err
 	}
 
-	l.sendPeers()
+	l.sendPeers() // a peer list also carries the node's faults
 	return health.FaultOf(f, now), l.awaitFaultAcks(ctx, version)
 }
 
@@ -102,7 +102,7 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 		return nil, message.Errorf(message.InvalidArgument, "fault %d does not exist or has already ended; run `faults` to list the active faults", choice.ID)
 	}
 
-	l.sendPeers()
+	l.sendPeers() // a peer list also carries the node's faults
 	now := time.Now()
 	all := []client.Fault{}
 	for _, f := range ended {
@@ -156,7 +156,7 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 	switch {
 	case after <= 0:
 		return message.Errorf(message.InvalidArgument, "cannot bring node %s back after %s: expected a positive duration, such as 5s", id, after)
-	case m.selfStopping:
+	case m.selfStopping: // the kill or pause has been acknowledged but not executed yet; stopForwarder schedules the return
 		m.returnDelay = after
 		return nil
 	case !stopped || m.killing:
@@ -188,7 +188,8 @@ func (l *Launcher) restoreNode(id message.NodeID, paused bool) {
 	if paused {
 		err = l.Resume(l.stopping, id)
 	} else {
-		err = l.Revive(l.stopping, id, false, nil)
+		const wipe = false
+		err = l.Revive(l.stopping, id, wipe, nil)
 	}
 
 	if err == nil || l.stopping.Err() != nil {
@@ -250,7 +251,7 @@ func (l *Launcher) awaitFaultAcks(ctx context.Context, version uint64) error {
 		return !slices.ContainsFunc(l.nodes, hasNotAcked), nil
 	})
 	if err != nil && short.Err() != nil {
-		return ctx.Err()
+		return ctx.Err() // nil if only faultAckTimeout has passed
 	}
 	return err
 }

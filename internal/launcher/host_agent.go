@@ -105,9 +105,9 @@ func (h *hostAgent) serve(ctx context.Context, requests <-chan agentRequest) {
 // goroutine that handles requests.
 type hostAgent struct {
 	root      string                    // the parent of the node directories
-	temp      bool                      // home is removed on exit
+	temp      bool                      // root is removed on exit
 	stateCopy string                    // the copy of cluster.json for the nodes' directories; empty: none
-	lock      *flock.Flock              // on home
+	lock      *flock.Flock              // on root
 	nodes     map[message.NodeID]*child // the latest run of each node, which may have exited
 	sockets   controlSockets
 	reports   chan agentReport // to the launcher
@@ -154,6 +154,7 @@ func (h *hostAgent) report(r agentReport) {
 // write sends reports until shutdown, and then flushes the queue. It ignores errors, because the launcher may be gone.
 func (h *hostAgent) write(out io.Writer) {
 	for {
+		// Queued reports take priority over quit.
 		select {
 		case r := <-h.reports:
 			_ = writeLine(out, r)
@@ -251,7 +252,7 @@ func (h *hostAgent) openRoot(req agentRequest) (agentReport, error) {
 	}
 
 	err = checkSameCluster(root, req.Cluster, req.Host, req.Fresh)
-	if err == nil && req.Fresh {
+	if err == nil && req.Fresh { // a restore is starting, and an earlier one may have left files
 		err = moveUnfinished(root)
 	}
 	if err != nil {
@@ -272,7 +273,7 @@ func (h *hostAgent) openRoot(req agentRequest) (agentReport, error) {
 // send executes opSend and opAnswer, which queue a line for a node's standard input.
 func (h *hostAgent) send(req agentRequest) (agentReport, error) {
 	if req.Do == opSend {
-		h.sockets.sendPeers(req.Node, req.Line)
+		h.sockets.sendPeers(req.Node, req.Line) // mapd needs the peers even while its node is dead
 	}
 
 	c := h.nodes[req.Node]
@@ -313,7 +314,7 @@ func (h *hostAgent) signal(req agentRequest) (agentReport, error) {
 		return agentReport{}, c.awaitStopped()
 	}
 	if s == syscall.SIGCONT {
-		h.sockets.signal(req.Node, req.Signal)
+		h.sockets.signal(req.Node, req.Signal) // resume mapd too, in case the whole machine was paused
 	}
 	return agentReport{}, nil
 }
@@ -354,11 +355,12 @@ func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
 	return agentReport{Dir: to}, nil
 }
 
-// remove stops a node that has left the cluster, and deletes its files. Only later requests are blocked while it waits.
+// remove stops a node that has left the cluster, and deletes its files. While it waits, later requests wait too, but reports
+// continue.
 func (h *hostAgent) remove(req agentRequest) (agentReport, error) {
 	h.sockets.handOver(req.Node)
 	if c := h.nodes[req.Node]; c != nil {
-		_ = c.cmd.Process.Signal(syscall.SIGCONT)
+		_ = c.cmd.Process.Signal(syscall.SIGCONT) // a paused node could not handle SIGTERM
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)
 		select {
 		case <-c.reported:

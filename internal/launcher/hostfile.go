@@ -112,7 +112,7 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 
 		h := &hosts[index[key]]
 		if entry.zone != "" {
-			earlierZone := Config{Hosts: hosts}.zoneOf(host)
+			earlierZone := Config{Hosts: hosts}.zoneOf(host) // this also finds the same machine under another name
 			if earlierZone != "" && earlierZone != entry.zone {
 				return nil, message.Errorf(message.InvalidArgument,
 					"%s:%d: host %s is already in zone %s; give each machine one zone", name, lineNumber, host, earlierZone)
@@ -121,7 +121,7 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 		}
 		h.Slots = total.slots
 		h.MaxSlots = total.maxSlots
-		if !total.explicit && total.maxSlots > 0 {
+		if !total.explicit && total.maxSlots > 0 { // a host with only max_slots has that many slots
 			h.Slots = total.maxSlots
 		}
 	}
@@ -267,7 +267,7 @@ func Assign(hosts []Host, n int) ([]string, error) {
 	for _, h := range hosts {
 		total = min(total+h.Slots, math.MaxInt32)
 		for range h.Slots {
-			if len(names) == cap(names) {
+			if len(names) == cap(names) { // the capacity is the number of nodes; total must still count all hosts
 				break
 			}
 			names = append(names, h.Name)

@@ -64,7 +64,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.problem != "" {
+	if s.problem != "" { // cluster.json was missing or corrupt
 		cfg.Notice(fmt.Sprintf("%s in %s %s; using a node's backup copy instead", clusterFile, s.dir, s.problem))
 	}
 
@@ -129,10 +129,10 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		return nil, err
 	}
 	isListening := func(m *member) bool { return m.listening }
-	if err := l.awaitAll(ctx, Listening, nil, isListening); err != nil {
+	if err := l.awaitAll(ctx, Listening, nil, isListening); err != nil { // nil: there is no timeout at this stage
 		return nil, err
 	}
-	if err := l.checkConnectivity(ctx, ""); err != nil {
+	if err := l.checkConnectivity(ctx, ""); err != nil { // "": between all hosts
 		return nil, err
 	}
 
@@ -156,7 +156,8 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	return l, nil
 }
 
-// plan determines the cluster's settings, and each node's host and listen addresses.
+// plan determines the cluster's settings, and each node's host and listen addresses. found is the saved state of an existing
+// cluster, or nil for a new one.
 func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	settings, err := l.cfg.resolveSettings(found)
 	if err != nil {
@@ -185,7 +186,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	if found == nil {
 		l.state.Settings.Zones = l.cfg.zonesOf(hosts)
 	} else {
-		l.state.Hosts = found.Hosts // the first directory is computed from them at each start
+		l.state.Hosts = found.Hosts // keep the original names, from which nodes compute the initial directory at each start
 		l.state.Made = found.Made
 		l.state.Formed = found.Formed
 		l.state.Incarnations = found.Incarnations
@@ -269,7 +270,7 @@ func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 		all = errors.Join(all, <-errs)
 		l.cfg.Progress(Progress{Stage: "hosts", Node: message.NoNode, Done: i + 1, Total: len(hosts)})
 	}
-	if all != nil && len(hosts) > 1 {
+	if all != nil && len(hosts) > 1 { // flatten the joined errors into one, with a single code
 		return &message.Error{Code: message.CodeOf(all), Text: all.Error()}
 	}
 	return all
@@ -281,7 +282,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	a := l.agents[host]
 	closing := l.closing
 	root := l.roots[host]
-	fresh := l.state.Restoring && !l.state.Formed
+	fresh := l.state.Restoring && !l.state.Formed // a restore is starting, so the files of an unfinished one are moved aside
 	l.mu.Unlock()
 	if a != nil || closing {
 		return a, l.errIfClosing(closing)
@@ -379,7 +380,7 @@ func (l *Launcher) startAll(ctx context.Context) error {
 // startFirst starts a node during cluster startup. A failure is recorded in the node's state, where awaitAll finds it.
 func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	l.mu.Lock()
-	m.waiters++ // until markFormed
+	m.waiters++ // Start reports a failure of the node itself, until markFormed undoes this
 	if slices.Contains(l.state.Lost, m.id) {
 		m.failure = message.Errorf(message.Corrupt, "node %s lost its files; run `revive %s` to restart it", m.id, m.id)
 		m.reason = m.failure.Error()
@@ -389,11 +390,15 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 
 	m.beginRun()
 	l.mu.Unlock()
-	_ = l.launch(ctx, m, m.listen, m.httpListen, l.state.formed(m.id))
+	expectFiles := l.state.formed(m.id)
+	_ = l.launch(ctx, m, m.listen, m.httpListen, expectFiles)
 }
 
-// awaitAll waits until reached is true for every node that is not dead. If no node gets there or advances for Config.StartTimeout, it
-// returns the result of stuck. If stuck is nil, it waits until ctx ends.
+// awaitAll waits until reached is true for every node that is not dead, and reports the progress under the name stage.
+//
+// The wait has stalled if, for Config.StartTimeout, no node reaches the stage and none reports progress in a long-running task.
+// awaitAll then returns the result of stuck, whose argument has the nodes that are done. If stuck is nil, it waits until ctx
+// ends.
 func (l *Launcher) awaitAll(
 	ctx context.Context,
 	stage string,
@@ -528,6 +533,7 @@ func (l *Launcher) interruptedStartError(ctx context.Context, stage string, done
 
 // startupError returns the error for a node that died during startup, or nil if the cluster can start without it. l.mu is held.
 func (l *Launcher) startupError(m *member) error {
+	// Damaged files in a cluster that has run need `revive --wipe`, which requires the rest of the cluster to be up.
 	needsWipe := l.state.Formed && message.CodeOf(m.failure) == message.Corrupt
 	if needsWipe || slices.Contains(l.state.Leaving, m.id) {
 		return nil
@@ -577,7 +583,7 @@ func (l *Launcher) close() error {
 
 	l.agentStartMu.Lock() // a host agent that is still starting is stopped by ensureAgent
 	defer l.agentStartMu.Unlock()
-	unmapAll(agents)
+	unmapAll(agents) // lets each mapd save the pages of programs, while all nodes still run
 
 	errs := make(chan error, len(agents))
 	for _, a := range agents {

@@ -63,7 +63,7 @@ func (c *Config) outwardName(onlyIPv4 bool) (string, error) {
 	const loopback = "127.0.0.1"
 	all, _ := net.InterfaceAddrs() // without any, only loopback is left
 	name := loopback
-	for _, a := range slices.Backward(all) {
+	for _, a := range slices.Backward(all) { // backward, so that the first IPv4 address is assigned last
 		n, ok := a.(*net.IPNet)
 		if !ok || !n.IP.IsGlobalUnicast() {
 			continue

@@ -13,8 +13,9 @@ import (
 	"dmalloc/message"
 )
 
-// A node's identity is in its directory, so hosts may be renamed between two starts. cluster.json keeps the original names,
-// because nodes compute the first directory from them. The hostfile gives the current ones, and the host agents confirm them.
+// Hosts may be renamed between two starts, because a node is identified by its files and not by its host. cluster.json keeps the
+// original host names, because nodes compute the initial directory from them. The hostfile gives the current names. Where those
+// differ, the host agents confirm that the nodes' files are really there.
 
 // locate returns the host of each node. assigned is where the hostfile places the nodes that the cluster was created with.
 func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.NodeID]string, error) {
@@ -32,7 +33,7 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 
 	// The founders (the nodes that the cluster was created with) are where the hostfile places them.
 	var founders []message.NodeID
-	renamed := map[string]string{} // by original machine
+	renamed := map[string]string{} // the new name of each renamed host, by the machineKey of its original name
 	for _, id := range l.state.ids() {
 		if l.state.findAdded(id) != nil {
 			continue
@@ -128,7 +129,7 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 }
 
 // locateAdded finds the host of a node that `node add` started, which has no fixed place in the hostfile. renamed is the new
-// name of its last host, if that is known.
+// name of its last host, or "" if that is unknown. listed has the hosts in the hostfile.
 func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string, listed []string) (string, error) {
 	if renamed != "" && l.hasFilesOf(renamed, a.ID) {
 		return renamed, nil
@@ -138,7 +139,7 @@ func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string
 		return a.Host, nil
 	}
 	if renamed != "" {
-		return renamed, nil // it has lost its files
+		return renamed, nil // the host was renamed, and the node has lost its files
 	}
 
 	// The hostfile does not list the node's last host, but `node add HOST` does not require that.

@@ -196,7 +196,7 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	l.mu.Unlock()
 
 	var r agentReport
-	err := l.errIfClosing(a == nil)
+	err := l.errIfClosing(a == nil) // without a host agent, the node cannot start
 	if err == nil {
 		r, err = a.call(ctx, req)
 	}
@@ -376,7 +376,7 @@ func (l *Launcher) handleExit(m *member, r agentReport) string {
 		reason = m.failure.Error()
 	case m.killing:
 		reason = reasonKilled
-	case r.Last != "" && r.Text != exitBySIGKILL: // the last output does not explain a SIGKILL
+	case r.Last != "" && r.Text != exitBySIGKILL: // add the end of its error output, which cannot explain a SIGKILL
 		reason += "; last output: " + r.Last
 	}
 

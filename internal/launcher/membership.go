@@ -41,7 +41,7 @@ func (k *clusterState) history() string {
 func (k *clusterState) removedFounders() int {
 	n := 0
 	for _, id := range k.Gone {
-		if int(id) < len(k.Hosts) {
+		if int(id) < len(k.Hosts) { // Hosts has one entry for each founder, and founders have the lowest IDs
 			n++
 		}
 	}
@@ -59,8 +59,10 @@ func (l *Launcher) registry() (Registry, error) {
 }
 
 // AddNode registers a new node in the directory and starts it. If host is empty, it chooses one with a free slot. It returns once
-// the node has joined; the companies assigned to the node move there afterward. An earlier admission with an unknown outcome is
-// retried with the same key, so that no node ID is wasted (CLUSTER10).
+// the node has joined; the companies assigned to the node move there afterward.
+//
+// An admission is the request for a new node ID. It carries a random key, which is saved first. If the outcome of an earlier
+// admission is unknown, AddNode retries it with the same key, so that no node ID is wasted (CLUSTER10).
 func (l *Launcher) AddNode(ctx context.Context, host string, progress func(string)) (client.Node, error) {
 	if progress == nil {
 		progress = func(string) {}
@@ -146,7 +148,7 @@ func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
 		return addedNode{}, err
 	}
 
-	if unfinished := l.state.findAdded(message.NoNode); unfinished != nil {
+	if unfinished := l.state.findAdded(message.NoNode); unfinished != nil { // an admission that has no ID yet
 		unfinished.Host = host
 		return *unfinished, nil
 	}
@@ -253,7 +255,7 @@ func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, err
 		return nil, err
 	}
 
-	l.state.findAdded(message.NoNode).ID = id
+	l.state.findAdded(message.NoNode).ID = id // completes the entry that prepareAdmission has saved
 	m := &member{
 		id:         id,
 		host:       a.Host,
@@ -290,7 +292,7 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 		return err
 	}
 	m.beginRun()
-	m.waiters++
+	m.waiters++ // this call reports a failure of the node, so the user needs no separate notice
 	run := m.run
 	l.mu.Unlock()
 	defer func() {
@@ -300,7 +302,8 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 	}()
 
 	progress(fmt.Sprintf("node %s is starting on %s", m.id, m.host))
-	run, err = l.relaunch(ctx, m, run, true)
+	const fresh = true // a new node has no files
+	run, err = l.relaunch(ctx, m, run, fresh)
 	if err != nil {
 		return err
 	}
@@ -353,8 +356,8 @@ func (l *Launcher) RemoveNode(ctx context.Context, id message.NodeID, progress f
 	}
 }
 
-// Remove is the polling form of RemoveNode. It starts the removal, unless again is set and the removal is already known. It
-// returns the progress as soon as that changes, or after a second.
+// Remove is the polling form of RemoveNode. again is set in every call after the first. Remove starts the removal, unless again
+// is set and the removal is already known. It returns the progress as soon as that changes, or after a second.
 func (l *Launcher) Remove(ctx context.Context, id message.NodeID, again bool) (message.Removal, error) {
 	l.mu.Lock()
 	known := l.leaving[id] != nil
@@ -389,7 +392,7 @@ func (l *Launcher) awaitRemovalProgress(ctx context.Context, id message.NodeID) 
 	if ctx.Err() != nil {
 		return before, client.StillLeaving(ctx, before)
 	}
-	if err != nil && short.Err() == nil {
+	if err != nil && short.Err() == nil { // the end of removeWait is not an error
 		return before, err
 	}
 	l.mu.Lock()
@@ -430,6 +433,8 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 			return err
 		}
 		running := l.running(ctx, d)
+		// If the data fits on the remaining nodes only after memory is divided differently, needs has each company's
+		// requirement.
 		needs, err := ring.CheckRemoval(d, id, running, admin.Usage(companies))
 		if needs != nil {
 			err = directory.Change(ctx, message.NEEDS, needs)
@@ -476,7 +481,8 @@ func (l *Launcher) running(ctx context.Context, d *message.Directory) func(messa
 	return func(id message.NodeID) bool { return runs[id] }
 }
 
-// drainNode starts the goroutine that monitors a node's removal, unless one is already running.
+// drainNode starts the goroutine that monitors a node's removal, unless one is already running. d supplies the initial progress,
+// and may be nil.
 func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -518,7 +524,7 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 	for {
 		gone, text, left := l.pollRemoval(id)
 		l.mu.Lock()
-		r.state.Of = max(r.state.Of, left)
+		r.state.Of = max(r.state.Of, left) // Of is the total number of companies to move
 		changed := text != r.state.Text || left != r.state.Left
 		if text != "" && changed {
 			r.state.Text = text
@@ -552,8 +558,8 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 	}
 }
 
-// pollRemoval reads a removal's progress from the directory. The directory's leader decides when the node is gone. text is empty
-// if the progress is unknown.
+// pollRemoval reads a removal's progress from the directory. The directory's leader decides when the node is gone. text
+// describes the progress, and is empty if that is unknown. left is the number of companies that the node still owns.
 func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left int) {
 	directory, err := l.registry()
 	if err != nil {

@@ -85,7 +85,7 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 		case <-ctx.Done():
 			return message.Monkey{}, message.Errorf(message.Timeout, "the monkey is stopping, but is still healing its faults; run `monkey` to check on it")
 		}
-	case "":
+	case "": // a query
 		if k == nil {
 			return message.Monkey{
 				Kinds:  map[string]int{},
@@ -351,10 +351,12 @@ func (k *monkey) announce(text string) {
 // runFault injects one fault, holds it and heals it. It skips the fault if that would cost a company its majority.
 func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	k.setActivity("waiting for all nodes to catch up")
-	r, states, ok := k.awaitCaughtUp(ctx, true)
+	const yieldToUsers = true
+	r, states, ok := k.awaitCaughtUp(ctx, yieldToUsers)
 	if !ok {
 		return
 	}
+	// words is the fault as a shell command. The status counts a skipped fault in Passed.
 	words, victim, ok := p.choose(r, k.l.Directory().Links())
 	if !ok || !slices.Equal(states, k.l.fingerprint()) { // no safe target, or the cluster has changed since the status check
 		k.update(func(status *message.Monkey) { status.Passed++ })
@@ -374,7 +376,7 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	defer cancel()
 	heal(healCtx)
 	k.setActivity("waiting for the cluster to recover")
-	k.awaitCaughtUp(healCtx, false)
+	k.awaitCaughtUp(healCtx, !yieldToUsers) // a user's fault must wait for the recovery too
 }
 
 // awaitCaughtUp waits until every company has a leader and no replica is catching up, so that the cluster can tolerate losing a
@@ -490,7 +492,8 @@ func (k *monkey) bringBack(ctx context.Context, p PlannedFault, victim message.N
 	if p.Kind == "pause" {
 		err = l.Resume(ctx, victim)
 	} else {
-		err = l.Revive(ctx, victim, false, nil)
+		const wipe = false
+		err = l.Revive(ctx, victim, wipe, nil)
 	}
 	failed := err != nil && message.CodeOf(err) != message.AlreadyAlive
 	if failed && l.stopping.Err() == nil {
@@ -537,7 +540,7 @@ func (k *monkey) countElections(ctx context.Context) {
 	}
 	slices.SortFunc(all, func(a, b message.Tenure) int { return int(a.Term) - int(b.Term) })
 	k.update(func(status *message.Monkey) {
-		for _, t := range all {
+		for _, t := range all { // a tenure is one leader's term, and GapMS is the time without a leader before it
 			if t.FromMS >= status.BeganMS && t.Term > k.terms[t.Company] {
 				k.terms[t.Company] = t.Term
 				status.Elections++
@@ -552,7 +555,8 @@ func (k *monkey) countElections(ctx context.Context) {
 func (k *monkey) verify(ctx context.Context, again func() bool) {
 	ctx = wait.WithStepTimeout(ctx, monkeyCleanupTimeout) // the comparison reads all data
 	for {
-		all, err := k.witness.Verify(ctx, 0, true)
+		const allCompanies = true // the company argument is then ignored
+		all, err := k.witness.Verify(ctx, 0, allCompanies)
 		if err != nil {
 			return
 		}

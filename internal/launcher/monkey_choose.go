@@ -66,7 +66,7 @@ func (p PlannedFault) victims(r health.Report) (all []message.NodeID) {
 			preferred = i
 		}
 	}
-	companies := slices.Concat(r.Companies[preferred:], r.Companies[:preferred])
+	companies := slices.Concat(r.Companies[preferred:], r.Companies[:preferred]) // rotated, so that p.Company comes first
 
 	switch p.At {
 	case message.MonkeyLeaders:
@@ -98,7 +98,7 @@ func (p PlannedFault) victims(r health.Report) (all []message.NodeID) {
 // choose picks a target in the current cluster, and returns the fault as a shell command. It returns false if every choice would
 // put a majority at risk (CLUSTER14). edges is the topology, or empty for a full mesh.
 func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words string, victim message.NodeID, ok bool) {
-	guardMajority := p.removesNode() && !plantedBlind
+	guardMajority := p.removesNode() && !plantedBlind // plantedBlind is an injected bug for tests, and normally false
 	if guardMajority && len(downNodes(r))+1 > faultTolerance(r) {
 		return "", 0, false
 	}
@@ -111,13 +111,13 @@ func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words strin
 		}
 		node := &r.Nodes[i]
 		healthy := node.Answers && node.State == "alive"
-		indispensable := guardMajority && node.KillCosts != ""
+		indispensable := guardMajority && node.KillCosts != "" // some company would lose its majority without the node
 		if !healthy || indispensable {
 			continue
 		}
 
 		for _, words := range p.commands(n, r, edges) {
-			if stopsProcess || r.CutCosts(words) == "" {
+			if stopsProcess || r.CutCosts(words) == "" { // the network fault leaves every company a majority
 				return words, n, true
 			}
 		}

@@ -16,7 +16,7 @@ const (
 	defaultOutage    = time.Second      // until the nodes restart after FailPowerAll
 )
 
-// powerVictim is one run of a node that is marked as being killed.
+// powerVictim is one run of a node that is about to lose power. Its member is already marked as being killed.
 type powerVictim struct {
 	*member
 	victimRun uint64 // member.run differs from it once the node has been restarted
@@ -49,9 +49,9 @@ func (l *Launcher) failNodePower(ctx context.Context, id message.NodeID) error {
 	return l.cutPower(victim)
 }
 
-// FailPowerAll is FailPower for all running nodes at once. It restarts them after off, or after a second if off is 0, because
-// clients on other hosts cannot reach the launcher without a node. It returns when the nodes have caught up. They restart even if
-// ctx ends first.
+// FailPowerAll is FailPower for all running nodes at once. It restarts them after off, or after a second if off is 0. The
+// restart is automatic because, with no node running, clients on other hosts could not reach the launcher to ask for it.
+// FailPowerAll returns when the nodes have caught up. They restart even if ctx ends first.
 func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	off = cmp.Or(off, defaultOutage)
 	release := l.preemptMonkey(ctx)
@@ -85,8 +85,8 @@ func (l *Launcher) FailPowerAll(ctx context.Context, off time.Duration) error {
 	}
 }
 
-// blackout cuts the power of all victims and then revives them. It does so concurrently, because each needs a majority to catch
-// up.
+// blackout cuts the power of all victims, waits for off, and revives them. It revives them concurrently, because no node can
+// catch up until a majority is running.
 func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 	if len(victims) == 0 {
 		return message.Errorf(message.AlreadyDead, "no node is running; start one with `revive`")
@@ -107,7 +107,8 @@ func (l *Launcher) blackout(victims []powerVictim, off time.Duration) error {
 	case <-l.stopping.Done():
 	}
 	each(func(v powerVictim) error {
-		err := l.Revive(l.stopping, v.id, false, nil)
+		const wipe = false
+		err := l.Revive(l.stopping, v.id, wipe, nil)
 		if message.CodeOf(err) == message.AlreadyAlive {
 			return nil // already revived by another caller
 		}
@@ -133,7 +134,7 @@ func (l *Launcher) cutPower(v powerVictim) error {
 		v.powerFailed = true
 	}
 	a := l.agents[v.host]
-	if a != nil && !v.listening { // it has opened no file yet, and may not even have a process
+	if a != nil && !v.listening { // a node that is not listening yet has opened no file, so an ordinary kill has the same effect
 		l.killLater(a, v.member)
 	}
 	l.mu.Unlock()
@@ -151,7 +152,7 @@ func (l *Launcher) cutPower(v powerVictim) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case v.run != v.victimRun:
+	case v.run != v.victimRun: // it has exited, and has already been restarted
 		return nil
 	case waitErr != nil && a != nil && !l.closing:
 		l.killLater(a, v.member)

@@ -19,8 +19,8 @@ func (m *member) currentWork() string {
 }
 
 // latestWork returns the last time at which any node's long-running task made progress, and describes the task of the first node
-// that has one. Timeouts consider all nodes, because a node that catches up may be waiting for its leader to save a snapshot.
-// l.mu is held.
+// that has one. It considers all nodes, not just the one that a caller waits for, because a node that catches up may be waiting
+// for its leader to save a snapshot. l.mu is held.
 func (l *Launcher) latestWork() (advanced time.Time, text string) {
 	for _, m := range l.nodes {
 		if m.advanced.After(advanced) {

@@ -8,12 +8,12 @@ import (
 	"dmalloc/message"
 )
 
-const stableRun = time.Minute // a node that was alive for this long starts again at the shortest delay
+const stableRun = time.Minute // after a node has been alive for this long, its restart backoff is reset
 
 // restartBackoff is the wait before a crashed node is restarted.
 var restartBackoff = backoff.Exponential{First: 250 * time.Millisecond, Max: 30 * time.Second}
 
-// restarts is a member's state for Config.Restart.
+// restarts is what the launcher tracks about a node in order to restart it after a crash (Config.Restart).
 type restarts struct {
 	killed   bool          // a command killed its last run
 	handled  uint64        // the last run whose end has been dealt with
@@ -79,9 +79,9 @@ func (m *member) planRestart() string {
 	}
 	r.handled = m.run
 	switch {
-	case r.killed:
+	case r.killed: // a user wants it dead
 		return ""
-	case message.CodeOf(m.failure) == message.Corrupt:
+	case message.CodeOf(m.failure) == message.Corrupt: // a restart cannot repair its files
 		return fmt.Sprintf("node %s will not be restarted: %s", m.id, m.reason)
 	}
 
@@ -92,7 +92,8 @@ func (m *member) planRestart() string {
 
 // restart revives a crashed node, and tells the user the outcome.
 func (l *Launcher) restart(m *member) {
-	err := l.Revive(l.stopping, m.id, false, nil)
+	const wipe = false
+	err := l.Revive(l.stopping, m.id, wipe, nil)
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		l.cfg.Notice(fmt.Sprintf("node %s was restarted and has caught up", m.id))

@@ -22,7 +22,7 @@ func moveUnfinished(root string) error {
 	for _, id := range storedNodes(root) {
 		name := "node-" + id.String()
 		_, err := moveAside(filepath.Join(root, name), filepath.Join(root, "unfinished-"+name))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // hosts may share the directory
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // another host that shares the file system may have moved it already
 			return message.Errorf(message.InvalidArgument, "cannot move the files of an unfinished restore aside: %v; choose another directory", err)
 		}
 	}

@@ -20,7 +20,7 @@ func (c Config) NewSettings() (message.Settings, error) {
 	if err != nil {
 		return message.Settings{}, err
 	}
-	s, err := c.resolveSettings(nil)
+	s, err := c.resolveSettings(nil) // nil: there is no existing cluster
 	s.Cluster = ""
 	return s, err
 }

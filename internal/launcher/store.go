@@ -132,7 +132,7 @@ func (k *clusterState) check() error {
 			continue
 		}
 		inRange := int64(a.ID) >= int64(n) && a.ID < message.MaxNodes
-		duplicate := k.findAdded(a.ID) != &k.Added[i]
+		duplicate := k.findAdded(a.ID) != &k.Added[i] // findAdded returns the first entry with the ID
 		if !inRange || duplicate {
 			return fmt.Errorf("invalid id %s in the list of added nodes", a.ID)
 		}

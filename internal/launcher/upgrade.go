@@ -35,7 +35,7 @@ func (l *Launcher) storeFormat(format int) error {
 		return nil
 	}
 
-	l.state.Made = before.initialSettings().Version
+	l.state.Made = before.initialSettings().Version // remember the format at creation, which Settings.Version is about to lose
 	l.state.Settings.Version = format
 	err := l.save()
 	if err != nil {

@@ -21,8 +21,9 @@ const (
 	portTries = 10  // how many ranges are tried
 )
 
-// usualPorts applies Config.DefaultPorts. If a port is in use, it shifts both ranges together until all their ports are free, and
-// notifies the user. If it finds no free ranges, each node picks free ports.
+// usualPorts sets c.Port and c.HTTP to the default ports, if Config.DefaultPorts asks for that. The nodes need one range of
+// ports for messages and one for HTTP. If a port is in use, usualPorts shifts both ranges together until all their ports are
+// free, and notifies the user. If it finds no free ranges, it sets nothing, and each node picks free ports.
 func (c *Config) usualPorts(nodes int) {
 	if !c.DefaultPorts || c.Port != 0 || c.HTTP != "" {
 		return

@@ -26,7 +26,7 @@ func (l *Launcher) Directory() *message.Directory {
 	}
 
 	for i := range d.Nodes {
-		d.Nodes[i].Gone = !known[d.Nodes[i].ID]
+		d.Nodes[i].Gone = !known[d.Nodes[i].ID] // a node that was removed, or that another process has started
 	}
 	return d
 }

@@ -70,7 +70,8 @@ func unusedName(path string) string {
 	}
 }
 
-// moveAside renames a node's directory to unusedName(base), and returns the new name. The files of a mount point move into a subdirectory.
+// moveAside renames a node's directory to unusedName(base), and returns the new name. A mount point cannot be renamed, so its
+// files move into a new subdirectory of it instead.
 func moveAside(dir, base string) (to string, err error) {
 	to = unusedName(base)
 	err = os.Rename(dir, to)

@@ -16,9 +16,11 @@ const (
 	wipeCheckInterval = 200 * time.Millisecond // how often it checks meanwhile
 )
 
-// checkWipe refuses a wipe if the node may have the only copy of something, or if the directory has no leader to record it.
-// The check comes first because a wipe cannot be undone: the node's old files no longer count, even if they are found.
-// It waits only for an election, and never for nodes to return, because a request outlives a client that has given up.
+// checkWipe refuses a wipe if the node may have the only copy of some data, or if the directory has no leader to record the
+// wipe. The check comes first because a wipe cannot be undone: the node's old files no longer count, even if they are found.
+//
+// checkWipe waits briefly for an election, but never for nodes to return. A request keeps running after its client has given up,
+// so a long wait could end in a wipe that nobody expects any more.
 func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
 	m, err := l.member(id)
@@ -26,14 +28,14 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 		err = m.revivable()
 	}
 	l.mu.Unlock()
-	if err != nil || l.cfg.LeaderlessOwners == nil {
+	if err != nil || l.cfg.LeaderlessOwners == nil { // without that hook, there is no way to check
 		return err
 	}
 
 	if err := l.verifySnapshots(ctx); err != nil {
 		return fmt.Errorf("node %s was not wiped: %w", id, err)
 	}
-	if why, _ := l.health(ctx).Needs(id); why != "" {
+	if why, _ := l.health(ctx).Needs(id); why != "" { // why the cluster still needs the node's files
 		return message.Errorf(message.Unavailable, "node %s was not wiped: %s", id, why)
 	}
 
@@ -42,7 +44,7 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	defer cancel()
 	for {
 		owners := l.cfg.LeaderlessOwners(ctx)
-		if len(owners) == 0 {
+		if len(owners) == 0 { // the directory has a leader, or its state is unknown
 			break
 		}
 		if err := l.checkMajority(id, owners); err != nil {

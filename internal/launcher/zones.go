@@ -49,7 +49,7 @@ func (l *Launcher) cutZone(where string) (host, zone string, err error) {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	listed := cmp.Or(l.cfg.zoneOf(host), zone)
+	listed := cmp.Or(l.cfg.zoneOf(host), zone) // the hostfile's zone; if it has none, any zone agrees
 	switch {
 	case host == "":
 		err = message.Errorf(message.InvalidArgument, "a zone requires a host; also name the host of the new node")

@@ -13,14 +13,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childVariable tells a process that Start has started it.
+// childVariable is an environment variable that tells a process that Start has started it. Its value is Start's note.
 const childVariable = "_DMALLOC_DETACHED"
 
 // Start runs this program again with the same arguments, in a session of its own. Until it is ready, the child shares this
 // process's standard input and standard error, and a signal to this process stops it. note is passed to the child, and must
 // not be empty.
 //
-// Start returns the child's report once it is ready. If the child exits first, the error is an *exec.ExitError.
+// Start returns the report that the child passes to Ready, which arrives on the child's standard output. If the child fails
+// first, the error is an *exec.ExitError.
 func Start(note string) (report []byte, err error) {
 	program, err := os.Executable()
 	if err != nil {
@@ -71,7 +72,7 @@ func Start(note string) (report []byte, err error) {
 type Child struct {
 	Note      string   // the argument of Start
 	inherited []int    // the caller's descriptors besides the standard streams, which Ready closes
-	stdin     *os.File // descriptor 0, which this reference protects from the finalizer
+	stdin     *os.File // the original os.Stdin; without this reference, its finalizer would close descriptor 0
 }
 
 // Started returns nil unless Start has started this process. Call it once, before starting other processes.
@@ -82,10 +83,12 @@ func Started() *Child {
 	}
 	_ = os.Unsetenv(childVariable)
 
-	// The reader of standard error may leave early, as head does. Unlike Ignore, Notify does not affect the processes started later.
+	// The reader of standard error may exit early, as head does, and SIGPIPE must not end this process then. The signal is
+	// caught and not ignored, because processes that are started later would inherit an ignored signal.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 
-	// The code that reads os.Stdin may close it, but descriptor 0 must not be reused before Ready replaces it. Give it a copy.
+	// The code that reads os.Stdin may close it, but descriptor 0 must not be reused before Ready replaces it. So make os.Stdin
+	// a copy, with a descriptor of at least 3.
 	if fd, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 3); err == nil {
 		c.stdin = os.Stdin
 		os.Stdin = os.NewFile(uintptr(fd), os.Stdin.Name())
@@ -129,7 +132,7 @@ func (c *Child) Ready(report []byte) error {
 	out := os.NewFile(uintptr(parent), "parent")
 	defer out.Close()
 
-	for fd := range 3 {
+	for fd := range 3 { // redirect the standard streams to /dev/null
 		if err := unix.Dup2(int(null.Fd()), fd); err != nil {
 			return err
 		}

@@ -9,7 +9,9 @@
 //	BACKGROUND2  launcher.json counts only while the lock is held. A launcher deletes an old one before it takes the lock.
 //	BACKGROUND3  These files contain no secrets, only the paths of the certificates and the token file.
 //
-// A process loses a record lock when it closes any descriptor of the file, so a launcher must not call Find or Stop.
+// The record is the content of launcher.json. A POSIX record lock is an fcntl lock, and has nothing to do with it. A process
+// loses such a lock when it closes any descriptor of the file, so a launcher must not call Find or Stop, which open
+// launcher.lock.
 //
 // Next: package launcher, the launcher itself.
 package background

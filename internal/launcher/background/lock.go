@@ -77,7 +77,7 @@ func NewClaim(ctx context.Context, dir string) (_ *Claim, err error) {
 		return nil, err
 	}
 
-	// A bare descriptor has no finalizer that would close it.
+	// The lock must last until the process ends, so use a bare descriptor. The finalizer of an os.File would close it.
 	fd, err := unix.Open(filepath.Join(dir, lockFile), unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -184,6 +184,8 @@ func Stop(ctx context.Context, dir string) error {
 	}
 	defer f.Close()
 
+	// The lock file has the boot ID of the launcher's machine. If that differs, the file system is shared, and pid means nothing
+	// here.
 	bootID, _ := io.ReadAll(io.LimitReader(f, 1024))
 	elsewhere := pid <= 0 || string(bootID) != platform.BootID()
 	if elsewhere {

@@ -119,6 +119,7 @@ func Run(ctx context.Context, job Job) *Failure {
 	defer signal.Stop(signals)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a write then returns EPIPE
 
+	// The launcher's own notices share standard error with the ranks' lines. Nobody needs an acknowledgment for them.
 	c.notices = make(chan []byte, 1)
 	go c.outputs[stderr].forward(c.notices, func() {}) // ends with the process
 	gone, flushed := c.startSupervisors()
@@ -165,7 +166,7 @@ func (c *coordinator) startSupervisors() (gone, flushed chan struct{}) {
 		}
 	}
 	for host := range c.waiting {
-		c.admit(host, 1) // alone, because it may have to compile the preload library
+		c.admit(host, 1) // a host's first rank prepares alone, because it may have to compile the preload library
 	}
 
 	gone = make(chan struct{})
@@ -173,7 +174,7 @@ func (c *coordinator) startSupervisors() (gone, flushed chan struct{}) {
 	go func() {
 		processes.Wait()
 		if c.orphans.Load() {
-			watchdog.NewTree(0).Kill()
+			watchdog.NewTree(0).Kill() // kills all descendants of this process; 0 means that no exit status is of interest
 		}
 		close(gone)
 		forwarding.Wait()
@@ -227,15 +228,16 @@ func (c *coordinator) admit(host string, n int) {
 	}
 }
 
-// handle processes an event from a rank's supervisor.
+// handle processes an event from a rank's supervisor. The meaning of e.N and e.Text depends on e.Kind; see kind in link.go.
 func (c *coordinator) handle(e event) {
 	r := e.rank
 	switch {
-	case r.finished:
+	case r.finished: // ignore anything that follows, such as the closing of its link
 	case e.lost != nil || e.Kind == finished:
 		c.handleFinished(e)
 	case e.Kind == failed:
-		c.fail(e.N, "cannot start %s: %s", r, e.Text)
+		status := e.N
+		c.fail(status, "cannot start %s: %s", r, e.Text)
 	case e.Kind == ready && !c.ending:
 		c.handleReady(e)
 	case e.Kind == exited:
@@ -267,8 +269,8 @@ func (c *coordinator) handleFinished(e event) {
 // handleReady records that a supervisor is ready. After the last one, it starts all ranks (RANKS1).
 func (c *coordinator) handleReady(e event) {
 	r := e.rank
-	c.heap = cmp.Or(c.heap, e.Text)
-	r.node = message.NodeID(e.N)
+	c.heap = cmp.Or(c.heap, e.Text) // only rank 0's frame has the heap
+	r.node = message.NodeID(e.N)    // the supervisor may have chosen another node of its host
 
 	// Another rank takes this one's turn. After the host's first rank, up to maxLogins prepare at once.
 	c.admit(r.host, 1)
@@ -279,7 +281,7 @@ func (c *coordinator) handleReady(e event) {
 	c.started = c.countRank(ready)
 	if c.started {
 		c.broadcast(frame{Kind: start, Text: c.heap})
-		if !c.threads {
+		if !c.threads { // with threads, rank 0 has inherited standard input
 			go c.ranks[0].sendStream(stdin, input{})
 		}
 	}
@@ -291,11 +293,12 @@ func (c *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
 	r.exited = true
 	last := c.countRank(exited)
 
-	if c.threads && c.ending { // RANKS5
+	if c.threads && c.ending { // an earlier exit has determined the status, and this rank was killed for it (RANKS5)
 		return
 	}
 	if c.threads && failure != nil {
-		// In these cases the program or the library has said why it ended, or the user knows.
+		// Print no message if the cause is already known: a rank that exits by itself has said why, SIGPIPE is silent by
+		// convention, and the user has sent c.interrupt.
 		explained := !status.Signaled() || status.Signal() == syscall.SIGPIPE || status.Signal() == c.interrupt
 		if explained {
 			failure.Text = ""
@@ -310,7 +313,7 @@ func (c *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
 	case failure != nil && c.lingering == nil:
 		// The user has sent a signal, so give the other ranks time to handle it.
 		c.lingering = time.After(grace)
-	case c.counts[exited] == 1:
+	case c.counts[exited] == 1: // tell the others about the first exit, so that one that waits at a barrier can report it
 		c.broadcast(frame{Kind: departed, N: r.number})
 	}
 }
@@ -421,6 +424,7 @@ func (c *coordinator) forward(sig syscall.Signal) {
 
 // suspend stops the ranks and then this process, and returns when the process continues.
 func (c *coordinator) suspend() {
+	// Wait until the frames have been written, because this process cannot write them once it is stopped.
 	var written []chan struct{}
 	for i, r := range c.ranks {
 		written = append(written, make(chan struct{}))
@@ -440,7 +444,7 @@ func (c *coordinator) suspend() {
 	signal.Notify(continued, syscall.SIGCONT)
 	defer signal.Stop(continued)
 	_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) // a process may always signal itself
-	<-continued                                    // this thread can run on briefly before it stops
+	<-continued                                    // Kill can return before the process has stopped
 	c.broadcast(frame{Kind: resume})
 }
 
@@ -501,6 +505,7 @@ func (c *coordinator) attend(r *rank) {
 	term.Stop()
 	kill.Stop()
 
+	// A supervisor that exits in an orderly way has ended its descendants. After a crash, this process has adopted them.
 	code := r.cmd.ProcessState.ExitCode()
 	crashed := code != 0 && code != statusFailed
 	if r.host == "" && crashed {

@@ -1,6 +1,10 @@
 // Package ranks runs a parallel job: several processes (ranks) of one program, spread over the nodes of a cluster. It implements
 // `dmalloc run -n`.
 //
+// Here, the launcher is the `dmalloc run -n` process, and a link is its connection to one supervisor. The job's heap is the
+// shared memory in the cluster that all its ranks use. The preload library is loaded into each rank, and gives it access to that
+// heap.
+//
 //	launcher ◀──link──▶ [remote shell] ◀──▶ supervisor ──▶ the rank ──▶ its descendants
 //
 // Each rank has a supervisor, which runs in a separate session and adopts the rank's orphans (it is a child subreaper). Local and

@@ -68,6 +68,9 @@ type frame struct {
 }
 
 // link is one end of the connection between the launcher and a supervisor. Frames can be sent before it is connected.
+//
+// It carries the three standard streams in chunks, with flow control: a sender may have window chunks of a stream in flight, and
+// the receiver acknowledges each one when it has consumed it. So a received chunk always fits into its channel (RANKS3).
 type link struct {
 	ctx     context.Context         // ends when the link has failed or been closed
 	fail    context.CancelCauseFunc // ends ctx

@@ -46,7 +46,7 @@ func (c *coordinator) place(ctx context.Context, job Job) (err error) {
 		spec.Rank = i
 		spec.Ranks = job.Ranks
 		spec.Remote = r.host != ""
-		for _, other := range nodes {
+		for _, other := range nodes { // the fallback nodes on the same host, unless the user chose the nodes
 			if !job.Chosen && remoteHost(other) == r.host {
 				spec.Others = append(spec.Others, other.ID)
 			}
@@ -99,10 +99,10 @@ func copyStreams() (copies []int, err error) {
 // remoteHost returns the name under which the remote shell reaches a node, or "" if the node is on this host.
 func remoteHost(n client.Node) string {
 	address, _, _ := net.SplitHostPort(n.Address) // the directory holds valid addresses
-	switch {
+	switch {                                      // Local reports whether a name or an address is this machine
 	case launcher.Host{Name: address}.Local():
 		return ""
-	case launcher.Host{Name: n.Host}.Local(): // "localhost" in a hostfile that was used on another host
+	case launcher.Host{Name: n.Host}.Local(): // the node calls its host "localhost", but runs elsewhere, so the name is useless
 		return address
 	}
 	return n.Host

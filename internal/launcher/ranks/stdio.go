@@ -25,7 +25,9 @@ const (
 	fullBuffer = 4096
 )
 
-// output is where the ranks' lines are merged.
+// output merges the output of several ranks into one writer, so that two ranks never share a line (RANKS4). Each source buffers
+// its text up to the end of a line. There are two exceptions: a very long line is written in pieces while its source keeps the
+// output locked, and an unfinished line that looks like a prompt is written after a short delay.
 type output struct {
 	w      io.Writer
 	failed func(error) // called for the first write error; later output is discarded
@@ -71,7 +73,7 @@ func (o *output) forward(chunks <-chan []byte, taken func()) {
 			s.add(data)
 
 			mayBePrompt := len(s.pending) > 0 && len(data) < fullBuffer
-			beganNewLine := len(s.pending) < len(data)
+			beganNewLine := len(s.pending) < len(data) // the pending text began in this chunk, so its delay starts now
 			if !mayBePrompt {
 				prompt = nil
 			} else if prompt == nil || beganNewLine {
@@ -145,13 +147,13 @@ func (o *output) write(data []byte) {
 	}
 }
 
-// input is the launcher's standard input. The launcher reads ahead of rank 0, so it must leave a terminal alone while the keys are
-// meant for another program.
+// input reads the launcher's standard input. The launcher cannot know when rank 0 wants input, so it reads ahead. It must
+// therefore not read from a terminal while the keys are meant for another program; see terminalBusy.
 type input struct{}
 
 func (input) Read(b []byte) (int, error) {
 	for term.IsTerminal(stdin) {
-		_, err := platform.Readable(platform.Forever, stdin)
+		_, err := platform.Readable(platform.Forever, stdin) // waits for input, without consuming it
 		if err != unix.EINTR && !terminalBusy() {
 			break
 		}

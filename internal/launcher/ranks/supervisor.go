@@ -79,7 +79,7 @@ type supervisor struct {
 	forwarding  sync.WaitGroup   // the goroutines that forward that output
 	departures  *os.File         // receives the number of the first rank to exit, for a rank that waits at a barrier; may be nil
 	killed      bool             // the rank has not ended within the grace period
-	reported    bool             // the rank has exited
+	reported    bool             // the rank has exited, and the launcher has been told
 	deadline    <-chan time.Time // for SIGKILL; not nil once the rank is being ended
 	over        bool             // no process is left
 	interrupt   syscall.Signal   // the latest signal that asked the rank to end
@@ -108,8 +108,8 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 		if f.Spec != nil {
 			local = !f.Spec.Remote
 		}
-		// A local link needs no heartbeats, and a suspended launcher sends none. This is set here because the loop below may be
-		// busy preparing.
+		// Ignore missed heartbeats on a local link, which needs none, and while the launcher is suspended, because it then sends
+		// none. This is set here because the loop below may be busy preparing.
 		s.patient.Store(local || f.Kind == suspend)
 		commands <- f
 	})
@@ -143,7 +143,7 @@ func (s *supervisor) hasProcesses() bool {
 	return s.tree != nil && !s.over
 }
 
-// obey executes a command from the launcher.
+// obey executes a command from the launcher. The meaning of f.N and f.Text depends on f.Kind; see kind in link.go.
 func (s *supervisor) obey(f frame, resolve Resolver) {
 	var failure *Failure
 	switch {
@@ -218,7 +218,7 @@ func (s *supervisor) createHeap() string {
 	}
 	heap, err := ctlsock.NewHeap(ctx, s.program.Socket, flags)
 	if err != nil {
-		return "!" + err.Error() // only a program that uses the heap needs to know
+		return "!" + err.Error() // "!" marks an error, which the rank reports only if it uses the heap
 	}
 	s.release = heap.Release
 
@@ -228,7 +228,8 @@ func (s *supervisor) createHeap() string {
 	return heap.Value
 }
 
-// openStreams returns the rank's ends of its standard streams, and the supervisor's ends if they are pipes.
+// openStreams returns the rank's ends of its standard streams, and the supervisor's ends if they are pipes. The rank either
+// inherits all three streams from the launcher (Spec.Streams), or gets three pipes.
 func (s *supervisor) openStreams() (theirs, ours []*os.File, err error) {
 	for _, fd := range s.spec.Streams {
 		syscall.CloseOnExec(fd)
@@ -278,7 +279,7 @@ func (s *supervisor) start(heap string) error {
 		defer f.Close()
 	}
 
-	if !s.spec.Threads && s.spec.Ranks > 1 {
+	if !s.spec.Threads && s.spec.Ranks > 1 { // ranks may exchange pointers to code through the heap
 		disableRandomization()
 	}
 	env := s.environment(heap)
@@ -345,7 +346,7 @@ func (s *supervisor) signal(sig syscall.Signal) {
 
 // end asks the rank and its descendants to exit, and starts the grace period after which they are killed.
 func (s *supervisor) end() {
-	if s.tree == nil {
+	if s.tree == nil { // the rank never started
 		s.finish()
 		return
 	}
@@ -357,13 +358,15 @@ func (s *supervisor) end() {
 	if s.spec.Threads { // the rank is only a part of a program, so it must not run that program's signal handler
 		s.signal(syscall.SIGKILL)
 	}
-	s.signal(syscall.SIGCONT)
+	s.signal(syscall.SIGCONT) // a suspended rank could not handle SIGTERM
 	s.terminate()
 }
 
 // terminate sends SIGTERM to the rank and its descendants. It spares the processes that are still handling the user's own signal,
 // because many programs take a second one as "abort now".
 func (s *supervisor) terminate() {
+	// The user's signal went to the rank's process group. Once the rank itself has exited, the rest of the group is spared only
+	// if that signal was SIGTERM, which it then already has.
 	recentlyInterrupted := time.Since(s.interrupted) < grace
 	stillHandling := recentlyInterrupted && (!s.reported || s.interrupt == syscall.SIGTERM)
 	spare := func(pid int) bool {
@@ -388,7 +391,7 @@ func (s *supervisor) reap() {
 	if status, ended := s.tree.Status(); ended && !s.reported {
 		s.reported = true
 		s.send(frame{Kind: exited, N: int(status)})
-		if s.deadline != nil {
+		if s.deadline != nil { // the rank is being ended, so signal the descendants that were spared while it ran
 			s.terminate()
 			anyLeft = s.tree.Reap()
 		}
@@ -405,7 +408,7 @@ func (s *supervisor) finish() {
 	}
 	s.over = true
 	for _, pipe := range s.pipes {
-		_ = pipe.SetReadDeadline(time.Now()) // pipes support deadlines
+		_ = pipe.SetReadDeadline(time.Now()) // from now on, drained reads only what the pipe already holds
 	}
 
 	last := frame{Kind: finished}
@@ -418,8 +421,9 @@ func (s *supervisor) finish() {
 	}()
 }
 
-// drained reads a pipe, and after the pipe's deadline only what it already holds. The end of the file might never come, because a
-// process outside the tree can have the other end, as a shared ssh connection does.
+// drained reads a pipe. Once the pipe's deadline has passed, it returns only the bytes that are already in the pipe, and then
+// io.EOF. The real end of the file might never come, because a process that is not a descendant can hold the other end, as a
+// shared ssh connection does.
 type drained struct{ pipe *os.File }
 
 func (d drained) Read(b []byte) (int, error) {
