@@ -8,8 +8,9 @@ import (
 	"sync"
 )
 
-// collector configures the process's garbage collector. The runtime collects continuously while the live heap is near or above
-// its soft memory limit, so collector raises the limit as far as is necessary to leave space for some garbage.
+// collector configures the process's garbage collector. Go's runtime collects continuously while its live heap is near or above
+// the soft memory limit. So after each collection, collector raises that limit as far as is necessary to leave space for some
+// garbage.
 type collector struct {
 	// ballast keeps the garbage collector from running all the time while the heap is small. It is never touched, so it takes no
 	// physical memory.
@@ -19,7 +20,8 @@ type collector struct {
 	limit uint64     // what the node has asked for
 }
 
-// The space for garbage is at least these fractions of the live heap, and of the part of it that contains pointers.
+// The space for garbage is at least 1/liveDivisor of the live heap, and at least 1/scanDivisor of the part that contains
+// pointers. A collection has to scan that part, so more space there means fewer expensive collections.
 const (
 	liveDivisor = 32
 	scanDivisor = 4
@@ -52,8 +54,9 @@ func (c *collector) afterCollection() {
 	defer c.mu.Unlock()
 	c.applyLimit()
 
-	// The cleanup of an unreachable object runs after the next collection. The object is a pointer, because small objects without
-	// pointers may share an allocation with live ones.
+	// Attach the next call to a new object that is unreachable at once, so its cleanup runs after the next collection. The
+	// object is a pointer, because small objects without pointers may share an allocation with live ones, and would then not be
+	// collected.
 	runtime.AddCleanup(new(*byte), (*collector).afterCollection, c)
 }
 

@@ -11,10 +11,13 @@ import (
 	"dmalloc/message"
 )
 
-// A copy of a data directory lacks the votes and writes that the original recorded later, so it must not run. The directory refuses
-// a boot number that does not increase, but that is not enough under a service manager: every restart raises the copy's number,
-// until it has overtaken the original's. A node therefore compares the cluster's record with the last start that these files have
-// announced (DAEMON5).
+// This file keeps an outdated copy of a data directory, such as a restored backup, from running as a node. Such a copy lacks the
+// votes and writes that the original recorded later.
+//
+// The cluster's directory refuses a start whose boot number does not increase. But that is not enough under a service manager:
+// every restart raises the copy's number, until it has overtaken the original's. So a node also stores the last boot number that
+// it has announced. If the cluster has recorded a later one, the node has run from other files since, and these are outdated
+// (DAEMON5).
 
 // starts is the part of join.json that distinguishes a data directory from its older copies.
 type starts struct {
@@ -27,7 +30,9 @@ type starts struct {
 
 // next returns the starts for the run that follows the given boot number in identity.json.
 func (s starts) next(boot uint64) starts {
-	if s.Boot != boot { // a launcher or an older binary ran the node, and may have announced any start
+	// If the two files disagree, a launcher or an older binary ran the node last. Those do not maintain Announced, so assume
+	// that they announced their last start.
+	if s.Boot != boot {
 		s.Announced = boot
 	}
 	s.current = boot + 1
@@ -54,13 +59,13 @@ func (s *standalone) refuseCopy(ctx context.Context) error {
 	addresses = slices.Compact(addresses)
 
 	for _, a := range s.askMembers(ctx, prober, addresses) {
-		n := a.Report.Node
+		n := a.Report.Node // the node that has answered
 		if n.ID == s.me.ID && n.Incarnation == s.me.Incarnation {
 			return message.Errorf(message.InvalidArgument,
 				"%s holds the files of node %s, which is already running at %s; do not copy a data directory, but start a new node with an empty one",
 				s.Node.Dir, n.ID, a.Address)
 		}
-		for _, recorded := range a.Report.Recorded {
+		for _, recorded := range a.Report.Recorded { // the nodes as that member's directory has them
 			if err := s.compare(recorded); err != nil {
 				return err
 			}
@@ -97,7 +102,8 @@ func (s *standalone) askMembers(
 	return members
 }
 
-// compare fails, now and at every later start, if the directory has recorded a start of this node that these files did not announce.
+// compare checks one node's entry in the directory against these files. It fails if the entry is for this node, and has a later
+// start than the files have announced. It then also marks the files as outdated, so that every later start fails too.
 func (s *standalone) compare(recorded message.Node) error {
 	s.mu.Lock()
 	own := message.Node{ID: s.me.ID, Incarnation: s.me.Incarnation, Boot: s.me.Announced}

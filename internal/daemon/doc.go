@@ -10,8 +10,16 @@
 // A standalone node stores the outcome in join.json (membership.go). With that file, it starts immediately, and package
 // discovery looks for the others.
 //
-// An empty node is one whose data directory belongs to no cluster yet. Its nonce is a random number that identifies that
-// directory. A node's boot number counts its starts. "The directory" by itself is the replicated cluster metadata.
+// # Terms
+//
+//   - An empty node is one whose data directory belongs to no cluster yet. Its nonce is a random number that identifies that
+//     directory. A member is a node that has an ID in a cluster, and the founders are the members that created it.
+//   - A survey is one round in which an empty node asks all its peers for their state.
+//   - A node's boot number counts its starts. To announce a start is to send that number to the directory.
+//   - "The directory" by itself is the replicated cluster metadata.
+//   - A guard (auth.Guard) checks the tokens of callers on the message port. A node that requires no tokens has a nil guard.
+//
+// # Invariants
 //
 //	DAEMON1  The nonce is synced before the node answers anybody, and its ID and incarnation before it creates a log.
 //	DAEMON2  A node whose join.json says that it has run does not start without its other files. Without its log, it

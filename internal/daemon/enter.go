@@ -24,7 +24,9 @@ const connectTime = 10 * time.Second // to connect to a member: about ten round 
 // surveyBackoff separates the surveys. It starts over when something changes.
 var surveyBackoff = backoff.Exponential{First: 20 * time.Millisecond, Max: 250 * time.Millisecond}
 
-// enter creates or joins a cluster for an empty node, by the rules of package founding. It has no time limit.
+// enter creates or joins a cluster for an empty node that was started with --peers. It surveys the peers again and again, and
+// lets founding.Next decide from their answers whether to wait, to become a founder, or to join a cluster that already exists.
+// Meanwhile a lobby answers the peers' own surveys. enter has no time limit.
 func (s *standalone) enter(ctx context.Context) error {
 	address := s.ports.messages.Addr().String()
 	asked := s.Settings
@@ -38,6 +40,7 @@ func (s *standalone) enter(ctx context.Context) error {
 	if tokensOnly && len(s.guard.Keys()) == 0 {
 		return message.Errorf(message.InvalidArgument, "every token in --token-file has a role or scopes that limit it, so the nodes cannot authenticate each other; add a token on a line of its own, or use --certs")
 	}
+	// A founder's ID is its position in the list, so that is the certificate to prefer for now.
 	position := slices.Index(s.Peers, address)
 	own, id, err := s.provisional(message.NodeID(position))
 	if err != nil {
@@ -75,13 +78,13 @@ func (s *standalone) enter(ctx context.Context) error {
 			return s.becomeFounder(step)
 		case founding.Join:
 			err := s.rejoin(ctx, self, survey, step.Via, own)
-			if err == nil || message.CodeOf(err) == message.InvalidArgument {
+			if err == nil || message.CodeOf(err) == message.InvalidArgument { // a retry cannot fix the configuration
 				return err
 			}
 			step.Why = fmt.Sprintf("cannot join cluster %s yet: %v", step.Via.Report.Cluster, err)
 		}
 
-		if step.Why != waiting.last {
+		if step.Why != waiting.last { // something has changed, so ask again soon
 			pause = surveyBackoff.First
 		}
 		lobby.step.Store(&step)
@@ -115,7 +118,9 @@ func (s *standalone) keys() []auth.Key {
 // errNoMajority has a constant text, so that the log can suppress its repetitions.
 var errNoMajority = errors.New("the cluster's directory (company 0) has no majority; start the other nodes, or rescue the remaining data with `dmalloc snap salvage` if most disks are lost")
 
-// rejoin makes one attempt to enter the cluster that via belongs to, as a new incarnation or as a new node.
+// rejoin makes one attempt to enter an existing cluster through the member that gave the answer via. If another member last had
+// this node's address, that member has lost its disk, and this node becomes its next incarnation. Otherwise it joins under a new
+// ID.
 func (s *standalone) rejoin(
 	ctx context.Context,
 	self founding.Report,
@@ -136,7 +141,8 @@ func (s *standalone) rejoin(
 
 	ctx, cancel = context.WithTimeout(ctx, admin.Timeout(c.AdminClient))
 	defer cancel()
-	d, err := c.ForNodes.Decided(ctx) // an incarnation must never be used twice, so a cached directory will not do
+	// Decided reads the directory from a majority. A cached copy will not do, because an incarnation must never be used twice.
+	d, err := c.ForNodes.Decided(ctx)
 	if err != nil {
 		return errNoMajority
 	}
@@ -157,7 +163,7 @@ func (s *standalone) rejoin(
 	me.Incarnation = lost.Incarnation + 1
 	me.Memory = lost.Memory
 	me.adopt(d, via.Report.Record)
-	if _, err := s.settingsFor(me); err != nil { // before the old files become invalid
+	if _, err := s.settingsFor(me); err != nil { // check the settings first, because retire makes the old files invalid for good
 		return err
 	}
 	s.found, err = s.retire(ctx, d, via.Report.Node.ID, me)
@@ -171,8 +177,9 @@ func (s *standalone) rejoin(
 	return s.me.save(s.Node.Dir)
 }
 
-// retire records in the directory that a node has lost its disk, and returns the directory after that. Only nodes may do
-// so, so it connects as the new incarnation. If it is interrupted, the next attempt skips an incarnation, which is harmless.
+// retire records in the directory that node me.ID has lost its disk, and returns the updated directory. Only nodes may send that
+// request, so retire connects to the node via as the new incarnation. If it is interrupted, the next attempt skips an
+// incarnation number, which is harmless.
 func (s *standalone) retire(
 	ctx context.Context,
 	d *message.Directory,

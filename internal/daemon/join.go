@@ -31,7 +31,7 @@ func (s *standalone) join(ctx context.Context) error {
 		timeout = checkTime
 		preferred = s.me.ID
 	}
-	own, _, err := s.provisional(preferred)
+	own, _, err := s.provisional(preferred) // the options for connecting: a token, and a certificate, if possible that of preferred
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (s *standalone) join(ctx context.Context) error {
 			return err
 		}
 		s.Log.Info("no cluster node is reachable; starting with the stored settings", "error", err)
-		if s.me.Guarded && s.guard == nil {
+		if s.me.Guarded && s.guard == nil { // the cluster requires tokens, and this node can get them only from a peer
 			return s.awaitGuard(ctx)
 		}
 		return nil
@@ -60,7 +60,7 @@ func (s *standalone) join(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		var record *founding.Record
+		var record *founding.Record // how the cluster was founded; nil if the peer does not say
 		prober := discovery.Prober{TLS: own.TLS(), Keys: s.keys()}
 		if report := prober.Probe(short, address).Report; report != nil {
 			record = report.Record
@@ -168,8 +168,10 @@ func (m *membership) follow(d *message.Directory) {
 
 // followGuard makes this node require tokens if and only if the node at address does. A node that required none would let
 // callers bypass the cluster's tokens, and a node that required them in an open cluster would reject its own peers.
+//
+// A peer shares its tokens (peer.Guard) only with a caller of its own Unix user. Any other node needs --token-file.
 func (s *standalone) followGuard(ctx context.Context, address string, own client.Options) error {
-	if own.Certs != nil {
+	if own.Certs != nil { // certificates, not tokens, protect the message port
 		return nil
 	}
 
@@ -221,7 +223,8 @@ func (s *standalone) awaitGuard(ctx context.Context) error {
 			}
 		}
 
-		waiting.report("the cluster requires tokens, and no peer is up to share them; --token-file lets this node start first", false)
+		const conflict = false
+		waiting.report("the cluster requires tokens, and no peer is up to share them; --token-file lets this node start first", conflict)
 		if !wait.Sleep(ctx, surveyBackoff.Max) {
 			return ctx.Err()
 		}

@@ -19,9 +19,9 @@ func (j *journal) Write(p []byte) (int, error) {
 	defer j.mu.Unlock()
 	j.kept = append(j.kept, p...)
 	if over := len(j.kept) - journalBytes; over > 0 {
-		// Drop whole lines only, even a line that is longer than the buffer.
+		// Drop the excess bytes and the rest of the line in which they end, even if that line is longer than the buffer.
 		_, rest, _ := bytes.Cut(j.kept[over-1:], []byte("\n"))
-		j.kept = rest // append copies it when the array is used up, which releases what was dropped
+		j.kept = rest // the dropped bytes are freed when append next reallocates
 	}
 	return len(p), nil
 }

@@ -22,7 +22,7 @@ import (
 func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufio.Reader, out io.Writer) error {
 	limitThreads(cfg.Spill)
 	l := &launcherLink{in: in, out: out}
-	if err := cfg.Guarded(); err != nil {
+	if err := cfg.Guarded(); err != nil { // refuses a non-loopback address without certificates
 		_ = l.fail(err)
 		return err // not a Failure, because the configuration is invalid
 	}
@@ -41,7 +41,7 @@ func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufi
 		Address: ports.messages.Addr().String(),
 		HTTP:    ports.http.Addr().String(),
 	})
-	l.failPower = node.WatchPower(cfg.Dir, cfg.Temporary)
+	l.failPower = node.WatchPower(cfg.Dir, cfg.Temporary) // for the injected power failure
 	first, err := l.receive()
 	if err != nil {
 		return l.fail(fmt.Errorf("wait for peer addresses: %w", err))
@@ -71,7 +71,8 @@ func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufi
 		n.SetLauncher(nil)
 	}
 
-	// A node whose configuration a user has supplied has no host agent to open its control socket, and outlives its input.
+	// A user can also start a node in this mode, by supplying its configuration. No host agent then opens the control socket for
+	// the node's mapd, so the node does that itself. Such a node also keeps running when its input ends.
 	startedByUser := cfg.Control == "" && !cfg.ForwardRequests
 	if startedByUser {
 		socket := openControlSocket(cfg, ports, guard)
@@ -134,7 +135,7 @@ func (l *launcherLink) receive() (launcher.NodeInput, error) {
 			_ = l.fail(err)
 		}
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
-		select {}
+		select {} // until the signal takes effect
 	}
 	return line, err
 }

@@ -62,7 +62,7 @@ func (s *standalone) openLobby(report founding.Report, id message.NodeID, o clie
 		WriteTimeout: 5 * time.Second,
 		ErrorLog:     log.New(io.Discard, "", 0),
 	}
-	l.http.SetKeepAlivesEnabled(false)             // the next request may be for the node
+	l.http.SetKeepAlivesEnabled(false)             // the client's next request may have to reach the real node instead
 	l.tasks.Go(func() { _ = l.http.Serve(pages) }) // ends with close
 	return l, nil
 }
@@ -77,7 +77,7 @@ func (l *lobby) handle(_ context.Context, _ transport.Peer, m *message.Message, 
 	}
 
 	a := m.Answer(message.Done, "")
-	report.Seen = step.Seen
+	report.Seen = step.Seen // the peers' nonces, once this node's own survey has found that all are new and agree
 	a.Data = message.JSON(report)
 	reply(a)
 }
@@ -131,5 +131,6 @@ func (p *progress) report(why string, conflict bool) {
 	} else {
 		p.s.Log.Info("waiting for peers", "reason", why)
 	}
-	p.s.Status("waiting: "+why, true)
+	const ready = true // the start now depends on other hosts, so a service manager must not time it out
+	p.s.Status("waiting: "+why, ready)
 }

@@ -79,9 +79,10 @@ func (h *logHandler) WithGroup(name string) slog.Handler {
 // level returns the level at which a record is logged. It demotes the warnings that would be noise.
 func (h *logHandler) level(level slog.Level) slog.Level {
 	switch {
-	case level != slog.LevelWarn:
+	case level != slog.LevelWarn: // only warnings are demoted
 	case h.launched && h.logsEvents():
-		return slog.LevelInfo // they would bury the cause of a failure, and the launcher reports events itself
+		// The launcher reports cluster events itself. In the node's last lines, they would bury the cause of a failure.
+		return slog.LevelInfo
 	case !h.launched && strings.HasPrefix(h.part, "raft/"):
 		return slog.LevelDebug // Dragonboat warns about every vote and every message to a node that is down
 	}
@@ -100,7 +101,8 @@ func (h *logHandler) Enabled(ctx context.Context, level slog.Level) bool {
 func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
 	r.Level = h.level(r.Level)
 
-	// Events are changes, so none is a repetition. Package audit limits its own lines.
+	// Suppress repeated warnings and errors. Two parts are exempt: each cluster event is a new change even if its text is the
+	// same, and package audit limits its own lines.
 	if h.repeats != nil && r.Level >= slog.LevelWarn && !h.logsEvents() {
 		key := r.Message + h.attrs
 		r.Attrs(func(a slog.Attr) bool {

@@ -41,7 +41,8 @@ type membership struct {
 	format int // the cluster's current data format, if it is known; Settings has the one that it was created with
 }
 
-// readMembership reads a data directory. For an empty one, it returns a new nonce and no ID.
+// readMembership reads a data directory. For an empty one, it returns a new nonce and no ID. It combines join.json with the
+// identity in the node's other files, either of which may be missing.
 func readMembership(dir string) (membership, error) {
 	var nonce [8]byte
 	_, _ = rand.Read(nonce[:]) // it never fails
@@ -95,7 +96,7 @@ func readMembership(dir string) (membership, error) {
 		m.format = stored.Format
 		boot = stored.Boot
 	}
-	m.starts = m.next(boot)
+	m.starts = m.next(boot) // determines the boot number of this run
 	return m, err
 }
 

@@ -43,7 +43,7 @@ func (n *Notifier) Status(text string, ready bool) {
 		n.timer = time.AfterFunc(n.readyTimeout, func() { // Stopping ends it
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			n.send("", true)
+			n.send("", true) // report only readiness
 		})
 	}
 }

@@ -123,7 +123,7 @@ func (s *standalone) place(ctx context.Context) (p placement, err error) {
 		return p, message.Errorf(message.InvalidArgument, "invalid --http %s: expected HOST:PORT, such as 127.0.0.1:8000", s.HTTP)
 	}
 
-	if len(s.Peers) > 0 {
+	if len(s.Peers) > 0 { // with --peers, the node advertises its own entry in that list
 		p.advertise, err = s.ownEntry(ctx, p.listen, p.advertise)
 	} else if p.advertise == "" {
 		p.advertise, err = s.routeToCluster(ctx, p.listen)
@@ -133,6 +133,7 @@ func (s *standalone) place(ctx context.Context) (p placement, err error) {
 	}
 	p.listen = bindAddress(ctx, p.listen, p.advertise)
 
+	// Name the failure domain: localhost for a node on loopback, the hostname with --join, and otherwise the advertised host.
 	p.host = founding.HostOf(p.advertise)
 	if loopback(p.host) {
 		p.host = "localhost"
@@ -162,7 +163,8 @@ func parseAddressFlag(flag, value string) (string, error) {
 	return address, nil
 }
 
-// ownHost returns the founders' name for this machine, or "" if none of them runs here. It is usually an address, not the hostname.
+// ownHost returns the entry of hosts, the founders' host names, that stands for this machine, or "" if there is none. Such an
+// entry is usually an address, and not this machine's hostname.
 func ownHost(ctx context.Context, hosts []string, isLocal func(netip.Addr) bool) string {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -176,8 +178,10 @@ func ownHost(ctx context.Context, hosts []string, isLocal func(netip.Addr) bool)
 	return ""
 }
 
-// bindAddress returns the address to listen on. A name is unsuitable if it resolves to loopback, as a Debian host's own name does,
-// or if it does not resolve yet, as with a new pod's name. The node then listens on all interfaces.
+// bindAddress returns the address to listen on: listen if it is set, and otherwise advertise. If the host in that address is
+// unsuitable, the node listens on all interfaces instead. A name from --listen is unsuitable if it resolves to loopback, as a
+// Debian host's own name does, or if it does not resolve yet, as with a new pod's name. An advertised host is suitable only if
+// it is loopback or an IP address of this machine.
 func bindAddress(ctx context.Context, listen, advertise string) string {
 	explicit := listen != ""
 	address := cmp.Or(listen, advertise)
@@ -239,7 +243,8 @@ func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (st
 
 		why := fmt.Sprintf("this node is not in --peers, unless it is one of the names that do not resolve (%s); --advertise avoids the lookup",
 			strings.Join(unresolved, ", "))
-		waiting.report(why, false)
+		const conflict = false
+		waiting.report(why, conflict)
 		if !wait.Sleep(ctx, time.Second) {
 			return "", ctx.Err()
 		}

@@ -68,8 +68,8 @@ func limitThreads(spill string) {
 	runtime.GOMAXPROCS(threads)
 }
 
-// threadsFor returns the GOMAXPROCS of a node whose CPU quota is allowed, on a machine with the given number of processors. It is
-// higher with --spill, because a thread that is blocked in a page fault counts as running.
+// threadsFor returns the GOMAXPROCS of a node. processors is the machine's number of processors, and allowed is how many of them
+// the CPU quota permits. The result is higher with --spill, because a thread that is blocked in a page fault counts as running.
 func threadsFor(allowed, processors int, spill bool) int {
 	switch {
 	case !spill:
@@ -174,7 +174,7 @@ func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctls
 	}
 
 	socket, _ := ctlsock.Listen(config)
-	socket.SetAddress(address)
+	socket.SetAddress(address) // does nothing if socket is nil
 	return socket
 }
 

@@ -65,7 +65,7 @@ func (s *standalone) reloadTokens(
 		return nil, err
 	}
 
-	nodesUseTokens := own == nil && len(s.guard.Keys()) > 0
+	nodesUseTokens := own == nil && len(s.guard.Keys()) > 0 // Keys has only the tokens with full access
 	if nodesUseTokens && len(auth.NewGuard(all).Keys()) == 0 {
 		return nil, errors.New("the file has no token with full access, which the nodes need to reach each other")
 	}
@@ -79,7 +79,8 @@ func (s *standalone) reloadTokens(
 }
 
 // withInherited returns the tokens of a file, followed by the tokens in use that are neither in the file nor in its previous
-// version. A node that joined got those from a peer, and may need them to reach other hosts.
+// version. A node that joined got those from a peer, and may need them to reach other hosts. Each entry begins with the SHA-256
+// digest that identifies its token.
 func withInherited(file, previous, inUse [][]byte) [][]byte {
 	fromFile := map[auth.Key]bool{}
 	for _, t := range slices.Concat(file, previous) {

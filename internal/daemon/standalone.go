@@ -85,7 +85,7 @@ func (p Process) Standalone(ctx context.Context, cfg Config) error {
 	if ctx.Err() != nil && !s.me.Started {
 		return nil // stopped while it waited
 	}
-	return withoutLauncher(err)
+	return withoutLauncher(err) // rewords advice that names a command of the launcher
 }
 
 // run locks the data directory, opens the ports, determines the node's identity, and then runs the node.
@@ -119,6 +119,8 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	}
 	defer s.ports.close()
 
+	// Determine the node's identity. A member that was started with --peers already has it, and may only lack the cluster's
+	// tokens.
 	switch {
 	case len(s.Join) > 0:
 		err = s.join(ctx)
@@ -136,7 +138,9 @@ func (s *standalone) run(ctx context.Context) (err error) {
 		return err
 	}
 	if s.usesHostname {
-		// Prefer the founders' name for this machine. The node records its host at each start, and gets no replicas before it has.
+		// If a founder runs on this machine, use its name for the host, so that the machine counts as one failure domain.
+		// Changing the name after the admission is safe: the node records its host at each start, and gets no replicas before it
+		// has.
 		founderHost := ownHost(ctx, s.me.Hosts, localhost.Address)
 		s.Host = cmp.Or(founderHost, s.Host)
 	}
@@ -151,7 +155,7 @@ func (s *standalone) openPorts(ctx context.Context) error {
 	}
 	s.Node.Listen = at.listen
 	s.Node.HTTPListen = at.http
-	if err := s.Node.Guarded(); err != nil {
+	if err := s.Node.Guarded(); err != nil { // refuses a non-loopback address without certificates
 		return err
 	}
 
@@ -191,8 +195,9 @@ func (s *standalone) update(change func(*membership)) error {
 	return s.me.save(s.Node.Dir)
 }
 
-// provisional returns the options with which the node introduces itself before it knows its ID. Any node's certificate will
-// do for that, so it takes the preferred one only if this host has it.
+// provisional returns the client options, a token and a certificate, with which the node introduces itself before it knows its
+// ID. Any node's certificate will do for that. It uses that of the node preferred if this host has it, and otherwise the first
+// one available. id is the node whose certificate it chose.
 func (s *standalone) provisional(preferred message.NodeID) (o client.Options, id message.NodeID, err error) {
 	if s.Node.Certs != "" {
 		available := certs.NodesIn(s.Node.Certs)
@@ -253,7 +258,7 @@ func (s *standalone) serve(ctx context.Context) error {
 
 	mapd := openControlSocket(s.Node, s.ports, s.guard)
 	defer mapd.Detach() // a node that has failed is restarted, so its programs continue
-	n.SetLauncher(nil)
+	n.SetLauncher(nil)  // requests for a launcher go through other nodes
 
 	scheme := "http"
 	if own != nil {
@@ -261,7 +266,7 @@ func (s *standalone) serve(ctx context.Context) error {
 	}
 	fmt.Fprintf(s.Out, "node %s of cluster %s: messages at %s, HTTP at %s://%s\n",
 		me.ID, me.Settings.Cluster, s.ports.messages.Addr(), scheme, s.ports.http.Addr())
-	s.Status(fmt.Sprintf("node %s is catching up", me.ID), false)
+	s.Status(fmt.Sprintf("node %s is catching up", me.ID), false) // not ready yet
 
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -287,7 +292,9 @@ func (s *standalone) serve(ctx context.Context) error {
 // rejoinTimeout is how long a service manager waits for a node that may depend on other hosts to catch up.
 const rejoinTimeout = 2 * time.Second
 
-// awaitReady reports when the node has caught up.
+// awaitReady reports when the node has caught up. Node.Ready does not wait for companies without a majority, but Node.Rejoin
+// does. If that takes longer than rejoinTimeout, awaitReady tells the service manager that the start is complete, and continues
+// to wait.
 func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership) {
 	if err := n.Ready(ctx); err != nil {
 		return
