@@ -50,7 +50,8 @@ type Log struct {
 	next   int               // the index in stages to write next
 }
 
-// limit is a token bucket.
+// limit is a token bucket that holds burst tokens and gains one every interval. Instead of a count, it stores the time at which
+// it is full again, so taking a token moves that time forward by one interval.
 type limit struct {
 	full    time.Time // when the bucket is full again
 	omitted int       // lines dropped since the last one that was written
@@ -85,6 +86,7 @@ func (l *Log) Finished(r Request, admin bool, result string) {
 	l.request(k, r, "result", result)
 }
 
+// request logs a line of kind k about r. It ends with an attribute that has the given name, and outcome as its value.
 func (l *Log) request(k kind, r Request, name, outcome string) {
 	l.write(k, func() []slog.Attr {
 		return texts("request", r.Name, "target", r.Target, "caller", r.Address, "credential", r.Credential, name, outcome)
@@ -121,8 +123,8 @@ func (l *Log) admit(k kind, now time.Time) (omitted int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := &l.limits[k]
-	debt := max(0, b.full.Sub(now))
-	if debt > (burst-1)*interval {
+	debt := max(0, b.full.Sub(now)) // one interval for each missing token
+	if debt > (burst-1)*interval {  // less than one token is left
 		b.omitted++
 		return 0, false
 	}

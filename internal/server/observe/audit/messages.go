@@ -13,15 +13,16 @@ import (
 	"dmalloc/message"
 )
 
-// RefusedPeer is a transport.Config.Refused.
+// RefusedPeer logs a connection or a request that the transport has refused. It is the hook transport.Config.Refused.
 func (l *Log) RefusedPeer(from transport.Peer, request string, why error) {
 	l.Refused(Request{Caller: Caller{from.Address, from.Credential}, Name: request}, why.Error())
 }
 
-// Watch returns the function with which to answer a request from the message port. If a client has sent an administrative or
-// destructive request, that function logs the outcome. What nodes send on behalf of HTTP clients is logged where it arrives.
+// Watch wraps reply, the function that answers a request from the message port. If a client has sent an administrative or
+// destructive request, the wrapper logs the outcome. Requests from other nodes are not logged here. If a node sends one on
+// behalf of an HTTP client, that node has logged it.
 func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message.Message)) func(*message.Message) {
-	if m.Source != message.NoNode {
+	if m.Source != message.NoNode { // the sender is a node
 		return reply
 	}
 	admin := isAdministrative(m)
@@ -31,7 +32,8 @@ func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message
 	r := Request{Caller{from.Address, from.Credential}, m.Op.String(), targetOf(m)}
 	return func(a *message.Message) {
 		switch {
-		case a.Op == message.ALIVE, a.Status == message.NotLeader, a.Status == message.Stale: // the client asks again
+		case a.Op == message.ALIVE, a.Status == message.NotLeader, a.Status == message.Stale:
+			// This is not the outcome: the real reply follows an ALIVE, and the client retries after the other two.
 		case a.Status == message.Forbidden:
 			l.Refused(r, a.Text)
 		default:
@@ -41,7 +43,8 @@ func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message
 	}
 }
 
-// Proxied is a transport.Config.Proxied. It logs who has sent a request, which the node that logs the outcome does not know.
+// Proxied logs an administrative or destructive request that this node relays to another. The other node logs the outcome, but
+// does not know the original caller. It is the hook transport.Config.Proxied.
 func (l *Log) Proxied(from transport.Peer, to message.NodeID, m *message.Message) {
 	if admin := isAdministrative(m); admin || isDestructive(m) {
 		r := Request{Caller{from.Address, from.Credential}, m.Op.String(), targetOf(m)}
@@ -61,23 +64,24 @@ func isAdministrative(m *message.Message) bool {
 		return false
 	case message.MAP, message.RENEW, message.PEER, message.ANNOUNCE: // routine traffic of mapd, of empty nodes and of drills
 		return false
-	case message.CHANGE, message.PREPARE: // Needs would parse them
+	case message.CHANGE, message.PREPARE: // ordinary changes of data; returning here saves m.Needs from parsing their items
 		return false
-	case message.TRACE: // the first request starts a trace, and the others poll
+	case message.TRACE: // only the first request of a trace counts; it has no cursor, so its Run is 0
 		var q trace.Query
 		return json.Unmarshal(m.Data, &q) != nil || q.Run == 0
 	case message.STEP:
 		var q stepping.Request
 		return json.Unmarshal(m.Data, &q) != nil || q.Changes()
-	case message.FAULT: // nodes repeat the exchange, and the injector logs any change that it brings
+	case message.FAULT: // Size is the variant. Nodes exchange their faults routinely, and the injector logs any resulting change.
 		return m.Size != message.FaultExchange || targetOf(m) != ""
-	case message.NODEREMOVE:
+	case message.NODEREMOVE: // Size is the variant; a poll only asks for the progress
 		return m.Size != message.RemovePoll
 	}
 	return m.Op.Valid() && m.Needs() == message.Admin
 }
 
-// targetOf says what a request acts on. It picks single fields, because Data as a whole may hold anything (AUDIT1).
+// targetOf describes what a request acts on. It picks single fields, because Data as a whole may hold anything (AUDIT1).
+// Depending on the operation, m.Value is a node or a data format, and m.Data is JSON or the plain ID or name of the target.
 func targetOf(m *message.Message) string {
 	var data struct {
 		message.Schedule

@@ -13,11 +13,12 @@ import (
 const (
 	// SlowAfter is how long a request may take on a node before it is logged.
 	SlowAfter = 500 * time.Millisecond
-	// maxStages is how many requests may be between Stages and Answered. The reply usually follows in the same goroutine.
+	// maxStages is the size of the ring buffer in which Stages leaves its times for Answered. A small one is enough, because the
+	// reply usually follows at once, in the same goroutine.
 	maxStages = 256
 )
 
-// requestID identifies a request, of which a service may have made a copy.
+// requestID identifies a request by its contents. A pointer would not do, because a service may have copied the message.
 type requestID struct {
 	client  message.ClientID
 	seq     uint64
@@ -72,7 +73,7 @@ func (l *Log) Answered(m *message.Message, result message.Code, took time.Durati
 	l.write(slow, func() []slog.Attr {
 		attrs := texts("request", spec.Name, "result", result.String())
 		if register {
-			return append(attrs, slog.Uint64("register", uint64(m.Address)), milliseconds("took", took))
+			return append(attrs, slog.Uint64("register", uint64(m.Address)), milliseconds("took", took)) // Address is its number
 		}
 
 		name, key := l.describeKey(firstKey(m))
@@ -84,7 +85,7 @@ func (l *Log) Answered(m *message.Message, result message.Code, took time.Durati
 
 		s := l.stagesOf(m, time.Now().Add(-took))
 		raftStage := "read_index"
-		if spec.Logged {
+		if spec.Logged { // a change, which goes through the Raft log
 			raftStage = "commit"
 		}
 		return append(attrs,
@@ -112,11 +113,13 @@ func firstKey(m *message.Message) []byte {
 		}
 	case message.BATCH, message.GATHER:
 		var x message.Element
-		if r := m.Elements(); message.Batchable(m.Op, m.Value) && r.Next(&x) {
+		if r := m.Elements(); message.Batchable(m.Op, m.Value) && r.Next(&x) { // Value is the operation of the batch's elements
 			keys = append(keys, x.Key)
 		}
 	}
 
+	// A stored key is the table's ID of message.TableID bytes, one byte for its kind, and the rest. TableKeys marks a user's
+	// key.
 	isUserKey := func(k []byte) bool { return len(k) > message.TableID && k[message.TableID] == message.TableKeys }
 	if i := slices.IndexFunc(keys, isUserKey); i >= 0 {
 		return keys[i]
@@ -124,7 +127,8 @@ func firstKey(m *message.Message) []byte {
 	return nil
 }
 
-// describeKey returns the name of a key's table, and the key as users write it. A lock has no table.
+// describeKey returns the name of a stored key's table, and the key as users write it. The key of a lock belongs to no listed
+// table, so its name is "".
 func (l *Log) describeKey(key []byte) (name, text string) {
 	if key == nil {
 		return "", ""

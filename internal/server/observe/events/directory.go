@@ -18,7 +18,7 @@ func (r *Recorder) nodes(old, now *message.Directory) {
 		switch {
 		case n.Incarnation > was.Incarnation:
 			r.log.Warn("node lost its data directory and rejoins", "node", n.ID, "incarnation", n.Incarnation)
-		case n.Boot > was.Boot && was.Boot > 0:
+		case n.Boot > was.Boot && was.Boot > 0: // Boot counts the node's starts, and the first one is not a restart
 			r.log.Info("node restarted", "node", n.ID, "address", n.Address)
 		}
 		switch {
@@ -58,12 +58,13 @@ func (r *Recorder) placement(old, now *message.Directory) {
 	}
 }
 
-// owners logs the changes of a company's voters.
+// owners logs how a company's voters have changed from was to is. d is the directory that contains is.
 func (r *Recorder) owners(was, is *message.Company, d *message.Directory) {
 	company := is.ID
 	before, after := voters(was), voters(is)
 
-	// A node may be back before its successor has caught up, so note the cause as soon as a move begins.
+	// A move begins with a new learner, whose field Instead names the replica that it will replace. The move is logged only when
+	// it ends, and a node that was down may be back by then. So note the cause as soon as the learner appears.
 	for _, o := range is.Owners {
 		replaced := slices.IndexFunc(is.Owners, func(x message.Owner) bool {
 			return o.Instead != 0 && x.Replica == o.Instead

@@ -99,13 +99,14 @@ func (r *Recorder) replicas(all []message.ReplicaStatus) {
 	next := make(map[message.CompanyID]condition, len(all))
 	for _, s := range all {
 		was := r.companies[s.Company]
-		noLeaderForLong := was.leaderless || s.SinceMS >= leaderlessAfter.Milliseconds()
+		noLeaderForLong := was.leaderless || s.SinceMS >= leaderlessAfter.Milliseconds() // SinceMS: since the leader last changed
 		is := condition{leaderless: s.Leader == nil && noLeaderForLong}
 		if is.leaderless && !was.leaderless { // Elected logs the end
 			r.log.Warn("company has no leader", "company", s.Company)
 		}
 
-		// The warning ends only when the company would not be nearly full even with less space (EVENTS3).
+		// The warning ends only when the company would not be nearly full even with 5% more of its capacity used, and with its
+		// largest free range (Room) halved (EVENTS3).
 		tighter := s
 		tighter.Used = s.Used + s.Capacity/20
 		tighter.Room = s.Room / 2
@@ -125,9 +126,10 @@ func (r *Recorder) replicas(all []message.ReplicaStatus) {
 // diskReserve is the free space below which a large disk is nearly full. Snapshots stop at half of it.
 const diskReserve = 2 << 30
 
+// disk logs that the disk has become nearly full, or has free space again.
 func (r *Recorder) disk(free, total uint64) {
 	switch limit := min(total/10, diskReserve); {
-	case total == 0:
+	case total == 0: // the size is unknown
 	case !r.diskFull && free < limit:
 		r.diskFull = true
 		r.log.Warn("disk is nearly full", "free_bytes", free, "total_bytes", total)

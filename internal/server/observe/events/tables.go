@@ -11,6 +11,7 @@ func (r *Recorder) moves(old, now *message.Directory) {
 			continue
 		}
 
+		// Log the completed moves: count the slots that have a new owner, for each pair of companies.
 		type route struct{ from, to message.CompanyID }
 		var routes []route // in the order of their first slot
 		moved := map[route]int{}
@@ -28,8 +29,9 @@ func (r *Recorder) moves(old, now *message.Directory) {
 			r.log.Info("keys moved", "table", t.Name, "slots", moved[x], "from", x.from, "to", x.to)
 		}
 
+		// Log a move that has begun, or that has been canceled.
 		switch m := t.Move; {
-		case m == nil || m.Equal(was.Move):
+		case m == nil || m.Equal(was.Move): // nothing new
 		case m.Cancelled:
 			r.log.Warn("keys are moving back, because their new company is full",
 				"table", t.Name, "slots", len(m.Slots), "from", m.To, "to", m.From)

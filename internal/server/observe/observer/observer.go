@@ -13,7 +13,7 @@ import (
 // Host is the node that owns an observer. Its Carrier serves the requests to the node itself.
 type Host interface {
 	client.Carrier
-	Slack() time.Duration
+	Slack() time.Duration // the extra time that a slow cluster adds to timeouts
 	ID() message.NodeID
 	Directory() *message.Directory
 }
@@ -26,7 +26,7 @@ type Observer struct {
 
 // New returns an observer, which the caller must close. link has the node's credentials.
 func New(host Host, launcher *client.Control, link transport.Config) (*Observer, error) {
-	link.Self = message.NoNode
+	link.Self = message.NoNode // connect as a client, to which injected link faults do not apply
 	t, err := transport.New(link)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,8 @@ func New(host Host, launcher *client.Control, link transport.Config) (*Observer,
 // Close closes the connections, and fails the requests in progress.
 func (o *Observer) Close() error { return o.link.Close() }
 
-// carrier is the observer's client.Carrier.
+// carrier delivers the observer's requests: to the node itself through host, and to all other nodes over the client connections
+// of link. It implements client.Carrier.
 type carrier struct {
 	host Host
 	link *transport.Transport
@@ -71,7 +72,8 @@ func (c *carrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, t
 	return c.link.Ask(to, m, s, tag)
 }
 
-// updateAddresses prefers the node's directory to an equally new one, because the launcher keeps its addresses current.
+// updateAddresses gives link the addresses in the newer of two directories: the node's, and the one that the observer has
+// fetched. If they are equally new, it takes the node's, because the launcher keeps the addresses in that one current.
 func (c *carrier) updateAddresses() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,6 +98,7 @@ func (c *carrier) Heard(to message.NodeID) time.Time {
 	return c.link.Heard(to)
 }
 
+// SetDirectory keeps a directory that the observer's client has fetched. It does not pass it to the node (OBSERVER1).
 func (c *carrier) SetDirectory(d *message.Directory) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

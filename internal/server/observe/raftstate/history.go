@@ -18,11 +18,11 @@ import (
 
 const (
 	saveInterval = 100 * time.Millisecond // between two writes of the file, so that an election causes few
-	// The file is also written without a change, because after a crash of all owners only it tells how long a leader led. These
-	// writes become rare while the leaders are stable.
+	// A checkpoint is a write of the file without a change of the history. After a crash of all owners, only the last checkpoint
+	// tells how long a leader led. The interval between checkpoints grows while the leaders are stable.
 	minCheckpoint, maxCheckpoint = 2 * time.Second, time.Minute
-	// campaignPause is the number of election timeouts after which a candidate's next request begins a new campaign. It repeats a
-	// request after two at most.
+	// campaignPause is the number of election timeouts after which a candidate's next vote request counts as a new campaign.
+	// Within one campaign, a candidate repeats its request after at most two election timeouts.
 	campaignPause = 4
 )
 
@@ -116,7 +116,7 @@ func (s *Server) saveLoop() {
 			lastChange = time.Now()
 		case <-time.After(checkpointDelay(time.Since(lastChange))):
 		case <-ctx.Done():
-			s.save(true)
+			s.save(true) // stopping
 			return
 		}
 		s.save(false)
@@ -128,6 +128,7 @@ func checkpointDelay(unchangedFor time.Duration) time.Duration {
 	return min(max(unchangedFor/10, minCheckpoint), maxCheckpoint)
 }
 
+// save writes the history to its file. stopping means that the node is shutting down, which ends its own tenures.
 func (s *Server) save(stopping bool) {
 	var file saved
 	s.Update(s.sampleAll)
@@ -146,7 +147,7 @@ func (s *Server) answerElections(m *message.Message, reply service.Reply) {
 	for limit := math.MaxInt; a.Data == nil || len(a.Data) > message.MaxData; limit = min(limit, 256) / 2 {
 		var r election.Record
 		s.View(func(h *election.History) { r = h.Record(limit) })
-		if m.Value == election.AskRecord {
+		if m.Value == election.AskRecord { // the caller wants the whole record, and not just the tenures
 			a.Data = message.JSON(r)
 		} else {
 			a.Data = message.JSON(append([]message.Tenure{}, r.Tenures...))

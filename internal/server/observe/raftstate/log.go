@@ -34,7 +34,9 @@ func (s *Server) answerLog(m *message.Message, reply service.Reply) {
 	})
 }
 
-// nameKey sets the table and the key of a line. The table's internal keys have no name, and neither have those of a dropped table.
+// nameKey sets the table name and the readable key of a line from its stored key. That is the table's ID of message.TableID
+// bytes, one byte for the kind of key, and the rest. Only a user's key, of the kind TableKeys, has a readable form. A line of a
+// dropped table stays unchanged.
 func nameKey(d *message.Directory, l *message.LogLine) {
 	t := raftlog.TableOf(d, l.StoredKey)
 	if t == nil {
@@ -65,14 +67,17 @@ func (s *Server) replica(m *message.Message) (x raftlog.Replica, err error) {
 	x = r.Inspect(q, d)
 	c := d.Company(m.Company)
 	isJoining := func(o message.Owner) bool { return o.Replica == r.Replica && o.Joining }
+	// Refine what Raft reports: a joining owner is a learner, and a replica that knows no leader may have been the leader
+	// itself.
 	switch {
 	case x.Role == raftlog.Leader:
 	case c != nil && slices.ContainsFunc(c.Owners, isJoining):
 		x.Role = raftlog.Learner
 	case x.Leader == nil:
 		s.View(func(h *election.History) {
+			// It has stepped down if it led the current term in this process. An earlier tenure ended with a restart instead.
 			x.SteppedDown = slices.ContainsFunc(h.History(m.Company), func(t message.Tenure) bool {
-				return t.Term == x.Term && t.Leader == x.Node && t.FromMS >= s.startMS // otherwise it restarted
+				return t.Term == x.Term && t.Leader == x.Node && t.FromMS >= s.startMS
 			})
 		})
 	}

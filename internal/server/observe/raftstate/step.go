@@ -27,9 +27,11 @@ func (s *Server) answerStep(m *message.Message, reply service.Reply) {
 		return
 	}
 
+	// A leader asks which term one of its followers has saved. That needs no step, so answer at once.
 	if q.Do == stepping.Term {
 		a := m.Answer(message.Done, "")
-		if r := s.host.Replica(m.Company); r != nil && r.Replica == q.Count {
+		replicaID := q.Count
+		if r := s.host.Replica(m.Company); r != nil && r.Replica == replicaID {
 			a.Term = r.SavedTerm()
 		}
 		reply(a)
@@ -46,8 +48,9 @@ func (s *Server) answerStep(m *message.Message, reply service.Reply) {
 	})
 }
 
-// awaitReplica returns the node's replica of a company, or nil. It waits a little for the directory of an epoch, and for a replica
-// that this directory has added.
+// awaitReplica returns the node's replica of a company, or nil. The caller may know a newer directory than this node does. So
+// awaitReplica waits briefly until the node's directory has reached epoch, and until a replica that it assigns to the node has
+// started.
 func (s *Server) awaitReplica(ctx context.Context, id message.CompanyID, epoch uint64) *owner.Replica {
 	ctx, cancel := wait.Within(ctx, directoryWait)
 	defer cancel()

@@ -13,12 +13,13 @@ import (
 // sampleInterval is how often the history learns when each leader was last heard.
 const sampleInterval = 500 * time.Millisecond
 
-// Observe records Raft's report of a company's leader, which is NoNode if there is none. It reports whether that is news.
+// Observe records Raft's report of a company's leader, which is NoNode if there is none. It reports whether the history has
+// changed.
 func (s *Server) Observe(id message.CompanyID, term uint64, leader message.NodeID) (changed bool) {
 	s.Update(func(h *election.History) bool {
 		old, oldTerm, hadLeader := h.WhoIs(id)
 		ended := term > oldTerm || (term == oldTerm && leader == message.NoNode)
-		if hadLeader && ended {
+		if hadLeader && ended { // close the old leader's tenure, at the time when it was last heard
 			s.sample(h, id)
 			h.End(id, s.witness(old))
 		}
@@ -26,7 +27,7 @@ func (s *Server) Observe(id message.CompanyID, term uint64, leader message.NodeI
 		now := s.cfg.Now().UnixMilli()
 		changed = h.Observe(id, term, leader, now)
 		if changed && leader == s.host.ID() {
-			h.Won(id, term, leader, now)
+			h.Won(id, term, leader, now) // a single voter wins without ballots, so its campaign is not recorded yet
 		}
 		return changed
 	})
@@ -56,6 +57,7 @@ func (s *Server) maxSilence() time.Duration {
 	return max(message.HealthyLag, s.election()+sampleInterval)
 }
 
+// sampleAll calls sample for every possible company.
 func (s *Server) sampleAll(h *election.History) (changed bool) {
 	for id := range message.CompanyID(message.MaxCompany + 1) {
 		changed = s.sample(h, id) || changed
@@ -73,6 +75,8 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 	}
 
 	h.MaxSilenceMS = s.maxSilence().Milliseconds()
+	// heard has times on the monotonic clock of package coalesce, whose current reading is clock. A follower hears only its
+	// leader.
 	heard := r.LastHeard(term)
 	now, clock := s.cfg.Now(), coalesce.Now()
 	var last time.Duration
@@ -88,18 +92,21 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 			}
 		}
 		slices.Sort(voters)
-		last = voters[(len(voters)-1)/2]
+		last = voters[(len(voters)-1)/2] // a majority of the times is at or after this one
 	}
-	return h.Heard(id, s.witness(leader), now.Add(last-clock).UnixMilli(), now.UnixMilli())
+	lastHeard := now.Add(last - clock) // as a wall-clock time
+	return h.Heard(id, s.witness(leader), lastHeard.UnixMilli(), now.UnixMilli())
 }
 
-// Unheard returns the owners that a leader does not hear from, for ReplicaStatus.Unheard. A new leader cannot tell how long an
-// owner has been silent, so it lists those that have never replied to it and that the failure detector suspects.
+// Unheard returns the voters that this node, as the leader that x describes, does not hear from. A voter is overdue if it has
+// been silent for too long. A new leader cannot tell that yet, so Unheard also lists the voters that have never replied to this
+// leader and that the failure detector suspects.
 func (s *Server) Unheard(x *message.ReplicaStatus, suspected func(message.NodeID) bool) (nodes []message.NodeID) {
-	// Idle followers reply every 8/3 election timeouts, and two replies may be lost.
+	// Idle followers reply every 8/3 election timeouts, and two replies may be lost. That makes 8 timeouts, and 9 leaves a
+	// margin.
 	limit := max(message.HealthyLag, 9*s.cfg.Election, 2*s.election())
 	r, c := s.host.Replica(x.Company), s.host.Directory().Company(x.Company)
-	if r == nil || c == nil || r.Held() {
+	if r == nil || c == nil || r.Held() { // under the fault `raft hold`, silence is expected
 		return nil
 	}
 

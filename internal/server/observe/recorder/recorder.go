@@ -35,8 +35,9 @@ type Recorder struct {
 
 // New returns the recorder of a node. It is off, unless the node has restarted (RECORDER4).
 func New(node message.NodeID, restarted bool) *Recorder {
-	host, _ := os.Hostname() // without a name, a trace calls the node's times estimates
-	r := &Recorder{node: node, run: rand.Uint64()>>11 | 1, host: host}
+	// The host name tells a trace which nodes share a clock. Without it, the trace marks this node's times as estimates.
+	host, _ := os.Hostname()
+	r := &Recorder{node: node, run: rand.Uint64()>>11 | 1, host: host} // 53 random bits, and never 0
 	if restarted {
 		r.extend(time.Now())
 		r.Record(trace.Event{Kind: trace.Start})
@@ -76,7 +77,8 @@ func isHeartbeat(e *trace.Event) bool {
 	return e.Kind == trace.Heartbeat || e.Kind == trace.HeartbeatAck
 }
 
-// micros returns a Unix time that does not jump if the wall clock is set during the recording. r.mu is held.
+// micros returns t as a Unix time in microseconds. It measures from the start of the recording on the monotonic clock, so the
+// result does not jump if the wall clock is set meanwhile. r.mu is held.
 func (r *Recorder) micros(t time.Time) int64 { return r.since.Add(t.Sub(r.since)).UnixMicro() }
 
 // extend starts or continues the recording. r.mu is held, or r is not shared yet.
@@ -113,11 +115,13 @@ func (r *Recorder) Fetch(q trace.Query) trace.Batch {
 	}
 
 	b := trace.Batch{SinceUS: r.since.UnixMicro(), NowUS: r.micros(now), Host: r.host}
+	// Find the number n of the first event to return. The cursor in q names a process (Run), and the next event that the client
+	// needs (Next). Events that the ring has overwritten count as missed.
 	n := r.next - uint64(len(r.ring)) // the number of the oldest event in the ring
 	if q.Run == r.run {               // the cursor is from this process
 		b.Missed = n - min(n, q.Next)
 		n = min(max(n, q.Next), r.next)
-	} else {
+	} else { // a new client, or one that followed an earlier process
 		b.Missed = n - r.base
 	}
 

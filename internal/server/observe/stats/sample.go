@@ -16,7 +16,8 @@ var kinds = []struct {
 	{"write", []message.Op{message.WRITE, message.CAS, message.ADD}},
 	{"malloc", []message.Op{message.MALLOC, message.RESERVE, message.TAKE}},
 	{"free", []message.Op{message.FREE}},
-	{"register", []message.Op{message.REGTAG, message.REGGET, message.REGSHOW}}, // one of them begins each operation
+	// A register operation takes several requests. Only those that can begin one are counted.
+	{"register", []message.Op{message.REGTAG, message.REGGET, message.REGSHOW}},
 	{"job", []message.Op{message.JOB}},
 	{"batch", []message.Op{message.BATCH, message.GATHER}}, // requests, not their elements
 }
@@ -70,7 +71,7 @@ func (t *Sample) Since(before *Sample) []message.Work {
 		if count == 0 {
 			continue
 		}
-		count -= min(count, t.retried[i]-before.retried[i])
+		count -= min(count, t.retried[i]-before.retried[i]) // min, because the two counters are not read at the same instant
 		allCount += count
 		if count > 0 {
 			out = append(out, message.Work{Kind: k.name, Ops: perSecond(count, seconds), P99US: p99Micros(buckets)})

@@ -29,10 +29,10 @@ func bucketOf(ns uint64) int {
 	return exp*8 + int(ns>>(exp-3)&7)
 }
 
-// bucketUpperBound returns the upper bound of a bucket, in nanoseconds.
+// bucketUpperBound returns the upper bound of a bucket, in nanoseconds. It reverses bucketOf.
 func bucketUpperBound(b int) float64 {
 	exp, eighth := b/8, b%8
-	if exp < 3 {
+	if exp < 3 { // durations below 8 ns have a bucket each
 		return float64(b)
 	}
 	return float64(uint64(1)<<exp) * (1 + float64(eighth+1)/8)
@@ -52,6 +52,7 @@ func (h *Histogram) Add(d time.Duration) {
 	}
 }
 
+// summary returns the count, and the latencies in microseconds.
 func (h *Histogram) summary() message.Latency {
 	l := message.Latency{Count: h.count.Load(), Max: float64(h.max.Load()) / 1e3}
 	l.P50 = h.quantile(0.5, l.Count) / 1e3
@@ -59,6 +60,7 @@ func (h *Histogram) summary() message.Latency {
 	return l
 }
 
+// quantile returns the q-quantile in nanoseconds. It is capped at the maximum, which a bucket's upper bound may exceed.
 func (h *Histogram) quantile(q float64, count uint64) float64 {
 	return min(quantile(q, count, func(b int) uint64 { return h.buckets[b].Load() }), float64(h.max.Load()))
 }
@@ -191,12 +193,13 @@ func writeSummary(w io.Writer, name, label string, h *Histogram) {
 // The upper bounds of the Prometheus buckets are powers of two, from 2^firstPower ns (8.2 µs) to 2^lastPower ns (34 s).
 const firstPower, lastPower = 13, 35
 
-// writeBuckets sums the buckets instead of reading h.count: the two must be equal, and h may change meanwhile.
+// writeBuckets writes h as a Prometheus histogram, whose buckets are cumulative. Prometheus requires the count to equal the last
+// bucket, and h may change meanwhile. So the count is the sum of the buckets, and not h.count.
 func writeBuckets(w io.Writer, name, label string, h *Histogram) {
 	var below uint64
 	b := 0
 	for power := firstPower; power <= lastPower; power++ {
-		for ; b < power*8; b++ {
+		for ; b < power*8; b++ { // h has eight buckets for each power of two
 			below += h.buckets[b].Load()
 		}
 		fmt.Fprintf(w, "%s_bucket{%s,le=\"%g\"} %d\n", name, label, float64(uint64(1)<<power)/1e9, below)

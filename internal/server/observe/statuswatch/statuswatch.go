@@ -68,7 +68,7 @@ func (s *Server) Service() service.Service {
 	return service.Service{
 		Name:     "status watch",
 		Handlers: map[message.Op]service.Handler{message.PULSE: s.handlePoll},
-		Learn:    func(*message.Directory) { s.Notify() },
+		Learn:    func(*message.Directory) { s.Notify() }, // a new directory is an event
 		Tick:     s.stopIfIdle,
 	}
 }
@@ -124,7 +124,8 @@ func (s *Server) stopIfIdle() {
 	}
 }
 
-// subscribe starts collecting, and returns a channel that the next event closes. It returns nil if seen is outdated.
+// subscribe starts collecting, and returns a channel that the next event closes. seen is the version that the client has. If
+// that is not the current one, the client needs a reply at once, and subscribe returns nil.
 func (s *Server) subscribe(seen uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,15 +179,16 @@ func (s *Server) handlePoll(m *message.Message, reply service.Reply) {
 	}
 }
 
-// response returns the node's status, with the votes since the version that the poll names.
+// response returns the node's status, with the votes since the version that the poll names. held is how long the poll has
+// waited.
 func (s *Server) response(m *message.Message, held time.Duration) *message.Message {
 	a := m.Answer(message.Done, "")
 	out := message.Pulse{HeldMS: held.Milliseconds()}
 
 	s.mu.Lock()
-	a.Value = s.version // STATUSWATCH2
+	a.Value = s.version // the client sends it back in its next poll (STATUSWATCH2)
 	seen := m.PulseRequest().After
-	fromEarlierProcess := seen > s.version // such a version means nothing
+	fromEarlierProcess := seen > s.version // the node has restarted since, so the client has seen none of these votes
 	for _, v := range s.votes {
 		if v.version > seen || fromEarlierProcess {
 			out.Votes = append(out.Votes, v.Vote)
@@ -200,8 +202,8 @@ func (s *Server) response(m *message.Message, held time.Duration) *message.Messa
 	return a
 }
 
-// currentRates returns the rates of about the last second, or nil before they are known. All polls share one window.
-// s.mu is held.
+// currentRates returns the rates of about the last second, or nil before they are known. All polls share one window. The first
+// rates come early, after minRateWindow, but the window starts again only when it has lasted for rateWindow. s.mu is held.
 func (s *Server) currentRates(now time.Time) []message.Work {
 	if s.windowStart == nil {
 		return s.rates
