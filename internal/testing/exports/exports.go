@@ -16,6 +16,8 @@ import (
 func Load(t *testing.T, patterns ...string) (all []*types.Package) {
 	t.Helper()
 	var problem bytes.Buffer
+	// Each line has a package's path, its export file, and the word "library" if it matches a pattern, has code, and is no
+	// command.
 	const row = `{{.ImportPath}}|{{.Export}}|{{if and (not .DepOnly) .GoFiles (ne .Name "main")}}library{{end}}`
 	args := append([]string{"list", "-export", "-deps", "-f", row}, patterns...)
 	list := exec.CommandContext(t.Context(), "go", args...)

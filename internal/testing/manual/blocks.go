@@ -61,7 +61,7 @@ func Blocks(t *testing.T, root string) (all []Block) {
 
 // Parse returns the blocks in the text of one page.
 func Parse(page, text string) (all []Block) {
-	var b Block
+	var b Block // collects the directives, and then the lines of the block that follows them
 	for i, line := range strings.Split(text, "\n") {
 		kind, fence := strings.CutPrefix(strings.TrimLeft(line, " "), "```")
 		directive := directivePattern.FindStringSubmatch(line)
@@ -76,7 +76,7 @@ func Parse(page, text string) (all []Block) {
 			b.Line = i + 2 // lines are numbered from 1, and the block begins after the fence
 			b.Kind = kind
 			if b.Up == nil {
-				b.Up = []string{"-n", "5"}
+				b.Up = []string{"-n", "5"} // the default cluster
 			}
 		case open:
 			b.Lines = append(b.Lines, line)

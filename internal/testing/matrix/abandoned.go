@@ -38,7 +38,8 @@ func (r *run) abandonAt(ctx context.Context, op message.Op, command func(context
 	return nil
 }
 
-// abandonDrop gives up a drop after its first marker.
+// abandonDrop abandons the drop of a table at its first SCAN. By then the client has marked the table as dropped, but has not
+// removed all of its keys.
 func abandonDrop(r *run) {
 	r.operate("abandon a drop", func(ctx context.Context) error {
 		rows := strings.NewReader("key,value\na,1\nb,2\nc,3\nd,4\n")
@@ -49,7 +50,7 @@ func abandonDrop(r *run) {
 			return r.admin.DropTable(ctx, abandonedName)
 		})
 	})
-	outage(kill)(r)
+	outage(kill)(r) // kills some nodes and restarts them
 	r.await("wait for the nodes to finish the drop", func(context.Context) error {
 		if r.directory().Table(abandonedName) != nil {
 			return errors.New("the table still exists")
@@ -58,7 +59,8 @@ func abandonDrop(r *run) {
 	})
 }
 
-// abandonSwitches gives up a switch to a pager that refuses ordinary writes, and then the switch back.
+// abandonSwitches abandons a switch of a namespace to a pager that refuses ordinary writes, and then abandons the switch back. A
+// switch changes both the directory and a marker key in each company, and the nodes must make those agree again.
 func abandonSwitches(r *run) {
 	switchTo := func(pager string) func(context.Context) error {
 		return func(ctx context.Context) error {
@@ -74,14 +76,14 @@ func abandonSwitches(r *run) {
 		r.await("wait for the nodes to finish the switch", r.checkMarkers)
 	}
 
-	open := oneOf(r.dice, "cluster", "live")
-	closed := oneOf(r.dice, slots.PagerReadOnly, message.PagerCustom)
+	open := oneOf(r.dice, "cluster", "live")                          // accepts ordinary writes
+	closed := oneOf(r.dice, slots.PagerReadOnly, message.PagerCustom) // refuses them
 	if directory.CanUseCustomPagers(r.directory()) != nil {
 		closed = slots.PagerReadOnly
 	}
 
 	r.operate("create a namespace", switchTo(open))
-	abandon(closed, message.GET) // the directory has changed, and the client reads the markers
+	abandon(closed, message.GET) // by its first GET, which reads a marker, the client has changed the directory
 	abandon(open, oneOf(r.dice, message.CHANGE, message.TABLEADD))
 	r.operate("remove the namespace", func(ctx context.Context) error {
 		if err := switchTo(open)(ctx); err != nil {
@@ -91,11 +93,11 @@ func abandonSwitches(r *run) {
 	})
 }
 
-// checkMarkers fails unless each company's marker agrees with the pager in the directory. The marker refuses the writes of clients
-// with an outdated directory.
+// checkMarkers fails unless each company's marker agrees with the pager in the directory. A marker is a key that makes the
+// company refuse ordinary writes to the namespace, even from clients whose directory is out of date.
 func (r *run) checkMarkers(ctx context.Context) error {
 	t := r.directory().Table(abandonedName)
-	for c := message.CompanyID(1); int(c) < t.Reach(); c++ {
+	for c := message.CompanyID(1); int(c) < t.Reach(); c++ { // the companies that may have keys of the namespace
 		m := message.New(message.GET)
 		m.Data = slots.MarkerOf(t)
 		a, err := r.admin.Forward(ctx, c, m)
@@ -106,7 +108,7 @@ func (r *run) checkMarkers(ctx context.Context) error {
 			return err
 		}
 
-		refuses := a.GetReply().Version != 0
+		refuses := a.GetReply().Version != 0 // the marker exists
 		if refuses != slots.HasMarkers(t.Pager) {
 			return fmt.Errorf("the namespace is listed as %s, but company %s refuses writes: %t", t.Pager.Kind, c, refuses)
 		}
@@ -114,7 +116,8 @@ func (r *run) checkMarkers(ctx context.Context) error {
 	return nil
 }
 
-// abandonUpload gives up adding a module after it has stored its pieces.
+// abandonUpload abandons the upload of a job's module after the client has stored the module's pieces, but before it has listed
+// the module in the directory. The nodes must eventually remove the pieces.
 func abandonUpload(r *run) {
 	const collection = 3 * time.Minute // the nodes cannot tell a dead client from a slow one any sooner
 	r.operate("abandon the upload of a module", func(ctx context.Context) error {

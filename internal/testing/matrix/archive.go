@@ -13,13 +13,13 @@ import (
 	"dmalloc/message"
 )
 
-// archive is data that is written before the workloads start, and never changes. The workloads overwrite their data all the time,
-// which would repair a loss. It also makes transfers between nodes take a while.
+// archive is data that is written before the workloads start, and never changes. It shows losses that the workloads would hide,
+// because they overwrite their own data all the time. It also makes transfers between nodes take a while.
 type archive struct {
 	address  message.Addr
 	data     []byte
-	receipts []client.LeafID   // of writes in this cluster that no recovery can have lost
-	witness  *translog.Witness // has seen them
+	receipts []client.LeafID   // of writes to the archive; cleared when a recovery or a new cluster may have lost them
+	witness  *translog.Witness // remembers the log of receipts, to check that it only grows
 }
 
 func (r *run) storeArchive() {
@@ -39,7 +39,7 @@ func (r *run) storeArchive() {
 // collectReceipt writes the archive's first byte again, with a receipt.
 func (r *run) collectReceipt() {
 	a := &r.archive
-	if a.receipts == nil {
+	if a.receipts == nil { // the log of receipts may have been replaced, so start with a new witness
 		a.witness = nil
 	}
 	r.await("write with a receipt", func(ctx context.Context) error {
@@ -60,7 +60,8 @@ func (r *run) checkArchive() {
 	}
 }
 
-// verifyReceipt returns an error if the receipt or the keys cannot be fetched.
+// verifyReceipt records a finding unless a receipt proves a write to the archive. It returns an error if something cannot be
+// fetched.
 func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
 	receipt, err := r.admin.Receipt(ctx, id)
 	if err != nil {
@@ -109,7 +110,7 @@ func (r *run) askWitness(ctx context.Context) error {
 		return err
 	}
 	if a.witness == nil {
-		a.witness, err = translog.NewWitness("matrix", a.data[:32], keys)
+		a.witness, err = translog.NewWitness("matrix", a.data[:32], keys) // any 32 random bytes will do for the witness's key
 		if err != nil {
 			return err
 		}

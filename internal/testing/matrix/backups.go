@@ -24,7 +24,7 @@ import (
 type snapshot struct {
 	id     string
 	saved  *workload.Saved
-	format int
+	format int // the cluster's data format when it was taken
 }
 
 // keep records an acknowledged snapshot for the final checks.
@@ -50,7 +50,8 @@ func (r *run) snapshot() snapshot {
 	return r.keep(id, saved)
 }
 
-// withoutSnapshots keeps overlapping operations from taking snapshots while the cluster lacks the objects of some workloads.
+// withoutSnapshots keeps overlapping operations from taking or restoring snapshots until end is called. A snapshot would be
+// unusable meanwhile, for example because the cluster lacks the objects of some workloads.
 func (r *run) withoutSnapshots() (end func()) {
 	r.incomplete = true
 	return func() { r.incomplete = false }
@@ -61,7 +62,7 @@ func rotateSnapshots(r *run) {
 	r.snapshot()
 	r.pass(r.lasts())
 	r.snapshot()
-	if r.overlapping { // the other operation may be using it
+	if r.overlapping { // the other operation may be using the snapshot that would be removed
 		return
 	}
 	id := oneOf(r.dice, r.snapshots...).id
@@ -79,10 +80,10 @@ func unlessMissing(err error) error {
 	return err
 }
 
-// restore goes back by a few seconds, in which the workloads change both data and schemas. In a sequence, it goes on to restore
-// other snapshots, such as those that undo a restore.
+// restore takes a snapshot, and restores it a few seconds later, after the workloads have changed both data and schemas. In a
+// sequence, it goes on to restore other snapshots, such as those that undo a restore.
 func restore(r *run) {
-	if r.restoring { // it could not tell which of two restores has committed
+	if r.restoring { // with two restores at once, run.restore could not tell which one has committed
 		return
 	}
 	s := r.snapshot()
@@ -105,10 +106,11 @@ func restore(r *run) {
 func (r *run) restore(s snapshot) {
 	r.restoring = true
 	defer func() { r.restoring = false }()
-	r.writeRegister(ownRegisters+r.dice.Uint64N(1<<32), "newer than the snapshot") // the workloads create theirs only once
+	// Create a register that the snapshot lacks. The workloads do not cover that case, because they create theirs at the start.
+	r.writeRegister(ownRegisters+r.dice.Uint64N(1<<32), "newer than the snapshot")
 
 	var result client.Restored
-	fence := r.directory().Fence()
+	fence := r.directory().Fence() // changes when a restore commits
 	end := r.load.Restore(s.saved)
 	defer end()
 	do := func(ctx context.Context, c *client.Conn) (err error) {
@@ -124,14 +126,16 @@ func (r *run) restore(s snapshot) {
 		return
 	}
 
-	if !directory.YieldsToRestore(r.directory(), message.NAME) { // a documented limit: changes to names can starve the restore
+	// The first attempt has failed. In older formats, changes to names can starve a restore (a documented limit), so pause the
+	// load.
+	if !directory.YieldsToRestore(r.directory(), message.NAME) {
 		resume := r.load.Pause()
 		defer resume()
 	}
 	r.await("finish the restore", func(ctx context.Context) error {
 		d := r.directory()
 		committed := d.Fence() != fence
-		if committed && directory.FinishesRestores(d) {
+		if committed && directory.FinishesRestores(d) { // the nodes complete it without the client
 			r.awaitHealth()
 			return nil
 		}
@@ -140,7 +144,8 @@ func (r *run) restore(s snapshot) {
 	})
 }
 
-// killedRestore loses the client of a restore before its commit, which must change nothing, and that of another after it.
+// killedRestore kills the client of a restore before the commit, which must change nothing. Then it kills the client of another
+// restore after the commit, which must still take effect.
 func killedRestore(r *run) {
 	s := r.snapshot()
 	r.operate("kill a restore that holds the companies", func(ctx context.Context) error {
@@ -153,7 +158,7 @@ func killedRestore(r *run) {
 	r.operate("kill a committed restore", func(ctx context.Context) error {
 		return r.KillRestore(ctx, s.id, testcluster.RestoreCommitted)
 	})
-	if r.directory().Settings.Signed { // the nodes finish the others in every format
+	if r.directory().Settings.Signed { // only with signed registers do the nodes not finish the restore by themselves
 		r.load.RestoreAgain()
 		r.operate("repeat the restore", func(ctx context.Context) error {
 			_, err := r.admin.Restore(ctx, s.id)
@@ -163,7 +168,8 @@ func killedRestore(r *run) {
 	r.awaitHealth()
 }
 
-// scheduleSnapshots has the cluster take snapshots and remove them again. It must spare all others.
+// scheduleSnapshots sets a schedule, by which the cluster takes snapshots and removes the old ones. The schedule must not remove
+// any other snapshots. In the latest format, it also writes each snapshot to a backup file.
 func scheduleSnapshots(r *run) {
 	const keep = 2
 	schedule := message.Schedule{EveryMS: 1000, Keep: keep}
@@ -172,8 +178,8 @@ func scheduleSnapshots(r *run) {
 	}
 	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error { return c.Schedule(ctx, schedule) })
 
-	var seen, files []string
-	written := map[string]bool{}
+	var seen, files []string     // all scheduled snapshots so far, and the backup files that exist now
+	written := map[string]bool{} // all backup files so far
 	r.await("wait for the schedule", func(context.Context) error {
 		r.pass(300 * time.Millisecond)
 		files, _ = filepath.Glob(filepath.Join(schedule.To, "dmalloc-*.snap")) // the pattern is valid
@@ -205,7 +211,8 @@ func scheduleSnapshots(r *run) {
 	}
 }
 
-// loadOldestBackup loads a file of a schedule that has ended. No later schedule may remove that snapshot.
+// loadOldestBackup loads the oldest backup file of a schedule that has ended. The loaded snapshot must no longer count as
+// scheduled, or a later schedule would remove it.
 func (r *run) loadOldestBackup(dir string) {
 	var file []byte
 	r.await("read a backup", func(context.Context) (err error) { // a node may still be pruning
@@ -254,7 +261,9 @@ func (r *run) moveToNewCluster(format int, files ...[]byte) {
 		r.world.nodes = oneOf(r.dice, r.world.nodes, 3)
 	}
 	d := r.truth.sample().last().directory
-	if d.Generations() > 0 { // an older format would refuse a second restore until it is upgraded
+	// If the old cluster has ever been restored or recovered, a new cluster with an older format would refuse a second
+	// restore until it is upgraded.
+	if d.Generations() > 0 {
 		format = max(format, message.MinGenerationFormat)
 	}
 	r.use(r.world.start(r.T, r.Network, testcluster.Format(format)))
@@ -305,14 +314,17 @@ func (r *run) snapshotCopies() map[string]int {
 	return copies
 }
 
-// removedByItsCreator reports whether a snapshot of a workload or of the schedule has left the list. Those may do so at any time.
+// removedByItsCreator reports whether a snapshot belongs to a workload or to the schedule, and is no longer listed. Both may
+// remove their snapshots at any time.
 func (r *run) removedByItsCreator(s message.Snapshot) bool {
 	temporary := s.Scheduled || strings.HasPrefix(s.Note, workloadPrefix)
 	listed := slices.ContainsFunc(r.directory().Snapshots, func(x message.Snapshot) bool { return x.ID == s.ID })
 	return temporary && !listed
 }
 
-// checkSnapshots reads every listed snapshot. Its ID is a hash of its content, and the workloads know what most must contain.
+// checkSnapshots checks the snapshots in three ways. It reads every listed one in full, which verifies it, because its ID is a
+// hash of its content. It has the workloads check the contents of those that the run has recorded. And it checks the diff of two
+// of them.
 func (r *run) checkSnapshots() {
 	for id := range r.snapshotCopies() {
 		r.await("read snapshot "+id[:8], func(ctx context.Context) error {

@@ -35,5 +35,5 @@ func slowReturn(r *run) {
 	r.awaitHealth()
 }
 
-// shortLogs makes the leaders want to cut their logs during a transfer.
+// shortLogs makes leaders take Raft snapshots so often that they want to truncate their logs while a node is still catching up.
 func shortLogs(s *message.Settings) { s.Thresholds.RaftSnapshotEntries = 60 }

@@ -16,7 +16,7 @@ const sparseTable = "sparse"
 func (r *run) whileCompacting(perform func(*run)) {
 	var puts []tables.Put
 	rows, size := 900, 1000
-	if r.cfg.Operation.drawn { // tiny steps would take too long
+	if r.cfg.Operation.drawn { // a sequence may have tiny thresholds, with which many rows would take too long
 		rows, size = 90, 10000
 	}
 	// Four of five keys begin with "false", and are removed.
@@ -35,7 +35,7 @@ func (r *run) whileCompacting(perform func(*run)) {
 	r.await("wait for compaction", func(ctx context.Context) error {
 		all, err := r.admin.Companies(ctx)
 		for _, c := range all {
-			compacted := c.Leader != nil && c.Used <= c.Stored*5/4+64<<10
+			compacted := c.Leader != nil && c.Used <= c.Stored*5/4+64<<10 // allows an overhead of 25% plus 64 KiB
 			if c.ID != 0 && !compacted {
 				return fmt.Errorf("company %s uses %d bytes to store %d", c.ID, c.Used, c.Stored)
 			}

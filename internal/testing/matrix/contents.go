@@ -19,11 +19,11 @@ func (r *run) checkSummary(ctx context.Context, id string) error {
 		return err
 	}
 
-	found := listed
+	found := listed // a copy of the row, in which the counts are computed again
 	found.Allocations = 0
 	found.Size = 0
 	found.Registers = 0
-	for a, failure := range p.Table(0) {
+	for a, failure := range p.Table(0) { // all allocations, from address 0 on
 		found.Allocations++
 		found.Size += a.Size
 		err = errors.Join(err, failure)
@@ -52,7 +52,7 @@ func (r *run) contents(ctx context.Context, id string) (*client.Past, map[string
 		all[a.Address.String()] = fmt.Sprint(a.Size, crc32.ChecksumIEEE(data))
 	}
 	for _, t := range p.Tables() {
-		if t.Pager != nil {
+		if t.Pager != nil { // a namespace of documents
 			continue
 		}
 		for x, failure := range r.admin.TableRows(client.WithPast(ctx, p), t.Name, client.TableQuery{Values: true}) {
@@ -76,6 +76,7 @@ func (r *run) checkDiff(ctx context.Context, a, b string) error {
 		if err != nil {
 			return err
 		}
+		// Only changes of allocations, which have a size, and of keys are checked.
 		name := c.Name + "/" + c.Key
 		if c.Size > 0 {
 			name = c.Address.String()
@@ -83,7 +84,7 @@ func (r *run) checkDiff(ctx context.Context, a, b string) error {
 			continue
 		}
 		unchanged := before[name] == after[name] && before[name] != ""
-		if unchanged && c.Detail == "" {
+		if unchanged && c.Detail == "" { // a detail describes a change that the fingerprints may not cover
 			r.fail(untrue, "the diff of snapshots %.8s and %.8s has %+v, which has not changed", a, b, c)
 		}
 		delete(before, name)

@@ -16,8 +16,10 @@ import (
 // maxSnapshotWrites is far more than the client of a small snapshot writes to the network.
 const maxSnapshotWrites = 200
 
-// CrashSnapshotClientAfterEachWrite crashes the client of a snapshot after its first write to the network, in another cluster after
-// its second, and so on until one survives. Whatever it leaves behind shares a page with the next snapshot.
+// CrashSnapshotClientAfterEachWrite crashes the client of a snapshot at every point. In the first cluster it crashes after its
+// first write to the network, in the next after its second, and so on, until a client finishes. Each case then takes another
+// snapshot, which shares a page with whatever the crashed client has left behind. If that page is damaged in all copies, every
+// snapshot that has it must be reported as lost. Otherwise all must be readable.
 func CrashSnapshotClientAfterEachWrite(t *testing.T) {
 	for _, damaged := range []bool{false, true} {
 		t.Run(fmt.Sprint("damaged ", damaged), func(t *testing.T) {
@@ -61,8 +63,8 @@ func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool
 		retry = s.ID
 		return err
 	})
-	r.writeRandomPage(at)
-	r.compareReplicas() // a replica that still had the old page could repair the snapshots
+	r.writeRandomPage(at) // from now on, only the snapshots have the old page
+	r.compareReplicas()   // a replica that still had the old page could repair the snapshots
 	r.awaitCopies()
 	if damaged {
 		r.rotEverywhere(page)

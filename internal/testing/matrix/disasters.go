@@ -15,10 +15,12 @@ import (
 	"dmalloc/message"
 )
 
-// recoverable reports whether two nodes can be a company's majority without being the directory's, and whether the cluster goes on
-// unchanged while one is down.
+// recoverable reports whether the cluster suits the operations that lose two nodes and then recover. The loss of two nodes must
+// be able to cost a company its majority without costing the directory its own. And while one node is down, the cluster must
+// keep accepting writes, and must not replace it.
 func recoverable(d *message.Directory) bool {
-	if len(d.Present()) >= ring.DirectoryOwners && ring.Wanted(d, 0) < ring.DirectoryOwners { // it has fewer owners in unequal zones
+	// With zones of unequal size, the directory may have fewer owners than usual.
+	if len(d.Present()) >= ring.DirectoryOwners && ring.Wanted(d, 0) < ring.DirectoryOwners {
 		return false
 	}
 	s := d.Settings
@@ -41,7 +43,7 @@ func (r *run) recover(stale bool) {
 		r.pass(r.lasts())
 	}
 
-	r.moves = false // so that each cell has one company
+	r.moves = false // MayLose needs each key of the workloads to stay in one company
 	defer func() { r.moves = true }()
 	r.await("wait for the slot moves", func(context.Context) error {
 		i := slices.IndexFunc(r.directory().Tables, func(t message.Table) bool { return t.Move != nil })
@@ -68,19 +70,19 @@ func (r *run) recover(stale bool) {
 	endRegisters := r.load.MayLoseRegisters()
 	r.fault("nodes %v are lost, and with them companies %v", lost, broken)
 	r.Kill(lost...)
-	r.archive.receipts = nil
+	r.archive.receipts = nil // the recovery may lose them
 	if stale {
 		r.restart(survivor)
 	}
 
 	for i, id := range broken {
 		r.operate("recover company "+id.String(), func(ctx context.Context) error {
-			_, err := r.admin.Recover(ctx, id, true)
+			_, err := r.admin.Recover(ctx, id, true) // true confirms that data may be lost
 			return err
 		})
 		r.note("company %s is recovered", id)
 		ends[id]()
-		if i == 0 {
+		if i == 0 { // the first recovery has also recovered the registers
 			endRegisters()
 		}
 		if id == c.ID {
@@ -92,12 +94,12 @@ func (r *run) recover(stale bool) {
 	r.restart(lost...)
 }
 
-// recoverRegisters loses two nodes while a third has missed writes, and recovers only the registers. The lost nodes then return
-// with greater tags than the others have.
+// recoverRegisters loses two nodes while a third has missed writes, and recovers only the registers. The lost nodes then return.
+// Their values have higher tags, and so look newer, than those that the recovery has kept.
 func recoverRegisters(r *run) {
 	ids := r.running()
 	stale, lost := ids[0], ids[1:3]
-	r.moves = false // companies without a majority wait for the lost nodes
+	r.moves = false // the companies are not recovered, so some lack a majority until the lost nodes return
 	defer func() { r.moves = true }()
 	r.fault("kill node %s", stale)
 	r.Kill(stale)
@@ -115,7 +117,7 @@ func recoverRegisters(r *run) {
 	}
 
 	r.operate("recover the registers", func(ctx context.Context) error {
-		_, err := r.admin.Recover(ctx, admin.Registers, true)
+		_, err := r.admin.Recover(ctx, admin.Registers, true) // true confirms that data may be lost
 		return err
 	})
 	r.note("the registers are recovered")
@@ -124,12 +126,13 @@ func recoverRegisters(r *run) {
 	r.restart(lost...)
 }
 
-// salvage cuts the power of all nodes, and starts a new cluster from the files of as few as `status` calls enough. That must lose nothing.
+// salvage cuts the power of all nodes, and starts a new cluster from their files. It leaves out as many nodes as `status` says
+// may fail. That must lose nothing.
 func salvage(r *run) {
 	r.checkCluster()
 	ids := r.running()
-	lost := r.tolerated()
-	format := max(r.directory().Format(), message.BackupsFormat) // the file has registers
+	lost := r.tolerated()                                        // the first this many of ids are left out
+	format := max(r.directory().Format(), message.BackupsFormat) // a salvaged file has registers, which need this format
 	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 {
 		r.fault("kill node %s", ids[lost]) // the other survivors have what it misses
 		r.Kill(ids[lost])
@@ -137,7 +140,7 @@ func salvage(r *run) {
 	}
 
 	r.burst()
-	saved, end := r.load.Snapshot()
+	saved, end := r.load.Snapshot() // for the workloads, the power failure is the instant of a snapshot
 	r.fault("power failure of all nodes")
 	r.PowerOff(r.dice, r.running()...)
 	end()
@@ -146,21 +149,22 @@ func salvage(r *run) {
 	r.moveToNewCluster(format, r.salvage(ids[lost:]))
 }
 
-// salvageCopies salvages what a crash of all nodes would leave at several busy instants, and adds the results to the cluster's snapshots.
+// salvageCopies copies the data directories of the running nodes at several busy instants, as if all had crashed. It salvages
+// each set of copies, and adds the result to the cluster's snapshots.
 func salvageCopies(r *run) {
 	for range 3 {
 		r.awaitHealth()
 		r.burst()
 		saved, end := r.load.Snapshot()
 		file := r.salvage(r.running())
-		r.pass(election) // the file has the entries that are about to commit
+		r.pass(election) // the file may have entries that were not committed yet, so keep the snapshot's window open until they are
 		end()
 		r.keep(r.loadFile(file), saved)
 	}
 }
 
-// salvageStale restores a snapshot of as few nodes as have every company between them. One has been down for a while, and has missed
-// both changes and slot moves.
+// salvageStale salvages just enough nodes to have one replica of every company, and continues in a new cluster. One of those
+// nodes has been down for a while, and has missed both changes and slot moves.
 func salvageStale(r *run) {
 	r.checkCluster()
 	ids, d := r.running(), r.directory()
@@ -195,14 +199,15 @@ func (r *run) salvage(survivors []message.NodeID) []byte {
 	return file
 }
 
-// checkDisk requires that a salvage of one stopped node has all that the node had applied. Several nodes would hide each other's losses.
+// checkDisk checks that a salvage of one stopped node has every entry that the node had applied at the moment before. It uses
+// only one node, because several would hide each other's losses.
 func (r *run) checkDisk(id message.NodeID, before *moment) {
 	_, report, err := r.Salvage(id)
 	if err != nil { // the node may have no replica of the directory
 		r.note("node %s cannot be salvaged alone: %v", id, err)
 		return
 	}
-	for c, part := range report.Parts {
+	for c, part := range report.Parts { // by company; Detail begins with "up to index N,"
 		text, _, _ := strings.Cut(strings.TrimPrefix(part.Detail, "up to index "), ",")
 		index, err := message.ParseIndex(text)
 		applied := before.replica(message.CompanyID(c), id).Applied

@@ -9,10 +9,30 @@
 // Throughout a run, nodes lose replies, links are slow, and slots move between companies. The run compares the output of `status`
 // and other views with a timeline of the injected faults (truth.go, views.go).
 //
-// A cell is one pair of a workload and an operation. A world is the configuration of a run: the cluster's size and settings, and
-// the speed of its network and disks. A finding is a violation that a check has detected.
+// # Terms
 //
-// A run of Sequence has a different operation in each round, in a world that its seed chooses (world.go, thresholds.go, sequence.go).
+//   - A cell is one pair of a workload and an operation. Package workload uses the same word for the objects that it checks.
+//   - A world is the configuration of a run: the cluster's size and settings, and the speed of its network and disks.
+//   - A fixed cell is a run of one operation, in the standard world for that operation. A sequence is a run with a different
+//     operation in each round, in a world that is drawn from its seed (world.go, thresholds.go, sequence.go). The code tests
+//     Operation.drawn to tell them apart.
+//   - A finding is a violation that a check has detected. The story is the log of what a run did to the cluster.
+//   - A view is a command that shows the cluster's state, such as `status`. A look is one check of a view against the truth,
+//     which is the recorded timeline of faults and replica states. A moment is one point on that timeline.
+//   - The operator is the client run.admin, which performs the operations. The load is the set of running workloads.
+//
+// # Writing an operation
+//
+// An operation is a function of a run, which provides these methods:
+//
+//	await, operate  repeat a step until it succeeds; operate also counts it and adds it to the story
+//	command         like operate, but in a sequence its first attempt may be delayed, crash, or overlap another operation
+//	pass            lets time pass, with background faults, slot moves and looks
+//	lasts           draws a random duration for a fault
+//	running         lists the running nodes in random order, so running()[0] is a random node
+//	victims         like running, but often puts a leader first
+//	note, fault     only add a line to the story; the caller injects the fault itself
+//	fail            records a finding
 //
 // A new operation is a row in operations.go, and a new workload is one in package workload. Either gets all its cells without further
 // code. An operation must tell the workloads what it may discard; see workload.Set.MayLose.

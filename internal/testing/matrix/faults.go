@@ -20,7 +20,7 @@ func (r *run) pass(d time.Duration) {
 		ids := r.running()
 		r.calm()
 		switch kind := r.dice.IntN(4); {
-		case len(ids) < 2:
+		case len(ids) < 2: // a single node gets no background faults
 		case kind == 0:
 			r.fault("node %s loses replies", ids[0])
 			r.view(ids[0]).DropReplies = 0.3
@@ -42,7 +42,8 @@ func (r *run) pass(d time.Duration) {
 	}
 }
 
-// calm ends lost replies and slow links. Under those, work of many steps can take longer than patience.
+// calm ends the background faults, which are lost replies and slow links. With those, work of many steps can take longer than
+// the limit patience.
 func (r *run) calm() {
 	for _, v := range r.faults {
 		v.DropReplies = 0
@@ -53,7 +54,7 @@ func (r *run) calm() {
 	r.inject()
 }
 
-// view returns the faults of a node, for changing them before inject.
+// view returns the faults that a node injects into itself. Changes to them take effect at the next call of inject.
 func (r *run) view(id message.NodeID) *faults.View {
 	if r.faults[id] == nil {
 		r.faults[id] = &faults.View{Links: map[message.NodeID]faults.Link{}}
@@ -83,6 +84,7 @@ func (r *run) moveSomeSlots() {
 	if err != nil {
 		return
 	}
+	// A move needs two companies besides the directory.
 	canMove := len(d.Tables) > 0 && len(d.Companies) >= 3 && d.Format() >= message.SlotMovesFormat
 	if !canMove {
 		return
@@ -132,7 +134,8 @@ func (r *run) disturb() (end func()) {
 	}
 }
 
-// outage runs an operation that may depose leaders, and tells the workloads.
+// outage wraps an operation that may depose leaders, so that the workloads are told about it. outage(kill)(r) runs kill in this
+// way.
 func outage(operation func(*run)) func(*run) {
 	return func(r *run) {
 		endOutage := r.load.MayLoseLeader()

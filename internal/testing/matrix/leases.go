@@ -10,8 +10,8 @@ import (
 
 func writeBack(s *message.Settings) { s.WriteBack = true }
 
-// cacheWrites leaves writes in a node's cache during an outage. Other clients must see each write, or
-// `sync` must report its loss. The workloads allow any cached write to be lost in an outage.
+// cacheWrites leaves writes in a node's write-back cache during an outage. Afterwards, either other clients must see each write,
+// or `sync` must report its loss. The workloads do not check this, because they allow an outage to lose any cached write.
 func cacheWrites(r *run) {
 	id := r.running()[0]
 	conn := r.Dial(id)
@@ -28,7 +28,7 @@ func cacheWrites(r *run) {
 	for _, b := range blocks {
 		r.operate("cache a write on node "+id.String(), func(ctx context.Context) error {
 			length := oneOf(r.dice, time.Second, 10*time.Second)
-			_, _ = conn.Lease(ctx, b.Address, "w", length) // the answers are the same without a lease
+			_, _ = conn.Lease(ctx, b.Address, "w", length) // the check is also valid without a lease
 			_, err := conn.WriteAt(ctx, []byte{1}, b.Address)
 			return err
 		})
@@ -36,7 +36,7 @@ func cacheWrites(r *run) {
 
 	outage(oneOf(r.dice, partition, stall, kill))(r)
 	r.awaitHealth()
-	r.lead(false)
+	r.lead(false) // changes all leaders, without stalling any node
 	reader := r.Dial(r.running()[0])
 	for _, b := range blocks {
 		got := []byte{0}
@@ -45,7 +45,7 @@ func cacheWrites(r *run) {
 			_, err := conn.Sync(ctx, b.Address)
 			if err == nil && got[0] == 0 {
 				r.fail(history.Lost, "a read missed the write at %s, but `sync` reports no loss", b.Address)
-			} else if message.CodeOf(err) == message.Fenced {
+			} else if message.CodeOf(err) == message.Fenced { // `sync` has reported a loss
 				return nil
 			}
 			return err

@@ -12,6 +12,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the looks (see views.go) at the commands that list things. A call l.claim(said, isTrue, isFalse, ...) requires
+// that the view makes a statement if it is certainly true, and does not make it if it is certainly false.
+
 // listingLimit allows a listing a few steps, each with the shell's timeout.
 const listingLimit = 15 * time.Second
 
@@ -25,8 +28,9 @@ type listing struct {
 	Snapshots   []client.KeptSnapshot
 }
 
-// list runs a listing, which must name the companies that it needs and cannot read. It may fail altogether only while the state of
-// some company is uncertain, or to say that it has reached another cluster.
+// list runs a listing command, and reports whether it has listed something. needs says which companies the command reads. The
+// listing must name those that it cannot read. It may fail altogether only while the state of some company is uncertain, or to
+// say that it has reached another cluster.
 func (l *look) list(command string, needs func(message.CompanyID) bool) (x listing, ok bool) {
 	if !l.ask(command, listingLimit, &x) {
 		return x, false
@@ -72,12 +76,13 @@ func (l *look) allocations() {
 		listed[a.Blocks[0].Company]++
 		l.distinct(a.Blocks[0].Nodes)
 	}
+	// The listing must not have far fewer allocations than the leader has counted throughout.
 	for _, c := range l.recent[0].directory.Companies {
-		const churn = 2 // between two samples; compareFigures is exact
+		const churn = 2 // the factor by which the count may change between two samples; compareFigures makes an exact check
 		tooFew := l.during.always(func(m *moment) bool { return m.leader(c.ID).Count > churn*(listed[c.ID]+1) })
 		l.claim(ok && l.available(c.ID), false, tooFew, "company %s has only %d allocations", c.ID, listed[c.ID])
 	}
-	l.ask("sql SELECT count(*) FROM extents", listingLimit, &x) // from now on, a node updates its page table
+	l.ask("sql SELECT count(*) FROM extents", listingLimit, &x) // from its first query on, a node maintains its SQL database
 }
 
 // catalogs checks the listings of tables, names, locks and snapshots.
@@ -85,14 +90,14 @@ func (l *look) catalogs() {
 	l.list("kv tables", isDirectory)
 	var names listing
 	if l.ask("name ls", listingLimit, &names) {
-		l.claim(names.Error != nil, l.unavailable(0), l.available(0), "the names are unavailable")
+		l.claim(names.Error != nil, l.unavailable(0), l.available(0), "the names are unavailable") // the directory stores them
 	}
 
 	var locks listing
 	answered := l.ask("locks", listingLimit, &locks)
 	unsupported := locks.Error != nil && locks.Error.Code == message.Unsupported.String()
 	if answered && !unsupported {
-		// A read that meets an expired lock waits for its removal, which is a write.
+		// Company 1 stores the locks. It must also be writable, because a read that meets an expired lock waits for its removal.
 		writable := l.during.never(func(m *moment) bool { return m.leader(1).Paused })
 		mustWork := l.available(0) && l.available(1) && writable
 		l.claim(locks.Error != nil, l.unavailable(1), mustWork, "the locks are unavailable")
@@ -108,7 +113,8 @@ func (l *look) catalogs() {
 	}
 }
 
-// graphs checks that each kind of graph can be drawn, and that the last one shows which companies are unavailable.
+// graphs checks that each kind of graph can be drawn, and that the graph of the allocations shows which companies are
+// unavailable.
 func (l *look) graphs() {
 	for _, kind := range []string{"cluster", "elections", "allocations"} {
 		draw := func(ctx context.Context) string { return fmt.Sprint(l.heap.Graph(ctx, kind)) }
@@ -140,7 +146,7 @@ func (r *run) compareFigures(ctx context.Context) error {
 	if len(tables) != len(now.directory.Tables) { // they differ during a drop
 		return fmt.Errorf("`kv tables` lists %d of %d tables", len(tables), len(now.directory.Tables))
 	}
-	for i := 1; i < min(len(companies), len(top.Companies)); i++ {
+	for i := 1; i < min(len(companies), len(top.Companies)); i++ { // company 0 is the directory
 		a, b := companies[i], top.Companies[i]
 		leader := now.leader(a.ID)
 		listed := countOf(table, func(x message.Allocation) bool { return x.Blocks[0].Company == a.ID })

@@ -23,7 +23,7 @@ func addAndRemove(r *run) {
 func addNode(r *run) {
 	r.result.Operations++
 	r.note("add a node")
-	r.Join(1 + r.dice.Uint64N(1<<32))
+	r.Join(1 + r.dice.Uint64N(1<<32)) // a random key identifies the request to join
 	r.Announce()
 	r.publish()
 	if r.cfg.Operation.drawn && r.dice.IntN(2) == 0 { // while the replicas move
@@ -34,7 +34,8 @@ func addNode(r *run) {
 // removeNode removes a node, which may be down.
 func (r *run) removeNode(id message.NodeID) {
 	r.command("remove node "+id.String(), func(ctx context.Context, c *client.Conn) error {
-		// An earlier attempt may have succeeded. As in the shell, the client also learns of the nodes that will remain.
+		// An earlier attempt may have succeeded. Reading the directory also tells the client about the nodes that will remain,
+		// as it does in the shell.
 		if d, err := c.Decided(ctx); err != nil || d.Node(id).Gone {
 			return err
 		}
@@ -114,7 +115,8 @@ func destroyTolerated(r *run) {
 	}
 }
 
-// spreadRegisters moves the registers to some of the nodes, where they must stay, to others, and then to all.
+// spreadRegisters moves the registers three times: to as few nodes as possible, to all but one, and to all. After each move, the
+// cluster must not spread them to further nodes by itself.
 func spreadRegisters(r *run) {
 	all := r.running()
 	for _, ids := range [][]message.NodeID{all[:r.directory().Registers.Replicas], all[1:], all} {
@@ -149,12 +151,12 @@ func changeAddress(r *run) {
 	r.publish()
 }
 
-// missWrites checks what dmalloc promises about a replica that is down: no change with acks "all" succeeds without it, and it fetches
-// the registers that it has missed.
+// missWrites checks two promises about a replica that is down. No change of a block with acks "all" succeeds without it. And
+// after its restart, it fetches the register writes that it has missed.
 func missWrites(r *run) {
 	var a message.Allocation
 	r.await("allocate", func(ctx context.Context) (err error) {
-		options := client.MallocOptions{Name: "w-all", Acks: message.AcksAll} // the workloads remove it
+		options := client.MallocOptions{Name: "w-all", Acks: message.AcksAll} // with this prefix, the workloads' cleanup frees it
 		a, _, err = r.admin.MakeBlock(ctx, 32, options)
 		return err
 	})

@@ -16,14 +16,14 @@ type Operation struct {
 
 	perform func(*run) // leaves every node running and every fault healed
 	nodes   int        // the minimum size of the cluster
-	drawn   bool       // the seed chooses the world, as in a Sequence
+	drawn   bool       // it is a Sequence, whose world is drawn from the seed
 
-	// These describe the world of its fixed cells.
+	// These describe its world when it runs alone, as a fixed cell.
 	options []testcluster.Option
 	packed  bool // the cluster has three nodes, and fills its companies one after another
 	small   bool // the cluster has three nodes
 	zoned   bool // the cluster has six nodes in three zones
-	resizes bool // half of the seeds use --learn, with which it changes the size of every quorum
+	resizes bool // half of the seeds use --learn, so that adding or removing a node changes the size of every quorum
 
 	// These say how a sequence may use it.
 	family   family
@@ -207,7 +207,8 @@ func widenAndKill(r *run) {
 
 func removeSomeNode(r *run) { r.removeNode(r.running()[0]) }
 
-// idle stops the load until the companies are quiescent, and perhaps until old records expire. Then something happens.
+// idle pauses the load until the companies are quiescent, and sometimes until old records expire. Then it performs a random
+// operation on the idle cluster.
 func idle(r *run) {
 	resume := r.load.Pause()
 	defer resume()
@@ -215,7 +216,8 @@ func idle(r *run) {
 	r.meanwhile(0)
 }
 
-// lead transfers the leadership of each company. With stalled, the successor stands still for the first part of the transfer.
+// lead transfers the leadership of each company to a random owner. If stalled is set, that owner is stalled during the first
+// part of the transfer.
 func (r *run) lead(stalled bool) {
 	if stalled && r.Settings.WriteBack { // a stalled holder cannot flush its cache before its lease ends
 		endOutage := r.load.MayLoseLeader()
@@ -278,7 +280,8 @@ func rollingRestart(r *run) {
 	}
 }
 
-// upgrade raises the format in the first round. In later ones the cluster has the data of both formats.
+// upgrade restarts all nodes and raises the data format. Only the first round of a run changes the format. In later ones, the
+// cluster has data of both formats.
 func upgrade(r *run) {
 	rollingRestart(r)
 	allowSnapshots := r.withoutSnapshots()

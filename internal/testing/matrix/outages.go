@@ -16,7 +16,7 @@ func (r *run) lasts() time.Duration {
 	return r.between(100*time.Millisecond, 2500*time.Millisecond)
 }
 
-// storm has short faults follow each other, before the cluster has recovered from the last one.
+// storm injects short faults in quick succession, each before the cluster has recovered from the last one.
 func storm(r *run) {
 	r.hurried = true
 	defer func() { r.hurried = false }()
@@ -30,11 +30,13 @@ func storm(r *run) {
 
 func powerFailureOfOne(r *run) { r.powerFailure(r.victims()[:1]) }
 
-// stallDisk blocks the Raft logs of a node. Unlike one that is cut off, it cannot even step down, and clients still reach it.
+// stallDisk blocks the syncs of a node's Raft logs, and sometimes also partitions it from the other nodes. Unlike a leader that
+// is only cut off, such a leader cannot even step down, and clients still reach it.
 func stallDisk(r *run) {
 	id := r.victims()[0]
 	resumed := make(chan struct{})
 	r.fault("the disk of node %s stalls", id)
+	// For the views, such a node is like a silenced one: it may or may not answer. There is nothing to inject here.
 	endFault := r.truth.begin(fault{silenced, id, id}, func(bool) {})
 	defer endFault()
 	r.world.stalledDisks.Store(id, resumed)
@@ -51,7 +53,8 @@ func stallDisk(r *run) {
 	}
 }
 
-// endure lets a fault last. Some last until every view must show them, including most that cost a company its majority.
+// endure waits while a fault is in effect. Some faults last long enough that every view must show them, and endure then checks
+// all views. That is the usual case if a company has lost its majority.
 func (r *run) endure() {
 	defer r.burst()
 	now := r.truth.sample().last()
@@ -172,7 +175,7 @@ func (r *run) beginStall(id message.NodeID) (end func()) {
 func partition(r *run) {
 	ids := r.victims()
 	few := 1 + r.dice.IntN(max(1, len(ids)/2))
-	if len(ids) > 2 && r.dice.IntN(3) == 0 {
+	if len(ids) > 2 && r.dice.IntN(3) == 0 { // leave one node on neither side
 		ids = ids[:len(ids)-1]
 	}
 	heal := r.separate(ids[:few], ids[few:])
@@ -231,11 +234,11 @@ func halfOpen(r *run) {
 	}
 
 	r.fault("the connections of %s are half-open", whose)
-	end := r.truth.begin(fault{silenced, id, id}, func(bool) {})
+	end := r.truth.begin(fault{silenced, id, id}, func(bool) {}) // only records the fault, which the next lines inject
 	defer end()
 	host.DropConnections()
 	r.pass(2 * r.lasts())
-	host.Boot()
+	host.Boot() // resets the half-open connections
 }
 
 // clockSteps sets the clocks of two nodes wrong by up to most, each in its own direction, and then right again.

@@ -6,7 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// widen puts another company to use, as an overloaded leader does. Load cannot cause that here: computing takes no virtual time.
+// widen makes a packed cluster, which fills its companies one after another, put one more company to use. Normally an overloaded
+// leader requests that, but no load can overload one here, because computing takes no virtual time.
 func widen(r *run) {
 	to := r.directory().Widened + 1
 	r.operate("use another company", func(ctx context.Context) error {
@@ -15,7 +16,7 @@ func widen(r *run) {
 		}
 		m := message.New(message.WIDEN)
 		m.Value = uint64(to)
-		a, err := r.Nodes[r.running()[0]].Heap().Forward(ctx, 0, m)
+		a, err := r.Nodes[r.running()[0]].Heap().Forward(ctx, 0, m) // to the directory
 		if err != nil {
 			return err
 		}
@@ -24,6 +25,8 @@ func widen(r *run) {
 	r.pass(r.lasts())
 }
 
+// canWiden reports whether the cluster is packed and has an unused company. Widened+1 companies are in use, besides the
+// directory.
 func canWiden(d *message.Directory) bool {
 	return current(d) && d.Settings.Packed && d.Widened+2 < len(d.Companies)
 }

@@ -12,17 +12,22 @@ import (
 	"dmalloc/message"
 )
 
-// pendingName is created and freed while the owner that later survives has seen only its first step.
+// A named allocation takes two steps: its company allocates the block, and then a node records the name in the directory. This
+// file kills an owner between the two, and later frees the name. If the company is recovered from that owner, its stale state
+// has the first step only. Completing that step must not bring the name back after the recovery has returned.
+
+// pendingName is the name of that allocation.
 const pendingName = "pending"
 
 // killWithPendingName kills an owner of a company while a new name there waits for the directory. It then frees the name.
 func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeID) {
-	if !directory.HasTags(r.directory()) {
+	if !directory.HasTags(r.directory()) { // the format does not tie names to allocations
 		r.Kill(owner)
 		return
 	}
 	claimed := make(chan struct{}, 1)
 	killed := make(chan struct{})
+	// Make the node that is about to record the name wait until the owner is killed.
 	for _, n := range r.Nodes {
 		heap := n.Heap()
 		defer heap.SetTrace(nil)

@@ -16,7 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// traceKill kills nodes while all nodes record their events, and then orders the events as the shell's `trace` does.
+// traceKill kills nodes while all nodes record their events, and then merges the events as the shell's `trace` does. The trace
+// must show the restart.
 func traceKill(r *run) {
 	fetch := func() (lanes []trace.Lane) {
 		for _, id := range r.running() {
@@ -42,7 +43,9 @@ func traceKill(r *run) {
 	}
 }
 
-// raft compares the view of a company's replicas with their own state, and with each other.
+// raft checks the output of `raft` for one company. It compares each replica's row with that replica's true state, and the
+// replicas' committed entries with each other. A call l.claim(said, isTrue, isFalse, ...) requires that the output makes a
+// statement if it is certainly true, and does not make it if it is certainly false.
 func (l *look) raft() {
 	var v raftlog.View
 	c := l.company
@@ -63,7 +66,8 @@ func (l *look) raft() {
 
 		first := l.recent[0].replica(c, x.Node)
 		last := l.recent.last().replica(c, x.Node)
-		if !x.Answered() || last.SinceMS <= time.Since(l.recent[0].at).Milliseconds() { // its leader has changed
+		// The remaining checks need a replica that has answered, and has had the same leader throughout.
+		if !x.Answered() || last.SinceMS <= time.Since(l.recent[0].at).Milliseconds() {
 			continue
 		}
 		appliedInRange := first.Applied <= x.Applied && x.Applied <= last.Applied
@@ -83,7 +87,8 @@ func (l *look) raft() {
 	}
 }
 
-// leaders compares the history of the leaders with the whole timeline, if all nodes contribute and their clocks have roughly agreed.
+// leaders compares the output of `leaders`, the history of each company's leaders, with the whole timeline. It does so only if
+// all nodes have answered, and their clocks have always roughly agreed.
 func (l *look) leaders() {
 	var x struct {
 		Leaders []elections.Term
@@ -101,7 +106,7 @@ func (l *look) leaders() {
 
 	for _, c := range d.Companies {
 		terms := slices.DeleteFunc(slices.Clone(x.Leaders), func(t elections.Term) bool { return t.Company != c.ID })
-		l.said = fmt.Sprintf("%+v", terms)
+		l.said = fmt.Sprintf("%+v", terms) // so that a finding quotes only this company's terms
 		for _, t := range terms {
 			for _, f := range x.Failed {
 				votedForWinner := func(n message.NodeID) bool { return slices.Contains(t.Votes, n) }
@@ -119,12 +124,13 @@ func (l *look) leaders() {
 	}
 }
 
-// checkTerms checks what the terms of a company say about one time.
+// checkTerms compares the terms that `leaders` reports for company c with the timeline p, at one time. It returns an error if
+// they show a leader that cannot have led then, or omit one that did.
 func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.Time) error {
 	// The nodes note the times by their own clocks, and sample their leaders twice a second.
 	margin := 600*time.Millisecond + 2*p.last().skew
 	near := p.around(at, margin, margin)
-	atEdge := near[0] == p[0] || near.last() == p.last()
+	atEdge := near[0] == p[0] || near.last() == p.last() // the timeline does not cover the whole margin
 	if atEdge || !near.never(func(m *moment) bool { return m.joining }) {
 		return nil
 	}
@@ -138,7 +144,7 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 		t = x
 	}
 
-	leader, led := near.leader(c)
+	leader, led := near.leader(c)                                    // the true leader, if there was one throughout the margin
 	shown := t.Term != 0 && (t.ToMS == 0 || t.ToMS > at.UnixMilli()) // the view shows a leader at that time
 	inGap := !shown && t.Term != 0 && next.FromMS > t.ToMS
 	mayLookAlive := func(m *moment) bool { return m.nodes[t.Leader] != nil || m.delays(t.Leader) }

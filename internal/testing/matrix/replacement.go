@@ -28,9 +28,9 @@ func replacesNodes(d *message.Directory) bool {
 	return d.Settings.ReplaceAfter > 0 && survivesANode(d) && hasSpareNode(d)
 }
 
-// replaceInFilledHeap loses a zone or a node while the heap is as full as the world says, and waits for the cluster's own repair.
-// That must put no node above its memory, and must not stop the writes that the failure has left possible. `status` must
-// explain whatever stays unrepaired.
+// replaceInFilledHeap fills the heap to world.fill percent, loses a zone or a node, and waits until the cluster has replaced the
+// lost replicas by itself. That repair must put no node above its memory limit. It must not stop writes that were still possible
+// after the failure. And `status` must explain whatever stays unrepaired.
 func replaceInFilledHeap(r *run) {
 	endFill := r.load.MayFill()
 	defer endFill()
@@ -46,7 +46,7 @@ func replaceInFilledHeap(r *run) {
 	unrepaired := r.awaitRepair(lost)
 	r.note("the repair has ended; companies %v keep a lost owner", unrepaired)
 	r.expectNodesWithinMemory()
-	// Without a loss of capacity, only the workloads can have taken the space.
+	// Blame the repair only if it has reduced some capacity. Otherwise the workloads must have taken the space.
 	if acceptedBefore && r.lostCapacitySince(before) && !r.acceptsKeys() {
 		r.fail(history.Defect, "new keys were accepted after the failure, but are refused for lack of space after the repair")
 	}
@@ -155,7 +155,7 @@ func (r *run) awaitRepair(lost []message.NodeID) (unrepaired []message.CompanyID
 	d := r.awaitStableDirectory()
 	for _, c := range d.Companies[1:] {
 		gone := countOf(c.OwnerNodes(), func(id message.NodeID) bool { return slices.Contains(lost, id) })
-		if gone > 0 && len(c.Owners)-gone < len(r.Nodes) {
+		if gone > 0 && len(c.Owners)-gone < len(r.Nodes) { // some running node is not an owner yet
 			unrepaired = append(unrepaired, c.ID)
 		}
 	}

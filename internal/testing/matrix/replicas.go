@@ -15,11 +15,12 @@ func canChangeReplicas(d *message.Directory) bool {
 	return current(d) && !ring.OnEveryNode(d.Settings) && len(d.Present()) >= d.Settings.Replicas
 }
 
-// changeReplicas goes to another number of replicas and back, because the other operations rely on the cluster's settings.
+// changeReplicas changes the number of replicas, and then changes it back, because the other operations rely on the original
+// settings.
 func changeReplicas(r *run) {
 	r.snapshot()
 	other := 1 + r.dice.IntN(min(len(r.Nodes), message.MaxReplicas)-1)
-	if other >= r.Settings.Replicas {
+	if other >= r.Settings.Replicas { // skip the current number
 		other++
 	}
 

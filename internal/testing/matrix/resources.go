@@ -35,7 +35,7 @@ func changeMemory(r *run) {
 	rollingRestart(r)
 	r.await("wait for the new capacity", func(ctx context.Context) error {
 		report, err := r.admin.Status(ctx)
-		if c := report.Cluster; err == nil && (c.Memory != r.Memory || c.MaxMemory != 0) {
+		if c := report.Cluster; err == nil && (c.Memory != r.Memory || c.MaxMemory != 0) { // MaxMemory is 0 if all nodes are equal
 			err = errors.New("some nodes still have their old memory")
 		}
 		return err
@@ -60,7 +60,8 @@ func fullHeap(r *run) {
 	endFill := r.load.MayFill()
 	defer endFill()
 	resume := func() {}
-	if r.dice.IntN(2) == 0 { // otherwise the workloads keep the space that their expiring objects have
+	// Sometimes wait until the workloads' expiring objects are gone, so that their space is taken too.
+	if r.dice.IntN(2) == 0 {
 		resume = r.load.Pause()
 		time.Sleep(2 * time.Second)
 	}
@@ -102,7 +103,7 @@ func fullHeap(r *run) {
 	}
 }
 
-// fillTables takes the space that only values can use.
+// fillTables fills the space that a full heap still has for the values of tables. It puts ever smaller values until none fits.
 func (r *run) fillTables() {
 	for i, size := 0, 8<<10; size >= 16; i++ {
 		var puts []tables.Put
@@ -140,7 +141,7 @@ func (r *run) emptyHeap() {
 
 	r.await("empty the heap", func(ctx context.Context) error {
 		err := unlessMissing(r.admin.DropTable(ctx, sparseTable))
-		left, listErr := r.admin.Table(ctx, 0, 1000) // the archive, and those of abandoned requests
+		left, listErr := r.admin.Table(ctx, 0, 1000) // the remaining allocations: the archive, and those of abandoned requests
 		for _, a := range left {
 			err = errors.Join(err, r.admin.Free(ctx, a.Address))
 		}

@@ -30,8 +30,9 @@ const (
 	workloadPrefix = "w-"
 	// Cluster is the name under which findings about the cluster as a whole appear among those of the workloads.
 	Cluster = "cluster"
-	// LongSeeds is the first seed whose fixed cells may have several rounds, and may idle for minutes before they repeat their last
-	// requests. A run of a smaller seed has one round, which has an ordinary fault besides the operation if the seed is odd.
+	// LongSeeds is the first seed for longer runs. From it on, a fixed cell may have several rounds, and may idle for minutes
+	// before it repeats its last requests. With a smaller seed it has one round, which adds an ordinary fault to the operation
+	// if the seed is odd.
 	LongSeeds = 1000
 )
 
@@ -62,14 +63,14 @@ type run struct {
 	load  *workload.Set
 	urls  atomic.Pointer[[]string] // the HTTP addresses of the running nodes; see publish
 
-	faults    map[message.NodeID]*faults.View // that the nodes inject themselves
-	moves     bool                            // slots may be moved
+	faults    map[message.NodeID]*faults.View // the faults that the nodes inject into themselves
+	moves     bool                            // pass may move slots in the background
 	truth     *truth
 	archive   archive
 	snapshots []snapshot
 
 	overlapping bool // two operations are in progress
-	restoring   bool
+	restoring   bool // a restore is in progress
 	hurried     bool // faults are short
 	incomplete  bool // see withoutSnapshots
 
@@ -89,7 +90,7 @@ func Run(t *testing.T, cfg Config) Result {
 
 	ended := false
 	defer func() {
-		if !ended { // a node that halts leaves goroutines behind, which causes a panic
+		if !ended { // a node that halts leaves goroutines behind, which causes a panic; the story helps to explain it
 			t.Log(r.result.Story)
 		}
 	}()
@@ -140,7 +141,7 @@ func (r *run) use(c *testcluster.Cluster) {
 	r.forgetTruth()
 }
 
-// script runs on a goroutine of its own, which await ends if the cluster is stuck.
+// script performs the run. It has a goroutine of its own, so that await can end it with runtime.Goexit if the cluster is stuck.
 func (r *run) script() {
 	r.storeArchive()
 	r.load = r.startLoad(
@@ -212,7 +213,7 @@ func (r *run) checkCluster() {
 
 // startLoad starts the workloads, with clients of their own.
 func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []string) *workload.Set {
-	routes := rand.New(rand.NewPCG(r.cfg.Seed, 1))
+	routes := rand.New(rand.NewPCG(r.cfg.Seed, 1)) // decides which clients connect through a load balancer
 	dial := func() *client.Heap {
 		id := oneOf(r.dice, slices.Sorted(maps.Keys(cluster().Nodes))...)
 		if routes.IntN(4) == 0 {
@@ -329,7 +330,7 @@ func (r *run) awaitHealth() {
 
 func (r *run) compareReplicas() {
 	r.await("compare the replicas", func(ctx context.Context) error {
-		all, err := r.admin.Verify(ctx, 0, true)
+		all, err := r.admin.Verify(ctx, 0, true) // true selects all companies
 		for _, v := range all {
 			if v.Wrong != "" {
 				r.fail(history.Diverged, "company %s: %s", v.Company, v.Wrong)

@@ -104,7 +104,7 @@ func DamageSnapshotOfAWorkload(t *testing.T) {
 		page := r.writeRandomPage(at)
 		r.mustSnap(workloadPrefix + "model")
 		r.writeRandomPage(at)
-		time.Sleep(2 * damageDetection) // the first scrub ends
+		time.Sleep(2 * damageDetection) // lets the nodes finish their first scrub, which would find the damage
 		r.rotEverywhere(page)
 
 		r.removeLostSnapshots()

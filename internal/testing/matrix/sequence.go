@@ -20,7 +20,7 @@ import (
 type family int
 
 const (
-	fixedOnly family = iota // it differs from another operation only by its world
+	fixedOnly family = iota // no sequence uses it, because it differs from another operation only by its world
 	outages
 	members
 	backups
@@ -31,13 +31,14 @@ const (
 func sequence(r *run) {
 	focus := oneOf(r.dice, outages, members, members, backups, backups, resources)
 	last := ""               // the name of the previous operation
-	if r.dice.IntN(3) == 0 { // a restored cluster differs from a new one for good
+	if r.dice.IntN(3) == 0 { // start from a restored cluster, which behaves differently from a new one ever after
 		r.restore(r.snapshot())
 	}
 
-	rare := r.dice.Uint64N(3) // the round for the operation that the world was made for
+	rare := r.dice.Uint64N(3) // the round that performs world.madeFor
 	for i := range 3 + r.dice.Uint64N(4) {
-		r.dice = rand.New(rand.NewPCG(r.cfg.Seed, 1+i)) // timing decides how many numbers the last operation has drawn
+		// Each round has a new generator, because how many numbers the previous round has drawn depends on timing.
+		r.dice = rand.New(rand.NewPCG(r.cfg.Seed, 1+i))
 		anyFamily := r.dice.IntN(3) == 0
 		op := r.drawOperation(func(op Operation) bool { return op.Name != last && (anyFamily || op.family == focus) })
 		if i == rare && r.world.madeFor.suits(r.directory(), len(r.Nodes)) {
@@ -48,7 +49,8 @@ func sequence(r *run) {
 		if r.dice.IntN(3) == 0 {
 			r.snapshot() // it must survive all that follows
 		}
-		r.round(op, r.dice.IntN(4) == 0)
+		disturbed := r.dice.IntN(4) == 0
+		r.round(op, disturbed)
 		if r.dice.IntN(3) == 0 {
 			resume := r.load.Pause()
 			r.endFaults()
@@ -67,7 +69,9 @@ func (r *run) drawOperation(wanted func(Operation) bool) Operation {
 	return oneOf(r.dice, slices.DeleteFunc(Operations(), excluded)...)
 }
 
-// burst returns in the middle of a burst of requests. Most races last milliseconds, and a steady load that met them would cost too much.
+// burst starts a burst of requests, and returns in the middle of it, so that the caller's next action meets many requests in
+// flight. Most races last only milliseconds, and a steady load that was high enough to hit them would cost too much. Only
+// sequences have bursts.
 func (r *run) burst() {
 	if r.cfg.Operation.drawn {
 		length := 4 * time.Millisecond << r.dice.IntN(6)
@@ -86,7 +90,8 @@ func (r *run) command(what string, do step) {
 	}
 }
 
-// sweep is command for a step of a few messages. It crashes the client at a later write each time, until the step succeeds.
+// sweep runs a step of a few messages until it succeeds. It crashes the step's client in each attempt, each time after more
+// writes to the network, until the client gets through.
 func (r *run) sweep(what string, do step) {
 	r.note("%s", what)
 	writes := int64(0)
@@ -105,9 +110,9 @@ func (r *run) try(what string, do step) (err error) {
 	defer cancel()
 
 	switch trouble := r.dice.IntN(5); {
-	case !r.cfg.Operation.drawn || r.overlapping || trouble > 2:
+	case !r.cfg.Operation.drawn || r.overlapping || trouble > 2: // no disruption
 		err = r.beside(ctx, do, 0, func() {})
-	case trouble == 0: // either may begin first
+	case trouble == 0: // another operation overlaps the step, and either may begin first
 		lead := time.Duration(r.dice.Int64N(int64(time.Millisecond << r.dice.IntN(10))))
 		lead *= oneOf[time.Duration](r.dice, 1, 1, -1) // if it is negative, the other operation begins first
 		err = r.beside(ctx, do, -lead, func() { r.meanwhile(lead) })
@@ -191,7 +196,7 @@ func (r *run) delayClient(ctx context.Context, do step) error {
 // runOn runs a step with a new client, and reports the number of each of the step's writes to the network.
 func (r *run) runOn(ctx context.Context, host *memnet.Host, do step, wrote func(n int64)) error {
 	var writes atomic.Int64
-	writes.Store(math.MinInt64) // until the client is connected
+	writes.Store(math.MinInt64) // so that the writes of the handshake get negative numbers, which match no fault
 	options := r.Options()
 	options.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := host.Dial(ctx, address)

@@ -40,8 +40,9 @@ func slowNetwork(r *run) {
 	r.endureSlowness(r.calm)
 }
 
-// endureSlowness checks that a cluster that has adapted accepts writes and keeps its leaders. Then it cuts off a node, whose leases
-// are longer than usual, and ends the slowness.
+// endureSlowness gives a slow cluster time to adapt its timeouts, and checks that it then accepts writes and keeps its leaders.
+// Next it cuts off a node, whose leases are now longer than usual, and calls end to stop the slowness. Finally, all nodes must
+// return to the configured election timeout.
 func (r *run) endureSlowness(end func()) {
 	time.Sleep(adaptation)
 	before := r.truth.sample().last()
@@ -66,7 +67,7 @@ func (r *run) endureSlowness(end func()) {
 	heal()
 	r.await("wait for the configured election timeout", func(context.Context) error {
 		for id, n := range r.Nodes {
-			if ms := n.Status().ElectionMS; ms != 0 {
+			if ms := n.Status().ElectionMS; ms != 0 { // it is set only while the timeout is raised
 				return fmt.Errorf("node %s has one of %d ms", id, ms)
 			}
 		}
@@ -74,7 +75,7 @@ func (r *run) endureSlowness(end func()) {
 	})
 }
 
-// expectNoTimeouts fails if a follower has replaced its leader since a moment. A transfer is allowed.
+// expectNoTimeouts fails if any election since a moment was caused by a follower's timeout. A transfer of leadership is allowed.
 func (r *run) expectNoTimeouts(since *moment) {
 	r.await("read the elections", func(ctx context.Context) error {
 		report, err := r.admin.ExplainElections(ctx)

@@ -31,7 +31,8 @@ func damageRunningNode(r *run) {
 	}
 }
 
-// damageStoppedNode is damageRunningNode for a node that is down. Then it also finds silent damage, and survives the loss of its index.
+// damageStoppedNode is damageRunningNode for a node that is down. At its start, a node must also find damage that has left no
+// trace in the file's metadata (Rot), and must survive the loss of its index files.
 func damageStoppedNode(r *run) {
 	r.snapshot()
 	resume := r.load.Pause()
@@ -52,7 +53,7 @@ func damageStoppedNode(r *run) {
 	}
 }
 
-// someOf returns one kind of damage in a sequence, and all of them in a fixed cell.
+// someOf returns the kinds of damage to try: one of them in a sequence, and all in a fixed cell.
 func (r *run) someOf(all ...testcluster.Damage) []testcluster.Damage {
 	all = shuffled(r.dice, all)
 	if r.cfg.Operation.drawn {
@@ -98,7 +99,7 @@ func loseSnapshotFiles(r *run) {
 	resume := r.load.Pause()
 	defer resume()
 	r.awaitCopies()
-	time.Sleep(election) // a restored company no longer depends on its snapshot
+	time.Sleep(election) // so that a company that was restored recently no longer depends on its snapshot
 
 	ids := r.running()
 	files := oneOf(r.dice, testcluster.ChunkFiles, testcluster.IndexFiles)
@@ -158,8 +159,9 @@ func (r *run) removeLostSnapshots() {
 	}
 }
 
-// restoreDamaged restores a snapshot of which one page has silently rotted in all copies. That must succeed while the heap has the
-// page. Otherwise it must be refused, and the workloads must notice nothing.
+// restoreDamaged restores snapshots in which one page is silently damaged in all copies. The first restore must succeed, because
+// the heap still has that page. Before the second, the page is overwritten. That restore must be refused, and the workloads must
+// notice nothing.
 func restoreDamaged(r *run) {
 	allowSnapshots := r.withoutSnapshots()
 	defer allowSnapshots()
@@ -200,7 +202,7 @@ func (r *run) rotEverywhere(page []byte) {
 	r.fault("flip a bit in all copies of a page of the snapshot")
 	places := 0
 	for _, id := range r.running() {
-		places += r.RotChunk(id, page[len(page)/2:][:16])
+		places += r.RotChunk(id, page[len(page)/2:][:16]) // 16 random bytes suffice to find the page
 	}
 	if places == 0 {
 		r.fail(history.Idle, "no snapshot file has the page, so nothing was damaged")
@@ -209,7 +211,7 @@ func (r *run) rotEverywhere(page []byte) {
 
 // expectRefusal tries to restore a snapshot that is lost.
 func (r *run) expectRefusal(s snapshot) {
-	fence := r.directory().Fence()
+	fence := r.directory().Fence() // changes when a restore commits
 	r.operate("restore the damaged snapshot "+s.id[:8], func(ctx context.Context) error {
 		_, err := r.admin.Restore(ctx, s.id)
 		if r.directory().Fence() != fence {

@@ -17,7 +17,8 @@ const spanningName = "spanning"
 
 func canSpan(d *message.Directory) bool { return current(d) && len(d.Companies) > 3 }
 
-// spanCompanies allocates, uses and frees more than any company has. No workload can, because the others need space too.
+// spanCompanies allocates, uses and frees a block that is too large for any one company. No workload can do that, because the
+// other workloads need space too.
 func spanCompanies(r *run) {
 	endFill := r.load.MayFill()
 	defer endFill()
@@ -27,7 +28,7 @@ func spanCompanies(r *run) {
 	before := r.companies()
 	var size uint64
 	for _, c := range before {
-		size = max(size, c.Room+4<<20)
+		size = max(size, c.Room+4<<20) // Room is the largest allocation that fits into the company
 	}
 	r.sweep("allocate in a transaction, and abort it", func(ctx context.Context, c *client.Conn) error {
 		return unlessMissing(c.Atomically(ctx, func(tx *client.Tx) error {
@@ -38,17 +39,18 @@ func spanCompanies(r *run) {
 
 	for i := range 2 {
 		var a message.Allocation
-		size += 1 << 20 // the operator's client has cached the blocks of the last one
+		size += 1 << 20 // another size each time, so that the block list that the operator's client has cached is out of date
 		r.sweep("allocate "+message.FormatSize(size), func(ctx context.Context, c *client.Conn) (err error) {
 			a, _, err = c.MakeBlock(ctx, size, client.MallocOptions{Name: spanningName})
 			return err
 		})
 		border := a.Blocks[len(a.Blocks)-1].Address // where the last company's part begins
-		r.useBorder(border-message.PageSize-3, i == 0)
+		restores := i == 0
+		r.useBorder(border-message.PageSize-3, restores) // an unaligned range that begins before the border
 		r.freeSpanning()
 		r.await("wait for the freed memory", func(context.Context) error {
 			for j, c := range r.companies()[:len(before)] {
-				if c.Used > before[j].Used+3<<20 {
+				if c.Used > before[j].Used+3<<20 { // the workloads may have allocated some memory meanwhile
 					return fmt.Errorf("company %s uses %d bytes, and used %d before", c.ID, c.Used, before[j].Used)
 				}
 			}
@@ -77,7 +79,8 @@ func (r *run) useBorder(at message.Addr, restores bool) {
 		s := r.snapshot()
 		r.freeSpanning()
 		r.restore(s)
-		r.snapshots = r.snapshots[:slices.Index(r.snapshots, s)] // a smaller heap could not restore them
+		// Forget the snapshots that contain the block, because the heap may later be too small to restore them.
+		r.snapshots = r.snapshots[:slices.Index(r.snapshots, s)]
 	}
 	r.expectBytes(at, data)
 }

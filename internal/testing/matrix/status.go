@@ -10,7 +10,9 @@ import (
 	"dmalloc/message"
 )
 
-// status checks what `status` says about the nodes, the companies and the registers.
+// status checks what `status` says about the nodes, the companies and the registers (see look in views.go). A call l.claim(said,
+// isTrue, isFalse, ...) requires that the report makes a statement if it is certainly true, and does not make it if it is
+// certainly false.
 func (l *look) status() {
 	var s health.Report
 	if !l.ask("status", 2*time.Second, &s) {
@@ -27,12 +29,14 @@ func (l *look) status() {
 		l.companyStatus(s, c)
 	}
 
+	// The report must not promise more tolerated failures than any group of register replicas has to spare. That can be checked
+	// only if the report is based on the latest directory.
 	d := l.during.last().directory
 	if d.Epoch != s.Cluster.Epoch || len(d.Registers.Members) == 0 {
 		return
 	}
 	for shard := range ring.Shards {
-		group := ring.Groups(d.Registers, shard)[0]
+		group := ring.Groups(d.Registers, shard)[0] // the current replicas, as opposed to those after a move
 		down := countOf(group, func(m message.Member) bool { return l.unreachable(m.Node) })
 		spare := (len(group)-1)/2 - down
 		truthful := s.Cluster.Tolerates <= spare || s.State == health.Unavailable
@@ -47,6 +51,7 @@ func (l *look) companyStatus(s health.Report, c health.Company) {
 	l.leads(c.ID, c.Leader)
 	l.distinct(c.Owners)
 	l.claim(c.State == health.Unavailable, l.unavailable(c.ID), l.available(c.ID), "company %s is unavailable", c.ID)
+	// The state of the cluster must be at least as bad as that of the company.
 	reflected := c.State == health.Healthy || s.State == c.State || s.State == health.Unavailable
 	l.require(reflected, "the cluster is in a better state than company %s", c.ID)
 	fragile := l.recent.always(func(m *moment) bool {
@@ -55,7 +60,7 @@ func (l *look) companyStatus(s health.Report, c health.Company) {
 	l.claim(s.Cluster.Tolerates > 0, false, fragile, "company %s tolerates %d failures", c.ID, s.Cluster.Tolerates)
 
 	for _, id := range c.Owners {
-		var cut, connected bool
+		var cut, connected bool // certainly cut off from the leader, or certainly not; both stay false if that is unknown
 		leader, ok := l.recent.leader(c.ID)
 		working := ok && l.available(c.ID) && l.reachable(id)
 		if working && !slices.Contains(c.Broken, id) {
@@ -74,7 +79,7 @@ func (l *look) companyStatus(s health.Report, c health.Company) {
 			return countOf(c.Missing, func(id message.NodeID) bool { return !slices.Contains(set, id) }) <= tolerated
 		}
 		helpful := countOf(slices.Concat(s.Revive, c.Revive), helps)
-		wanted := max(1, len(s.Revive)) + max(1, len(c.Revive)) // both lists need at least one
+		wanted := max(1, len(s.Revive)) + max(1, len(c.Revive)) // every set must help, and neither list may be empty
 		l.require(helpful == wanted, "its advice does not give company %s a majority", c.ID)
 	}
 }

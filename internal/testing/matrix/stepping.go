@@ -11,8 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// stepRaft holds a company under load, and takes random steps (STEPPING1). It reorders and drops messages, times out replicas, and
-// restarts nodes and cuts links.
+// stepRaft injects the fault `raft hold` into a company under load, which stops its timers and queues its messages. It then
+// takes random steps (STEPPING1): it delivers messages out of order, drops them, times out replicas, restarts nodes and cuts
+// links.
 func stepRaft(r *run) {
 	id := shuffled(r.dice, r.directory().Companies)[0].ID
 	r.fault("hold company %s", id)
@@ -62,7 +63,8 @@ func (r *run) setHold(id *message.CompanyID) {
 	})
 }
 
-// takeStep takes a random step, and returns 1 if it has succeeded. Most steps deliver an old message, so that Raft makes progress.
+// takeStep takes a random step, and returns 1 if it has succeeded and 0 otherwise. Most steps deliver the oldest message, so
+// that Raft makes progress.
 func (r *run) takeStep(id message.CompanyID) int {
 	ctx, cancel := context.WithTimeout(r.ctx, patience/2)
 	defer cancel()
@@ -77,7 +79,7 @@ func (r *run) takeStep(id message.CompanyID) int {
 		a = stepping.Action{Do: stepping.Timeout, Node: oneOf(r.dice, v.Replicas...).Node}
 	case kind < 3:
 		a = stepping.Action{Do: stepping.Drop, IDs: []uint64{oneOf(r.dice, v.Pending...).ID}}
-	case kind < 8:
+	case kind < 8: // deliver a random message instead
 		a.IDs = []uint64{oneOf(r.dice, v.Pending...).ID}
 	}
 

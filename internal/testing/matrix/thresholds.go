@@ -10,7 +10,8 @@ import (
 // DrawThresholds lowers about half of the internal thresholds, each independently of the others (swarm testing). Lowering all of
 // them would hide bugs too: a replica that always loads a Raft snapshot never replays a long log.
 func DrawThresholds(dice *rand.Rand) testcluster.Option {
-	// draw returns the default, the tiny value, or one between that and the small one.
+	// draw returns 0, which selects the default, in half of the cases. Otherwise it returns tiny, or a value between tiny and
+	// small.
 	draw := func(tiny, small int) int {
 		choices := []int{0, 0, tiny, tiny + 1 + dice.IntN(small-tiny)}
 		return choices[dice.IntN(4)]
@@ -47,7 +48,7 @@ func DrawThresholds(dice *rand.Rand) testcluster.Option {
 		SegmentBytes: draw(512, 8<<10),
 		RegisterRows: draw(1, 4),
 	}
-	if dice.IntN(2) == 0 { // less often, because the workloads cannot compare an evicted reply with that of a retry
+	if dice.IntN(2) == 0 { // lower this one less often, because the workloads cannot check a retry whose stored reply was evicted
 		t.RetryRecords = 0
 	}
 	return func(s *message.Settings) { s.Thresholds = t }

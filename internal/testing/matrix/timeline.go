@@ -8,7 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// fault is an injected fault of a link, or of one node, which is then both ends. The clients are message.NoNode.
+// fault is an injected fault of the link between two nodes. For a fault of one node, both ends are that node. message.NoNode
+// stands for the clients.
 type fault struct {
 	kind     int
 	from, to message.NodeID
@@ -29,8 +30,8 @@ type moment struct {
 	faults    map[fault]bool
 	skew      time.Duration                          // the largest error of a clock so far
 	nodes     map[message.NodeID]*message.NodeStatus // those that are running
-	joining   bool                                   // another node may be running already
-	held      *message.CompanyID                     // under the fault `raft hold`
+	joining   bool                                   // a node is joining, and may be running although nodes lacks it
+	held      *message.CompanyID                     // the company under the fault `raft hold`, or nil
 	directory *message.Directory                     // the newest that any node has had
 }
 
@@ -77,7 +78,8 @@ func (m *moment) owners(c message.CompanyID) []message.Owner {
 	return nil
 }
 
-// spare returns by how many replicas the best connected owner exceeds a majority. It is an upper bound, because Raft changes its
+// spare returns how many more failures a company tolerates, or a negative number if it has no majority. It finds the owner that
+// may reach the most owners, and subtracts a majority from that number. The result is an upper bound, because Raft changes its
 // members before the directory does.
 func (m *moment) spare(c message.CompanyID) int {
 	best, owners := 0, m.owners(c)
@@ -91,7 +93,8 @@ func (m *moment) spare(c message.CompanyID) int {
 	return best - majority
 }
 
-// leader returns the state of the replica that a majority follows and reaches, or the zero value. During a hold, nobody reaches it.
+// leader returns the state of the replica that a majority follows and reaches, or the zero value. A company under `raft hold`
+// counts as having no leader.
 func (m *moment) leader(c message.CompanyID) message.ReplicaStatus {
 	if m.held != nil && *m.held == c {
 		return message.ReplicaStatus{}
@@ -115,7 +118,7 @@ func (p period) last() *moment { return p[len(p)-1] }
 
 // around returns the moments that were true within some distance of a time.
 func (p period) around(t time.Time, before, after time.Duration) period {
-	count := func(t time.Time) int {
+	count := func(t time.Time) int { // the number of moments that began no later than t, but at least 1
 		return max(1, sort.Search(len(p), func(i int) bool { return p[i].at.After(t) }))
 	}
 	return p[count(t.Add(-before))-1 : count(t.Add(after))]

@@ -24,10 +24,10 @@ type truth struct {
 	mu       sync.Mutex
 	nodes    map[message.NodeID]*node.Node // those that are running
 	timeline period
-	untrue   []string // findings that the script has not collected yet
+	untrue   []string // the findings of looks that the script has not collected yet
 }
 
-// forgetTruth begins the timeline of a new cluster, whose nodes are ready.
+// forgetTruth discards the timeline, and begins a new one for a new cluster, whose nodes must be ready.
 func (r *run) forgetTruth() {
 	t := &truth{
 		ctx:      r.ctx,
@@ -48,7 +48,8 @@ func (r *run) forgetTruth() {
 
 func (t *truth) sample() period { return t.record(func(*moment) {}) }
 
-// record adds the present moment to the timeline, and returns the timeline. change runs under the lock.
+// record appends the present moment to the timeline, and returns the timeline. The moment starts as a copy of the previous one,
+// which change may modify under the lock. Then record adds each running node's status and the newest directory.
 func (t *truth) record(change func(*moment)) period {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -61,7 +62,7 @@ func (t *truth) record(change func(*moment)) period {
 	for id, n := range t.nodes {
 		m.nodes[id] = new(n.Status())
 		_, m.faults[fault{lowDisk, id, id}] = t.lowDisks.Load(id)
-		n.Handle(message.New(message.DIRECTORY), func(a *message.Message) { // it replies before it returns
+		n.Handle(message.New(message.DIRECTORY), func(a *message.Message) { // Handle calls this before it returns
 			d := new(message.Directory)
 			if a.Epoch > m.directory.Epoch && json.Unmarshal(a.Data, d) == nil {
 				m.directory = d
@@ -84,6 +85,7 @@ func (t *truth) begin(f fault, set func(on bool)) (end func()) {
 	return func() { turn(false) }
 }
 
+// stopping records that nodes are about to stop, which also ends their stalls.
 func (t *truth) stopping(ids ...message.NodeID) {
 	t.record(func(m *moment) {
 		for _, id := range ids {

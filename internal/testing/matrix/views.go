@@ -18,18 +18,19 @@ import (
 const (
 	// detection is how long a view may lag behind the truth.
 	detection = 3 * time.Second
-	// untrue is the check that fails if a view contradicts the truth.
+	// untrue is the kind of the finding that a view contradicts the truth.
 	untrue = "view"
 )
 
-// look is one check of a view, such as the output of `status`. It runs concurrently with the script, so faults may begin and end
-// meanwhile. It therefore judges the view only by what was true the whole time.
+// look is one check of a view, such as the output of `status`, against the truth: the recorded timeline of faults and replica
+// states. It runs concurrently with the run's script, so faults may begin and end meanwhile. It therefore judges the view only
+// by what was true the whole time.
 type look struct {
 	*truth
 	heap    *client.Heap
-	from    message.NodeID // whose side of a partition it sees; NoNode for a client
-	company message.CompanyID
-	label   string
+	from    message.NodeID    // the node that runs the command, and so sees only its side of a partition; NoNode for a client
+	company message.CompanyID // a random company, for the views that show only one
+	label   string            // says when and how it was taken, for findings
 
 	name   string // of the view
 	said   string // its output
@@ -118,7 +119,7 @@ func (r *run) checkPast() {
 // observe gets the text of a view, and reports whether it can be judged.
 func (l *look) observe(name string, limit time.Duration, view func(context.Context) string) bool {
 	began := time.Now()
-	ctx, cancel := context.WithCancel(l.ctx) // the view could see a deadline
+	ctx, cancel := context.WithCancel(l.ctx) // a timer cancels it, because the command might adapt to a deadline
 	defer cancel()
 	defer time.AfterFunc(limit, cancel).Stop()
 
@@ -163,7 +164,8 @@ func (l *look) require(ok bool, format string, args ...any) bool {
 	return ok
 }
 
-// claim checks a statement, which may be certainly true, certainly false, or neither. said is whether the view makes it.
+// claim checks one statement about the cluster. said is whether the view makes the statement. isTrue and isFalse say whether the
+// timeline proves or disproves it; if neither does, the view may say either.
 func (l *look) claim(said, isTrue, isFalse bool, statement string, args ...any) {
 	l.require(said || !isTrue, "it does not say that "+statement, args...)
 	l.require(!said || !isFalse, "it is not true that "+statement, args...)
@@ -174,6 +176,7 @@ func (l *look) reachable(id message.NodeID) bool {
 	return l.recent.always(func(m *moment) bool { return m.reaches(l.from, id) })
 }
 
+// unreachable reports whether a node certainly could not answer the look.
 func (l *look) unreachable(id message.NodeID) bool {
 	return l.during.never(func(m *moment) bool { return m.mayReach(l.from, id) })
 }
@@ -185,7 +188,7 @@ func (l *look) available(c message.CompanyID) bool {
 		return false
 	}
 	return l.recent.always(func(m *moment) bool {
-		if m.awaitsDirectory(c) || m.leader(c).Announcing {
+		if m.awaitsDirectory(c) || m.leader(c).Announcing { // Announcing: it waits until all nodes know of a restore or recovery
 			return false
 		}
 		reached := countOf(m.owners(c), func(o message.Owner) bool {

@@ -73,8 +73,9 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 		w.sites = sites{hosts: 6, zones: 3, together: 1}
 		w.options = append(w.options, testcluster.Companies(6))
 	}
-	w.fill = 64                      // only some of a zone's replicas then fit on the other nodes
-	if op.resizes && seed/2%2 == 1 { // the lowest bit chooses the rounds with faults
+	// At this level, only some of a lost zone's replicas fit on the other nodes.
+	w.fill = 64
+	if op.resizes && seed/2%2 == 1 { // the second bit, because the lowest one chooses the rounds with faults
 		w.options = append(w.options, testcluster.Learn)
 	}
 	return w
@@ -100,10 +101,10 @@ func drawWorld(dice *rand.Rand) world {
 
 	// Use only some of the workloads. With all of them, a run would cost several times as much.
 	names := workload.Names()
-	heavier := oneOf(dice, 1, 1, 2)
+	heavier := oneOf(dice, 1, 1, 2) // 2 runs half as many workloads at twice the rate
 	w.workloads = shuffled(dice, names)[:len(names)/3/heavier]
 	w.rate = usualRate * 2 / 3 * heavier
-	need := func(name string, needed bool) {
+	need := func(name string, needed bool) { // replaces one of the chosen workloads, so that their number stays the same
 		if needed && !slices.Contains(w.workloads, name) {
 			w.workloads = append(w.workloads[1:], name)
 		}
@@ -125,7 +126,7 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 		w.nodes = oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7)
 		w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
 		s := message.Settings{Nodes: w.nodes, Memory: 64 << 20}
-		w.options[0](&s)
+		w.options[0](&s)                                                        // applies the drawn settings, to see what cluster they give
 		affordable := s.Nodes+s.Replicas*s.Companies <= 14 || dice.IntN(6) == 0 // a run costs about as much as it has replicas
 		if affordable && w.madeFor.suits(ring.Plan(s, nil), w.nodes) {
 			return s

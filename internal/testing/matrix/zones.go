@@ -29,7 +29,7 @@ func (s sites) initial(id int) message.Site {
 	return site
 }
 
-// found is the option that gives the founders their zones.
+// found is the option that gives the cluster's initial nodes, its founders, their zones.
 func (s sites) found(settings *message.Settings) {
 	if s.zones <= 0 || settings.Version < message.ZonesFormat {
 		return
@@ -39,16 +39,16 @@ func (s sites) found(settings *message.Settings) {
 	}
 }
 
-// canLoseZone reports whether three equal zones are enough for every quorum.
+// canLoseZone reports whether every quorum would survive the loss of one of three equal zones.
 func canLoseZone(d *message.Directory) bool {
 	enough := func(replicas int) bool {
 		n := min(replicas, len(d.Present()))
-		return n == 3 || n >= 5
+		return n == 3 || n >= 5 // with 1, 2 or 4 replicas, one zone would have at least half of them
 	}
 	if !current(d) || !enough(ring.CompanyFactor(d)) || !enough(ring.RegisterFactor(d)) {
 		return false
 	}
-	return !d.Chosen && !d.Settings.Signed && d.Settings.Acks != "all"
+	return !d.Chosen && !d.Settings.Signed && d.Settings.Acks != "all" // Chosen: a user has fixed the nodes of the registers
 }
 
 // loseZone cuts the power of a zone, and checks that all data stays available. A cluster that is not ready for that is first

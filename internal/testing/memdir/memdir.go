@@ -9,7 +9,7 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// New is t.TempDir in memory, if the machine has enough of that.
+// New is like t.TempDir, but puts the directory in memory if /dev/shm has at least 2 GiB free.
 func New(t testing.TB) string {
 	const root, enough = "/dev/shm", 2 << 30
 	var fs unix.Statfs_t

@@ -22,7 +22,7 @@ const (
 type stream struct {
 	from, to *Host
 	segments []segment
-	size     int
+	size     int       // the bytes in segments
 	sent     time.Time // when the last segment has left the sender
 	ended    bool      // the writer has closed; the reader gets EOF after the segments
 	refused  bool      // the reader has closed; writes fail
@@ -41,7 +41,7 @@ func (s *stream) notify() {
 	s.writable.notify()
 }
 
-// flows reports whether each end can notice what the other does.
+// flows reports whether the stream passes data now, and with it the news that an end has closed.
 func (s *stream) flows() bool { return s.resetAt.IsZero() && s.from.reaches(s.to) }
 
 type conn struct {
@@ -163,7 +163,7 @@ func (s *stream) put(p []byte, now time.Time) {
 	if len(s.segments) == 0 { // otherwise the reader already waits for an earlier segment
 		s.readable.notify()
 	}
-	if s.sent.Before(now) {
+	if s.sent.Before(now) { // the link is idle, so sending starts now, or occasionally after a random delay
 		s.sent = now
 		if most := s.from.net.Jitter; most > 0 && rand.IntN(50) == 0 {
 			s.sent = now.Add(rand.N(most))
@@ -171,7 +171,7 @@ func (s *stream) put(p []byte, now time.Time) {
 	}
 
 	for data := range slices.Chunk(bytes.Clone(p), maxSegment) {
-		if rate := cmp.Or(s.to.inbound, s.from.net.bandwidth); rate > 0 {
+		if rate := cmp.Or(s.to.inbound, s.from.net.bandwidth); rate > 0 { // the receiver's throttle overrides the bandwidth
 			s.sent = s.sent.Add(time.Duration(len(data)) * time.Second / time.Duration(rate))
 		}
 		s.segments = append(s.segments, segment{data: data, arrives: s.sent.Add(s.from.latency(s.to))})

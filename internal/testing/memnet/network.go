@@ -21,7 +21,8 @@ const (
 
 // Network connects hosts. Create it inside the synctest bubble that uses it. It is safe for concurrent use.
 type Network struct {
-	// Jitter is the longest delay of one write in 50, as after a lost packet. It holds up only its connection. Set it before use.
+	// Jitter makes one write in 50 wait for up to this long, as after a lost packet. Only its connection is delayed. Set it
+	// before use.
 	Jitter time.Duration
 
 	mu      sync.Mutex // guards everything in this package
@@ -55,10 +56,10 @@ type Host struct {
 	distance  time.Duration
 	state     state
 	stalled   bool
-	inbound   int // see Throttle
+	inbound   int // the bandwidth that Throttle has set, or 0
 	listeners map[uint16]*listener
 	conns     map[*conn]struct{}
-	silenced  []*stream // until Boot
+	silenced  []*stream // the streams that its faults have silenced, which Boot resets
 }
 
 type state int
@@ -156,7 +157,7 @@ func (h *Host) dial(ctx context.Context, address string) (*conn, error) {
 			n.wait(&n.changed, answered, ctx.Done())
 		case peer == nil:
 			return nil, syscall.ECONNREFUSED
-		case peer.state == poweredOff || !h.reaches(peer) || !peer.reaches(h):
+		case peer.state == poweredOff || !h.reaches(peer) || !peer.reaches(h): // the handshake gets no answer until the fault ends
 			n.wait(&n.changed, time.Time{}, ctx.Done())
 		default:
 			l := peer.listeners[at.Port()]

@@ -16,7 +16,7 @@ func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		// The clock stops when the test has ended, so goroutines that end on a timer get their time here.
+		// The virtual clock stops when the test has ended. This sleep lets goroutines that end on a timer do so before that.
 		t.Cleanup(func() { time.Sleep(timeout) })
 		test(t)
 	})
@@ -29,10 +29,10 @@ func Subtest(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { Run(t, test) })
 }
 
-// bubbleEpoch is the time at which the clock of every bubble starts.
+// bubbleEpoch is the time at which the virtual clock of every synctest bubble starts.
 var bubbleEpoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// inBubble reports whether the caller runs in virtual time.
+// inBubble reports whether the caller runs in virtual time. The real clock is decades past bubbleEpoch.
 func inBubble() bool { return time.Since(bubbleEpoch) < 365*24*time.Hour }
 
 // uptime returns the uptime of a machine that was booted an hour before the test began.

@@ -112,7 +112,7 @@ func create(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
 	replicas := min(3, cfg.Nodes)
 	s := message.Settings{
-		Cluster:          fmt.Sprintf("%016x", rand.Uint64()|1),
+		Cluster:          fmt.Sprintf("%016x", rand.Uint64()|1), // a random ID that is never zero
 		Version:          directory.Latest,
 		Nodes:            cfg.Nodes,
 		Replicas:         replicas,
@@ -124,7 +124,7 @@ func create(t testing.TB, cfg Config) *Cluster {
 		RegisterReplicas: replicas,
 		LogShards:        1,
 		Executors:        1,
-		ReplaceAfter:     -1,
+		ReplaceAfter:     -1, // never
 	}
 	s.Companies = ring.Companies(cfg.Nodes, s.Memory)
 	for _, change := range cfg.Options {
@@ -205,7 +205,7 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 		Debug:       c.cfg.HTTP,
 		Memory:      c.Memory,
 		Incarnation: c.wipes[id],
-		Join:        c.wipes[id] > 0,
+		Join:        c.wipes[id] > 0, // a node with a new disk joins the existing cluster instead of founding one
 	}
 	cfg.DiskSpace = func() (free, total uint64) {
 		if _, low := c.LowDisks.Load(id); low {
@@ -214,7 +214,7 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 		return resources.DiskSpace(cfg.Dir)
 	}
 
-	m := &machine{disk: powerfs.Watch(cfg.Dir)}
+	m := &machine{disk: powerfs.Watch(cfg.Dir)} // tracks what is not synced yet, for PowerOff
 	c.machines[id] = m
 	if c.Network != nil {
 		m.host = c.Network.HostOf(l.Addr().String())

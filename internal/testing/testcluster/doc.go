@@ -8,7 +8,8 @@
 //		c.Kill(0)
 //	})
 //
-// The clock advances only while every goroutine of the test waits for a channel, a timer or the simulated network. Therefore:
+// A test runs in a bubble, which is synctest's term for a group of goroutines that share a virtual clock. The clock advances
+// only while every goroutine of the test waits for a channel, a timer or the simulated network. Therefore:
 //
 //   - Pace a loop that generates load by the clock, or give it a number of rounds.
 //   - Do not sleep or wait for the network while holding a mutex that another goroutine wants.

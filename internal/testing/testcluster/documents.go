@@ -12,7 +12,7 @@ import (
 	"dmalloc/node"
 )
 
-// NewLive starts three nodes with the live namespace "cursors". The context ends after a minute.
+// NewLive starts three nodes, and creates "cursors", a namespace of live documents. The context ends after a minute.
 func NewLive(t testing.TB) (*Cluster, context.Context) {
 	t.Helper()
 	c := New(t, 3)
@@ -63,7 +63,8 @@ func (c *Cluster) withLive() (*Cluster, context.Context) {
 	ctx, cancel := context.WithTimeout(c.T.Context(), timeout)
 	c.T.Cleanup(cancel)
 	Must[message.Table](c.T)(c.Heap().MakeNamespace(ctx, "cursors", message.Pager{Kind: message.PagerLive}))
-	for _, n := range c.Nodes { // a leader that has not heard of the namespace puts its edits into the log
+	// Wait until all nodes know the namespace. A leader that does not would log its edits instead of merging them in memory.
+	for _, n := range c.Nodes {
 		c.Wait("the namespace at every node", func() bool {
 			return Field[atomic.Pointer[message.Directory]](n, "directory").Load().Table("cursors") != nil
 		})

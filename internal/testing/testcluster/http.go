@@ -37,8 +37,9 @@ func (c *Cluster) HTTPClient() *http.Client {
 	return &http.Client{Transport: transport}
 }
 
-// Send makes one request to a node. The request is written as "METHOD PATH BODY", and each header as "Name: value".
-// Any goroutine may call Send: if there is no response, it fails the test and returns status 599.
+// Send makes one request to a node. The request is written as "METHOD PATH BODY", and each header as "Name: value". A path
+// without a query gets a timeout of 30 s. Any goroutine may call Send: if there is no response, it fails the test and returns
+// status 599.
 func (a *API) Send(id int, request string, headers ...string) *httptest.ResponseRecorder {
 	a.T.Helper()
 	w := httptest.NewRecorder()

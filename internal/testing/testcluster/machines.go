@@ -54,8 +54,11 @@ func (c *Cluster) PowerOff(random *rand.Rand, ids ...message.NodeID) {
 	})
 }
 
-// crash ends nodes and lets none of their shutdown take effect. Goroutines cannot be killed, so it copies the data directories while
-// nothing runs, calls cut to disconnect each node, stops the nodes, and puts the copies in place.
+// crash ends nodes without letting any of their shutdown take effect. Goroutines cannot be killed, so it takes these steps:
+//
+//  1. It copies each data directory while nothing runs. The copy is the node's crash image.
+//  2. It calls cut for each node, which disconnects the node and may damage the image.
+//  3. It stops the nodes normally, and replaces their directories with the images.
 func (c *Cluster) crash(ids []message.NodeID, cut func(m *machine, image string) error) {
 	c.T.Helper()
 	image := func(id message.NodeID) string { return c.Dir(id) + ".crashed" }
@@ -82,7 +85,8 @@ func (c *Cluster) check(err error) {
 // copyDir is os.CopyFS, but keeps the permissions.
 func copyDir(to, from string) error {
 	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.Name() == election.File+".tmp" { // the node may be about to rename it
+		// Skip the temporary file of the election history, which the node may rename during the copy.
+		if err != nil || entry.Name() == election.File+".tmp" {
 			return err
 		}
 		info, err := entry.Info()

@@ -10,13 +10,14 @@ import (
 	"dmalloc/internal/sys/wait"
 )
 
-// Progress reports of a restore.
+// These are the beginnings of a restore's progress reports, which KillRestore accepts as steps.
 const (
 	RestoreFrozen    = "saving the last changes" // all companies are frozen
-	RestoreCommitted = "loading the data"        // the registers have yet to be written; omitted if the companies start at once
+	RestoreCommitted = "loading the data"        // committed, but without the registers yet; omitted if the companies start at once
 )
 
-// KillRestore restores a snapshot from a new host, and kills that host when the client reports a step.
+// KillRestore restores a snapshot from a new host, and kills that host when the client reports the given step. It returns nil if
+// it has killed the host, and otherwise the result of the restore.
 func (c *Cluster) KillRestore(ctx context.Context, id, step string) error {
 	host := c.Network.NewHost()
 	conn, err := client.DialWith(ctx, c.Any().Status().Address, client.Options{Dial: host.Dial, Uptime: uptime})

@@ -23,7 +23,7 @@ type Damage string
 
 const (
 	Rot      Damage = "rot"      // bits flip, and the modification time stays, so only a read can tell
-	Scramble Damage = "scramble" // another program flips bits
+	Scramble Damage = "scramble" // bits flip, and the modification time changes, as if another program had written
 	Truncate Damage = "truncate" // to half of its size
 	Delete   Damage = "delete"
 )
@@ -44,7 +44,7 @@ func (c *Cluster) DamageSnapshotFiles(id message.NodeID, pattern string, how Dam
 		switch how {
 		case Rot:
 			c.flipBits(path, offsets, 0)
-		case Scramble: // virtual time passes too fast for the file system's clock to tell two writes apart
+		case Scramble: // advance the modification time explicitly, because too little real time may pass for it to change
 			c.flipBits(path, offsets, time.Second)
 		case Truncate:
 			c.check(os.Truncate(path, size/2))
