@@ -105,7 +105,7 @@ func fencing(s *scenario) {
 	s.expectBody(newHTTP("GET %s", key), fmt.Sprint(token))
 	if s.running() {
 		s.tally("write under a lock", 1)
-		s.tally("frozen", 1)
+		s.tally("frozen", 1) // drills report this as the lock holders that waited until their lock had expired
 	}
 }
 
