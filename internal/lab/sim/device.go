@@ -205,9 +205,10 @@ func (v *device) send() {
 }
 
 // editMessage returns the CHANGE request for an edit. The request first checks that goneKey does not exist.
+// The field Value of the edit is the type of the stored value.
 func editMessage(e *document.Edit) *message.Message {
 	return withItems(message.CHANGE, message.Item{Kind: message.CheckKey, Key: goneKey},
-		message.Item{Kind: message.EditKey, Key: documentKey, Value: 1, Data: document.AppendEdit(nil, e)}) // Value is the value type
+		message.Item{Kind: message.EditKey, Key: documentKey, Value: 1, Data: document.AppendEdit(nil, e)})
 }
 
 // answered handles the reply to edit id. The cluster knows the edit as sentID, which differs only with a planted bug.
