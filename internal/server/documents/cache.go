@@ -15,8 +15,11 @@ import (
 	"dmalloc/message"
 )
 
-// cache is the write-back cache of one company's live documents. It serves requests only while this node leads the
-// company.
+// cache is the write-back cache of one company's live documents. It serves requests only while this node leads the company.
+//
+// The cache gives each change a version from a range that it has reserved in the log with PAGEOUT. It is open while it has such
+// a range. A change that bypasses the cache goes through the log and gets a higher version there, so the cache then closes until
+// it has reserved a new range.
 //
 //	closed ──a request──▶ PAGEOUT reserves versions ──▶ open ──bypass, SuspendCache──▶ closed: everything is in the log
 type cache struct {
@@ -26,11 +29,11 @@ type cache struct {
 	mu            sync.Mutex // guards what follows; release it with unlock, and send nothing while holding it
 	set           live.Set
 	bytes         int             // size of set, as counted in Service.cachedBytes
-	resets        int             // detects a reset during a write-back
-	bypasses      int             // detects a bypass during a write-back
+	resets        int             // counts the calls of reset, so that a write-back notices one that happened while it was in flight
+	bypasses      int             // the same for changes that bypass the cache
 	term          uint64          // the Raft term for which the cache is valid; 0 if this node does not lead
 	open          bool            // the cache may serve requests
-	renewed       map[string]bool // namespaces whose documents have versions of this term
+	renewed       map[string]bool // by table ID: the namespaces whose documents have been given new versions in this term
 	writing       bool            // a PAGEOUT is in flight
 	bypassing     int             // changes that are waiting for or going through the log; the cache serves nothing meanwhile
 	flushWaiters  []flushWaiter
@@ -153,7 +156,7 @@ func (c *cache) serve(q *request) {
 		})
 	case q.fromMemory == nil:
 		c.bypass(q)
-	case q.tries > 0 && c.bypassing > 0: // a cache that is full would otherwise reopen for each request
+	case q.tries > 0 && c.bypassing > 0: // q has already waited, and queuing it would make a full cache reopen for each request
 		c.bypass(q)
 	case c.paused():
 		c.enqueue(q)
@@ -164,9 +167,9 @@ func (c *cache) serve(q *request) {
 		c.bypass(q)
 	case q.m.Op != message.REFRESH && c.misrouted(q.items): // serveRefresh checks each item separately
 		c.bypass(q)
-	case !c.r.HoldsLease():
+	case !c.r.HoldsLease(): // without the leader lease, another node may be the leader by now (DOCUMENTS2)
 		q.tries++
-		if q.tries > maxTries { // there is no lease after a failed leadership transfer
+		if q.tries > maxTries { // give up, because a leader gets no lease after a failed leadership transfer
 			c.bypass(q)
 			return
 		}
@@ -184,8 +187,8 @@ func (c *cache) paused() bool {
 	return c.bypassing > 0 || c.s.suspensions[c.r.ID].Load() > 0 || c.s.stopping.Load()
 }
 
-// leftCache reports whether an item's namespace stopped being live while its request was queued. Other requests now
-// change it in the log.
+// leftCache reports whether an item is a document of a namespace that the cache no longer serves. That happens if the namespace
+// stopped being live while the request was queued. Other requests now change its documents in the log.
 func (c *cache) leftCache(x message.Item) bool {
 	return isDocument(x.Key) && !c.renewed[string(x.Key[:message.TableID])]
 }
@@ -226,7 +229,7 @@ func (c *cache) confirmLeadership(q *request) {
 			return
 		}
 		refusal := q.m.Answer(a.Status, a.Text)
-		refusal.Term, refusal.Final = a.Term, a.Final
+		refusal.Term, refusal.Final = a.Term, a.Final // what the replica knows about the new leader
 		q.reply(refusal)
 	})
 }
@@ -263,7 +266,7 @@ func (c *cache) endBypass() {
 // meanwhile.
 func (c *cache) invalidate() {
 	c.open = false
-	c.set.Shrink(0)
+	c.set.Shrink(0) // evict all clean documents
 	tables := c.s.liveIDs()
 	maps.DeleteFunc(c.renewed, func(id string, _ bool) bool { return !tables[id] })
 }

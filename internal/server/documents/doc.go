@@ -15,6 +15,22 @@
 //	GET, LOOK, CHANGE of one document ─▶ cache.serve ─▶ live.Set ─▶ reply, feed           live.go, cache.go, serve.go
 //	any other request for such keys ─▶ cache.bypass ─▶ PAGEOUT ─▶ the ordinary path       writeback.go
 //
+// # Terms
+//
+//   - A namespace is a table of documents. Each key begins with the table's ID. Besides the documents, it has internal keys,
+//     such as the marker, which shows that the table exists.
+//   - A document is dirty if the cache has a change that the log does not have yet. To flush is to write all dirty documents
+//     back.
+//   - A request bypasses the cache if it goes to the log or the replica instead. It first waits for a flush.
+//   - The leader reserves a range of versions in the log, and gives one to each change in memory. The clock is the last one
+//     issued.
+//   - A new leader renews a namespace by giving all its documents new versions, because it cannot know which versions the
+//     previous leader had issued for changes that were lost. The renewals list each document's version before and after that.
+//   - A cursor is a watcher's position in a feed: a log index, or for live documents, a version. A cursor is lost if the feed
+//     can no longer tell what has changed since.
+//
+// # Invariants
+//
 //	DOCUMENTS1  Nothing is served from memory while a change to keys of a live namespace is on its way through the log.
 //	DOCUMENTS2  A reply needs the leader's lease, which is checked after the work. So two leaders never serve at once.
 //	DOCUMENTS3  The company has space for every document that was acknowledged from memory: see space.go.

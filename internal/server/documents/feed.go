@@ -40,7 +40,8 @@ type feedTable struct {
 // feedLimits overrides the size limits of a feed, and of one edit or value in it. A zero field means the default.
 type feedLimits struct{ bytes, valueBytes int }
 
-// feed buffers the recent key changes of one company. A cursor is the index of the last entry that a watcher has seen.
+// feed buffers the recent key changes of one company. A cursor is the index of the last entry that a watcher has seen. The cache
+// of live documents has a feed of its own, in which versions take the place of log indexes.
 type feed struct {
 	// The feed takes only entries of this generation. A restore or recovery replaces the company's state without a log
 	// entry, so a feed that continued into the next generation would hide those changes.
@@ -56,7 +57,7 @@ type feed struct {
 	changed    chan struct{} // closed by the next change; nil while nobody waits
 	closed     bool          // the feed was replaced or removed
 
-	valuesWanted map[string]time.Time // when a KeyFeed last asked for each table
+	valuesWanted map[string]time.Time // by table: when a KeyFeed, a poll that wants the new values too, last asked for it
 
 	renewals []byte // the versions that live documents had when this leader took over
 }
@@ -230,7 +231,9 @@ func (f *feed) recordLive(r *message.FeedRow) {
 	f.notify()
 }
 
-// restart empties a feed of live documents. Of earlier changes, only the versions in renewed remain known.
+// restart empties a feed of live documents when the cache opens, and makes it begin at the version clock. renewed holds the
+// renewals: rows with the version that each document had when this leader took over, which are all that is known of earlier
+// changes.
 func (f *feed) restart(clock uint64, renewed []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -281,7 +284,7 @@ func (f *feed) collect(
 		return nil, f.last, true, nil
 	}
 
-	next = max(cursor, f.last) // another owner may be ahead
+	next = max(cursor, f.last) // the cursor may come from another owner, which is ahead of this one
 	from := sort.Search(len(f.rows), func(i int) bool { return f.rows[i].index > cursor })
 	complete := 0 // the length of rows at the last boundary between entries, because a reply never splits an entry
 	for i := from; i < len(f.rows); i++ {

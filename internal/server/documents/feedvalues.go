@@ -9,8 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// A KeyFeed carries small values, which saves its watchers a read for each change. A feed records values only for the tables that
-// such a poll has recently named.
+// A plain change feed tells a watcher only which keys have changed. A poll of the kind KeyFeed also gets the new values if they
+// are small, which saves its watcher a read for each change. A feed records values only for the tables that such a poll has
+// recently named.
 
 const (
 	maxFeedValue   = 16 << 10              // a larger value is omitted, and watchers read it instead
@@ -40,7 +41,7 @@ func (f *feed) forgetIdleTables() {
 func (f *feed) rowWithValue(r message.FeedRow, k *company.KeyChange) []byte {
 	table := k.Key[:min(len(k.Key), message.TableID)]
 	_, wanted := f.valuesWanted[table]
-	storesValue := k.Version != 0 && k.Cause == message.CauseRequest && k.Edit == nil
+	storesValue := k.Version != 0 && k.Cause == message.CauseRequest && k.Edit == nil // a request has set the whole value
 	if !wanted || !storesValue {
 		return nil
 	}
@@ -49,6 +50,6 @@ func (f *feed) rowWithValue(r message.FeedRow, k *company.KeyChange) []byte {
 	if len(k.Value) <= cmp.Or(f.limits.valueBytes, maxFeedValue) {
 		v.Data = k.Value
 	}
-	r.Edit = message.AppendFeedValue(nil, &v)
+	r.Edit = message.AppendFeedValue(nil, &v) // in a KeyFeed, this field carries the value
 	return message.AppendFeedRow(nil, &r)
 }

@@ -20,7 +20,9 @@ const keysPerBatch = 1000
 func (s *Service) List(yield func(sqlview.Document) bool) {
 	spaces := slices.DeleteFunc(s.host.Directory().Namespaces(), s.isBeingRemoved)
 	for _, r := range s.host.Replicas() {
-		dirty := s.dirtyRows(r.ID) // before reading the replica, so that a document being written back is in one of the two
+		// Fetch the cache's dirty documents before reading the replica. One that is written back in between is then seen in at
+		// least one of the two places.
+		dirty := s.dirtyRows(r.ID)
 		for i := range spaces {
 			if !listNamespace(r, &spaces[i], dirty, yield) {
 				return
@@ -48,7 +50,7 @@ func listNamespace(
 ) bool {
 	id, badID := hex.DecodeString(ns.ID)
 	key, badKey := tables.ParseKey(ns.Key)
-	if badID != nil || badKey != nil { // no client can have put anything there
+	if badID != nil || badKey != nil { // the definition is invalid, so no client can have stored a document
 		return true
 	}
 
@@ -92,6 +94,6 @@ func listNamespace(
 		if len(rows) < keysPerBatch {
 			return true
 		}
-		from = string(rows[len(rows)-1].Key) + "\x00"
+		from = string(rows[len(rows)-1].Key) + "\x00" // the smallest key after the last one
 	}
 }

@@ -12,6 +12,13 @@ import (
 	"dmalloc/message"
 )
 
+// The leader of a company keeps the documents of live namespaces in a write-back cache (cache.go). This file is the entry point
+// for all requests about keys, and decides how each one is served:
+//
+//   - A request that touches no live namespace takes the ordinary path, Host.Submit.
+//   - A simple read or change of live documents goes to the cache with a function, request.fromMemory, that serves it there.
+//   - Any other request about live documents goes to the cache without one. The cache writes its changes back, and passes it on.
+
 const (
 	writeBackInterval = time.Second            // how long a document stays dirty before its write-back starts
 	retryInterval     = 10 * time.Millisecond  // after a step that the company could not do
@@ -26,7 +33,8 @@ const (
 	shutdownTimeout   = 2 * time.Second        // for the last write-back
 )
 
-// changeGroup counts changes in flight by company, and by the namespaces that were live when they arrived.
+// changeGroup is the key under which changes in flight are counted: their company, and the namespaces that were live when they
+// arrived.
 type changeGroup struct {
 	company message.CompanyID
 	live    *namespaceSet
@@ -193,7 +201,7 @@ func (s *Service) Change(m *message.Message, reply service.Reply) {
 
 // Batch serves BATCH and GATHER, which bypass the cache. It therefore refuses keys of a live namespace.
 func (s *Service) Batch(m *message.Message, reply service.Reply) {
-	hasKeys := m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)
+	hasKeys := m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET) // Value is the operation of the batch's elements
 	if !s.idle() && hasKeys {
 		var x message.Element
 		for all := m.Elements(); all.Next(&x); {
@@ -237,7 +245,7 @@ func (s *Service) ServeRead(m *message.Message, reply service.Reply) {
 	q := &request{m: m, reply: reply}
 	switch m.Op {
 	case message.GET:
-		route := uint8(min(m.Value, message.MaxCompany))
+		route := uint8(min(m.Value, message.MaxCompany)) // in a GET, Value has the role of Item.Route, and Data is the key
 		q.items = []message.Item{{Kind: message.CheckKey, Key: m.Data, Route: route}}
 		if len(m.Data) >= message.TableID && s.liveIDs()[string(m.Data[:message.TableID])] {
 			q.fromMemory = (*cache).serveGet
@@ -254,8 +262,9 @@ func (s *Service) ServeRead(m *message.Message, reply service.Reply) {
 		}
 	}
 
+	// A REFRESH that checks only the markers of tables concerns no document, so it must not force a write-back.
 	onlyMarkers := !slices.ContainsFunc(q.items, func(x message.Item) bool { return !slots.IsMarker(x.Key) })
-	listsTables := m.Op == message.REFRESH && onlyMarkers // which must not force a write-back
+	listsTables := m.Op == message.REFRESH && onlyMarkers
 	if listsTables || !s.touchesLive(m, q.items) {
 		s.host.Submit(m, reply)
 		return

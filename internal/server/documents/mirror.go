@@ -14,7 +14,9 @@ import (
 	"dmalloc/message"
 )
 
-// mirrorManager runs one mirror for each company that this node leads and each namespace with the pager remote or sim.
+// mirrorManager runs one mirror for each company that this node leads and each namespace with the pager remote or sim. A mirror
+// replicates the company's documents of that namespace to and from a remote service (package mirror). With sim, the remote
+// service is simulated by another local namespace.
 type mirrorManager struct {
 	host  service.Host
 	cfg   Config
@@ -24,8 +26,9 @@ type mirrorManager struct {
 	tasks map[mirrorKey]*mirrorTask
 }
 
-// mirrorKey identifies a mirror. A change of the pager's options replaces the mirror, and so does a change of the company's
-// slots. During a move, both companies mirror the documents that have moved, which is harmless.
+// mirrorKey identifies a mirror. A change of the pager's options replaces the mirror, and so does a change of the slots (the
+// parts of the table) that the company stores. While slots move, both companies mirror the documents that have moved, which is
+// harmless.
 type mirrorKey struct {
 	table, options string
 	slots          string
@@ -58,7 +61,7 @@ func (s *mirrorManager) reconcile() {
 			continue
 		}
 		for _, r := range s.host.Replicas() {
-			storesTable := r.ID != 0 && int(r.ID) < t.Reach()
+			storesTable := r.ID != 0 && int(r.ID) < t.Reach() // the table's keys are in the companies 1 to Reach()-1
 			if !storesTable || !r.Leads() || !s.cfg.Current(r) {
 				continue
 			}
@@ -134,7 +137,7 @@ func (s *mirrorManager) seek(c message.CompanyID, items []message.Item) {
 	}
 }
 
-// handleSeek serves SEEK.
+// handleSeek serves SEEK, with which a client announces that it watches documents that may exist only on the remote side.
 func (s *Service) handleSeek(m *message.Message, reply service.Reply) {
 	items, err := message.ParseItems(m.Data)
 	if err != nil {
@@ -163,7 +166,8 @@ type localFeed struct {
 	cursor uint64
 }
 
-// changed implements mirror.Config.Changed. It reports all at the first call, and whenever the feed has lost the cursor.
+// changed implements mirror.Config.Changed: it waits for changes, and returns their keys. It sets all, which means that any key
+// may have changed, at the first call and whenever the feed no longer has the changes since the cursor.
 func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err error) {
 	id, err := hex.DecodeString(f.table)
 	if err != nil {

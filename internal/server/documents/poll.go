@@ -14,7 +14,11 @@ import (
 	"dmalloc/message"
 )
 
-// handleFeed serves FEED as a long poll.
+// FEED is a long poll. The watcher sends a cursor, which is its position in the company's changes. The node replies with the
+// changes after that cursor as soon as there are any, together with the next cursor. The cursor is lost if the node no longer
+// has those changes. The reply then has Gap set, and the watcher must read its keys again.
+
+// handleFeed serves FEED. m.Data lists the IDs of the tables to watch, and is empty for all tables.
 func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	r := s.host.Route(m, reply)
 	if r == nil {
@@ -32,7 +36,7 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 			message.MaxTables, message.TableID, len(m.Data))))
 		return
 	}
-	cursorGeneration := poll.Cursor >> message.IndexBits
+	cursorGeneration := poll.Cursor >> message.IndexBits // a cursor is a log index, whose top bits are the company's generation
 	if cursorGeneration > r.Generation {
 		reply(m.Answer(message.Stale, fmt.Sprintf(
 			"company %s has a newer generation than the replica on node %s; try another owner", m.Company, s.host.ID())))
@@ -102,8 +106,9 @@ func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
 	return nil, more
 }
 
+// response builds a reply with the encoded changes in rows, and the next cursor.
 func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Message {
-	if next == 0 {
+	if next == 0 { // the replica has not applied any entry
 		return q.m.Answer(message.Unavailable, fmt.Sprintf(
 			"company %s has not elected a leader yet, according to node %s", q.r.ID, q.host.ID()))
 	}
@@ -118,8 +123,8 @@ func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Messag
 	return a
 }
 
-// wait returns the reply at the next change. On timeout, a majority must confirm that there was none: a partitioned
-// replica would report no changes forever.
+// wait returns the reply at the next change. After a timeout, it reports that nothing has changed only if a majority confirms
+// that this replica is up to date. Otherwise a partitioned replica would report no changes forever.
 func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 	requested := time.Duration(min(q.m.FeedRequest().WaitMS, math.MaxInt32)) * time.Millisecond
 	timer := time.NewTimer(min(requested, maxPollWait))
@@ -165,7 +170,7 @@ func (c *cache) serveFeed(q *request) bool {
 	f := c.feed
 	poll := q.m.FeedRequest()
 	answer := func(rows []byte, next uint64, lost bool) bool {
-		if lost || poll.Cursor == 0 {
+		if lost || poll.Cursor == 0 { // tell the watcher which versions may have been lost with earlier leaders
 			service.View(c.r, func(x *company.Company) { rows = x.AppendGaps(slices.Clip(rows)) })
 		}
 		a := q.m.Answer(message.Done, "")
@@ -176,10 +181,12 @@ func (c *cache) serveFeed(q *request) bool {
 		return true
 	}
 
+	// A cursor from before this leader took over is lost, but the watcher can be told which version each document had at that
+	// time.
 	if rows, first, ok := f.renewalsFor(poll.Cursor); ok {
 		return answer(rows, first, true)
 	}
-	if poll.Cursor == 0 {
+	if poll.Cursor == 0 { // a new watcher only asks for its first cursor
 		return answer(nil, c.set.Clock(), false)
 	}
 	rows, next, lost, more := f.since(poll.Cursor, nil)
@@ -198,7 +205,7 @@ func (c *cache) serveFeed(q *request) bool {
 			"node %s has reached its limit of %d pending change feed requests", s.host.ID(), maxPolls))
 	}
 
-	requested := time.Duration(min(poll.WaitMS, 1<<20)) * time.Millisecond
+	requested := time.Duration(min(poll.WaitMS, 1<<20)) * time.Millisecond // min prevents an overflow
 	timeout := min(requested, maxPollWait)
 	started := s.host.Go(func() {
 		defer func() { <-s.feeds.slots }()

@@ -11,6 +11,12 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves requests for live documents from the leader's memory. c.mu is held throughout. Each serve method returns true
+// if it has dealt with the request, and false if the request must bypass the cache and go to the log or the replica.
+//
+// Each method checks the leader lease after its work and before it replies (DOCUMENTS2). Without the lease, another node may
+// have become the leader, so confirmLeadership asks a majority, and then serves the request again.
+
 // load reads a document into the cache. It returns false if a prepared transaction has locked the key, so that the
 // request must go through the log.
 func (c *cache) load(key []byte) bool {
@@ -18,7 +24,7 @@ func (c *cache) load(key []byte) bool {
 		return true
 	}
 	if c.s.cachedBytes.Load() > c.s.memoryLimit {
-		c.set.Shrink(0)
+		c.set.Shrink(0) // evict all clean documents
 	}
 
 	free := false
@@ -42,7 +48,8 @@ func (c *cache) misrouted(items []message.Item) (is bool) {
 	return is
 }
 
-// locked reports whether a prepared transaction, such as a batch of a move, locks the key of an item.
+// locked reports whether a prepared transaction locks the key of an item. Moving keys to another company is one such
+// transaction.
 func (c *cache) locked(items []message.Item) (is bool) {
 	service.View(c.r, func(x *company.Company) {
 		is = slices.ContainsFunc(items, func(item message.Item) bool {
@@ -59,10 +66,10 @@ func (c *cache) loggedVersion(key []byte) (version uint64) {
 	return version
 }
 
-// serveChange serves a CHANGE of one document. Like the other serve methods, it returns false if the request needs the log.
+// serveChange serves a CHANGE of one document.
 func (c *cache) serveChange(q *request) bool {
 	if c.s.cachedBytes.Load() > c.s.memoryLimit {
-		c.set.Shrink(0)
+		c.set.Shrink(0)    // evict all clean documents
 		if c.set.Dirty() { // only a write-back frees the rest
 			q.tries++
 			if q.tries > maxTries {
@@ -76,6 +83,8 @@ func (c *cache) serveChange(q *request) bool {
 	if !c.load(q.items[q.changed].Key) {
 		return false
 	}
+
+	// Check whether this is a retry of a request that has been answered, either from memory or by the log.
 	x := &q.items[q.changed]
 	first, repeated := c.set.Answered(q.m, x.Key)
 	if !repeated {
@@ -85,7 +94,7 @@ func (c *cache) serveChange(q *request) bool {
 		}
 	}
 
-	c.set.LogAnswers = c.s.host.Directory().Format() >= message.DedupFormat
+	c.set.LogAnswers = c.s.host.Directory().Format() >= message.DedupFormat // older formats cannot store replies with a write-back
 	var step live.Step
 	if repeated {
 		step = c.set.Repeat(q.m, x, first)
@@ -94,9 +103,9 @@ func (c *cache) serveChange(q *request) bool {
 	}
 
 	switch {
-	case !c.hasSpace(step.Space): // DOCUMENTS3
+	case !c.hasSpace(step.Space): // the company might have no space for the write-back (DOCUMENTS3)
 		return false
-	case !repeated && c.s.losingMajority(c.r.ID): // DOCUMENTS5
+	case !repeated && c.s.losingMajority(c.r.ID): // the write-back might find no majority (DOCUMENTS5)
 		return false
 	case step.MustWait:
 		c.enqueue(q)
@@ -131,14 +140,17 @@ func (c *cache) respond(q *request, a *message.Message) {
 // serveGet serves GET.
 func (c *cache) serveGet(q *request) bool {
 	a := q.m.Answer(message.Done, "")
-	if isDocument(q.m.Data) { // the pager may have changed by now, while the cache still has the newest version
+	// m.Data is the key. Use the cache even if the namespace has just stopped being live, because it still has the newest
+	// version.
+	if isDocument(q.m.Data) {
 		if !c.load(q.m.Data) {
 			return false
 		}
 		version, value, _ := c.set.Get(q.m.Data)
 		got := message.GetReply{Newest: c.set.Clock()}
 		if version != 0 {
-			got = message.GetReply{Version: version, Type: 1, Size: uint64(len(value))}
+			const documentType = 1 // the type number with which a document is stored
+			got = message.GetReply{Version: version, Type: documentType, Size: uint64(len(value))}
 			a.Data = value
 		}
 		message.Set(a, got)
@@ -151,8 +163,9 @@ func (c *cache) serveGet(q *request) bool {
 		return true
 	}
 
-	// A move of slots reads the company's generation from the index in the reply for the placement record. The cache's clock
-	// must not replace that index, because versions may derive from another company's.
+	// For a live document, the reply's Index is the cache's latest version instead of a log index. The exception is the table's
+	// placement record. A move of slots reads the company's generation from the Index of that reply, and a version would give the
+	// wrong one, because versions may derive from those of another company.
 	if !slots.IsRecord(q.m.Data) {
 		got := a.GetReply()
 		a.Index = c.set.Clock()
@@ -195,7 +208,8 @@ func (c *cache) serveRefresh(q *request) bool {
 			row.Value = nil
 		}
 
-		if row.Alone || row.Version != x.Value {
+		callerVersion := x.Value
+		if row.Alone || row.Version != callerVersion {
 			extended := message.AppendRefreshRow(a.Data, &row)
 			overLimit := limit > 0 && len(extended) > limit
 			tooLong := overLimit || len(extended) > message.MaxData

@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// A live document that is dirty exists only in the leader's memory. This file keeps such documents from being lost in the two
+// planned ways in which a leader can lose its role: a leadership transfer, and the shutdown of the leader or of the followers
+// that it needs.
+
 // SuspendCache prepares a leadership transfer (DOCUMENTS4). It stops serving a company's documents from memory, and returns when
 // the dirty ones are in the log. Requests are queued until the caller calls release, which it must do after an error, too.
 func (s *Service) SuspendCache(ctx context.Context, id message.CompanyID) (release func(), err error) {
@@ -19,8 +23,9 @@ func (s *Service) SuspendCache(ctx context.Context, id message.CompanyID) (relea
 	release = func() {
 		c := s.cacheOf(id)
 		if c != nil {
-			// Raft may still be transferring. It drops proposals meanwhile, so a closed cache cannot open until the outcome is certain.
-			// Counting a bypass keeps a write-back that is already in flight from opening it.
+			// The transfer may still be in progress, so close the cache. Opening it takes a proposal, and Raft drops proposals
+			// during a transfer, so it stays closed until the outcome is certain. Counting a bypass keeps a write-back that is
+			// already in flight from opening it.
 			c.mu.Lock()
 			c.bypasses++
 			c.invalidate()
@@ -77,7 +82,8 @@ func (s *Service) Shutdown(ctx context.Context) {
 		return
 	}
 
-	// A leader answers a SCAN of any live namespace only after its write-back, so a SCAN serves to wait for that.
+	// A leader answers a SCAN of any live namespace only after its write-back, so a SCAN serves to wait for that. Its result
+	// does not matter, so build a minimal one, for whichever namespace the loop visits last.
 	item := message.Item{Kind: message.CheckKeys, Size: 1, Data: make([]byte, sha256.Size)}
 	for id := range tables {
 		item.Key = []byte(id)
@@ -88,10 +94,12 @@ func (s *Service) Shutdown(ctx context.Context) {
 	var wg sync.WaitGroup
 	grace, cancelGrace := context.WithDeadline(ctx, graceEnd)
 	defer cancelGrace()
-	for _, n := range service.Peers(s.host.Directory(), s.host.ID(), 0) { // any of them may become a leader
+	// Tell the other nodes about this shutdown, because any of them may become a leader.
+	for _, n := range service.Peers(s.host.Directory(), s.host.ID(), 0) {
 		wg.Go(func() { _, _ = s.peerShuttingDown(grace, n) })
 	}
 
+	// Wait for the leader of each company in which this node is a follower.
 	for _, r := range s.host.Replicas() {
 		leader, _, known := r.Leader()
 		if !known || leader == s.host.ID() || r.ID == 0 {
@@ -131,7 +139,8 @@ func (s *Service) peerShuttingDown(ctx context.Context, node message.NodeID) (bo
 	return err == nil && a.PingReply().ShuttingDown, err
 }
 
-// NoteShutdown records that another node is shutting down. That holds until the directory has a later session of the node.
+// NoteShutdown records that another node is shutting down. session identifies that node's current start (see Config.Session).
+// The record applies until the directory shows that the node has started again.
 func (s *Service) NoteShutdown(id message.NodeID, session uint64) {
 	if n := s.host.Directory().Node(id); n != nil {
 		s.mu.Lock()
@@ -143,8 +152,9 @@ func (s *Service) NoteShutdown(id message.NodeID, session uint64) {
 // sessionOf returns the session that the directory records for a node: see Config.Session.
 func sessionOf(n *message.Node) uint64 { return n.Incarnation<<32 | n.Boot }
 
-// losingMajority reports whether a shutdown may leave a company without a majority. The leader's lease outlasts the majority, so
-// it would acknowledge changes that it can never write back.
+// losingMajority reports whether the announced shutdown of other nodes may leave a company without a majority. The leader's
+// lease would last a little longer than the majority, and in that time the leader would acknowledge changes that it can never
+// write back.
 func (s *Service) losingMajority(id message.CompanyID) bool {
 	d := s.host.Directory()
 	c := d.Company(id)
@@ -162,7 +172,7 @@ func (s *Service) losingMajority(id message.CompanyID) bool {
 			stopped++
 		case s.cfg.Down(o.Node):
 			down++
-		case !o.Joining && !o.Leaving: // the directory learns late whether the others vote
+		case !o.Joining && !o.Leaving: // do not count on these, because the directory learns late whether they have a vote
 			voting++
 		}
 	}

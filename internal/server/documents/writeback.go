@@ -9,6 +9,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file writes the cache's dirty documents to the company's log. One PAGEOUT is in flight at a time, and it has up to three
+// tasks:
+//
+//   - It stores dirty documents.
+//   - It reserves a range of versions, which the cache gives to later changes. The cache is open only while it has such a range.
+//   - After a change of leader, it renews namespaces: it gives all their documents new versions, above any that the previous
+//     leader may have issued. The reply lists the old and new versions, the renewals, for watchers.
+
 // flushWaiter waits until everything that was dirty at mark is in the log.
 type flushWaiter struct {
 	mark live.Mark
@@ -63,14 +71,16 @@ func (c *cache) startWriteBack() {
 	if sent == 0 && q.Reserve == 0 {
 		return
 	}
+	// Written tells the company up to which version it has all changes. If this leader fails, only higher versions count as lost.
 	q.Written = c.set.Written()
 	opening := !c.open || len(renew) > 0
-	if opening && q.Written == c.set.Clock() { // everything is written, and nothing is acknowledged until the reply
+	// If this entry writes everything, and the cache acknowledges nothing until the reply, no version issued so far can be lost.
+	if opening && q.Written == c.set.Clock() {
 		q.Written = math.MaxUint64
 	}
 	message.Set(m, q)
 	for _, id := range renew {
-		m.Data = message.AppendFeedRow(m.Data, &message.FeedRow{Key: []byte(id)})
+		m.Data = message.AppendFeedRow(m.Data, &message.FeedRow{Key: []byte(id)}) // a key that is only a table ID asks for a renewal
 	}
 
 	c.writing = true
@@ -125,12 +135,13 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		c.renewals = nil
 		c.renewalsUntil = time.Now().Add(renewalRetention)
 	}
-	for _, key := range lost { // it was changed in the log, so watchers must read it again
+	// These documents were changed in the log by someone else, so the cache has dropped them, and watchers must read them again.
+	for _, key := range lost {
 		c.feed.recordLive(&message.FeedRow{
 			Key:     []byte(key),
 			Index:   c.set.Tick(),
 			Version: c.set.Clock(),
-			Before:  1,
+			Before:  1, // a placeholder: 0 would mean that the document did not exist
 		})
 	}
 

@@ -22,8 +22,9 @@ const (
 	maxConflicts = 100 // per document; the oldest are dropped
 )
 
-// recordConflict appends a conflict to the document of the same ID in the ConflictSuffix namespace, where users can find it. The
-// entry's ID is a hash of the conflict, so it is never recorded twice.
+// recordConflict records what was lost when local and remote edits of the document name conflicted. It appends l to the document
+// of the same ID in the ConflictSuffix namespace, where users can find it. The entry's ID is a hash of l, so it is never
+// recorded twice.
 func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
 	text, err := json.Marshal(l)
 	if err != nil {

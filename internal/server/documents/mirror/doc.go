@@ -7,6 +7,9 @@
 //	                                  ▲
 //	                       client/copy ──▶ HTTP, to the hosts in --pager-hosts ──▶ the remote side
 //
+// A note is the replication state of one document (an offline.Copy), which is stored next to the document. A step is one change
+// of that state, such as a local edit or an event from the remote side. The upstream is the remote side.
+//
 //	MIRROR1  A local edit is durable once it is acknowledged, whatever happens to the remote side, and is applied there once.
 //	MIRROR2  Both sides converge when the link works and nobody edits.
 //	MIRROR3  A node connects only to the hosts that it was started with. It follows no redirect, uses no proxy, and rejects a

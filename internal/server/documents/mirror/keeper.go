@@ -12,7 +12,11 @@ import (
 	"dmalloc/message"
 )
 
-// keeper implements copy.Keeper. It stores each document's replication state in a note, next to the document that users edit.
+// keeper implements copy.Keeper, the storage of package client/copy. That package replicates a document by applying steps to its
+// replication state, an offline.Copy. The keeper stores this state in a note, next to the document that users edit.
+//
+// Users edit the document directly, and do not update the note. So before each step, the keeper compares the document with the
+// note, and turns any difference into a step of its own.
 type keeper struct {
 	ctx     context.Context //nolint:containedctx // it lives as long as the mirror
 	heap    client.ForNodes
@@ -57,10 +61,11 @@ func hashOf(d *client.Document) string {
 // Do applies a step to a document and its note in one transaction. It first applies the users' edits since the last step.
 func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (after *offline.Copy, err error) {
 	if s.Kind == offline.Kept { // ignore a checkpoint, because the stored note is more up to date
-		s = &offline.Step{Kind: offline.LossSeen}
+		s = &offline.Step{Kind: offline.LossSeen} // with a count of 0, this step changes nothing
 	}
 	ctx, cancel := wait.Within(k.ctx, txnTimeout)
 	defer cancel()
+	// The function returns the new document, the new note, and whether some edits have yet to be sent.
 	err = k.heap.Mirror(ctx, name, func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
 		id := name[strings.Index(name, "/")+1:]
 		x, storedHash, err := parseNote(id, note)
@@ -90,16 +95,16 @@ func step(
 		return d
 	}
 
-	x = x.Fill(orEmpty(d))
+	x = x.Fill(orEmpty(d)) // the note omits the bodies of the entries that the document has; Strip below removes them again
 	edited := hashOf(d) != storedHash || (d != nil && !sameLinks(x.Shown(), d))
 	if edited {
 		x = x.Do(localEdit(x, d, now))
 	}
 	x = x.Do(s)
 
-	next = x.Shown()
+	next = x.Shown() // the remote state with the pending local edits applied
 	switch {
-	case !x.There():
+	case !x.There(): // the document does not exist
 		next = nil
 	case !x.Whole(): // an entry has reappeared whose body is no longer here, so refetch the whole document
 		x = x.Do(&offline.Step{Kind: offline.Reset})
@@ -110,7 +115,7 @@ func step(
 	return x.Strip(orEmpty(next)), next
 }
 
-// sameLinks compares the links in _head and _next, which the hash does not tell apart.
+// sameLinks reports whether two documents have the same fields _head and _next, whose differences the hash does not reveal.
 func sameLinks(a, b *client.Document) bool { return a.Head == b.Head && a.Next == b.Next }
 
 // localEdit returns the step that describes the users' changes to d since x was stored.

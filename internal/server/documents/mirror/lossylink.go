@@ -22,7 +22,7 @@ type lossyLink struct {
 
 const (
 	maxEventsInFlight = 1024 // beyond this, the remote side waits
-	linkAttempts      = 5    // for a read request or its reply
+	linkAttempts      = 5    // tries for a read request or its reply; a write and its reply get only one
 )
 
 // transmit simulates sending one message in one direction. It fails if the message is lost in each of the tries.

@@ -56,7 +56,8 @@ func Run(ctx context.Context, cfg Config) {
 	}
 }
 
-// run mirrors until the first error. The copy talks to the remote side, and this loop tells it about local changes.
+// run mirrors until the first error. A copy.Copy does the replication with the remote side. This loop only tells it which
+// documents have changed locally.
 func run(ctx context.Context, cfg *Config) error {
 	up, err := newUpstream(cfg)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 // maxSought limits the watched documents that exist on neither side. The oldest are dropped first.
 const maxSought = 1000
 
-// seek starts to watch a remote document as soon as a local client watches it. Other documents are found by the next listing.
+// seek starts to watch a remote document as soon as a local client watches it, so that the client need not wait for it. The
+// mirror finds all other remote documents only when it next lists the remote namespace.
 func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 	var sought []string
 	for {
@@ -32,6 +33,7 @@ func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 			return
 		}
 
+		// Drop the oldest names from the list, and stop watching those whose document has not turned up.
 		for len(sought) > maxSought {
 			if _, err := c.Document(sought[0]); err != nil {
 				_ = c.Forget(sought[0]) // fails if the document has unsent edits, and then it must stay

@@ -36,7 +36,8 @@ type cluster interface {
 	Go(func()) bool
 }
 
-// cachedDocument is documents.CachedDocument.
+// cachedDocument is the cluster's copy of one of the pager's documents. CachedDocument of package client/documents implements
+// it, and describes the methods.
 type cachedDocument interface {
 	Read(ctx context.Context) (paging.Cached, error)
 	Check(c paging.Cached, kind paging.Kind, ifVersion uint64) error
@@ -129,7 +130,8 @@ func (b *broker) namespace(name string) (*namespace, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t := b.cluster.Table(name)
-	if n := b.namespaces[name]; n != nil && n.follow(t, true) {
+	const used = true
+	if n := b.namespaces[name]; n != nil && n.follow(t, used) {
 		return n, nil
 	}
 	if t == nil || !t.Pager.IsCustom() {
@@ -146,7 +148,8 @@ func (b *broker) namespace(name string) (*namespace, error) {
 func (b *broker) monitor(n *namespace) {
 	for wait.Sleep(n.ctx, tickInterval) {
 		b.mu.Lock()
-		alive := n.follow(b.cluster.Table(n.name), false)
+		const used = false
+		alive := n.follow(b.cluster.Table(n.name), used)
 		b.mu.Unlock()
 		if alive {
 			n.tick()

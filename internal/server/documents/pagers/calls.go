@@ -11,6 +11,14 @@ import (
 	"dmalloc/message"
 )
 
+// A pager is a user's program that the broker cannot contact, so the pager fetches its work:
+//
+//  1. A task adds a call to the namespace's list, and waits.
+//  2. The pager's long poll returns the calls that follow its cursor.
+//  3. The pager answers each call, which it names by its handle. That wakes the task.
+//
+// Calls are numbered by seq. Cursors and handles are such numbers, prefixed with a random string that identifies this broker.
+
 const (
 	// callOverhead bounds the size of a call without its documents, and maxBatch that of the calls in one reply.
 	callOverhead = 1 << 10
@@ -31,8 +39,8 @@ type call struct {
 
 	task   *docState // the document whose task made the call
 	awaits []*job    // the nested jobs that its handler has requested
-	lent   bool      // it has lent its slot to another task: see nesting.go
-	fault  error     // the nestingError that its handler has received, if any
+	lent   bool      // while it waits, another task runs in its slot: see nesting.go
+	fault  error     // why a nested request of its handler was refused, if one was
 }
 
 // callTable holds the open calls of a namespace.
@@ -40,7 +48,7 @@ type callTable struct {
 	calls    []*call             // by ascending seq
 	seq      uint64              // of the latest call
 	posted   chan struct{}       // closed and replaced with each new call
-	answered [answersKept]uint64 // the seqs of answered calls, modulo its length
+	answered [answersKept]uint64 // the seqs of recently answered calls, each at the index seq%answersKept
 }
 
 func (n *namespace) describe() string { return paging.Describe(n.name, n.pager.holder) }
@@ -145,12 +153,12 @@ func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(q.Add) > 0 {
+	if len(q.Add) > 0 { // the documents that the pager believes to be watched
 		n.adoptWatched(q.Add)
 	}
 
 	after, known := n.seqOf(q.Cursor)
-	r := paging.Reply{Reset: !known && q.Cursor != ""}
+	r := paging.Reply{Reset: !known && q.Cursor != ""} // the cursor is from another broker
 	hasNewCalls := len(n.calls) > 0 && n.calls[len(n.calls)-1].seq > after
 	if !r.Reset && q.Wait > 0 && !hasNewCalls {
 		n.await(n.posted, min(q.Wait, paging.MaxWait))
@@ -195,6 +203,7 @@ func (n *namespace) open(handle string) (*call, error) {
 	if seq != 0 && n.answered[seq%answersKept] == seq {
 		return nil, nil
 	}
+	// Explain a likely mistake: the pager has sent the call's ID in place of its handle.
 	if i := slices.IndexFunc(n.calls, func(c *call) bool { return c.ID == handle }); i >= 0 {
 		return nil, message.Errorf(message.InvalidArgument,
 			"cannot answer %s: that is the call's id; the call is still open; use its handle, %s",
@@ -251,7 +260,7 @@ func (n *namespace) answer(q *paging.Request) (r paging.Reply, err error) {
 func (n *namespace) refusal(c *call, q *paging.Request) error {
 	reason := cmp.Or(q.Reason, "it gave no reason")
 	switch q.Verdict {
-	case paging.Reject: // pages show this text to their users, so the reason comes first
+	case paging.Reject: // web pages show this text to their users, so the reason comes first
 		return message.Errorf(message.Rejected, "%s (rejected by %s)", reason, paging.Describe(n.name, ""))
 	case paging.Fail:
 		if c.fault != nil {

@@ -8,6 +8,10 @@ import (
 	"dmalloc/message"
 )
 
+// A job is a client's read or write that needs the pager. It may take longer than the broker holds a request (paging.MaxWait).
+// The client then gets the reply Pending, and repeats its request, which joins the same job. The jobs of a document run one at a
+// time, in the order of their arrival.
+
 const (
 	// abandonedAfter is the time without a request from its client after which a job is not started.
 	abandonedAfter = 3 * paging.MaxWait
@@ -19,7 +23,7 @@ const (
 // jobKey identifies a job. All readers of a document share one job, whose key has a zero write.
 type jobKey struct {
 	document string
-	write    message.ClientID
+	write    message.ClientID // the write's ID, which is the same in all attempts at it
 }
 
 // job is a read or a write that needs the pager.
@@ -36,7 +40,7 @@ type job struct {
 
 func (j *job) isWrite() bool { return j.key.write != message.ClientID{} }
 
-// pending reports whether the job is yet to finish. Those of a namespace that has ended never do.
+// pending reports whether the job is still going to finish. It is false for the jobs of a namespace that has ended.
 func (j *job) pending() bool { return j.request != nil && j.document.ns.ctx.Err() == nil }
 
 // decided reports whether a finished job's result also holds for a later attempt.
@@ -48,7 +52,7 @@ func (j *job) decided() bool {
 type jobTable struct {
 	jobs            map[jobKey]*job
 	waiting, nested usage
-	byAccount       map[string]usage // the parts of waiting
+	byAccount       map[string]usage // waiting, divided by the HTTP token on whose behalf the jobs were requested
 	finished        []*job           // oldest first
 	finishedBytes   int
 }
@@ -66,8 +70,9 @@ func (u usage) within(eighths int) bool {
 	return u.jobs <= MaxJobs/8*eighths && u.bytes <= MaxJobBytes/8*eighths
 }
 
-// admits reports whether there is space for another job. As in a node's HTTP server, one token may use the whole limit, and a further
-// quarter is reserved for tokens that use less than an eighth. Nested jobs have a limit of their own, because the others wait for them.
+// admits reports whether there is space for another job. Any account (an HTTP token) may use the whole limit, 8 eighths. So that
+// a busy account cannot lock out the others, 2 more eighths are available to accounts that use at most 1 eighth themselves. A
+// node's HTTP server has the same rule. Nested jobs have a limit of their own, because the other jobs wait for them.
 func (t *jobTable) admits(q *paging.Request, nested bool) bool {
 	if nested {
 		return t.nested.plus(1, q).within(8)
@@ -111,8 +116,8 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 	defer n.mu.Unlock()
 
 	j := n.jobs[key]
-	parent := n.graph.byHandle[q.Parent]
-	// A finished job runs again, unless the client only comes for its result, or that result is final.
+	parent := n.graph.byHandle[q.Parent] // for a nested request, the call whose handler has made it
+	// A finished job (one without a request) runs again, unless the client only comes for its result, or that result is final.
 	runAgain := j != nil && j.request == nil && !q.Continue && !j.decided()
 	fresh := j == nil || runAgain
 
@@ -135,7 +140,7 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 				"%s is not keeping up: the limit of %d waiting requests or %s has been reached; nothing was changed; try again later",
 				n.describe(), MaxJobs, message.SizeText(MaxJobBytes))
 		}
-		q.First = q.First && j == nil // its retry may have overtaken it
+		q.First = q.First && j == nil // if a job exists, a retry has overtaken this request, so it is not the first after all
 		d := n.document(key.document)
 		j = &job{key: key, document: d, request: q, nested: parent != nil, done: make(chan struct{})}
 		n.jobs[key] = j
@@ -153,9 +158,9 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 
 	n.await(j.done, paging.MaxWait)
 	switch {
-	case n.ctx.Err() != nil && (j.request != nil || j.err != nil):
+	case n.ctx.Err() != nil && (j.request != nil || j.err != nil): // the namespace has ended, and the job has not succeeded
 		return paging.Reply{}, n.replaced(j)
-	case j.request != nil:
+	case j.request != nil: // not finished yet
 		return paging.Reply{Pending: true, Holder: n.pager.holder}, nil
 	}
 	return j.reply, j.err

@@ -15,8 +15,8 @@ import (
 
 const (
 	tickInterval = 250 * time.Millisecond
-	// takeoverGrace is how long calls wait for a standby after the lock was last found held, which each poll checks.
-	// When the polls stop, the ticks continue the checks.
+	// takeoverGrace is how long after the pager's lock was last found held a standby pager may take over, before the open calls
+	// fail. Each poll of the pager checks the lock. When the polls stop, the ticks continue the checks.
 	takeoverGrace = paging.MaxWait + time.Second
 	// idleTimeout is how long a namespace's state outlasts its last request, unless a pager still holds the lock.
 	idleTimeout = time.Minute
@@ -31,7 +31,7 @@ type namespace struct {
 	cancel      context.CancelFunc
 	graph       *waitGraph
 
-	mu      *sync.Mutex // the graph's; guards the fields below, and all documents, sessions, jobs and calls
+	mu      *sync.Mutex // graph.mu, which all namespaces share; guards the fields below, and all documents, sessions, jobs and calls
 	used    time.Time   // of the last request
 	options string
 	pager   presence
@@ -41,7 +41,7 @@ type namespace struct {
 	callTable
 }
 
-// presence is what the broker knows about the pager's lock.
+// presence is what the broker knows about the lock that a namespace's pager holds while it is running.
 type presence struct {
 	token  uint64 // the highest fencing token that the broker has seen
 	holder string
@@ -134,9 +134,9 @@ func (n *namespace) readLock() (uint64, error) {
 		p.seen = time.Now()
 		p.away = false
 		n.reloadAll()
-	case token != 0:
+	case token != 0: // the same pager still has it
 		p.seen = time.Now()
-	case !p.away && asked.Sub(p.seen) > takeoverGrace:
+	case !p.away && asked.Sub(p.seen) > takeoverGrace: // the lock is free, and no standby has taken over in time
 		p.away = true
 		n.failCalls()
 		for _, d := range n.documents {
@@ -147,7 +147,8 @@ func (n *namespace) readLock() (uint64, error) {
 	return token, nil
 }
 
-// interrupted replaces the error of a step that has changed nothing, if the namespace has ended.
+// interrupted returns the error to report for a step that has failed without changing anything. If the namespace has ended, err
+// is only a consequence of that, so it reports that the namespace no longer has a custom pager.
 func (n *namespace) interrupted(err error) error {
 	if n.ctx.Err() != nil {
 		return paging.NotCustom(n.name)

@@ -12,9 +12,12 @@ import (
 
 // This file keeps handlers that wait for other documents from deadlocking (PAGERS6).
 //
-// A request that a handler makes is nested: it names the handler's call as its parent. If it had to wait for one of the MaxCalls
-// slots, all of them could be held by such parents. So a call that waits lends its slot to one task at a time, which can lend it on.
-// Every chain of waiting calls therefore ends in a call that makes progress, unless it is a cycle, which is refused.
+// A handler is the pager's code that runs for a call. It may itself read or write a document that needs a pager. Such a request
+// is nested, and names the handler's call as its parent. A namespace has only MaxCalls slots for tasks. If a nested request had
+// to wait for one, all of them could be held by parents that wait in turn.
+//
+// So a call that waits lends its slot to one task at a time, which can lend it on. Every chain of waiting calls therefore ends
+// in a call that makes progress, unless it is a cycle, which is refused.
 
 // waitGraph has the open calls of all namespaces, because a handler may use any of them. Its edges are call.awaits.
 type waitGraph struct {
@@ -23,8 +26,9 @@ type waitGraph struct {
 	parents  map[*call]bool   // those of them that have made a nested request
 }
 
-// nestingError is the refusal of a nested request. It passes through the handlers that fail because of it, so that the first client
-// gets the cause, and not a chain of wrapped errors that is cut off before it.
+// nestingError is the refusal of a nested request. If the handler then fails, the broker reports this error in place of the
+// handler's, at each level. The original client thus gets the cause, instead of a long chain of wrapped errors whose end is cut
+// off.
 type nestingError struct{ error }
 
 func (e nestingError) Unwrap() error { return e.error }
@@ -42,7 +46,7 @@ func (c *call) checkNesting(d *docState) error {
 		}
 		why = fmt.Sprintf("the pager's handlers form a cycle, in which %s waits for %s",
 			c.task.name(), strings.Join(path, ", which waits for "))
-	case c.task.depth+1 >= paging.MaxDepth && (d == nil || !d.running):
+	case c.task.depth+1 >= paging.MaxDepth && (d == nil || !d.running): // d would need a task at the end of a chain that is too long
 		why = fmt.Sprintf("%d handlers of the pager already wait for each other, which is the limit; the last is that of %s",
 			paging.MaxDepth, c.task.name())
 	default:
@@ -88,7 +92,8 @@ func (c *call) lend() {
 		if c.lent || d.running {
 			continue
 		}
-		// The chains of one namespace stay within MaxOpenCalls. The check is for tasks that outlive their lender.
+		// Lending alone cannot exceed MaxOpenCalls in one namespace. But a task can outlive the call that lent it its slot, so
+		// check.
 		if d.ns.running >= paging.MaxOpenCalls || c.task.depth+1 >= paging.MaxDepth {
 			continue
 		}

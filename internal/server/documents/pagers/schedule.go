@@ -7,8 +7,12 @@ import (
 	"dmalloc/internal/core/documents/paging"
 )
 
-// reserved is the number of task slots that jobs and notifications (Watch and Unwatch calls) are each guaranteed. A client that
-// starts to watch thousands of documents therefore does not delay writers, nor the other way round.
+// This file decides which document's work runs next. A document has two kinds of work: jobs, which are clients' reads and
+// writes, and notifications, which tell the pager that the document is now watched or no longer watched. A task is a goroutine
+// that does one piece of work, and it occupies one of paging.MaxCalls slots.
+
+// reserved is the number of slots that jobs and notifications are each guaranteed. A client that starts to watch thousands of
+// documents therefore does not delay writers, nor the other way round.
 const reserved = paging.MaxCalls / 4
 
 // docState is a document that is watched or has work to do.
@@ -77,7 +81,7 @@ func (n *namespace) schedule(d *docState) {
 		queue = &n.withJobs
 	case n.notification(d) != "":
 		queue = &n.others
-	case len(d.watchers) == 0 && !(d.notified && n.pager.serving()):
+	case len(d.watchers) == 0 && !(d.notified && n.pager.serving()): // nobody watches it, and no Unwatch call is owed
 		delete(n.documents, d.id)
 		delete(n.retries, d)
 	}
@@ -140,7 +144,7 @@ func (n *namespace) start(d *docState) {
 		n.notifying -= notifying
 		n.graph.taskEnded(d)
 		n.schedule(d)
-		n.dispatch() // schedule does not if d is running again
+		n.dispatch() // schedule skips this if taskEnded has started another task for d
 	})
 }
 

@@ -11,11 +11,12 @@ import (
 	"dmalloc/message"
 )
 
-// maxPending is the number of requests of each step that a node holds at a time. The steps are counted separately, so that waiting
-// writers cannot keep out the answers that they wait for. If a step is at the limit, nested requests use a further allowance.
+// maxPending limits the requests that a node holds at a time, for each step (kind of PAGER request, given in Message.Value). The
+// steps are counted separately, so that waiting writers cannot keep out the answers that they wait for. If a step is at the
+// limit, nested requests, which the pager's own handlers make, have a further allowance.
 const maxPending = 2 * MaxJobs
 
-// server runs a broker while its node leads company 1.
+// server runs a broker while its node leads company 1, which is message.LockCompany.
 type server struct {
 	host     service.Host
 	admitted [message.PagerVerify + 1]chan struct{} // a semaphore for each step
@@ -38,7 +39,7 @@ func New(host service.Host) service.Service {
 	return service.Service{
 		Name:     "pagers",
 		Handlers: map[message.Op]service.Handler{message.PAGER: s.handle},
-		Tick:     func() { s.current(false) },
+		Tick:     func() { s.current(false) }, // stops the broker if the leadership has ended, and never starts one
 	}
 }
 
@@ -74,12 +75,14 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 	if r == nil {
 		return
 	}
-	b := s.current(true)
+	const create = true
+	b := s.current(create)
 	if b == nil {
 		reply(r.NotLeader(m))
 		return
 	}
 
+	// Every reply names the broker's node and its Raft term, which is all that PagerLocate asks for.
 	a := m.Answer(message.Done, "")
 	a.Value = uint64(s.host.ID())
 	_, a.Term, _ = r.Leader()

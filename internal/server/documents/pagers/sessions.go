@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// The pager is told when a document gets its first watcher (a Watch call) and when it loses its last (Unwatch). This file tracks
+// who watches what. Each client has a session, which it renews with a long poll. Its requests add and remove documents. The
+// replies carry news: for each document, whether the pager has supplied it, or cannot.
+
 const (
 	// sessionTimeout is how long the watches of a client that has crashed still count.
 	sessionTimeout = 10 * time.Second
@@ -99,7 +103,7 @@ func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
 
 	nothingToDo := q.IDs()+len(s.news) == 0
 	if q.Seq == s.seq && nothingToDo && !created {
-		s.wakeUp()
+		s.wakeUp() // end the session's previous request, if that is still waiting
 		s.wake = make(chan struct{})
 		n.await(s.wake, paging.MaxWait)
 	}
@@ -130,7 +134,7 @@ func (n *namespace) renewSession(id uint64, add []string) (*session, error) {
 	}
 
 	if s == nil {
-		s = &session{epoch: rand.Uint64() | 1, documents: map[string]*docState{}, news: map[string]bool{}}
+		s = &session{epoch: rand.Uint64() | 1, documents: map[string]*docState{}, news: map[string]bool{}} // the epoch is never 0
 		n.sessions[id] = s
 	}
 	s.renewed = time.Now()
@@ -140,7 +144,7 @@ func (n *namespace) renewSession(id uint64, add []string) (*session, error) {
 // apply applies the acknowledgments, removals and additions of a request to its session.
 func (n *namespace) apply(s *session, q *paging.Request) {
 	for _, id := range q.Ack {
-		if s.news[id] {
+		if s.news[id] { // if false, the state has changed again since it was sent
 			delete(s.news, id)
 		}
 	}
@@ -193,7 +197,8 @@ func (n *namespace) expireSessions() {
 	}
 }
 
-// adoptWatched takes over the documents that an earlier broker has announced to the pager.
+// adoptWatched takes over the documents that the pager believes to be watched, because an earlier broker has told it so. They
+// are put in pagerSession, which gives their watchers time to return before the pager gets Unwatch calls.
 func (n *namespace) adoptWatched(ids []string) {
 	for _, id := range ids {
 		if n.documents[id] != nil || len(n.documents) < 2*MaxWatches {
@@ -223,7 +228,7 @@ func (n *namespace) notify(d *docState, kind paging.Kind) {
 	var err error
 	n.unlocked(func() { _, err = n.load(d.id, kind) })
 	switch code := message.CodeOf(err); {
-	case kind == paging.Unwatch && code != message.Timeout && code != message.Unavailable:
+	case kind == paging.Unwatch && code != message.Timeout && code != message.Unavailable: // the pager has heard it
 		d.notified = false
 		d.failures = 0
 	case generation != n.pager.generation || n.pager.away: // the result is obsolete

@@ -17,6 +17,13 @@ import (
 )
 
 // This file holds the tasks that read and write documents. They run without namespace.mu.
+//
+// A task works in rounds. It reads the cluster's copy of the document, calls the pager, and stores the answer with a
+// compare-and-swap. The pager may push a change of its own at any time. If a push makes the swap of a write fail, the write runs
+// another round.
+//
+// A client may retry a write, even on another broker, and every attempt must get the same outcome. So a write that is refused
+// first records the reason, and is then abandoned: its ID is used up, so that no other attempt can store it (PAGERS4, PAGERS5).
 
 // maxRounds is how often the pager is called for a write that its pushes keep overtaking.
 const maxRounds = 8
@@ -24,9 +31,11 @@ const maxRounds = 8
 // roundTimeout limits one round: a read, a call and a swap.
 const roundTimeout = paging.CallTimeout + 2*clusterTimeout
 
-// load makes a call that is not a write, stores the answer, and reports whether the document exists. If a push has changed the
-// document meanwhile, the push wins. One that left the version alone, such as the eviction of a document that was not cached yet,
-// may still be newer than the answer, so the call is repeated.
+// load makes a call that is not a write, stores the answer, and reports whether the document exists.
+//
+// If a push has changed the document's version in the meantime, the swap fails, and the push wins. But a push can also leave the
+// version alone, as the eviction of a document that was not cached does. The answer may then be outdated although the swap
+// succeeds, so load repeats the call if the count of pushes has changed.
 func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
 	ctx, cancel := wait.Within(n.ctx, roundTimeout)
 	defer cancel()
@@ -66,7 +75,8 @@ func (n *namespace) pushes(id string) uint64 {
 	return n.documents[id].pushes
 }
 
-// admitPush serves PagerVerify.
+// admitPush serves PagerVerify, which a pager sends before it pushes a document. It checks the pager's token, and counts the
+// push.
 func (n *namespace) admitPush(q *paging.Request) (paging.Reply, error) {
 	err := n.verify(q.Token)
 	n.mu.Lock()
@@ -79,8 +89,9 @@ func (n *namespace) admitPush(q *paging.Request) (paging.Reply, error) {
 
 var errOvertaken = message.Errorf(message.Unavailable, "the pager's pushes kept changing the document; try again")
 
-// writeTask is one attempt at a client's write. Its document is opened under the write's ID, and it returns a final outcome only
-// after a Swap or an Abandon, which find that of an earlier attempt (PAGERS4).
+// writeTask is one attempt at a client's write. Its document is opened with the write's ID as the idempotency key. The task
+// returns a final outcome only after a Swap or an Abandon, because both report the outcome of an earlier attempt if there was
+// one (PAGERS4).
 type writeTask struct {
 	n        *namespace
 	request  *paging.Request
@@ -115,7 +126,8 @@ func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
 	return r, w.explain(errOvertaken)
 }
 
-// explain corrects the error of a write that the pager has accepted, and may therefore have applied to its own data.
+// explain returns the error to report for a write. If the pager has accepted the write, it may have applied it to its own data,
+// and the error must not claim that nothing was changed.
 func (w *writeTask) explain(err error) error {
 	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
 		return err
@@ -138,7 +150,7 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	ctx, cancel := wait.Within(ctx, 2*roundTimeout)
 	defer cancel()
 	q := w.request
-	if !q.First && !w.accepted { // PAGERS5
+	if !q.First && !w.accepted { // an earlier attempt may have been refused, and this one must then be too (PAGERS5)
 		why, found, err := w.document.RecordedRefusal(ctx)
 		if err != nil {
 			return r, true, err
@@ -154,7 +166,7 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	}
 	p, err := q.Propose(was)
 	switch {
-	case p.Repeated:
+	case p.Repeated: // the document shows that this edit has already been applied
 		return paging.Reply{Rev: was.Rev, Hash: paging.Hash(was.Data), Repeated: true, Body: p.Report}, true, nil
 	case w.accepted && paging.SameContent(w.next, was.Data): // the pager has pushed the result of this very write
 		if q.Kind != paging.Edit {
@@ -165,7 +177,7 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 		if err != nil {
 			return r, true, err
 		}
-	default:
+	default: // check the write's condition, and ask the pager
 		if unmet := w.document.Check(was, q.Kind, q.IfVersion); unmet != nil {
 			err = unmet
 		}
@@ -195,11 +207,11 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	return paging.Reply{Rev: rev, Hash: paging.Hash(w.next), Body: w.report}, done, err
 }
 
-// read returns the document that the write applies to. The pager may have one that is not cached, which an edit would otherwise
-// replace with its own changes alone.
+// read returns the document that the write applies to. If the cluster has no copy (Rev is 0), it first loads the document from
+// the pager. Otherwise an edit would start from an empty document, and replace the pager's with its own changes alone.
 func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
-	exists := !w.accepted || w.next != nil
-	for range maxRounds { // an eviction can follow the load
+	exists := !w.accepted || w.next != nil // it may exist, unless the pager's answer in an earlier round has removed it
+	for range maxRounds {                  // an eviction can follow the load
 		was, err := w.document.Read(ctx)
 		if err != nil || was.Rev != 0 || !exists {
 			return was, err
@@ -212,7 +224,9 @@ func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
 	return paging.Cached{}, errOvertaken
 }
 
-// refuse ends a write with an error, unless an earlier attempt has succeeded and is the very reason for the refusal.
+// refuse ends a write with the error why. It records a definite refusal and abandons the write, so that all attempts get the
+// same error. If that shows that an earlier attempt has succeeded, which may be the very reason for this refusal, it returns
+// success.
 func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
 	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) {
 		// The pager may have applied the write, so explain turns this into a temporary error.
