@@ -17,13 +17,15 @@ import (
 // Lead transfers the leadership of a company to a node, and returns when that node leads. The error is InvalidArgument if
 // the node is not an owner of the company.
 func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error {
-	return ac.lead(ctx, company, node, false)
+	const rebalance = false
+	return ac.lead(ctx, company, node, rebalance)
 }
 
 // Rebalance is Lead for a transfer that the cluster has decided on by itself. The election history then shows rebalancing as the
 // cause. Only nodes need it.
 func Rebalance(ctx context.Context, ac AdminClient, company message.CompanyID, node message.NodeID) error {
-	return ac.lead(ctx, company, node, true)
+	const rebalance = true
+	return ac.lead(ctx, company, node, rebalance)
 }
 
 func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node message.NodeID, rebalance bool) error {

@@ -29,7 +29,7 @@ type Backend interface {
 	Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool)
 	// Allocate is Do for a request that another company could serve as well. After an error of rpc.Definite, it may be sent there.
 	Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error)
-	// Took and Gave update the client's estimate of a company's free space.
+	// Took and Gave update the client's estimate of a company's free space, after size bytes were allocated or freed there.
 	Took(company message.CompanyID, size uint64)
 	Gave(company message.CompanyID, size uint64)
 }
@@ -77,10 +77,11 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 			return batch.Target{Company: company}, nil
 		},
 		Do: allocate,
+		// The allocations of one run are adjacent, and the reply has only the address of the first.
 		Applied: func(run []int, address uint64) {
 			for _, i := range run {
 				addresses[i] = message.Addr(address)
-				byname.From(ctx).ForgetRange(addresses[i], sizes[i])
+				byname.From(ctx).ForgetRange(addresses[i], sizes[i]) // a name that was looked up there belongs to a freed allocation
 				address += block.Footprint(sizes[i])
 			}
 		},
@@ -113,7 +114,7 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 				pending = p.Send(ctx, b, pending)
 				tried[company] = true
 			}
-			p.Finish(ctx, b, pending)
+			p.Finish(ctx, b, pending) // what no company has taken becomes single requests
 		}
 	})
 }
@@ -129,6 +130,7 @@ func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.
 		return company, nil
 	}
 
+	// A keyed batch tries the companies in ascending order. The directory pins their number for its retries.
 	if len(tried) == 0 {
 		return 1, nil
 	}
@@ -154,7 +156,7 @@ func allocate(ctx context.Context, b Backend, company message.CompanyID, m *mess
 		return reply, err
 	}
 
-	// Make up a reply whose Value says that every element was skipped.
+	// Make up a reply that skips every element: its Value says that all of them were considered, and it lists none as applied.
 	reply = m.Answer(message.Done, "")
 	elements := m.Elements()
 	for elements.Next(new(message.Element)) {
@@ -268,7 +270,7 @@ func place(ctx context.Context, b Backend, r Range, x *message.Element) (batch.T
 		return batch.Target{}, nil
 	}
 
-	if !at.Txn.IsZero() {
+	if !at.Txn.IsZero() { // the address is in a further block of an allocation that spans companies
 		named, ok := byname.From(ctx).Checkable(r.Address)
 		if ok && named.Txn != at.Txn {
 			// The cached block list belongs to another allocation. A single request corrects the cache.

@@ -98,7 +98,7 @@ func (c *Client) Call(ctx context.Context, m *message.Message) (*message.Message
 		request.Client = c.id
 		request.Seq = c.seq.Add(1)
 	}
-	request.Token = c.cfg.Cluster
+	request.Token = c.cfg.Cluster // so that the launcher of another cluster refuses the request
 
 	relay := c.relay.Load()
 	reply, err := c.Pass(ctx, &request)

@@ -29,7 +29,7 @@ const drainPollInterval = 100 * time.Millisecond
 func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
 	var last message.Removal // the previous report
 	for {
-		started := last.Text != ""
+		started := last.Text != "" // every report has a text
 		m := message.New(message.NODEREMOVE)
 		m.Value = uint64(id)
 		if started {
@@ -45,7 +45,7 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 			report, err = ring.Left(id), nil
 		}
 
-		// Only a launcher remembers how the removal began, so keep that from earlier reports.
+		// Only a launcher remembers how the removal began, so keep the initial total (Of) and the note from earlier reports.
 		report.Of = max(report.Of, last.Of)
 		report.Note = cmp.Or(report.Note, last.Note)
 		if err != nil || report.Done {

@@ -50,7 +50,9 @@ func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message,
 
 	request := *m
 	switch {
-	case m.Op == message.STATUS: // a node would answer STATUS itself instead of relaying it
+	case m.Op == message.STATUS:
+		// A node would answer STATUS itself instead of relaying it. FAULTS with AllProcesses asks the launcher the same
+		// question.
 		request.Op = message.FAULTS
 		request.Size = message.AllProcesses
 	case m.Op == message.FAULTS && absent:
@@ -59,13 +61,14 @@ func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message,
 	return r.tryNodes(ctx, &request)
 }
 
-// changesDirectory reports whether a node may execute m even if an unreachable node may have a launcher. The launcher
-// then learns of the change from the directory.
+// changesDirectory reports whether m only changes the directory. A node may execute such a request even if the cluster may have
+// a launcher that cannot be reached, because the launcher then learns of the change from the directory.
 func changesDirectory(m *message.Message) bool {
 	return m.Op == message.NODEREMOVE || m.Op == message.RAISE
 }
 
-// concernsFaults reports whether nodes execute m once it is certain that there is no launcher.
+// concernsFaults reports whether m injects, heals or lists faults. Nodes execute such a request only once it is certain that
+// there is no launcher.
 func concernsFaults(m *message.Message) bool {
 	listsFaults := m.Op == message.FAULTS && m.Size != message.AllProcesses
 	return m.Op == message.FAULT || m.Op == message.HEAL || listsFaults
@@ -177,7 +180,7 @@ func alternative(m *message.Message) string {
 
 // describe returns the action of a request, for error texts.
 func describe(m *message.Message) string {
-	n := message.NodeID(m.Value).String()
+	n := message.NodeID(m.Value).String() // in a request about one node, Value is that node
 	switch m.Op {
 	case message.DIE:
 		if m.Value == message.AllNodes {

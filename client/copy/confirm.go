@@ -10,6 +10,9 @@ import (
 	"dmalloc/internal/core/documents/offline"
 )
 
+// Sync needs proof that all documents are as new as they were when it was called. A new stream proves that, but has to name and
+// report every document again. This file has a cheaper way: it keeps the open stream, and compares the copy with a new listing.
+
 // pendingListing is the name in stream.pending that stands for the listing that confirm waits for. No document has that name.
 const pendingListing = ""
 
@@ -35,7 +38,7 @@ func (c *Copy) confirm(ctx context.Context) (attempted, current bool) {
 		return true, false
 	}
 
-	// The stream is about to report the documents that have changed.
+	// If the listing has newer versions of some documents, the open stream is about to report them. Wait for that.
 	c.mu.Lock()
 	remaining := slices.Collect(maps.Keys(c.docs))
 	c.mu.Unlock()

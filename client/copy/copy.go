@@ -179,7 +179,8 @@ func (c *Copy) load(name string) (*offline.Copy, error) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if x != nil && c.docs[name] == outline { // then no step has begun, because a step loads its document first
+	// Store the result unless the entry was replaced meanwhile. No step can be using the outline, because a step loads first.
+	if x != nil && c.docs[name] == outline {
 		c.docs[name] = x
 	}
 	return x, nil
@@ -268,11 +269,13 @@ func (c *Copy) watchOne(name string) (isNew bool, err error) {
 		return true, nil
 	}
 
-	x, err := c.keeper.Do(name, offline.New(id), &offline.Step{Kind: offline.Kept, Whole: offline.New(id)}, false)
+	// The first step of a new document is a checkpoint of its empty state.
+	x, err := c.keeper.Do(name, offline.New(id), &offline.Step{Kind: offline.Kept, Whole: offline.New(id)}, notLasting)
 	if err != nil {
 		return false, err
 	}
-	c.put(name, x, true)
+	const own = true
+	c.put(name, x, own)
 	return true, nil
 }
 
@@ -410,7 +413,7 @@ func changeStep(name string, kind offline.Kind, x *offline.Copy, shown, d *clien
 		return nil, message.Errorf(message.InvalidArgument,
 			"cannot change the id of document %s to %s", message.Quote(name), message.Quote(next.ID))
 	}
-	changesType := next.Keyed != shown.Keyed
+	changesType := next.Keyed != shown.Keyed // a document is either keyed or ordered
 	if changesType && x.There() && !x.Gone {
 		return nil, message.Errorf(message.InvalidArgument, "cannot change the type of the existing document %s", message.Quote(name))
 	}
@@ -476,7 +479,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 		if p.Err == nil {
 			continue
 		}
-		if err := c.do(p.Name, false, always(&offline.Step{Kind: offline.Again})); err != nil {
+		if err := c.do(p.Name, notLasting, always(&offline.Step{Kind: offline.Again})); err != nil {
 			return err
 		}
 	}

@@ -24,4 +24,17 @@
 //
 // The sync logic is in internal/core/documents/offline, and the browser client has the same. See also Heap.WatchDocuments and
 // Heap.EditDocument of package client.
+//
+// # Terms
+//
+//   - The state of one document is an offline.Copy. Its field Asked means that the cluster has reported the document at least
+//     once, Stale that a change was missed, and Gone that others removed the document while it had unsent edits. Sent is the set
+//     of edits in flight. The method There reports whether the document exists locally, and Shown returns it with all local
+//     edits.
+//   - A step (offline.Step) is one transition of that state. The Keeper stores the steps. A lasting step is durable on return.
+//   - A document is settled if it is in sync with the cluster or needs the user's decision. It is at rest if it has nothing to
+//     send, to report or to repair.
+//   - An outline is the state of a document without its content, which stays in the file until it is needed.
+//   - The stream is the one watch that reports all documents of the copy. It has caught up when it has reported each of them.
+//   - A listing has the IDs and versions of all documents in the watched namespaces.
 package copy

@@ -140,13 +140,13 @@ func (j *file) open(repair bool) (err error) {
 	}
 
 	j.size = int64(len(version1))
-	if err := j.index(); err != nil {
+	if err := j.index(); err != nil { // the fast way works only for an intact file
 		return j.replayAll(repair)
 	}
 	return j.adopt()
 }
 
-// adopt syncs what was read, because it may only be in the page cache.
+// adopt marks all records that were read as durable. It syncs them first, because they may only be in the page cache.
 func (j *file) adopt() error {
 	j.synced = j.size
 	return j.f.Sync()
@@ -273,12 +273,13 @@ func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 		j.docs[name] = e
 	}
 
-	// The next Open can skim a step instead of replaying it if the step contains the whole resulting document.
+	// The next Open can skim a step (take only an outline from it) instead of replaying it, if the step contains the whole
+	// resulting document.
 	heardWhole := s.Kind == offline.Heard && x.Document == s.Document && !e.replays
 	skimmable := s.Kind == offline.Kept || heardWhole
 	e.doc = x
 	e.replays = !skimmable || !offline.AtRest(x)
-	if s.Document != nil || s.Whole != nil {
+	if s.Document != nil || s.Whole != nil { // the step has the whole document, so it makes the earlier records obsolete
 		j.use(e, size)
 	}
 }
@@ -520,7 +521,7 @@ func (j *file) writeLiveRecords(f io.Writer) (int64, error) {
 	w.WriteString(version1) // Flush returns its error
 	var b []byte
 	write := func(name string, rest func(b []byte) []byte) {
-		b = encode(b[:0], size, name, rest) // everything before it is synced before the rename
+		b = encode(b[:0], size, name, rest) // all that precedes it counts as synced, because the file is synced before its rename
 		w.Write(b)
 		size += int64(len(b))
 	}
@@ -541,9 +542,11 @@ func (j *file) writeLiveRecords(f io.Writer) (int64, error) {
 	return size, w.Flush()
 }
 
-// appendNamespaceMarker encodes the rest of a namespace's record, and appendCluster that of a record without a name.
+// appendNamespaceMarker encodes the rest of a namespace's record. Any byte will do, because only an empty rest means
+// "forgotten".
 func appendNamespaceMarker(b []byte) []byte { return append(b, 1) }
 
+// appendCluster encodes the rest of a record without a name.
 func (j *file) appendCluster(b []byte) []byte { return append(b, j.cluster...) }
 
 // Close appends a final record, so that corruption before it is not taken for a torn write.

@@ -15,6 +15,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file keeps the copy connected. follow opens one stream after another. For each, connect lists the watched namespaces,
+// watches all documents, and starts sending their edits. receive applies the stream's events, and sendEdits sends the local
+// edits. A stream is replaced (renewed) after a failure, when the set of documents changes, and when Sync asks for it.
+
 const (
 	requestTimeout = 10 * time.Second // for one request upstream
 	catchUpTimeout = time.Second      // for a stream to catch up before it is replaced
@@ -204,7 +208,7 @@ func (c *Copy) setCluster(cluster string) error {
 
 	if old != "" {
 		for _, name := range c.Names() {
-			if err := c.step(name, false, always(&offline.Step{Kind: offline.Reset})); err != nil {
+			if err := c.step(name, notLasting, always(&offline.Step{Kind: offline.Reset})); err != nil {
 				return err
 			}
 		}
@@ -337,7 +341,7 @@ func (c *Copy) drainInbox(name string) {
 // applyEvent applies one event of the stream to its document, and then starts sending the document's edits.
 func (c *Copy) applyEvent(e streamEvent) {
 	s := eventStep(&e.DocumentEvent)
-	err := c.step(e.Name, false, func(x *offline.Copy) (*offline.Step, error) {
+	err := c.step(e.Name, notLasting, func(x *offline.Copy) (*offline.Step, error) {
 		if e.Kind == client.DocumentRolledBack {
 			if x.Rev >= e.Rev { // an earlier stream has reported the same loss, and the copy has recovered from it
 				return nil, nil
@@ -358,7 +362,7 @@ func (c *Copy) applyEvent(e streamEvent) {
 		err = c.redo(e.Name, e.Edits)
 	}
 	if x := c.find(e.Name); x != nil && x.Stale {
-		wait.Signal(c.renew)
+		wait.Signal(c.renew) // only a new stream sends the whole document again
 	}
 
 	c.mu.Lock()
@@ -462,7 +466,8 @@ func (c *Copy) sendEdits(name string) error {
 	delay := retryBackoff.First
 	for c.ctx.Err() == nil {
 		// Take the next set of edits, unless one is in flight. Its ID is durable before it is sent, so a retry has the same one.
-		err := c.step(name, true, func(x *offline.Copy) (*offline.Step, error) {
+		const lasting = true
+		err := c.step(name, lasting, func(x *offline.Copy) (*offline.Step, error) {
 			if !x.Ready() || x.Sent != nil {
 				return nil, nil
 			}
@@ -487,7 +492,7 @@ func (c *Copy) sendEdits(name string) error {
 			continue
 		}
 		delay = retryBackoff.First
-		if err := c.step(name, false, always(result)); err != nil {
+		if err := c.step(name, notLasting, always(result)); err != nil {
 			return err
 		}
 	}
@@ -507,7 +512,8 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 		return &offline.Step{Kind: offline.Answered, ID: x.Sent.ID}, nil
 	}
 
-	// An edit would create an ordered document, so a keyed one has to be created first.
+	// A document is either keyed or ordered. An edit of a missing document would create an ordered one, so create a keyed one
+	// first.
 	if x.Document.Keyed && x.Sent.Rev == 0 {
 		empty := &client.Document{ID: x.Document.ID, Keyed: true}
 		_, err := c.up.PutDocument(ctx, name, empty, client.NoVersion)
@@ -516,6 +522,7 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 		}
 	}
 
+	// Edits from before this time do not replace or remove what others have changed since (COPY4).
 	yieldBefore := now() - c.o.Yield.Milliseconds()
 	edited, err := c.up.EditDocument(ctx, name, x.Sent.Edit(yieldBefore), client.AnyVersion)
 	if err != nil {
@@ -540,7 +547,7 @@ const statusCanceled = 499
 // refusalStep returns the step for a permanent refusal. It returns err itself if a retry may have another result.
 func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
 	status := message.CodeOf(err).HTTPStatus()
-	if x.Sent.Removal && status == http.StatusPreconditionFailed {
+	if x.Sent.Removal && status == http.StatusPreconditionFailed { // others have changed the document, so it stays
 		return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: message.Conflict}, nil
 	}
 

@@ -223,7 +223,8 @@ func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, 
 		return done, message.Errorf(message.Unsupported,
 			"this HTTP client cannot put a document at a specific version; use AnyVersion or NoVersion")
 	}
-	err = w.requestJSON(ctx, http.MethodPut, pathOf(name), head, d.AppendJSON(nil, false), &done)
+	const withPositions = false
+	err = w.requestJSON(ctx, http.MethodPut, pathOf(name), head, d.AppendJSON(nil, withPositions), &done)
 	return done, err
 }
 

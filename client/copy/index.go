@@ -11,7 +11,11 @@ import (
 )
 
 // Opening an intact file verifies the checksum of every record, but decodes only the documents that have edits to send or losses to
-// report. For the others it keeps an outline (see package offline) and the position of the record that has their content.
+// report. For the others it keeps an outline (the state without the content) and the position of the record that has their
+// content.
+//
+// To skim a step is to update the outline from it without decoding the content. That is not possible for every step. A document
+// with other steps after its last skimmed one is loaded, and those steps are replayed.
 
 const scanBuffer = 256 << 10 // small enough to stay in the processor's cache between reading and verifying
 
@@ -49,6 +53,7 @@ func (j *file) index() error {
 		if err != nil {
 			return err
 		}
+		// The other records name the cluster, watch a namespace, or forget a name.
 		isStep := len(name) > 0 && name[len(name)-1] != '/' && len(step) > 0
 		if !isStep {
 			if err := j.replay(payload); err != nil {
@@ -62,14 +67,15 @@ func (j *file) index() error {
 			e = &entry{doc: &offline.Copy{}}
 			j.docs[string(name)] = e
 		}
-		skimmed := offline.Skim(e.doc, !e.replays, step)
+		outlineIsCurrent := !e.replays
+		skimmed := offline.Skim(e.doc, outlineIsCurrent, step)
 		if !skimmed {
 			e.replays = true
 			unskimmed[e] = append(unskimmed[e], here)
 			continue
 		}
 		if e.replays {
-			delete(unskimmed, e)
+			delete(unskimmed, e) // this step has replaced the whole state, so the earlier ones no longer matter
 		}
 		e.content = here
 		e.replays = false

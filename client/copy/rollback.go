@@ -33,7 +33,7 @@ type ackedEdit struct {
 func (d *ackedEdits) add(name string, s *offline.Sent, rev uint64) {
 	e := ackedEdit{name: name, sent: s, rev: rev, ackedAt: time.Now()}
 	for i := range s.Changes {
-		e.size += len(s.Changes[i].Entry.Body) + 2*document.MaxID
+		e.size += len(s.Changes[i].Entry.Body) + 2*document.MaxID // an estimate
 	}
 	d.all = append(d.all, e)
 	d.bytes += e.size
@@ -108,7 +108,7 @@ func (c *Copy) redo(name string, edits []string) error {
 	}
 
 	var loss Loss
-	err := c.step(name, false, func(x *offline.Copy) (*offline.Step, error) {
+	err := c.step(name, notLasting, func(x *offline.Copy) (*offline.Step, error) {
 		next, l := offline.Redo(lost, r.was, x.Shown())
 		loss = l
 		changes := offline.Changes(x.Shown(), next)

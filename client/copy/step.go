@@ -44,6 +44,9 @@ func always(s *offline.Step) stepFunc {
 	return func(*offline.Copy) (*offline.Step, error) { return s, nil }
 }
 
+// notLasting, as the argument lasting, says that a step need not be durable on return.
+const notLasting = false
+
 // do calls step, and then starts sending the document's edits.
 func (c *Copy) do(name string, lasting bool, f stepFunc) error {
 	err := c.step(name, lasting, f)
@@ -87,7 +90,7 @@ func (c *Copy) Look(name string) error {
 		return err
 	}
 	// LossSeen without a count changes nothing, but the Keeper returns the document as it is stored now.
-	return c.do(name, false, always(&offline.Step{Kind: offline.LossSeen}))
+	return c.do(name, notLasting, always(&offline.Step{Kind: offline.LossSeen}))
 }
 
 // put installs the new state of a document, and queues the resulting events. own means that the program made the change.
@@ -182,8 +185,8 @@ func (c *Copy) reportLosses(name string) {
 		if c.ctx.Err() != nil {
 			return
 		}
-		removeOne := &offline.Step{Kind: offline.LossSeen, Rev: 1}
-		if err := c.step(name, false, always(removeOne)); err != nil {
+		removeOne := &offline.Step{Kind: offline.LossSeen, Rev: 1} // for LossSeen, Rev is the number of losses
+		if err := c.step(name, notLasting, always(removeOne)); err != nil {
 			return // it is reported again after the next Open
 		}
 	}

@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// All attempts at a write under an idempotency key use the same request numbers, and the company answers each number with its
+// first reply. Swap and Abandon race in that way: whichever the company gets first decides the outcome, and the other one
+// receives its stored reply. The position of the failed check in that reply says what happened (checkRev, checkAbandoned).
+
 // CachedDocument is a document in a namespace with a custom pager, as the broker and the pager's pushes see it: they change it
 // without asking the pager. Under an idempotency key, all attempts together change it at most once.
 type CachedDocument struct {
@@ -62,7 +66,7 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 	case next == nil:
 		change = []message.Item{{Kind: message.DropKey, Key: d.at.key}}
 	default:
-		change = []message.Item{{Kind: message.SetKey, Key: d.at.key, Value: 1, Data: next}}
+		change = []message.Item{{Kind: message.SetKey, Key: d.at.key, Value: documentType, Data: next}}
 	}
 
 	company := d.at.company
@@ -82,7 +86,7 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 			return 0, false, err
 		}
 		switch failedCheck {
-		case 0:
+		case 0: // all checks have held
 			if next == nil {
 				return 0, true, nil
 			}
@@ -95,7 +99,9 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 				return 0, false, err
 			}
 		}
-		company = reply.Company // each company's marker has its own version
+		// The marker has changed, or the refusal was outdated. Try again in the company that answered, whose marker has its own
+		// version.
+		company = reply.Company
 	}
 }
 
@@ -136,7 +142,8 @@ func (d *CachedDocument) Abandon(ctx context.Context) (rev uint64, applied bool,
 			return 0, false, err
 		}
 
-		// The first two checks hold if the document is unchanged. The third, checkAbandoned, then fails, and that reply is stored.
+		// The first two checks hold if the document is unchanged. They only move the third to the position checkAbandoned. That
+		// one always fails, and the company stores the refusal for all other attempts.
 		holds, fails := d.hasRev(now.Rev), d.hasRev(now.Rev+1)
 		reply, failedCheck, err := d.store.ChangeGuarded(ctx, d.at.Schema, d.at.key, holds, holds, fails)
 		switch {

@@ -60,7 +60,9 @@ func (dc *DocumentClient) write(
 				return kv.ErrSnapshot
 			}
 			if x.Pager.IsCustom() && !dc.store.InTx(ctx) {
-				custom = x // withDocument may call again after a refusal, which must not reach the pager as a new write
+				// Call paged outside withDocument. That may call this function again after a refusal, which the pager would take
+				// for a new write.
+				custom = x
 				return nil
 			}
 			if err := x.CheckDirectWrite(); err != nil {
@@ -124,8 +126,9 @@ type submitted struct {
 	Receipts []string `json:"receipts,omitempty"`
 }
 
-// submit has the broker call the pager and store the result. The document's company makes sure that all attempts change the
-// document only once. The directory's copy of the outcome also spares the pager a repeated call, and outlasts the pager.
+// submit has the broker call the pager and store the result. Under an idempotency key, the document's company makes sure that
+// all attempts change the document only once. submit also pins the outcome in the directory, so that a retry need not call the
+// pager again, and gets its answer even if the pager is gone.
 func (dc *DocumentClient) submit(
 	ctx context.Context, x *location, kind paging.Kind, body []byte, ifVersion uint64,
 ) (out submitted, err error) {
@@ -142,7 +145,7 @@ func (dc *DocumentClient) submit(
 	// Under an idempotency key, an earlier attempt may have stored the outcome.
 	st := idempotency.Subkey(dc.store, "pager")
 	keyed := st.Key() != nil
-	q.First = !keyed
+	q.First = !keyed // without a key, q.ID is new, so no broker can have seen it
 	found := false
 	if keyed {
 		q.ID = st.Key().ID

@@ -25,13 +25,15 @@ type customSession struct {
 
 // key returns the stored key of a document, by which the Board knows it.
 func (s *customSession) key(id string) string {
-	x, err := locate(s.schema, "", id)
-	if err != nil { // cannot happen: the watch has located the document
+	x, err := locate(s.schema, "", id) // the name does not affect the key
+	if err != nil {                    // cannot happen: the watch has located the document
 		return ""
 	}
 	return string(x.key)
 }
 
+// Watch registers the document with the broker, if its namespace has a custom pager. The document counts as fresh only after
+// that pager has answered.
 func (w *customWatches) Watch(name string, _ Seen) {
 	ns, id, _ := strings.Cut(name, "/")
 	s := w.sessions[ns]
@@ -99,7 +101,7 @@ func (w *customWatches) rebind(ns string) {
 	for name := range w.feed.pagers.watchers {
 		if id, ok := strings.CutPrefix(name, ns+"/"); ok {
 			if old != nil {
-				w.feed.board.PagerAnswered(old.key(id), true)
+				w.feed.board.PagerAnswered(old.key(id), true) // stop waiting for the old pager
 			}
 			w.Watch(name, Seen{})
 		}

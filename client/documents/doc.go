@@ -17,4 +17,16 @@
 //
 // Merging is in package internal/core/documents/document, and the watch state machine in internal/core/documents/watch. Package
 // internal/server/documents is the node's side. docs/design/documents.md describes the design.
+//
+// # Terms
+//
+//   - A rev is the version of a document.
+//   - A sig is a short text that an entry gets anew with each change. To sign is to add the missing IDs and sigs. No
+//     cryptography is involved.
+//   - The report of an edit is the company's answer to it: the resulting hash, and the conflicts that the edit met.
+//   - The broker is the service that passes requests to custom pagers. It runs on the leader of company 1.
+//   - A marker is an internal key of a namespace. While it exists, the company refuses ordinary writes (see package kv).
+//   - The Board (watch.Board) is the state machine of the watches. It caches a copy of each watched document. To revalidate a
+//     copy is to ask whether the document still has that rev.
+//   - A request is keyed if it has an idempotency key.
 package documents

@@ -217,7 +217,8 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 	case ifVersion == kv.AnyVersion:
 		ifVersion = current.Version
 	}
-	if ifVersion == kv.ExistingVersion { // value keeps the edit history of the version that was read
+	if ifVersion == kv.ExistingVersion {
+		// Not any version will do, because the new value contains the edit history of the version that was read.
 		set := message.Item{Kind: message.SetKey, Key: x.key, Value: documentType, Data: value}
 		e.Rev, _, err = st.SwapExisting(ctx, x.company, x.Schema, current.Version, set)
 	} else {
@@ -294,7 +295,7 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *doc
 
 	item := message.Item{Kind: message.EditKey, Key: x.key, Value: documentType, Data: edit}
 	version, report, err := st.ChangeKey(ctx, x.company, x.Schema, ifVersion, item)
-	if message.CodeOf(err) == message.Conflict && ifVersion != kv.AnyVersion && version != ifVersion {
+	if message.CodeOf(err) == message.Conflict && ifVersion != kv.AnyVersion && version != ifVersion { // the condition has failed
 		err = x.conflictError(version, ifVersion)
 	}
 	if err != nil {
@@ -356,7 +357,7 @@ func editInTx(
 	if next != nil {
 		tx.SetKey(x.company, x.key, next, documentType)
 	}
-	return parseEditReport(0, report, e)
+	return parseEditReport(0, report, e) // the document gets its version only at the commit
 }
 
 // DropDocument deletes a document if it meets the condition ifVersion. It fails with Missing if the document does not exist.
@@ -397,7 +398,7 @@ func (dc *DocumentClient) drop(ctx context.Context, x *location, ifVersion uint6
 		if current.Pending {
 			expected = kv.AnyVersion
 		}
-		_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, expected)
+		_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, expected) // a nil value deletes the key
 		if message.CodeOf(err) != message.Conflict || ctx.Err() != nil {
 			return err
 		}
@@ -428,14 +429,14 @@ func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit 
 		rows = make([]DocumentRow, len(page.Rows))
 		next = ""
 		for i, r := range page.Rows {
-			id, err := s.KeyCodec.Text(r.Key[len(s.Prefix)+1:])
+			id, err := s.KeyText(r.Key)
 			if err != nil {
 				return err
 			}
 			rows[i] = DocumentRow{ID: id, Rev: r.Version, Size: r.Size}
 		}
 		if page.Next != nil {
-			next, err = s.KeyCodec.Text(page.Next[len(s.Prefix)+1:])
+			next, err = s.KeyText(page.Next)
 		}
 		return err
 	})

@@ -169,7 +169,7 @@ func (cf *changeFeed) stopIdlePollers() {
 		p.cancel()
 		p.unreachableTimer.Stop()
 		delete(cf.pollers, id)
-		cf.board.SetUnreachable(id, false, 0)
+		cf.board.SetUnreachable(id, false, 0) // clears the mark, if the company had it
 		cf.board.End(id)
 
 		ended, end := context.WithCancel(context.Background())
@@ -248,7 +248,7 @@ func (p *poller) updateBoard(do func(b *watch.Board)) {
 	}
 	woken := cf.woken()
 	cf.mu.Unlock()
-	wake(woken) // without the lock, which is the first thing that each of them needs
+	wake(woken) // after unlocking, because each woken watcher takes the lock at once
 }
 
 // reportUnreachable notifies watchers that no owner replies.
@@ -274,7 +274,7 @@ func (p *poller) run() {
 			b.SetUnreachable(p.id, false, 0)
 			if q.Cursor == 0 || a.FeedReply().Gap { // the first reply, or changes were missed
 				b.Begin(p.id, a.FeedReply().Cursor)
-				b.Renewed(p.id, rows)
+				b.Renewed(p.id, rows) // in a live feed, these rows say which versions a former leader has lost
 			} else {
 				b.Heard(p.id, rows, a.FeedReply().Cursor)
 			}
@@ -358,7 +358,7 @@ func (p *poller) read(all []*watch.Copy) {
 			switch {
 			case c.Company != p.id: // the document has moved to another feed
 			case moved.to != 0:
-				b.Moved(c, moved.to|(p.id&liveFeedFlag))
+				b.Moved(c, moved.to|(p.id&liveFeedFlag)) // the same kind of feed in the new company
 				p.feed.startPollers()
 				p.feed.stopIdlePollers()
 			case got[i] != nil:
@@ -373,8 +373,9 @@ func (p *poller) read(all []*watch.Copy) {
 	})
 }
 
-// neededIndex returns the log index that the reply to a new request must reflect. A company keeps answering as of an older one while
-// it moves a slot or is being restored, so asking again at once would spin.
+// neededIndex returns the log index that the reply to a new request must have reached to be of use. While a company moves a slot
+// or is being restored, it keeps answering as of an older index. The caller then pauses, because asking again at once would
+// spin.
 func (p *poller) neededIndex(all []*watch.Copy) (index uint64) {
 	p.feed.mu.Lock()
 	defer p.feed.mu.Unlock()
@@ -404,7 +405,8 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 	switch {
 	case err != nil:
 		return nil, 0, err
-	case a.Company != companyOf(p.id): // the reply does not count, because the document must be read after its feed has begun
+	case a.Company != companyOf(p.id):
+		// Discard the reply. To miss no change, the document must be read after the feed of its new company has begun.
 		return nil, 0, movedError{a.Company}
 	case !p.matchesFeed(a):
 		return nil, 0, errStaleFeed
@@ -422,7 +424,7 @@ func (p *poller) readBatch(
 ) (individually []*watch.Copy, err error) {
 	items := make([]message.Item, len(all))
 	for i, c := range all {
-		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(c.Key), Value: message.AnyOther}
+		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(c.Key), Value: message.AnyOther} // no key has this version
 	}
 	a, rows, err := p.refresh(items, message.MaxData)
 	if err != nil {
@@ -484,7 +486,7 @@ func (p *poller) revalidate(all []watch.Check) {
 	}
 
 	needed := p.neededIndex(copies)
-	a, rows, err := p.refresh(items, 0)
+	a, rows, err := p.refresh(items, 0) // only versions, no values
 	if err != nil || a.Index < needed {
 		wait.Sleep(p.ctx, feed.MinBackoff)
 	}

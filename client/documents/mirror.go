@@ -170,7 +170,7 @@ func readNotes(
 
 // idOfKey returns the document ID in the stored key of a document or a note.
 func idOfKey(s *kv.Schema, key []byte) (string, error) {
-	if len(key) == len(s.Prefix)+1 {
+	if len(key) == len(s.Prefix)+1 { // the note of the namespace as a whole
 		return "", nil
 	}
 	return s.KeyCodec.Text(key[len(s.Prefix)+1:])

@@ -51,10 +51,11 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		return message.Table{}, err
 	}
 
-	// Remove the markers before the directory changes, so that the request can be repeated after a failure.
+	// If the new pager has no markers, remove those of the old one. That comes before the change of the directory, so that the
+	// request can be repeated after a failure.
 	before := st.Directory()
 	if !slots.HasMarkers(&p) && !st.InTx(ctx) {
-		if err := changeMarkers(ctx, st, name, true, st.ClearReadOnly); err != nil {
+		if err := changeMarkers(ctx, st, name, ifMarked, st.ClearReadOnly); err != nil {
 			return message.Table{}, err
 		}
 	}
@@ -70,12 +71,13 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	refused := err != nil && idempotency.IsFinal(err)
 	wasMarked := old != nil && slots.HasMarkers(old.Pager)
 	if refused && wasMarked && !st.InTx(ctx) { // the namespace keeps its old pager, so put the markers back
-		return t, cmp.Or(changeMarkers(ctx, st, name, true, st.SetReadOnly), err)
+		return t, cmp.Or(changeMarkers(ctx, st, name, ifMarked, st.SetReadOnly), err)
 	}
 	defined := err == nil
 
-	// A leader assigns new revs when it learns of the pager live, which should precede the first edit. The broker has to learn of
-	// a custom pager's options, and of its end.
+	// Some pagers need the nodes to learn of the change at once. A leader assigns new revs when it learns that a namespace is
+	// live, and should do so before the first edit. The broker has to learn of a custom pager's options, and that it was
+	// replaced.
 	wasCustom := old != nil && old.Pager.IsCustom()
 	nodesMustKnow := p.Kind == message.PagerLive || slots.HasMarkers(&p) || wasCustom
 	if defined && nodesMustKnow {
@@ -85,9 +87,9 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 	// The markers that were removed above may be back: after a restore, or because the nodes assumed that a slow client had died.
 	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations()
 	if err == nil && slots.HasMarkers(&p) {
-		err = changeMarkers(ctx, st, name, true, st.SetReadOnly)
+		err = changeMarkers(ctx, st, name, ifMarked, st.SetReadOnly)
 	} else if err == nil && mayBeMarked {
-		err = changeMarkers(ctx, st, name, false, st.FinishSwitch)
+		err = changeMarkers(ctx, st, name, ifUnmarked, st.FinishSwitch)
 	}
 	if defined {
 		err = multistep.Interrupted(err, "the namespace was defined, but not all companies know that yet, so repeat the request")
@@ -109,7 +111,13 @@ func preparePager(ctx context.Context, st *kv.Store, name string, p *message.Pag
 	return nil
 }
 
-// changeMarkers calls change if the namespace exists, and slots.HasMarkers of its current pager equals marked.
+// The conditions of changeMarkers: whether the namespace's current pager must be one with markers, or one without.
+const (
+	ifMarked   = true
+	ifUnmarked = false
+)
+
+// changeMarkers calls change if the namespace exists, and its current pager meets the condition marked.
 func changeMarkers(
 	ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error,
 ) error {

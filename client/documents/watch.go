@@ -143,7 +143,7 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 		}
 	}
 
-	w.watcher.Wake = w
+	w.watcher.Wake = w // the Board only stores this value, by which changeFeed.woken finds the watch
 	w.feed.subscribe(w, locations, namespaces)
 	return w, nil
 }
@@ -353,14 +353,15 @@ func (e *DocumentEvent) appendJSON(b []byte) []byte {
 		b = append(b, `,"fresh":`...)
 		b = strconv.AppendBool(b, e.Fresh)
 		b = append(b, `,"document":`...)
-		b = e.Document.AppendJSON(b, false)
+		const withPositions = false
+		b = e.Document.AppendJSON(b, withPositions)
 	case DocumentChanged:
 		b = appendVersion(b, "from", e.From)
 		b = append(b, `,"changes":`...)
 		b = document.AppendChanges(b, e.Changes)
 	}
 
-	if e.Cached && e.Kind != DocumentWhole {
+	if e.Cached && e.Kind != DocumentWhole { // a whole document has the member "fresh" already
 		b = append(b, `,"fresh":false`...)
 	}
 	if len(e.Edits) > 0 {
@@ -418,6 +419,7 @@ func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []
 		return nil, err
 	}
 
+	// Each node lists its watches in an SQL table. The name is written in hexadecimal, so that it needs no quoting.
 	query := fmt.Sprintf("SELECT watchers, ifnull(rev, 0), fresh FROM watches WHERE name = CAST(x'%x' AS TEXT)", name)
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards all

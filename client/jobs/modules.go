@@ -84,7 +84,7 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 		}
 	}
 
-	rpc.CurrentDirectory(ctx, jc.b)
+	rpc.CurrentDirectory(ctx, jc.b) // updates the cached directory
 	old := jc.cachedJob(name)
 	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
 		switch message.CodeOf(err) {
@@ -110,7 +110,7 @@ func (jc JobClient) DropJob(ctx context.Context, name string) error {
 }
 
 func (jc JobClient) dropJob(ctx context.Context, name string) error {
-	rpc.CurrentDirectory(ctx, jc.b)
+	rpc.CurrentDirectory(ctx, jc.b) // updates the cached directory
 	old := jc.cachedJob(name)
 
 	m := message.New(message.JOBDROP)

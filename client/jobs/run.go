@@ -19,7 +19,7 @@ const runTimeout = 40 * time.Second // longer than any job may run
 func referencesOf(ctx context.Context, inputs []message.JobAddress) (all []message.Reference) {
 	for _, a := range inputs {
 		r, ok := byname.From(ctx).Checkable(message.Addr(a.Number))
-		if a.Heap && ok {
+		if a.Heap && ok { // a.Number is a heap address only if a.Heap is set
 			all = append(all, r)
 		}
 	}
@@ -64,9 +64,9 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 		reply, err := jc.callWithGrace(ctx, n, startMessage(ctx, q))
 		writes := err == nil && reply.Status == message.Done && reply.Flags&message.AskFirst != 0
 		if writes { // the job has stopped before its first write, and waits for permission
-			n = reply.Final
+			n = reply.Final // the node that runs the job, which may not be the one that was asked
 			permission := message.New(message.JOB)
-			permission.Token = reply.Token
+			permission.Token = reply.Token // identifies the paused job
 			reply, err = jc.callWithGrace(ctx, n, permission)
 		}
 
@@ -75,6 +75,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 				err = json.Unmarshal(reply.Data, &out)
 				return out, err
 			}
+			// JobAbandoned marks a failure after which the job may run again. Any other refusal is final.
 			if reply.Value != message.JobAbandoned {
 				return out, reply.Err()
 			}
@@ -85,6 +86,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 			continue
 		}
 
+		// There was no reply. Unless the transport rules it out, the request may have arrived.
 		var link interface{ MaybeSent() bool }
 		maybeSent := !errors.As(err, &link) || link.MaybeSent()
 		switch {
@@ -116,7 +118,7 @@ func startMessage(ctx context.Context, q message.JobRequest) *message.Message {
 	m.Flags = message.AskFirst
 	m.Data = message.JSON(q)
 	if deadline, ok := ctx.Deadline(); ok {
-		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
+		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1)) // the time limit; 0 would mean that the caller has none
 	}
 	return m
 }

@@ -43,7 +43,7 @@ func (l *Cache) snapshot() []Held {
 // holder is being skipped.
 func (l *Cache) Covering(a message.Addr, n uint64, write bool, now time.Time) (Held, bool) {
 	all := l.snapshot()
-	i := sort.Search(len(all), func(i int) bool { return all[i].Address > a }) - 1
+	i := sort.Search(len(all), func(i int) bool { return all[i].Address > a }) - 1 // the last lease that starts at or before a
 	if i < 0 {
 		return Held{}, false
 	}

@@ -8,4 +8,7 @@
 // The cache is only a routing hint. The holder and the leader decide who may answer, so a stale entry costs a redirect and
 // never yields stale data. An entry expires by the client's clock, counted from before the lease was requested.
 // docs/design/leases.md has the protocol and its invariants.
+//
+// An allocation that spans companies has a block in each of them. Its block list says where they are, and the client caches that
+// list. The backing address of a byte is its address in the company that stores it, and leases refer to backing addresses.
 package leases

@@ -123,7 +123,8 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 
 	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
-		// If a is in a block that another company stores, the lease is in that company.
+		// The holder has no lease there, and reports no lost ranges. If a is in a block that another company stores, the lease
+		// is in that company.
 		if q, ok := lc.lookUpPlace(ctx, a); ok && q.Backing != p.Backing {
 			answer, err = lc.release(ctx, holder, q)
 		}
@@ -131,7 +132,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	switch {
 	case err != nil:
 		return message.Lease{}, err
-	case answer.Status == message.Fenced && answer.Token == 0:
+	case answer.Status == message.Fenced && answer.Token == 0: // the token would identify a lease that was released
 		return message.Lease{}, errNoLease(lc.b.Holder(), a, answer)
 	case answer.Status != message.Done && answer.Status != message.Fenced:
 		return message.Lease{}, answer.Err()
@@ -183,7 +184,9 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		if err != nil {
 			return 0, err
 		}
-		if l, ok := lc.b.LeaseCache().Covering(p.Backing, 1, true, time.Now()); ok {
+		// Find the range to write back: that of the cached write lease on a or, without one, the whole block.
+		const forWriting = true
+		if l, ok := lc.b.LeaseCache().Covering(p.Backing, 1, forWriting, time.Now()); ok {
 			company = l.Company
 			m.Address = l.Address
 			m.Size = l.Size
@@ -201,11 +204,12 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 	if err != nil {
 		return 0, err
 	}
+	writtenBack := answer.Value // in bytes
 	if answer.Status == message.Fenced {
-		return answer.Value, message.Errorf(message.Fenced, "wrote back %s, but cached writes in these ranges may have been lost, "+
-			"because a lease ended or the node crashed: %s", message.SizeText(answer.Value), lostRanges(answer))
+		return writtenBack, message.Errorf(message.Fenced, "wrote back %s, but cached writes in these ranges may have been lost, "+
+			"because a lease ended or the node crashed: %s", message.SizeText(writtenBack), lostRanges(answer))
 	}
-	return answer.Value, answer.Err()
+	return writtenBack, answer.Err()
 }
 
 // lostRanges formats the ranges that a Fenced reply reports as lost.
@@ -322,7 +326,7 @@ func (lc LeaseClient) listCompany(ctx context.Context, c message.CompanyID) (all
 			}
 		}
 
-		next := message.Addr(answer.Value)
+		next := message.Addr(answer.Value) // 0 after the last page
 		if next <= from {
 			return all, nil
 		}

@@ -17,9 +17,11 @@ import (
 )
 
 const (
-	maxCleanups     = 1024             // abandoned acquisitions that are being undone; further ones are left to expire
-	cleanupTimeout  = 10 * time.Second // outlasts an election
-	withdrawalCheck = 2                // the check that fails in a withdrawal; an acquisition has only one
+	maxCleanups    = 1024             // abandoned acquisitions that are being undone; further ones are left to expire
+	cleanupTimeout = 10 * time.Second // outlasts an election
+	// withdrawalCheck is the position of the check that fails in a withdrawal (see withdraw). An acquisition has only one check,
+	// so a refusal with this position can only be the stored reply to a withdrawal.
+	withdrawalCheck = 2
 )
 
 // AcquireLock takes a lock and returns its token. The caller must renew it; Heap.Lock does that by itself.
@@ -114,7 +116,8 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 		// If another attempt has stored a different outcome first, no caller knows of this attempt's lock, so release it.
 		overruled := first.Refused || first.Token != won
 		if won != 0 && idempotency.IsCertain(err) && overruled {
-			a.abandon(true)
+			const release = true
+			a.abandon(release)
 		}
 	}
 
@@ -130,13 +133,15 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 // errWithdrawn means that some attempt at a keyed request has given up.
 var errWithdrawn = errors.New("the request was withdrawn")
 
-// withdraw keeps the other attempts from taking the lock after this one was refused. All attempts share their request numbers, so it
-// spends the next unused one on a change that always fails, and they get that reply. It returns errWithdrawn unless one has won.
+// withdraw keeps the other attempts from taking the lock after this one was refused. All attempts share their request numbers,
+// and the company answers each number with its first reply. withdraw spends the next unused number on a change that always
+// fails, so the other attempts get that refusal. It returns errWithdrawn, unless another attempt has already won the lock with
+// that number.
 func (a *acquisition) withdraw(ctx context.Context) (Info, error) {
-	absent := keyOf("") // no lock has the empty name
-	alwaysFails := message.Item{Kind: message.CheckKey, Key: absent, Value: 1}
+	absent := keyOf("")                                                        // no lock has the empty name
+	alwaysFails := message.Item{Kind: message.CheckKey, Key: absent, Value: 1} // the key does not exist, so it is not at version 1
 	for {
-		reply, ok, err := change(ctx, a.store, absent, 0, alwaysFails)
+		reply, ok, err := change(ctx, a.store, absent, kv.NoVersion, alwaysFails)
 		switch {
 		case err != nil:
 			return Info{}, err
@@ -145,6 +150,7 @@ func (a *acquisition) withdraw(ctx context.Context) (Info, error) {
 		case reply.CheckFailure().Check == withdrawalCheck:
 			return Info{}, errWithdrawn
 		}
+		// This number was used by another attempt, which found the lock held. Try the next one.
 	}
 }
 
@@ -154,7 +160,7 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 	set := message.Item{
 		Kind:  message.SetKey,
 		Key:   key,
-		Value: 1,
+		Value: 1, // the number of the value's type
 		Data:  encode(a.request, a.Holder),
 		TTL:   millis(a.TTL),
 	}
@@ -162,7 +168,7 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 		sent := a.shared.uptime.Exact()
 		delay := a.allowedDelay(ctx, sent)
 		a.sawFree = false
-		reply, ok, err := changeWithin(ctx, a.store, delay, key, 0, set)
+		reply, ok, err := changeWithin(ctx, a.store, delay, key, kv.NoVersion, set)
 		if ok {
 			return a.won(reply.ChangeReply().Version, sent), nil
 		}
@@ -184,7 +190,8 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 		case r.Token == 0: // it was released meanwhile, so try again
 		case r.request == a.request:
 			return a.won(r.Token, a.begin), nil
-		case a.mayBeReplay(reply, r.index): // the earlier attempt may have gone on and won, so the next step must be sent too
+		case a.mayBeReplay(reply, r.index):
+			// The earlier attempt may have won with a later request number, so send the next one too.
 		default:
 			a.heldBy = r.Info
 			return Info{}, &HeldError{r.Info}
@@ -210,7 +217,7 @@ func (a *acquisition) handleFailure(ctx context.Context, reply *message.Message,
 	outcomeUnknown := reply == nil
 	mayBeQueued := delay > 0
 	if outcomeUnknown && (!a.keyed || mayBeQueued) {
-		release := !a.keyed && !plantedKept
+		release := !a.keyed && !plantedKept // plantedKept is an injected bug for tests: see plant.go
 		a.abandon(release)
 	}
 	if !a.keyed && errors.Is(ctx.Err(), context.Canceled) {
@@ -224,10 +231,11 @@ func (a *acquisition) holds(r record) bool {
 	return r.Token != 0 && r.request == a.request
 }
 
-// allowedDelay returns how long the leader may queue a request. The caller counts the TTL from when the request was sent, and needs
-// time to receive a refusal.
+// allowedDelay returns how long the leader may queue a request while the lock is held. The delay is at most a tenth of the TTL,
+// because the caller counts the TTL from when the request was sent. It is also at most half of the remaining wait, so that a
+// refusal arrives in time.
 func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.Duration {
-	if a.Waiting != nil || a.sawFree {
+	if a.Waiting != nil || a.sawFree { // the caller wants to hear of the holder at once, or the lock was just released
 		return 0
 	}
 	delay := a.TTL / marginShare
@@ -263,8 +271,11 @@ func (a *acquisition) noSpace(ctx context.Context, refusal error) error {
 	return message.Errorf(message.OutOfMemory, "cannot acquire lock %s: %s, and %v", message.Quote(a.name), reserve, refusal)
 }
 
-// mayBeReplay reports whether a refusal may be the stored reply to an earlier attempt. readAt is the index of the read that followed.
-// A replay takes a log entry of its own, so a refusal from the last entry is new.
+// mayBeReplay reports whether a refusal may be the stored reply to an earlier attempt. readAt is the log index of the read that
+// followed it.
+//
+// A stored reply has the index of the entry that produced it, so a refusal from after this attempt's first read is new. The
+// repeated request also takes a log entry of its own, so a refusal from the very last entry is new too.
 func (a *acquisition) mayBeReplay(refusal *message.Message, readAt uint64) bool {
 	a.since = cmp.Or(a.since, readAt)
 	return a.keyed && refusal.Index <= a.since && refusal.Index < readAt
@@ -306,7 +317,7 @@ func (a *acquisition) undo(ctx context.Context, release bool) {
 	key := keyOf(a.name)
 
 	// A read could overtake the abandoned request. A logged check is ordered after it.
-	_, free, err := change(ctx, store, key, 0)
+	_, free, err := change(ctx, store, key, kv.NoVersion)
 	if err != nil || free || !release {
 		return
 	}

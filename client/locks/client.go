@@ -101,7 +101,7 @@ func (s *shared) limitClose() {
 
 	for wait.Sleep(ctx, maxRetryDelay) {
 		probe, stop := s.within(ctx, 2*rpc.CleanupTimeout) // a read may wait for several syncs
-		_, err := read(probe, s.store, "")
+		_, err := read(probe, s.store, "")                 // any name will do, because only the reply matters
 		stop()
 		if err != nil {
 			return

@@ -19,6 +19,10 @@
 // request briefly, to grant it together with the release (package lockqueue). After that, the change feed says when to try again.
 // A [Handle] renews a lock and knows for how long it is safe to use (handle.go).
 //
+// An acquisition is one call of AcquireLock. It is keyed if it has an idempotency key. Several attempts at a keyed acquisition
+// may then run at once, in different processes, and all of them must have the same outcome (acquire.go). Times are measured as
+// uptime, on a clock that keeps running while the machine is suspended (package boottime).
+//
 // The package runs one goroutine for each renewal in progress, and one for each acquisition that was given up with an unknown
 // outcome. [Close] waits for them.
 package locks

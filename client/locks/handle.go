@@ -32,9 +32,10 @@ type Handle struct {
 	cancel context.CancelCauseFunc
 	renew  func(context.Context) error
 
-	mu       sync.Mutex    // guards what follows; taken after shared.mu
-	expiry   time.Duration // the uptime at which the last successful request was sent, plus the TTL; the cluster's deadline is no earlier
-	timer    *time.Timer   // starts the next renewal, or ends ctx in time while that hangs
+	mu sync.Mutex // guards what follows; taken after shared.mu
+	// expiry is the uptime at which the last successful request was sent, plus the TTL. The cluster's deadline is no earlier.
+	expiry   time.Duration
+	timer    *time.Timer // starts the next renewal, or ends ctx in time while that hangs
 	renewing bool
 
 	unlocking sync.Mutex // serializes Unlock, and guards unlocked
@@ -49,7 +50,8 @@ func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, 
 	}
 	defer leave()
 
-	lc.store = lc.shared.store // a stored reply would say nothing about the time that is left
+	// Drop the idempotency key. A retry would get a stored reply, which says nothing about the time that the lock has left.
+	lc.store = lc.shared.store
 	sent := lc.shared.uptime.Exact()
 	got, err := lc.AcquireLock(ctx, name, o)
 	if err != nil {

@@ -134,7 +134,7 @@ var defaultHolder = sync.OnceValue(func() string {
 	return fmt.Sprintf("%.200s:%d", host, os.Getpid())
 })
 
-// schema is the system table. A table with two companies stores all its keys in company 1.
+// schema is the system table of the locks. Companies counts the directory too, so with 2 all keys are in company 1.
 var schema = &kv.Schema{
 	Table:  message.Table{Name: "locks", ID: hex.EncodeToString([]byte(message.LockTable)), Companies: 2},
 	Prefix: message.LockTable,

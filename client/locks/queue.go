@@ -42,8 +42,10 @@ type waiter struct {
 	granted chan uint64   // receives the token if another attempt at its keyed request gets the lock; nil without a key
 }
 
-// join appends a waiter to the lock's queue. A node's HTTP server shares its own limit among its callers, so MaxWaiters must not
-// apply to them: one caller could use it up.
+// join appends a waiter to the lock's queue.
+//
+// In a node, the HTTP server admits waiters by its own limit, which it divides among its callers. MaxWaiters does not apply to
+// the waiters that it has admitted, because one caller could use that limit up.
 func (a *acquisition) join(ctx context.Context) (*queue, *waiter, error) {
 	admitted, err := caller.From(ctx).AdmitWaiter()
 	if err != nil {
@@ -144,7 +146,8 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 		select {
 		case <-turn:
 		case <-changed:
-			// A busy lock may never look free to a distant client, so a new holder is also a reason to queue at the leader again.
+			// Try again even if the lock has only passed to another holder. A distant client may never see a busy lock free, so
+			// it has to queue at the leader again.
 			a.sawFree = !q.changes.Held()
 			q.blocked = false
 		case token := <-w.granted:

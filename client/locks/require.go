@@ -26,7 +26,7 @@ func (lc LockClient) RequireLock(ctx context.Context, name string, token uint64)
 	if err := lc.checkToken(ctx, name, token); err != nil {
 		return err
 	}
-	if !plantedUnchecked {
+	if !plantedUnchecked { // an injected bug for tests: see plant.go
 		tx.CheckKey(message.LockCompany, keyOf(name), token)
 	}
 	return nil

@@ -52,7 +52,7 @@ func (s *shared) checkSuspend() {
 	uptime := s.uptime.Exact()
 	now := time.Now()
 	elapsed := uptime - d.was
-	elapsedForTimers := now.Sub(d.since)
+	elapsedForTimers := now.Sub(d.since) // Go's monotonic clock, which stops during a suspend
 	if elapsed-elapsedForTimers > maxLag {
 		d.was = uptime
 		d.since = now

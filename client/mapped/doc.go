@@ -7,4 +7,12 @@
 //
 // Listings combine that state with the reports of the daemons. The reports are not taken at one instant, and those of
 // unreachable nodes are missing. docs/design/mapped-memory.md has the design.
+//
+// # Terms
+//
+//   - A member of a mapping is a node whose programs have mapped it. One member, the home, tracks where the pages are.
+//   - A unit is a group of pages that the company lends to the home. It is unsaved if programs may have changed it since the log
+//     last stored it.
+//   - A mapping is attended while some member is present. The unsaved units of an unattended mapping are lost.
+//   - A scratch mapping is the heap of a parallel program, which snapshots omit.
 package mapped

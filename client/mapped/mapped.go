@@ -17,7 +17,8 @@ import (
 // Backend is what shared memory needs from the client.
 type Backend interface {
 	rpc.Caller
-	// MallocInOneCompany allocates without spreading the allocation for headroom. Unless anonymous, it has the name.
+	// MallocInOneCompany allocates in a single company, even if that leaves it nearly full. The allocation gets the name, unless
+	// anonymous is set.
 	MallocInOneCompany(ctx context.Context, size uint64, name string, anonymous bool) (message.Allocation, error)
 	// CompanyOf returns the company whose address window contains a.
 	CompanyOf(ctx context.Context, a message.Addr) (message.CompanyID, error)
@@ -41,7 +42,8 @@ func New(b Backend) MapClient { return MapClient{b} }
 // Map creates a named shared memory of at least one page, which programs then open with package mem. If the name already
 // refers to an allocation that is large enough, Map maps that allocation.
 func (mc MapClient) Map(ctx context.Context, name string, size uint64) (message.Mapped, error) {
-	return MapWith(ctx, mc, name, size, false)
+	const exclusive = false
+	return MapWith(ctx, mc, name, size, exclusive)
 }
 
 // MapWith is [MapClient.Map]. If exclusive, it refuses a name that is taken, and the name may be empty.
@@ -156,11 +158,14 @@ func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step ui
 	return err
 }
 
-// MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units. Closing and resizing first
-// save the modified pages, which may take many step timeouts of ctx, so MapStep continues while their number decreases.
+// MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units.
+//
+// Closing and resizing first save the modified pages, and the company replies Leased until that is done. It may take longer than
+// the step timeout of ctx, so MapStep tries again for as long as the number of unsaved units decreases. It does not if ctx has a
+// deadline.
 func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
 	savesPages := step == message.MapClose || step == message.MapChange
-	unsavedBefore := message.MaxUnits + 1
+	unsavedBefore := message.MaxUnits + 1 // more than any real count
 	for {
 		next, err := mc.tryMapStep(ctx, x, step, s)
 		_, hasDeadline := ctx.Deadline()
@@ -295,7 +300,8 @@ func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []messa
 		}
 		wg.Go(func() {
 			var err error
-			all[i], err = Mapd(ctx, mc, n.ID, false, page)
+			const start = false
+			all[i], err = Mapd(ctx, mc, n.ID, start, page)
 			if err != nil && message.CodeOf(err) != message.Unsupported {
 				listing.From(ctx).OmitNode(n.ID)
 			}
@@ -309,7 +315,7 @@ func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []messa
 func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdReport {
 	all := map[message.NodeID]message.MapdReport{}
 	for i, r := range mc.queryDaemons(ctx, 0) {
-		if r.Pid != 0 {
+		if r.Pid != 0 { // the node has answered, and its daemon runs
 			all[mc.b.Directory().Nodes[i].ID] = r
 		}
 	}
@@ -328,7 +334,7 @@ func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 		names := mc.namesOf(ctx, mappings...)
 		for _, x := range mappings {
 			m := describeMapping(x, names[x.Address])
-			if !x.Attended() {
+			if !x.Attended() { // no member is left, so the unsaved pages are lost
 				lostPages := min(len(coherence.Unsaved(x))*x.UnitPages(), x.Pages())
 				m.Lost = uint64(lostPages) * message.PageSize
 			}

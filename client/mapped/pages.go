@@ -31,12 +31,12 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 		Address: a,
 		Memory:  name,
 		Home:    x.Home,
-		State:   "logged",
+		State:   "logged", // only the log has the page, unless a report below says otherwise
 		Holders: []message.NodeID{},
 		Uses:    append([]message.PageUse{}, uses...),
 	}
 	unit, _ := x.UnitsOf(a, 1)
-	if x.Units[unit].Loan == message.LentToWrite && !x.Attended() {
+	if x.Units[unit].Loan == message.LentToWrite && !x.Attended() { // programs may have changed it, and no member is left
 		p.State = "lost"
 	}
 
@@ -59,7 +59,7 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 		p.Version = max(p.Version, u.Version)
 	}
 
-	if p.State == "logged" && p.Rate > 1 {
+	if p.State == "logged" && p.Rate > 1 { // the page changes hands, but no node had it at the moment of its report
 		p.State = "moving"
 	}
 	return p

@@ -23,6 +23,7 @@ func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 		kind = unix.MAP_PRIVATE | unix.MAP_ANONYMOUS
 	}
 
+	// Map the region at its address in the heap. The mapping must not replace another one, and is inaccessible at first.
 	p, err := unix.MmapPtr(r.file, 0, pointer(r.address), uintptr(size), unix.PROT_NONE, kind|unix.MAP_FIXED_NOREPLACE)
 	if err != nil {
 		return err
@@ -32,6 +33,8 @@ func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 		return ctx.Err()
 	}
 
+	// Pages move one by one, and only this process has its faults served. So use no huge pages, and leave the region out of
+	// child processes and core dumps.
 	_ = unix.Madvise(r.bytes, unix.MADV_NOHUGEPAGE) // a kernel may have no huge pages
 	roundedSize := (size + message.PageSize - 1) &^ (message.PageSize - 1)
 	err = errors.Join(
@@ -54,6 +57,6 @@ func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 
 // populate faults pages in, and reports whether that succeeded.
 func populate(pages []byte, mode Mode) bool {
-	advice := unix.MADV_POPULATE_READ + int(mode) // MADV_POPULATE_WRITE for Write
+	advice := unix.MADV_POPULATE_READ + int(mode) // Write is 1, which gives MADV_POPULATE_WRITE
 	return unix.Madvise(pages, advice) == nil
 }

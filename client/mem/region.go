@@ -19,6 +19,10 @@ import (
 	"dmalloc/message"
 )
 
+// A Region talks to the node on its machine through a local control socket (package ctlsock). It works in one of two ways. With
+// userfaultfd, the node's paging daemon (mapd) serves the region's page faults. Without it, the region is explicit: Acquire
+// copies a range into private memory, and Release stores it back.
+
 // Mode is the kind of access for which pages are acquired.
 type Mode uint64
 
@@ -90,6 +94,8 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open shared memory %s: %w", message.Quote(name), err)
 	}
+
+	// The results are the address, the token, the size and a claim.
 	r := &Region{
 		socket:      socket,
 		address:     message.Addr(reply.Args[0]),
@@ -104,7 +110,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 
 	regions.Lock()
 	defer regions.Unlock()
-	if existing := regionAt(r.address); existing != nil && existing.token == r.token {
+	if existing := regionAt(r.address); existing != nil && existing.token == r.token { // this process has it open already
 		reply.Close()
 		existing.opens++
 		return existing, nil
@@ -152,7 +158,8 @@ func (r *Region) Bytes() []byte { return r.bytes }
 // Explicit returns the reason why the region needs Acquire and Release on this machine, or nil if it does not.
 func (r *Region) Explicit() error { return r.explicit }
 
-// request returns a request of the control socket about size bytes at an offset. The meaning of value depends on op.
+// request returns a request of the control socket about size bytes at an offset. The meaning of value depends on op. The last
+// argument is the timeout of ctlsock.Wait, and is always -1, for none.
 func (r *Region) request(op uint32, offset, size, value uint64) ctlsock.Message {
 	return ctlsock.Message{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
 }
@@ -188,7 +195,7 @@ func (r *Region) Acquire(ctx context.Context, offset, size uint64, mode Mode) er
 		return err
 	}
 
-	mode &= Write
+	mode &= Write // ignores other bits, which would be flags of the request
 	if r.explicit != nil {
 		return r.copyIn(ctx, copiedRange{offset: offset, size: size, mode: mode})
 	}

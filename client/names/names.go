@@ -64,7 +64,8 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 			return errNotStart(a, x.Address)
 		}
 	}
-	return Set(ctx, nc, message.Name{Name: name, Address: a}, false)
+	const remove = false
+	return Set(ctx, nc, message.Name{Name: name, Address: a}, remove)
 }
 
 // rename answers a request to name an address that was found by looking up a name. The allocation already had a name at that lookup,
@@ -85,7 +86,8 @@ func errNotStart(a, start message.Addr) error {
 
 // Unname removes a name, but not its allocation. NotAllocated means that nothing has this name.
 func (nc NameClient) Unname(ctx context.Context, name string) error {
-	return Set(ctx, nc, message.Name{Name: name}, true)
+	const remove = true
+	return Set(ctx, nc, message.Name{Name: name}, remove)
 }
 
 // Set adds a name to the directory. A cluster of format 5 does not check that the allocation exists. With remove, Set removes

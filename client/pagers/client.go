@@ -55,7 +55,8 @@ func (pc PagerClient) checkNamespace(ctx context.Context, namespace string) erro
 	return nil
 }
 
-// userError turns paging.NotCustom into Missing. Its code Stale tells other clients to take another path, but a pager has none.
+// userError turns the error paging.NotCustom into Missing. Its original code, Stale, tells a client that reads or writes
+// documents to do so without the pager. A pager itself has no such alternative.
 func userError(err error) error {
 	if message.CodeOf(err) == message.Stale {
 		return message.Errorf(message.Missing, "%v", err)
@@ -217,7 +218,8 @@ func (pc PagerClient) PushDocument(
 		return documents.Edited{}, err
 	}
 
-	// The stored outcome answers a retry that comes after the lock has been lost.
+	// Under an idempotency key, the directory stores the outcome. A retry then gets it even if the pager has lost its lock
+	// since.
 	pc.store = idempotency.Subkey(pc.store, "push")
 	if pc.store.Key() != nil {
 		first, found, err := idempotency.Recall[documents.Edited](ctx, pc.store, idempotency.ResultLabel)

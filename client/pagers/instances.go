@@ -25,6 +25,7 @@ type Instances struct {
 func (pc PagerClient) PagerInstances(ctx context.Context) (map[string]Instances, error) {
 	all := map[string]Instances{}
 	prefix := message.PagerLock("")
+	// The locks are listed by name, so those of the pagers are adjacent.
 	for from := prefix; strings.HasPrefix(from, prefix); {
 		page, next, err := pc.locks.Locks(ctx, from, 100)
 		if err != nil {
@@ -62,7 +63,7 @@ func (p *Pager) announceStandby(ctx context.Context) {
 			case <-ctx.Done():
 			case <-lock.Context().Done():
 			}
-			_ = lock.Unlock(lock.Context()) // on failure, it expires
+			_ = lock.Unlock(lock.Context()) // Unlock gets some time even with an ended context; on failure, the lock expires
 		}
 		if !wait.Sleep(ctx, p.cfg.TTL/3) {
 			return

@@ -105,7 +105,7 @@ func (p *Pager) Serve(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case idempotency.IsCertain(err) || message.CodeOf(err) == message.Canceled: // the connection was closed
+		case idempotency.IsCertain(err) || message.CodeOf(err) == message.Canceled: // a final refusal, or the connection was closed
 			return err
 		}
 		p.cfg.Log.Warn("pager is not serving, and will try again", "error", err)
@@ -179,6 +179,7 @@ func (t *term) end(ctx context.Context) {
 	defer cancel()
 	_ = t.lock.Unlock(release) // otherwise it expires
 
+	// Tell the program that its documents are no longer watched through this instance.
 	deadline := time.Now().Add(paging.CallTimeout)
 	for id := range t.watched {
 		c := &Call{ID: documents.NewDocumentID(), Kind: Unwatch, Document: id, Options: t.options, Deadline: deadline}
@@ -257,7 +258,8 @@ func (t *term) start(ctx context.Context, c *Call) {
 		}
 		d, err := t.handle(ctx, c)
 		release()
-		if err == nil || ctx.Err() == nil { // the successor gets a call that was interrupted
+		// If the end of the term has interrupted the handler, do not answer. The call then goes to the successor.
+		if err == nil || ctx.Err() == nil {
 			t.answer(context.WithoutCancel(ctx), c, d, err)
 		}
 	})
@@ -315,6 +317,7 @@ func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err e
 	if err := ctx.Err(); err != nil && c.Kind != Unwatch {
 		return nil, err
 	}
+	// The context names this call, so that the cluster can recognize the requests that the handler makes.
 	return h(caller.With(ctx, caller.Handler(c.Handle)), c)
 }
 

@@ -44,7 +44,7 @@ func clusterKeys(d *message.Directory) (*translog.Keys, error) {
 	replicas := cmp.Or(d.Replicas, d.Settings.Replicas)
 	k := &translog.Keys{Cluster: d.Settings.Cluster, Majority: replicas/2 + 1, Of: map[message.CompanyID]int{}}
 	for i := range d.Nodes {
-		if s := d.Nodes[i].Signs; s != "" {
+		if s := d.Nodes[i].Signs; s != "" { // the node's public key
 			k.Public = append(k.Public, s)
 		}
 	}
@@ -81,7 +81,7 @@ func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]by
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	signed, _, err := pc.checkpoint(ctx, c, 0)
+	signed, _, err := pc.checkpoint(ctx, c, 0) // no particular log entry has to be covered
 	return signed, err
 }
 

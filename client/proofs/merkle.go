@@ -76,7 +76,8 @@ func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path 
 	}
 }
 
-// decodeProof splits a reply to PROVE into the proof's hashes and the leaf that follows them.
+// decodeProof splits a reply to PROVE into the proof's hashes, which are the first a.Size bytes of its data, and the leaf that
+// follows them.
 func decodeProof(a *message.Message) (path []tlog.Hash, text []byte, err error) {
 	if a.Size > uint64(len(a.Data)) || a.Size%tlog.HashSize != 0 {
 		return nil, nil, message.Errorf(message.Corrupt,

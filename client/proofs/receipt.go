@@ -65,7 +65,7 @@ func (l *LeafID) UnmarshalText(b []byte) (err error) {
 func ParseLeafID(s string) (l LeafID, err error) {
 	_, scanErr := fmt.Sscanf(s, "%d-%d-%d", &l.Company, &l.Generation, &l.Number)
 	canonical := scanErr == nil && l.String() == s // Sscanf accepts leading zeros and trailing text
-	if !canonical || l.Number >= 1<<62 {
+	if !canonical || l.Number >= 1<<62 {           // the size of a tree must fit into an int64
 		return LeafID{}, message.Errorf(message.InvalidArgument, "invalid receipt ID %s: expected COMPANY-GENERATION-NUMBER, such as 1-0-17", message.Quote(s))
 	}
 	return l, nil
@@ -158,7 +158,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		if !wait.Sleep(ctx, delay) {
 			break
 		}
-		if delay == signBackoff.Max {
+		if delay == signBackoff.Max { // the quick retries have failed, so the owners may have changed
 			current := rpc.CurrentDirectory(ctx, pc.caller).Company(c.ID)
 			if !slices.Equal(voters(current), voters(c)) {
 				return pc.Receipt(ctx, of) // start again, because former owners will never sign

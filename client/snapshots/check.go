@@ -33,7 +33,7 @@ func (c CheckResult) Finding() string {
 	words := []string{"intact"}
 	for _, n := range c.Nodes {
 		source := "other nodes"
-		if n.FromHeap == n.Mended {
+		if n.FromHeap == n.Mended { // Mended counts all repaired chunks, and FromHeap those that came from the heap
 			source = "the heap"
 		} else if n.FromHeap > 0 {
 			source = "other nodes and the heap"
@@ -77,7 +77,7 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 		return c, err
 	}
 
-	// Some data is unreadable. That is no loss if the snapshot has been removed, which the nodes do one after another.
+	// Some data is unreadable. That is no loss if the snapshot has been removed meanwhile, so check that it is still listed.
 	loss, lossErr := p.Lost()
 	if _, err := sc.FindSnapshot(ctx, id); err != nil {
 		return c, err

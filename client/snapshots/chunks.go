@@ -90,7 +90,8 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 		}
 		m := message.New(message.FETCH)
 		m.Data = image.AppendNames(nil, names)
-		a, err := r.sc.backend.Call(r.ctx, n, m, rpc.StatusTimeout<<silent[n])
+		timeout := rpc.StatusTimeout << silent[n] // doubles each time that the node does not answer
+		a, err := r.sc.backend.Call(r.ctx, n, m, timeout)
 		if r.ctx.Err() != nil {
 			return nil, r.ctx.Err()
 		}
@@ -115,7 +116,7 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 		if err != nil || len(got) > len(names) {
 			continue
 		}
-		intact := 0
+		intact := 0 // the number of leading chunks whose hashes match
 		for intact < len(got) && got[intact].Name() == names[intact] {
 			intact++
 		}

@@ -80,6 +80,8 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		registers, registersErr = sc.captureRegisters(ctx)
 		defer registers.close()
 	}
+
+	// If the registers have no quorum but were never used, the snapshot leaves them out, provided that its note can say so.
 	note := strings.TrimSpace(row.Note + " " + UnusedRegisters)
 	if registers.unused && len(note) <= message.MaxNote {
 		row.Note = note
@@ -139,7 +141,7 @@ type consistentCut struct {
 // instant only if every freeze lasted until then; otherwise cut retries.
 //
 // cutStep is message.SnapCapture, which ends the freezes, or message.SnapCaptureHeld, which keeps them for a restore. irregular is
-// message.SnapIrregular or 0.
+// message.SnapIrregular, or 0 if the nodes may take a client that stops polling them for dead.
 func (sc SnapshotClient) cut(
 	ctx context.Context,
 	cutStep, irregular uint64,
@@ -197,7 +199,9 @@ func (sc SnapshotClient) tryCut(
 		return s, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	s.receiptTrees = map[message.CompanyID]string{}
-	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular // never 0; the lowest bit is irregular
+	// The token's lowest bit is message.SnapIrregular. The next bit is always set, so that the token is neither 0 nor a
+	// directory.PauseToken.
+	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular
 	s.stopPolls = func() {}
 
 	begin := time.Now()
@@ -209,6 +213,7 @@ func (sc SnapshotClient) tryCut(
 		s.stopPolls = mon.stop
 	}
 
+	// Freeze all companies, make their state consistent, and have them capture it.
 	err = sc.broadcastStep(freeze, &s, message.SnapHold, freezeMS)
 	if err == nil {
 		err = sc.settlePrepared(freeze, s)
@@ -331,7 +336,7 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 // or commits while all companies are frozen.
 func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) error {
 	return wait.Each(s.inDoubt, func(c message.CompanyID) error {
-		a, err := sc.backend.Do(ctx, c, message.New(message.LOOK))
+		a, err := sc.backend.Do(ctx, c, message.New(message.LOOK)) // a LOOK without data lists the prepared transactions
 		if err == nil {
 			err = a.Err()
 		}
@@ -456,7 +461,7 @@ func (sc SnapshotClient) persist(
 		Note:    row.Note,
 		Names:   s.names,
 	}
-	if directory.HasTags(s.dir) {
+	if directory.HasTags(s.dir) { // from data format 6 on
 		record.Format = s.dir.Format()
 		record.Incomplete = row.Incomplete
 		record.MoreNames = s.dir.MoreNames || s.dir.Reindexing()
@@ -468,7 +473,7 @@ func (sc SnapshotClient) persist(
 	}
 
 	doing := "writing the snapshot"
-	if row.Undoes != "" {
+	if row.Undoes != "" { // this is the undo snapshot of a restore
 		doing = "saving the last changes"
 	}
 	images, err := sc.awaitImages(ctx, *s, doing)
@@ -477,13 +482,13 @@ func (sc SnapshotClient) persist(
 	}
 
 	names := make([]image.Name, len(images))
-	for i, d := range images {
+	for i, img := range images {
 		record.Companies = append(record.Companies, s.companies[i].ID)
-		names[i] = d.name
-		s.receiptTrees[s.companies[i].ID] = d.Tree
-		row.Allocations += d.Allocations
-		row.Size += d.Size
-		row.Added += d.Added
+		names[i] = img.name
+		s.receiptTrees[s.companies[i].ID] = img.Tree
+		row.Allocations += img.Allocations
+		row.Size += img.Size
+		row.Added += img.Added
 	}
 	s.tables = sc.wholeTables(ctx, s.dir, record.Companies, names)
 	record.Tables = s.tables
@@ -496,7 +501,8 @@ func (sc SnapshotClient) persist(
 // storeManifest stores a snapshot's manifest on the nodes. It succeeds if a majority of each company's owners has it, and
 // a majority of the directory's owners has the registers.
 func (sc SnapshotClient) storeManifest(ctx context.Context, s consistentCut, p image.Piece) error {
-	if s.registers.set != nil { // other nodes can fetch the chunks of an upload only after it is committed
+	// The node that has the uploaded registers gets the manifest first, because only then can other nodes fetch them from it.
+	if s.registers.set != nil {
 		if err := s.registers.upload.storeManifest(p); err != nil {
 			return fmt.Errorf("node %s did not store the registers: %w", s.registers.upload.node, err)
 		}

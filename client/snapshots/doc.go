@@ -24,6 +24,21 @@
 // companies, takes an undo snapshot, and commits one RESTORE entry in the directory. That entry starts a new generation of every
 // company. Last, the client and the directory's leader both write the snapshot's registers, under tags that follow from that entry.
 //
+// # Terms
+//
+//   - A freeze blocks the writes of a company. The protocol calls it a hold (message.SnapHold).
+//   - A cut is the state of all companies at one instant. A token, a random number, identifies it in all requests.
+//   - A chunk, or piece, is a byte string whose name is its hash. An image is the tree of chunks that stores one company.
+//   - The manifest is the root chunk of a snapshot. A part is one company of a snapshot, or its registers.
+//   - A copy (message.Copy) is what one node stores of one snapshot. The inventory lists the copies of all nodes.
+//   - The undo snapshot is the state just before a restore. The plan (message.Restore) is what the restore asks the directory to
+//     do.
+//   - To fence restores is to make the directory refuse all that were planned so far. The directory's fence is a number that
+//     grows with each restore.
+//   - A freeze is irregular (message.SnapIrregular) if its client does not promise to poll the nodes once a second. The nodes
+//     then do not take its silence for its death.
+//   - A step of a context is one period of waiting with its own timeout (wait.Step).
+//
 // # Invariants
 //
 //   - A snapshot shows one instant. A company accepts a cut only while the freeze that it names is in force (HOLD1 to HOLD4 in

@@ -15,8 +15,8 @@ type tableBackend interface {
 	WholeTables(ctx context.Context, all []message.Table) []message.Table
 }
 
-// wholeTables returns the tables of d, except those whose drop had begun when the images were captured. The manifest omits them, so
-// that whatever reads only the manifest does not count them. After a restore, the leaders delete the keys that they have left.
+// wholeTables returns the tables of d, except those whose drop had begun when the images were captured. The manifest omits
+// those, so that a reader of only the manifest does not count them. After a restore, the leaders delete their remaining keys.
 func (sc SnapshotClient) wholeTables(
 	ctx context.Context,
 	d *message.Directory,
@@ -28,7 +28,8 @@ func (sc SnapshotClient) wholeTables(
 		return d.Tables
 	}
 
-	// A marker is never removed, so a table that is whole now was whole then. Only the others need a look at the images.
+	// A drop begins by setting the table's marker key, which is never removed. A table without a marker now therefore had none
+	// at the cut. For the other tables, look for the marker in the images.
 	whole := live.WholeTables(ctx, d.Tables)
 	suspects := slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return hasTable(whole, t) })
 	var nodes []message.NodeID

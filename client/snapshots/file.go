@@ -57,7 +57,8 @@ func (sc SnapshotClient) SaveSnapshot(
 		return f, err
 	}
 
-	ctx = wait.WithProgress(ctx, func(string, ...any) {}) // the bytes written say more than those that each reader has fetched
+	// Silence the progress reports of the chunk readers, because the bytes written to w are a better measure.
+	ctx = wait.WithProgress(ctx, func(string, ...any) {})
 	d := sc.backend.Directory()
 	var base image.Name
 	var known image.Names // the chunks of base, which the file omits
@@ -120,7 +121,8 @@ func (sc SnapshotClient) chunkNames(
 	return n, all, nil
 }
 
-// sourceNodes returns the nodes that may have a company's part of a snapshot, the most likely first.
+// sourceNodes returns the nodes that may have a company's part of a snapshot, the most likely first. Callers pass company 0 for
+// the manifest.
 func (sc SnapshotClient) sourceNodes(d *message.Directory, id message.CompanyID) []message.NodeID {
 	all := ring.SnapshotNodes(d, id)
 	for _, n := range d.From(sc.backend.Home()) {
@@ -224,7 +226,8 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		}
 		return f, sc.awaitReplication(ctx, file, progress)
 	}
-	// The caller has not read the file, so its key cannot tell two files apart. The snapshot's ID is added to the key.
+	// Derive the idempotency key from the snapshot's ID too. The caller has not read the file, so it may use one key for two
+	// files.
 	return idempotency.Decide(ctx, idempotency.Subkey(sc.backend, f.ID), message.KEEP, run, resume)
 }
 
@@ -247,7 +250,7 @@ func (sc SnapshotClient) commitImport(
 		return f, err
 	}
 	listed, findErr := message.FindSnapshot(d.Snapshots, f.ID)
-	if d.Format() < message.RelistFormat {
+	if d.Format() < message.RelistFormat { // older formats cannot move a listed snapshot to the end
 		file = copyForEnd(d.Snapshots, file)
 		f.ID = file.ID.String()
 	}
@@ -264,7 +267,7 @@ func (sc SnapshotClient) commitImport(
 	f.Registers = file.Record.RegisterCount()
 	for _, n := range file.Images {
 		im, inFile := file.Parts[n]
-		if !inFile {
+		if !inFile { // an incremental file omits an unchanged image, so read its root from the node
 			got, err := NewChunkReader(ctx, sc, []message.NodeID{u.node}).Get([]image.Name{n})
 			if err == nil {
 				im, err = company.ParseSnapshotRoot(got[0])
@@ -287,8 +290,9 @@ func (sc SnapshotClient) commitImport(
 	return f, sc.awaitReplication(ctx, file, progress)
 }
 
-// copyForEnd is for a directory that cannot reorder its list. If the snapshot is listed before the end, it returns a copy with
-// another note, and so another ID, which shares all data. Removing the snapshot and adding it again could lose it.
+// copyForEnd returns a snapshot that can be appended to the list all, for a directory that cannot reorder its list. If the
+// snapshot is already listed before the end, the result is a copy with another note, and so with another ID, which shares all
+// data. Removing the snapshot and adding it again instead could lose it.
 func copyForEnd(all []message.Snapshot, file past.File) past.File {
 	original := file.ID
 	earlier := all[:max(len(all)-1, 0)]
@@ -331,7 +335,8 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 	for _, u.node = range nodes {
 		_, err := sc.backend.Call(ctx, u.node, message.New(message.TEST), rpc.StatusTimeout)
 		if err == nil {
-			err = u.notify(ctx, message.StoreChunks, 0, stallTimeout) // the node may have to create its store
+			// An empty batch with no chunks before it opens the upload. That may take long if the node has to create its store.
+			err = u.notify(ctx, message.StoreChunks, 0, stallTimeout)
 		}
 		if err == nil {
 			u.mon = sc.monitor(ctx, []message.Node{{ID: u.node}}, task{id: noSnapshot})
@@ -353,7 +358,7 @@ func (u *uploader) keepAlive() {
 	for {
 		select {
 		case <-tick.C:
-			_ = u.notify(u.ctx, message.StoreChunks, 1, rpc.StatusTimeout)
+			_ = u.notify(u.ctx, message.StoreChunks, 1, rpc.StatusTimeout) // any count but 0, which would open a new upload
 		case <-u.ctx.Done():
 			return
 		case <-u.quit:

@@ -35,7 +35,7 @@ func (sc SnapshotClient) broadcastManifest(
 
 	parts := s.companies
 	q := message.StoreRequest{Step: message.StoreManifest, Token: s.token}
-	if s.registers.set != nil { // the directory's owners fetch them before they reply
+	if s.registers.set != nil { // the directory's owners must store the registers, and fetch them from Source before they reply
 		parts = append([]message.Company{*s.dir.Company(message.RegisterPart)}, parts...)
 		q.HasSource = true
 		q.Source = s.registers.upload.node

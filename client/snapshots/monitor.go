@@ -47,7 +47,7 @@ type task struct {
 func (t task) request() *message.Message {
 	q := message.New(message.KEPT)
 	q.Data = []byte(t.id)
-	q.Value = t.token
+	q.Value = t.token // tells the node that the client of this token is still alive
 	return q
 }
 
@@ -84,7 +84,7 @@ func (m *monitor) poll(ctx context.Context, node message.NodeID, t task) {
 		}
 
 		switch {
-		case c.Work == nil:
+		case c.Work == nil: // a node of an older release
 			if time.Since(begin) < olderNodeTimeout {
 				m.advance(ctx, node, t, 0)
 			}
@@ -145,7 +145,7 @@ func (m *monitor) whileAdvancing(ctx context.Context, node message.NodeID) (cont
 func (m *monitor) call(ctx context.Context, node message.NodeID, q *message.Message) (*message.Message, error) {
 	advancing, cancel := m.whileAdvancing(ctx, node)
 	defer cancel()
-	a, err := m.backend.Call(advancing, node, q, math.MaxInt64)
+	a, err := m.backend.Call(advancing, node, q, math.MaxInt64) // only the context limits the wait
 	if err == nil {
 		return a, a.Err()
 	}

@@ -4,5 +4,6 @@ package snapshots
 
 import "dmalloc/message"
 
-// restoreCut is a variable under the build tag planted, which injects bugs that the tests must find (plant.go).
+// restoreCut is the step of SNAP with which Restore cuts the companies. It keeps them frozen. Under the build tag planted, it is
+// a variable, so that a test can inject a bug (plant.go).
 const restoreCut = message.SnapCaptureHeld

@@ -31,17 +31,18 @@ const (
 	maxUploadAttempts = 50               // while all nodes are busy with other uploads
 	uploadRetry       = 200 * time.Millisecond
 
-	// restoreLead is how far the timestamp of restored registers is ahead of the greatest one that was read before the
-	// restore. It exceeds those of the writes since then, and of unfinished writes on replicas that were not read.
+	// restoreLead is how far the timestamp of restored registers is ahead of the greatest one that was read before the restore.
+	// The restored values must have the greatest tags. Each write raises a timestamp only by 1, so this lead also exceeds the
+	// writes since that read, and unfinished writes on replicas that were not read.
 	restoreLead = 1_000_000_000
 )
 
 // capturedRegisters are the registers of a snapshot that is being taken. The zero value has none.
 type capturedRegisters struct {
 	set    *message.RegisterSet
-	upload *uploader // retains the chunks on one node, until the manifest does
+	upload *uploader // keeps the chunks on one node until that node has the manifest
 	maxTS  uint64    // the greatest timestamp of their tags
-	unused bool      // they have no quorum, but neither the directory nor a reachable node knows of one
+	unused bool      // they have no quorum, but neither the directory nor a reachable node knows of any written register
 }
 
 func (c capturedRegisters) close() {
@@ -202,7 +203,7 @@ func (sc SnapshotClient) prepareRegisters(
 	if d.Restoring != nil { // the writes of that restore may still arrive
 		c.maxTS = max(c.maxTS, d.Restoring.RegisterTS)
 	}
-	if c.maxTS > math.MaxUint64-2*restoreLead {
+	if c.maxTS > math.MaxUint64-2*restoreLead { // the restored timestamp could overflow
 		c.close()
 		return capturedRegisters{}, message.Errorf(message.Unsupported, "a register has reached the maximum timestamp, so it cannot be overwritten; nothing was changed; restore the snapshot in a new cluster")
 	}
@@ -212,7 +213,7 @@ func (sc SnapshotClient) prepareRegisters(
 // RestoreRegisters writes the registers of a restore that the directory has committed. Their tags follow from the plan, so
 // any number of attempts may run, and a late one does not overwrite what was written after the restore.
 func RestoreRegisters(ctx context.Context, sc SnapshotClient, plan message.Restore) error {
-	if plan.RegisterTS == 0 {
+	if plan.RegisterTS == 0 { // the snapshot has no registers
 		return nil
 	}
 	d := sc.backend.Directory()
@@ -241,7 +242,7 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 	if err != nil {
 		return err
 	}
-	heap, err := sc.Past(ctx, plan.Undo.Undoes)
+	heap, err := sc.Past(ctx, plan.Undo.Undoes) // Undoes is the ID of the snapshot that is being restored
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file restores a snapshot. One attempt (tryRestore) has these steps:
+//
+//  1. Check that the snapshot can be restored, capture the current registers, and choose each company's founders (planRestore).
+//  2. Pause changes of the directory, because any change would invalidate the plan.
+//  3. Freeze all companies, and save their state as the undo snapshot.
+//  4. Commit the plan in the directory (commitRestore), and wait until the new generation of each company serves (awaitServing).
+//
+// finishRestore then writes the snapshot's registers.
+
 // RestoreResult is the result of Restore.
 type RestoreResult struct {
 	Undo     message.Snapshot `json:"undo"`      // the heap just before the restore; restoring it undoes the restore
@@ -29,11 +38,14 @@ type RestoreResult struct {
 
 const (
 	maxRestoreAttempts = 16
-	regularAttempts    = 3                // later ones set message.SnapIrregular, in case the nodes have taken a slow client for dead
-	foundersTimeout    = 10 * time.Second // how long to wait for owners that make no progress in fetching the snapshot
-	foundersPoll       = 200 * time.Millisecond
-	servingPoll        = 20 * time.Millisecond
-	startFailureGrace  = 20 * time.Second // how long founders may fail to start; they retry every second or two
+	// regularAttempts is the number of attempts in which the nodes may take a silent client for dead. Later ones set
+	// message.SnapIrregular, in case that is why the earlier ones have failed.
+	regularAttempts = 3
+
+	foundersTimeout   = 10 * time.Second // how long to wait for owners that make no progress in fetching the snapshot
+	foundersPoll      = 200 * time.Millisecond
+	servingPoll       = 20 * time.Millisecond
+	startFailureGrace = 20 * time.Second // how long founders may fail to start; they retry every second or two
 )
 
 // restoreBackoff separates the attempts of a restore.
@@ -79,7 +91,8 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 		code := message.CodeOf(err)
 		retry := code == message.Stale && try != maxRestoreAttempts && ctx.Err() == nil
 		if retry {
-			// Rebalancing changes the directory with every move, and each attempt holds the moves up, so the pauses let them finish.
+			// Rebalancing changes the directory with every move of keys, and each attempt delays those moves. The pause lets
+			// them finish.
 			wait.Sleep(ctx, restoreBackoff.Delay(try-1))
 			continue
 		}
@@ -137,7 +150,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	}
 	defer registers.close()
 
-	fence := d.Fence()
+	fence := d.Fence() // changes with each restore
 	*plan, err = sc.planRestore(ctx, d, heap)
 	if err != nil {
 		return r, err
@@ -168,7 +181,8 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	}
 
 	if heap.Record.Registers != nil {
-		plan.RegisterTS = registers.maxTS + restoreLead + fence - 1 // above that of an earlier restore that has written nothing yet
+		// The fence is added so that the timestamp exceeds that of an earlier restore which has not written any register yet.
+		plan.RegisterTS = registers.maxTS + restoreLead + fence - 1
 	}
 
 	// Block all writes.
@@ -198,7 +212,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		}
 	}
 	for _, c := range failed {
-		s.receiptTrees[c] = d.Company(c).Tree
+		s.receiptTrees[c] = d.Company(c).Tree // a company that never started still has the tree that the directory records
 	}
 	plan.Undo = &r.Undo
 	if err == nil {
@@ -278,8 +292,10 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 		return nil
 	}
 
+	// The request may still be in flight. After the fence it can no longer commit, so the directory then shows the final
+	// outcome.
 	var d *message.Directory
-	fenceErr := sc.fenceRestores(ctx, "") // the request may still be in flight
+	fenceErr := sc.fenceRestores(ctx, "")
 	if fenceErr == nil {
 		d, fenceErr = sc.backend.Decided(ctx)
 	}
@@ -337,7 +353,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		}
 
 		wait.Report(ctx, "loading the data, %d of %d companies ready", len(d.Companies)-1-len(pending), len(d.Companies)-1)
-		wait.Sleep(ctx, min(servingPoll+time.Since(begin)/50, foundersPoll))
+		wait.Sleep(ctx, min(servingPoll+time.Since(begin)/50, foundersPoll)) // poll less often as the load goes on
 		if !blocked {
 			cancel()
 			step, cancel = wait.Step(ctx)
@@ -366,7 +382,7 @@ func failedToStart(d *message.Directory, statuses []message.NodeStatus) (failed 
 	for n, s := range statuses {
 		for _, r := range s.Unstarted {
 			c := d.Company(r.Company)
-			isFounder := c != nil && c.Image != "" && c.Owner(r.Replica) != nil
+			isFounder := c != nil && c.Image != "" && c.Owner(r.Replica) != nil // only a restored company has an Image
 			if !isFounder {
 				continue
 			}
@@ -414,7 +430,8 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 
 // majorityAnswered reports whether most owners of a company have sent their status.
 func majorityAnswered(c *message.Company, statuses []message.NodeStatus) bool {
-	answered := slices.DeleteFunc(c.OwnerNodes(), func(n message.NodeID) bool { return statuses[n].TimeMS == 0 })
+	silent := func(n message.NodeID) bool { return statuses[n].TimeMS == 0 } // every real status has the node's time
+	answered := slices.DeleteFunc(c.OwnerNodes(), silent)
 	return 2*len(answered) > len(c.OwnerNodes())
 }
 
@@ -431,12 +448,15 @@ func (sc SnapshotClient) planRestore(
 		MoreNames: heap.Record.MoreNames,
 		Tables:    slices.Clone(heap.Record.Tables),
 	}
+	// The cluster can move slots, but the snapshot is from a format that could not. Its tables may have clients that cannot
+	// follow a move, so mark them as an upgrade of the cluster would have.
 	if directory.CanMoveSlots(d) == nil && heap.Record.Format < message.TABLEMOVE.Spec().Format {
-		for i := range r.Tables { // as if they had been upgraded in place
+		for i := range r.Tables {
 			r.Tables[i].Legacy = true
 		}
 	}
 
+	// Wait for the nodes that are still fetching or verifying their copies, for as long as they make progress.
 	wait.Report(ctx, "planning the restore")
 	work := map[message.NodeID]uint64{} // the latest work counter of each awaited node
 	advanced := time.Now()              // when one of them last changed
@@ -456,9 +476,11 @@ func (sc SnapshotClient) planRestore(
 			break
 		}
 
+		// Give up if no awaited node can find its part anywhere. Their work counters could keep growing because of other
+		// snapshots.
 		stillTrying := func(n message.NodeID) bool { return !inventory[n].Lost }
 		if err != nil && len(awaited) > 0 && !slices.ContainsFunc(awaited, stillTrying) {
-			return r, err // otherwise the work of other snapshots could prolong the wait indefinitely
+			return r, err
 		}
 		for _, n := range awaited {
 			if now := inventory[n].Work; now != nil && *now != work[n] {
@@ -480,12 +502,13 @@ func (sc SnapshotClient) planRestore(
 	if err != nil {
 		return r, err
 	}
-	r.MinGeneration = generation + 1
+	r.MinGeneration = generation + 1 // the new generations must also exceed those in the snapshot, which may be from another cluster
 	return r, planCapacity(d, heap, r.Companies)
 }
 
 // chooseFounders chooses the initial replicas of each company. awaited lists the reachable owners that are left out only because
-// they have yet to fetch their part. Another node in their place would have less memory for each of its companies.
+// they have yet to fetch their part. They are worth waiting for, because another node in their place would have to divide its
+// memory among more companies.
 func chooseFounders(
 	d *message.Directory,
 	heap *past.Heap,
@@ -510,7 +533,7 @@ func chooseFounders(
 		if c := d.Company(id); c != nil {
 			candidates = c.OwnerNodes()
 		}
-		for _, n := range d.From(message.NodeID(id)) {
+		for _, n := range d.From(message.NodeID(id)) { // each company starts at another node, which spreads the replicas
 			if !slices.Contains(candidates, n.ID) {
 				candidates = append(candidates, n.ID)
 			}
@@ -538,7 +561,7 @@ func chooseFounders(
 			return nil, awaited, message.Errorf(message.Missing, "no reachable node has an intact copy of company %s of the snapshot; nothing was changed; "+
 				"revive a node that has one, or load the snapshot's file again; `snap check` lists what is lost", id)
 		}
-		x.Founders = ring.Spread(x.Founders, ring.Wanted(d, id), d.Site) // a new company has a choice
+		x.Founders = ring.Spread(x.Founders, ring.Wanted(d, id), d.Site) // a new company may have too many
 		all = append(all, x)
 	}
 	return all, awaited, nil
@@ -572,7 +595,7 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 	// Try the former capacities first. They are upper bounds of the needs, and much faster to read.
 	for _, measure := range []func(message.CompanyID) (uint64, error){heap.Capacity, heap.Need} {
 		for _, x := range all {
-			if x.Image == "" {
+			if x.Image == "" { // the company is not in the snapshot, and starts empty
 				continue
 			}
 			needs[x.Company], err = measure(x.Company)

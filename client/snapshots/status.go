@@ -41,8 +41,9 @@ const tableCountFormat = 7
 // inventoryTimeout bounds a listing on slow links, where a call waits longer than it was asked to.
 const inventoryTimeout = 2 * time.Second
 
-// repairTimeout is how long nodes have to list their copies before a repair. They are all reading their snapshots then, and a
-// healthy node that counted as having none would make the repair report the snapshot as lost.
+// repairTimeout is how long nodes have to list their copies before a repair. It is long, because all nodes are busy reading
+// their snapshots then. If a healthy node missed it, its copies would not count, and the repair would report the snapshot as
+// lost.
 const repairTimeout = time.Minute
 
 // KeptSnapshots lists the cluster's snapshots, in the order taken or loaded, with their replication status. It asks every node.
@@ -79,7 +80,9 @@ func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID)
 // listWithCopies does not count the copies of a node that does not answer within timeout.
 func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.NodeID, timeout time.Duration) ([]Status, error) {
 	d, err := sc.backend.Decided(ctx)
-	if err != nil && listing.From(ctx).Skip(0) { // fall back to the cached directory, which may lack the latest snapshots
+	// If the directory (company 0) is down and the caller accepts gaps, use the cached copy, which may lack the latest
+	// snapshots.
+	if err != nil && listing.From(ctx).Skip(0) {
 		d = sc.backend.Directory()
 		err = nil
 	}
@@ -138,6 +141,7 @@ func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.C
 		parts++
 	}
 
+	// The total size is known if every part has been measured, or if the snapshot has nothing but allocations.
 	tablesCounted := len(copiesOfPart) > 0 && d.Format() >= tableCountFormat
 	onlyAllocations := tablesCounted && status.TableCount == message.TableCount{} && s.Registers == 0
 	if len(valueSizes) >= parts || onlyAllocations {
@@ -147,6 +151,7 @@ func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.C
 		}
 	}
 
+	// The snapshot has as many copies as its least replicated part, and none if a part is missing.
 	if len(copiesOfPart) >= parts {
 		status.Copies = len(d.Nodes)
 		for _, n := range copiesOfPart {

@@ -85,7 +85,7 @@ func (sc SnapshotClient) recordStart(ctx context.Context, d *message.Directory, 
 func (sc SnapshotClient) recordEnd(ctx context.Context, plan message.Restore) error {
 	d := sc.backend.Directory()
 	if d.Format() >= message.RestoringFormat {
-		return sc.fenceRestores(ctx, plan.Undo.ID)
+		return sc.fenceRestores(ctx, plan.Undo.ID) // this also clears Directory.Restoring
 	}
 	notes := sc.notes(d)
 	if notes == nil {
@@ -96,6 +96,7 @@ func (sc SnapshotClient) recordEnd(ctx context.Context, plan message.Restore) er
 		return err
 	}
 
+	// Erase the notes of this restore and of all earlier ones.
 	own := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == plan.Undo.ID })
 	noted, err := notedRestores(ctx, notes, d.Snapshots[:own+1])
 	if err != nil {

@@ -23,7 +23,7 @@ func VerifyCopies(ctx context.Context, sc SnapshotClient, id string) error {
 	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode)
 	defer cancel()
 
-	verifying := map[message.NodeID]bool{} // a node that misses one poll has not finished
+	verifying := map[message.NodeID]bool{} // kept across polls, so that a node that misses one does not count as finished
 	for {
 		for n, c := range sc.copiesOf(ctx, d, id) {
 			if c != nil {

@@ -94,8 +94,8 @@ func (p *Plan[C]) Run(ctx context.Context, c C, rounds func() [][]int) error {
 	})
 }
 
-// postpone fails the later rounds if an element of this round has an unknown outcome, and reports whether it did. That element may
-// still be applied, by a delayed message or by a retry, and would then overwrite the later ones.
+// postpone fails the elements of the later rounds if an element of this round has an unknown outcome, and reports whether it
+// did. That element may still be applied, by a delayed message or by a retry, and would then overwrite the later ones.
 func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
 	at := slices.IndexFunc(round, func(i int) bool { return !idempotency.IsCertain(p.Errors[i]) })
 	if at < 0 {
@@ -122,6 +122,7 @@ func (p *Plan[C]) RunWith(ctx context.Context, c C, send func(context.Context)) 
 		return cmp.Or(multistep.From(ctx).Check(c.Directory()), Join(p.Errors)) // a restore also voids the elements that succeeded
 	}
 
+	// Perform the elements one after another, as single operations.
 	all := All(len(p.Errors))
 	for i := range all {
 		if scope.Active(ctx) {
@@ -236,7 +237,7 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 		// Reads are a GATHER, and need no deduplication. Changes are a BATCH, under the idempotency key if there is one.
 		m := message.New(message.GATHER)
 		sender := idempotency.Unkeyed(c)
-		m.Value = uint64(p.Kind)
+		m.Value = uint64(p.Kind) // the operation of all elements
 		m.Data = r.data
 		m.Txn = r.to.Txn
 		if !m.Txn.IsZero() {
@@ -248,8 +249,11 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 		}
 
 		a, err := p.do(ctx, sender, r.to.Company, m)
-		tableReplaced := message.CodeOf(err) == message.Missing  // by a restore; single requests look it up again
-		nameEnded := message.CodeOf(err) == message.NotAllocated // single requests find the elements that depend on it
+		// Two refusals of the whole request concern only some elements: a restore has replaced a table, or an allocation has
+		// lost the name by which it was found. Single requests look the table up again, and find the elements that depend on the
+		// name.
+		tableReplaced := message.CodeOf(err) == message.Missing
+		nameEnded := message.CodeOf(err) == message.NotAllocated
 		if tableReplaced || nameEnded {
 			skipped = append(skipped, r.elements...)
 			break
@@ -308,7 +312,7 @@ func outcomeOfUnsent(c idempotency.Caller) string {
 	return "nothing was changed"
 }
 
-// take passes on the results in a reply, and appends the elements without one to skipped.
+// take passes on the results in a reply, which covers the first a.Value elements. It appends those without a result to skipped.
 func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []int) ([]int, error) {
 	if a.Value == 0 || a.Value > uint64(len(elements)) {
 		return skipped, invalidReply(fmt.Errorf("it has results for %d elements, but the request had %d", a.Value, len(elements)))

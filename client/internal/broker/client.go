@@ -36,6 +36,8 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 	lost := false // an earlier broker may have completed it, but its reply did not arrive
 
 	if write || step == message.PagerRead {
+		// These steps wait for the pager. In a node, they count against the limits of the HTTP caller. If they come from a
+		// pager's handler, they also name its call.
 		from := caller.From(ctx)
 		if _, err := from.AdmitWaiter(); err != nil {
 			return new(paging.Reply), err
@@ -66,6 +68,8 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 			if err := paging.Decode(a.Data, r); err != nil {
 				return r, err
 			}
+			// Stale would make the caller repeat the write without the pager, which is safe only if the pager cannot have seen
+			// it.
 			mayHaveBegun := lost || q.Continue
 			if write && r.Code == message.Stale && mayHaveBegun {
 				return r, paging.Replaced(q.Namespace)
@@ -74,6 +78,8 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 				unknown := write && lost && !idempotency.IsFinal(r.Err())
 				return r, withUnknownOutcome(r.Err(), unknown)
 			}
+
+			// The pager has not answered yet. Ask again for the outcome of the same request.
 			q.Continue = true
 			holder = r.Holder
 		case err == nil && (a.Status == message.Forbidden || a.Status == message.InvalidArgument):
@@ -109,6 +115,7 @@ func (c Client) locate(ctx context.Context) (message.NodeID, error) {
 	if l, ok := c.Leaders.Get(message.LockCompany); ok {
 		return l.Node, nil
 	}
+	// A PAGER without a step does nothing, and its reply has the leader's ID in Value.
 	a, err := rpc.Ask(ctx, c.Caller, message.LockCompany, message.New(message.PAGER))
 	if err != nil {
 		return message.NoNode, err

@@ -63,7 +63,8 @@ func (s *Session) Len() int { return len(s.watched) }
 
 // Run keeps the broker informed until ctx ends, and then withdraws the registration.
 func (s *Session) Run(ctx context.Context) {
-	q := paging.Request{Namespace: s.namespace, Session: rand.Uint64() | 1}
+	q := paging.Request{Namespace: s.namespace, Session: rand.Uint64() | 1} // the ID is never 0
+
 	epoch := uint64(0) // the broker's epoch in its last reply; it changes when the broker has lost the registration
 	for ctx.Err() == nil {
 		attempt, cancel := context.WithTimeout(ctx, updateTimeout)
@@ -73,11 +74,11 @@ func (s *Session) Run(ctx context.Context) {
 
 		switch {
 		case err == nil:
-			q.Ack = slices.Collect(maps.Keys(r.Fresh))
+			q.Ack = slices.Collect(maps.Keys(r.Fresh)) // the next request acknowledges these answers
 			forgotten := epoch != 0 && r.Epoch != epoch
 			s.received(r.Fresh, forgotten)
 			epoch = r.Epoch
-		case message.CodeOf(err) != message.Canceled:
+		case message.CodeOf(err) != message.Canceled: // Canceled means that Set has interrupted the long poll, or that ctx has ended
 			// What the broker has applied is unknown, so a new session replaces this one, which expires.
 			q.Session = rand.Uint64() | 1
 			q.Ack = nil

@@ -88,8 +88,9 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			continue
 		}
 
-		// Stay with the owner that works: going back to a dead one after each reply would be a busy loop. For keys, stay even if the
-		// leader has changed, because another owner may not have buffered the changes, and watchers would read all keys again.
+		// Stay with the owner that works, unless another owner has become the first choice. Going back to a dead one after each
+		// reply would be a busy loop. For a feed of keys, stay in any case: another owner may not have buffered the changes, and
+		// the watchers would then have to read all keys again.
 		first := owners[0]
 		if first == preferred || q.Kind == message.KeyFeed {
 			moveToFront(owners, working)
@@ -101,6 +102,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 		}
 
 		a, err := s.poll(ctx, to, q, delay, stream.Interrupt)
+		// A gap means that the owner lacks some of the changes since the cursor.
 		gapAfterFailover := err == nil && a.FeedReply().Gap && to != working
 		if gapAfterFailover && q.Kind == message.KeyFeed {
 			to, a = s.findBuffer(ctx, q, to, a, working)
@@ -123,13 +125,13 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			}
 		case errors.Is(err, errInterrupted):
 			// Poll again at once, with the new request.
-		case code == message.NotLeader && a != nil && a.Final != message.NoNode:
+		case code == message.NotLeader && a != nil && a.Final != message.NoNode: // the reply names the leader in Final
 			s.Leaders.Learn(q.Company, a.Final, a.Term)
 			failed = 0
 			preferred = message.NoNode
 			wait.Sleep(ctx, MinBackoff/5) // two nodes may briefly redirect to each other
 		default:
-			if code == message.Stale || failed%4 == 3 { // the owners may have changed
+			if code == message.Stale || failed%4 == 3 { // the owners may have changed, so also check at every fourth failure
 				s.Caller.Refresh(ctx)
 			}
 			failed++

@@ -7,6 +7,9 @@ import (
 	"dmalloc/message"
 )
 
+// An owner buffers a company's recent changes only while somebody polls it. If the polled owner fails, its replacement would
+// lack them. The client therefore sends the other owners, the standbys, an occasional request that keeps their buffers alive.
+
 // standbyInterval is how often the owners that are not being polled are asked to keep their buffers. An owner drops its buffer
 // 15 seconds after the last request.
 const standbyInterval = 5 * time.Second

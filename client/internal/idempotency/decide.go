@@ -21,7 +21,8 @@ type CommitPoint struct {
 	attempt uint64 // random; the reply echoes the number of the attempt that committed
 }
 
-// Matches reports whether m commits the change. A RestoreCancel only cancels earlier plans. p may be nil.
+// Matches reports whether m commits the change. p may be nil. Of the RESTORE messages only RestoreApply does, because a
+// RestoreCancel merely cancels earlier plans.
 func (p *CommitPoint) Matches(m *message.Message) bool {
 	if p == nil || m.Op != p.op {
 		return false
@@ -31,6 +32,8 @@ func (p *CommitPoint) Matches(m *message.Message) bool {
 
 // Send sends m under the key. It fails if a concurrent attempt has committed, so that this attempt releases what it has prepared.
 func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) error {
+	// All attempts send the same client ID and request number, so the directory applies only the first. Its reply repeats the
+	// token of that one.
 	m.Client = p.client
 	m.Seq = 1
 	m.Low = 1
@@ -46,9 +49,12 @@ func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) er
 	return a.Err()
 }
 
-// Decide runs a change whose commit point is one directory message of op, sent with Caller.Commit. Under a key, all
-// attempts have one outcome: if run refuses the change, the refusal is stored under the commit's request ID, and the first one
-// wins.
+// Decide runs a change whose commit point is one directory message of op. The function run makes the change, and must send that
+// message with the Commit method of the Caller that it receives.
+//
+// Under a key, all attempts have one outcome. If run fails with a final error, Decide stores that refusal under the client ID
+// and request number of the commit. Whichever reaches the directory first, a commit or a refusal, is then the reply to all
+// others.
 //
 // If another attempt has committed but has not stored its result, resume finishes the change. It gets the data of the
 // message that was applied.
@@ -91,6 +97,7 @@ func Decide[C Caller, T any](
 				return v, err
 			}
 
+			// This attempt has failed, but another one may have committed. Find out which outcome counts.
 			runErr := err
 			if IsFinal(runErr) {
 				decision, err = Record(ctx, c, commitLabel, message.RecordRefusal, nil, runErr)
@@ -102,6 +109,7 @@ func Decide[C Caller, T any](
 			}
 		}
 
+		// A refusal is stored, or else an attempt has committed and the change remains to be finished.
 		if err := decision.Err(); err != nil {
 			return v, err
 		}

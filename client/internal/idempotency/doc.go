@@ -15,4 +15,14 @@
 // labels and the order of the calls of [Subkey] must not change.
 //
 // The functions that hand out a derived Caller are generic in its type, so a feature gets back its own interface.
+//
+// # Terms
+//
+//   - A request is keyed if it has an idempotency key. An attempt is one execution of it: the first one or a retry, perhaps in
+//     another process. Attempts may overlap.
+//   - A step is a part of a request that has its own client ID, and a label is the name of a step.
+//   - To pin a result is to store it in the directory with a RECORD message. The directory deduplicates that message like any
+//     other, so it answers all attempts with what the first one stored.
+//   - The commit point is the one message that makes a change take effect.
+//   - An error is final if repeating the request would give the same error ([IsFinal]).
 package idempotency

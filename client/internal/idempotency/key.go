@@ -15,7 +15,8 @@ import (
 	"dmalloc/message"
 )
 
-// Caller is an [rpc.Caller] that may work under an idempotency key. The Callers that it derives must have its own dynamic type.
+// Caller is an [rpc.Caller] that may work under an idempotency key. The Callers that its methods return must have the same
+// dynamic type as the receiver, because the generic functions of this package assert that type.
 type Caller interface {
 	rpc.Caller
 	// Key returns the request's key, or nil if it has none.
@@ -92,8 +93,8 @@ func CanPin(c Caller) bool {
 	return c.Key() != nil && directory.CanDeduplicate(c.Directory()) == nil
 }
 
-// ConfirmCanPin is CanPin for a change that relies on the answer, so it does not trust a cached directory of an older format: the
-// cluster may have been upgraded. It reads the directory at most once for each request.
+// ConfirmCanPin is like CanPin, but for a change that relies on the answer. If the cached directory has an older format, it
+// reads the current one, because the cluster may have been upgraded. It does so at most once for each request.
 func ConfirmCanPin(ctx context.Context, c Caller) (bool, error) {
 	if c.Key() == nil || CanPin(c) || c.Key().confirmed.Load() {
 		return CanPin(c), nil
@@ -115,6 +116,6 @@ func IsFinal(err error) bool {
 	return true
 }
 
-// IsCertain is IsFinal for a caller that acts on the outcome. TooOld ends a request, but leaves its outcome unknown, and a new
-// request may succeed.
+// IsCertain reports whether the outcome of a request is known. It differs from IsFinal only for TooOld, which ends the request
+// but does not say whether it was applied.
 func IsCertain(err error) bool { return IsFinal(err) && message.CodeOf(err) != message.TooOld }

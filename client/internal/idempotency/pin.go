@@ -19,8 +19,10 @@ func newRecord(c Caller, label string, q message.RecordRequest, data []byte) *me
 	return m
 }
 
-// Record sends a RECORD for one step of the request. It returns the stored answer, which may be a refusal, or nil if a query
-// found none.
+// Record sends a RECORD for the step of the request that has this label. The argument step is the variant of RECORD, such as
+// message.RecordQuery. If refusal is not nil, Record stores that error instead of data.
+//
+// It returns the stored answer, which may be a refusal, or nil if a query found none.
 func Record(
 	ctx context.Context,
 	c Caller,
@@ -32,7 +34,7 @@ func Record(
 	m := newRecord(c, label, message.RecordRequest{Step: step}, data)
 	if refusal != nil {
 		a := m.Fail(refusal)
-		q := message.RecordRequest{Step: message.RecordRefusal, Subject: uint64(a.Status)}
+		q := message.RecordRequest{Step: message.RecordRefusal, Subject: uint64(a.Status)} // the code, with the text in the data
 		m = newRecord(c, label, q, []byte(a.Text))
 	}
 
@@ -46,8 +48,10 @@ func Record(
 	return a, nil
 }
 
-// Recall returns the result that was pinned under a label, if there is one. found is false with every error. A pinned refusal
-// cannot be told from a refusal of the query itself, such as TooOld, and the latter does not show that any attempt has finished.
+// Recall returns the result that was pinned under a label, if there is one.
+//
+// found is false with every error, even with a pinned refusal. Such a refusal looks the same as a refusal of the query itself,
+// such as TooOld, which would not prove that any attempt has finished.
 func Recall[T any](ctx context.Context, c Caller, label string) (v T, found bool, err error) {
 	a, err := Record(ctx, c, label, message.RecordQuery, nil, nil)
 	if a == nil {
@@ -97,8 +101,9 @@ func PinResult[T any](ctx context.Context, c Caller, change func() (T, error)) (
 	return v, multistep.Interrupted(err, multistep.OutcomeUnknown)
 }
 
-// PinLookup is [Pin] for a lookup in the heap. f also returns the company in which it found the result, taken from a directory
-// that was read before the company answered. The company is nil for a snapshot, which cannot change.
+// PinLookup is [Pin] for a lookup in the heap. The directory refuses retries once the company in which f found the result has
+// been restored or recovered. f therefore returns that company too, from a directory that was read before the company answered.
+// It returns nil for a lookup in a snapshot, which cannot change.
 func PinLookup[T any](ctx context.Context, c Caller, label string, f func() (T, *message.Company, error)) (T, error) {
 	v, company, err := f()
 	if err != nil || company == nil || !CanPin(c) {

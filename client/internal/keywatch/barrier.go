@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// A feed lags behind its company. To combine a read with the feed's changes, a watch must know that the feed has caught up with
+// that read. A barrier establishes this: for each company of the table, it reads the leader's current log index, and waits until
+// the feed has reached it. Barriers also run repeatedly while a table's keys are moving between companies.
+
 const (
 	// moveBarrierInterval is the pause before a barrier that only a move needs.
 	moveBarrierInterval = 20 * time.Millisecond
@@ -135,7 +139,7 @@ func (h *Hub) drainFeed(ctx context.Context, t *table, s *kv.Schema, p *poller) 
 	if err != nil {
 		return err
 	}
-	if a.GetReply().Version != 0 {
+	if a.GetReply().Version != 0 { // the marker exists
 		return t.droppedError()
 	}
 	return p.catchUp(ctx, a.Index)
@@ -144,7 +148,7 @@ func (h *Hub) drainFeed(ctx context.Context, t *table, s *kv.Schema, p *poller) 
 // applyCommitted returns when a company has applied its parts of all transactions that committed before the call. A commit is
 // acknowledged as soon as its home has decided it, so other companies may have only prepared theirs.
 func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
-	a, err := rpc.Ask(ctx, h.store, c, message.New(message.LOOK))
+	a, err := rpc.Ask(ctx, h.store, c, message.New(message.LOOK)) // a LOOK without data lists the prepared transactions
 	if err != nil {
 		return err
 	}
@@ -161,7 +165,8 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 			return err
 		}
 
-		// A read-only client may not commit, so it waits for the home to do that.
+		// The transaction has committed at its home, so commit it in c too. A read-only client may not do that, and waits
+		// instead.
 		commit := message.New(message.COMMITPREPARED)
 		commit.Txn = d.Txn
 		_, err = rpc.Ask(ctx, h.store, c, commit)
@@ -172,8 +177,8 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 	})
 }
 
-// catchUp waits until the feed has reached an index. The long poll does not return for entries that concern other tables, so it
-// asks the owner itself.
+// catchUp waits until the feed has reached a log index. The long poll does not return for entries that concern other tables, so
+// catchUp sends requests of its own, which the owner answers at once.
 func (p *poller) catchUp(ctx context.Context, index uint64) error {
 	h := p.hub
 	for last := uint64(0); p.ctx.Err() == nil; {

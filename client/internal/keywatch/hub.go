@@ -117,7 +117,7 @@ func (h *Hub) tablesChanged() {
 	if len(h.tables) > message.MaxTables { // some have been dropped; a poll cannot name them all, so it asks for everything
 		h.filter = nil
 	}
-	h.checked = nil
+	h.checked = nil // makes reconcile run even if the directory is unchanged
 	h.reconcile()
 }
 

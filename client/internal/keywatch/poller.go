@@ -61,7 +61,7 @@ func (h *Hub) stopPoller(p *poller) {
 	p.cancel()
 	p.silence.Stop()
 	delete(h.pollers, p.company)
-	h.board.Advance(p.company, 0)
+	h.board.Advance(p.company, 0) // cursor 0 makes the Board forget the company
 }
 
 // run follows the feed until the poller is stopped.
@@ -92,7 +92,7 @@ func (p *poller) run() {
 			defer h.mu.Unlock()
 			h.reconcile()
 		},
-		Standby: func() bool { // a gap costs a lock waiter only one read
+		Standby: func() bool { // only watches need standbys, because a gap costs the user of a Notifier just one read
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			return h.watches > 0
@@ -140,15 +140,17 @@ func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
 				continue
 			}
 		}
-		h.board.Lost(t.id)
+		h.board.Lost(t.id) // the table's watchers read its state again
 	}
 	if q.Cursor == 0 {
 		close(p.begun)
 	}
 }
 
-// directoryAfterGap returns the current directory if that can spare a watched table from being read again, and otherwise nil. The
-// directory lists a company for a table before the first key moves there.
+// directoryAfterGap returns the current directory if that can spare a watched table from being read again, and otherwise nil.
+//
+// A gap does not concern a table that has no keys in this company. The directory lists a company for a table before the first
+// key moves there, so a current directory can prove that, but the cached one cannot.
 func (p *poller) directoryAfterGap() *message.Directory {
 	h := p.hub
 	useful := false
@@ -191,9 +193,11 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 	cursor := h.board.Cursor(p.company)
 	for i := range rows {
 		r := &rows[i]
-		if r.Index <= cursor || len(r.Key) <= message.TableID {
+		if r.Index <= cursor || len(r.Key) <= message.TableID { // already heard, or not a key of a table
 			continue
 		}
+
+		// A stored key consists of the table's ID, a byte for the key space, and the user's key.
 		t := h.tables[string(r.Key[:message.TableID])]
 		switch space := r.Key[message.TableID]; {
 		case t == nil:
@@ -223,14 +227,14 @@ func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Cha
 		return nil
 	}
 	c := &fanout.Change{Key: string(r.Key), Version: r.Version}
-	if r.Version == 0 {
+	if r.Version == 0 { // the key was removed
 		c.Before = r.Before
 		c.Expired = r.Cause == message.CauseExpired
 		return c
 	}
 
-	v, ok := message.ParseFeedValue(r.Edit)
-	if !ok || a.FeedReply().NowMS == 0 { // the owner had not been asked for values yet, or is of a release that has none
+	v, ok := message.ParseFeedValue(r.Edit) // in a feed of keys, Edit has the value
+	if !ok || a.FeedReply().NowMS == 0 {    // the owner had not been asked for values yet, or is of a release that has none
 		c.Partial = true
 		return c
 	}

@@ -14,6 +14,10 @@ import (
 	"dmalloc/message"
 )
 
+// The Board does no I/O. It hands out tasks instead, and this file runs them and reports their results to it. A Sync task waits
+// for a barrier, a Page task reads keys, a Load task reads one value that the feed has omitted, and a replay fetches the changes
+// since the position of an earlier watch.
+
 const (
 	firstPageRows = 64        // later pages adapt to the size of the rows
 	minPageBytes  = 16 << 10  // the size of a page if there are very many watches
@@ -247,6 +251,7 @@ var errForgotten = message.Errorf(message.Stale, "no owner has the changes since
 // replayCompany tries each owner in turn, because only those that have been polled lately buffer changes.
 func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.CompanyID) error {
 	h := w.hub
+	// t.From and t.To have, for each company, the cursors between which the changes are needed.
 	q := feed.Request{Company: c, Kind: message.KeyFeed, Cursor: t.From[c], Tables: []byte(w.table.id)}
 	if q.Cursor == 0 || q.Cursor > t.To[c] {
 		return errForgotten

@@ -63,9 +63,11 @@ const (
 	existenceCheckFailed = 3 // the key does not exist
 )
 
-// SwapExisting changes a key if it exists and still has the version that was read, which may be ExistingVersion. It fails with
-// ErrConcurrentChange or ErrAbsent. Only the position of the failed check decides which. A retry under an idempotency key gets the
-// stored refusal, and therefore takes the same path as the first attempt.
+// SwapExisting changes a key if it exists and still has the version read, which may be ExistingVersion. It fails with
+// ErrConcurrentChange if the key has another version, and with ErrAbsent if it does not exist.
+//
+// The error depends only on the position of the check that failed, and not on a new read. A retry under an idempotency key gets
+// the stored refusal with the same position, and therefore takes the same path as the first attempt.
 func (st *Store) SwapExisting(
 	ctx context.Context,
 	c message.CompanyID,
@@ -81,7 +83,8 @@ func (st *Store) SwapExisting(
 		// The key was absent when it was read. If it still is, this third check fails.
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: impossibleVersion})
 	case ExistingVersion:
-		// The second marker is padding. Absence must fail the third check here too, because a retry may span an upgrade.
+		// The second marker check only moves the version check to the third position. An absent key must fail that position in
+		// both cases, because the first attempt may have run before an upgrade of the format, and its retry after it.
 		items = []message.Item{marker, marker, versionCheck}
 	}
 
@@ -133,7 +136,7 @@ func (st *Store) ChangeKey(
 		}
 
 		// The refusal names no version, so read the checked keys to find out which one differs.
-		c = a.Company
+		c = a.Company // ChangeKeys may have followed a redirect
 		checks := items[:len(items)-1]
 		for _, check := range checks {
 			k, readErr := st.ReadKey(ctx, c, check.Key)
@@ -144,7 +147,7 @@ func (st *Store) ChangeKey(
 				continue
 			case string(check.Key) == string(change.Key):
 				return k.Version, nil, VersionConflict(k, ifVersion)
-			case k.Kind == markerReadOnly:
+			case k.Kind == markerReadOnly: // from here on, k is the marker
 				return 0, nil, s.readOnlyError()
 			default:
 				return 0, nil, s.DroppedError()
@@ -164,7 +167,7 @@ func (st *Store) ExplainOutOfMemory(s *Schema, err error, a *message.Message, ke
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
-	if a.Final != message.NoNode { // that node's disk is full, which err already explains
+	if a.Final != message.NoNode { // the refusal names a node whose disk is full, which err already explains
 		return err
 	}
 	return message.Errorf(message.OutOfMemory,

@@ -25,7 +25,7 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 			n, err = st.total(ctx, s, r)
 			return err
 		})
-		if message.CodeOf(err) != message.Unsupported {
+		if message.CodeOf(err) != message.Unsupported { // Unsupported comes from a leader that predates message.ScanTotal
 			return n, err
 		}
 	}
@@ -36,16 +36,18 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 // companyTotal is a company's reply to message.ScanTotal. If two are equal, no key was added or removed between them.
 type companyTotal struct {
 	keys     uint64
-	lastDrop string
+	lastDrop string // identifies the last removal of a key, so that a removal and an addition do not cancel out
 }
 
-// total adds up the counts that the companies keep in their indexes. They are from one instant if a second round finds them
-// unchanged. Otherwise it locks the range for a third round.
+// total adds up the counts that the companies keep in their indexes. It asks all companies twice. If both rounds agree, no key
+// was added or removed between them, so the counts are from one instant. Otherwise it locks the range, and asks a third time.
 func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
 	companies := s.CompanyIDs()
 	q := scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()}
 	if len(companies) > 1 {
-		// Do not ask for the outcomes of all transactions in the range: in a large, busy range that might never end. Locking it does.
+		// In a ScanTotal, a budget other than 0 asks for a Conflict if a prepared transaction changes the range. Otherwise the
+		// client would ask for the outcome of each such transaction, which might never end in a large, busy range. After a
+		// Conflict, total locks the range instead.
 		q.budget = 1
 	}
 
@@ -143,7 +145,7 @@ func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum 
 	for {
 		var pending []int
 		for i := range companies {
-			if !bytes.Equal(ends[i], r.Before) {
+			if !bytes.Equal(ends[i], r.Before) { // this company has not counted up to the present end of the range
 				pending = append(pending, i)
 			}
 		}
@@ -177,7 +179,7 @@ func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum 
 	checks = rangeChecks{}
 	sum.Checks = map[message.CompanyID]message.Item{}
 	for i, t := range tallies {
-		check := r.check(s, t.Digest, int(t.Count)+1)
+		check := r.check(s, t.Digest, int(t.Count)+1) // one more key than counted, so that a new key after the last one is noticed
 		checks.add(companies[i], check)
 		if t.Count > 0 {
 			sum.Count += t.Count

@@ -23,8 +23,8 @@ import (
 // This file creates and drops tables. A drop has three steps: set the table's marker in each company, delete its keys there, and
 // remove its definition from the directory.
 
-// MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable. pack lets a
-// packed cluster start the table in the companies that are in use.
+// MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable. If pack is set, a
+// cluster that fills its companies one after another (Settings.Packed) starts the table in only those that are in use.
 func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (message.Table, error) {
 	if st.InTx(ctx) {
 		return t, message.Errorf(message.InvalidArgument, "cannot create a table inside a transaction; create it first")
@@ -35,9 +35,11 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 		}
 	}
 	if st.Key() != nil {
+		// DefineOnce passes a Store without the idempotency key, so the inner call continues below.
 		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t, pack) })
 	}
 
+	// If an interrupted drop has left a table of this name behind, finish that drop first.
 	d := rpc.CurrentDirectory(ctx, st)
 	existing := d.Table(t.Name)
 	halfDropped := existing != nil && len(st.WithoutDropped(ctx, *existing)) == 0
@@ -54,8 +56,8 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	t.ID = hex.EncodeToString(id[:])
 
 	req := t
-	req.Companies = 0
-	// An old client stops tables from moving, so a packed table would be limited to one company.
+	req.Companies = 0 // the directory chooses the number
+	// A packed table grows by moving its keys. An old client pauses those moves, so the table would be limited to one company.
 	if pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) {
 		req.Companies = message.PackTable
 	}
@@ -70,7 +72,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 
 	soon, cancel := rpc.WithTimeout(ctx, st, rpc.StatusWait)
 	defer cancel()
-	rpc.PublishDirectory(soon, st) // a leader that does not know the definition needs the directory to serve it
+	rpc.PublishDirectory(soon, st) // so that the leaders can serve the table even if the directory becomes unavailable
 
 	s, err := st.findSchema(d, t.Name)
 	if err != nil {
@@ -110,6 +112,7 @@ func (st *Store) Drop(ctx context.Context, name string, find schemaFinder) error
 	if err != nil {
 		return err
 	}
+	// A restore may bring the table back, and a retry must not drop it again. A restore changes the directory's fence.
 	fence, err := idempotency.Pin(ctx, st, "fence of the drop", func() (uint64, error) { return d.Fence(), nil })
 	if err != nil {
 		return err
@@ -182,13 +185,14 @@ func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []mes
 	defer cancel()
 
 	var checks []byte
-	var widest Schema
+	var widest Schema // only for CompanyIDs: the companies that may have keys of any of the tables
 	for _, t := range all {
 		checks = message.AppendItem(checks, &message.Item{Kind: message.CheckKey, Key: slots.MarkerOf(&t)})
 		widest.Span = max(widest.Span, t.Reach())
 	}
 
-	// One REFRESH checks the markers of all tables in a company. Only the markers that exist are then read.
+	// One REFRESH checks the markers of all tables in a company. It returns the keys whose version is not 0, which are the
+	// markers that exist. Only those are then read, to tell a drop from a read-only namespace.
 	var dropped sync.Map // a set of table IDs
 	_ = wait.Each(widest.CompanyIDs(), func(c message.CompanyID) error {
 		m := message.New(message.REFRESH)
@@ -223,7 +227,7 @@ func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) er
 			return st.deleteAllKeys(ctx, c, s, progress)
 		})
 	})
-	if err == nil && s.Pager != nil && s.Moves > 0 {
+	if err == nil && s.Pager != nil && s.Moves > 0 { // a namespace whose documents have moved
 		err = st.restoreVersionOrder(ctx, s)
 	}
 	if err != nil {
@@ -277,7 +281,8 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 // get their turn in between.
 func (st *Store) deleteRange(ctx context.Context, c message.CompanyID, s *Schema, r Range, p *dropProgress) error {
 	step := message.Item{Kind: message.DropKeys, Route: s.Coverage(), Key: r.From, Last: r.Before}
-	if s.Pager == nil { // the watchers of documents learn of the removal one document at a time
+	if s.Pager == nil {
+		// Leave the deletions out of the change feed. Only the watchers of a namespace need them, one for each document.
 		step.Value = message.DropQuietly
 	}
 

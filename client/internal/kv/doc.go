@@ -8,6 +8,22 @@
 // Each table has a marker: a special key that is normally absent. Dropping the table, or making a namespace read-only, sets the
 // marker in each of the table's companies.
 //
+// # Terms
+//
+//   - An item (message.Item) is one check or change of a key or a range. A CHANGE applies its items atomically if all checks
+//     hold.
+//   - A namespace is a table of documents. Its Schema has a Pager, and that of an ordinary table has none.
+//   - A request is keyed if it has an idempotency key. That has nothing to do with the keys of tables.
+//   - A prepared transaction has passed the first phase of two-phase commit, and locks its keys until its home company decides
+//     it.
+//   - A digest is a hash of keys and their versions. A CheckKeys item holds while a range still has a given digest.
+//   - A redirect is the reply Elsewhere of a company that no longer owns a key.
+//   - The base company of a key is the one that had its slot when the table was created. The reach of a table is the number of
+//     companies that may have its keys, counting the directory too. Item.Route tells a company which base or reach the client
+//     assumes.
+//   - The placement record is an internal key that says which company owns each slot of a table.
+//   - A step of a context is one period of waiting with its own timeout (wait.Step).
+//
 // # Following a put
 //
 // TablePut, in package client/tables, encodes the key and the value. It then takes this path:
@@ -19,8 +35,9 @@
 //	keys.go       Store.ChangeKeys  encodes the items in a CHANGE message, and follows redirects if the key has moved
 //	store.go      Host.Do           hands the message to package client
 //
-// Package client finds the company's leader, sends the message and retries it. Continue at "Reading the source" in client/doc.go.
-// A get takes a shorter path: Store.Get and heapView.get in view.go, then Store.LocateKey in keys.go and Store.DoKey in route.go.
+// Package client finds the company's leader, sends the message and retries it. Continue at "The path of a request" in
+// client/doc.go. A get takes a shorter path: Store.Get and heapView.get in view.go, then Store.LocateKey in keys.go and
+// Store.DoKey in route.go.
 //
 // # Views
 //

@@ -6,8 +6,10 @@ import (
 	"dmalloc/message"
 )
 
-// A namespace with a custom pager has the markers of a read-only one, so every ordinary change fails, whatever its client
-// believes about the namespace. A change that the pager has approved expects the marker instead.
+// Each write to a namespace with a custom pager needs that pager's approval. To enforce this, the namespace has the same markers
+// as a read-only one. An ordinary change requires that there is no marker, so it fails even if its client has a stale schema. A
+// change that the pager has approved is guarded instead: it requires that the marker still has the version that ExpectMarker has
+// read.
 
 // ExpectMarker returns a check that holds until the marker of a namespace changes in company c.
 func (st *Store) ExpectMarker(ctx context.Context, s *Schema, c message.CompanyID) (message.Item, error) {

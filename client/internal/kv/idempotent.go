@@ -14,7 +14,8 @@ import (
 
 // This file has the changes that run under an idempotency key. Package idempotency states the rules that they follow.
 
-// impossibleVersion is a version that no key has. A check for it always fails, unless the company remembers another answer.
+// impossibleVersion is a version that no key has. A check for it always fails, so a request with that check succeeds only if the
+// company answers it with the stored reply to an earlier attempt.
 const impossibleVersion = math.MaxUint64 - 1
 
 // pinnedSchema returns the table as it was at the request's first attempt. A table that is dropped and created again places its
@@ -24,7 +25,7 @@ func (st *Store) pinnedSchema(ctx context.Context, name string) (*Schema, error)
 		return st.findSchema(d.(*message.Directory), name)
 	}
 
-	d := new(message.Directory)
+	d := new(message.Directory) // has only this table, or none if it did not exist
 	if message.IsName(name) {
 		a, err := idempotency.Record(scope.Without(ctx), st, "table "+name, message.RecordTable, []byte(name), nil)
 		if err == nil {
@@ -69,7 +70,9 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 			err = f(s.withoutHints())
 		}
 
-		// The namespace may have been removed since the first attempt. Its former company still has that attempt's reply.
+		// The namespace may have been removed since the first attempt. Its former company still has that attempt's reply, so run
+		// f with a placeholder schema that leads there. That needs a current directory, and request numbers that are still
+		// unused.
 		dropping := errors.As(err, new(droppingError))
 		dropped := st.droppedNamespace(d, name, dropping)
 		if fresh && dropped != nil && st.RequestsIssued() == issued {
@@ -79,6 +82,8 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 			}
 		}
 
+		// Read the directory and try again after the first refusal by a marker, or if a stale schema may have made f fail before
+		// it sent anything.
 		code := message.CodeOf(err)
 		if errors.As(err, new(markerError)) {
 			markerRefusals++
@@ -100,7 +105,7 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 // droppedNamespace returns a placeholder schema for a namespace that was or is being removed, or nil. The placeholder routes a
 // retry to the company that has the reply to the first attempt. Its marker check always fails, so it cannot make a new change.
 func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bool) *Schema {
-	former := d.Former
+	former := d.Former // the namespaces that have been removed
 	if t := d.Table(name); t != nil && t.Pager != nil && dropping {
 		former = []message.Former{{Name: name, Companies: t.Companies}}
 	} else if t != nil {
@@ -113,7 +118,7 @@ func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bo
 		}
 		t := message.Table{
 			Name:      name,
-			ID:        strings.Repeat("0", 16),
+			ID:        strings.Repeat("0", 16), // a namespace routes by the document's name, so any ID will do
 			Key:       "text",
 			Companies: x.Companies,
 			Types:     []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)},
@@ -193,7 +198,7 @@ func (st *Store) changeKeyIdempotent(
 	switch {
 	case err != nil:
 		return 0, nil, err
-	case k.Version == ifVersion:
+	case k.Version == ifVersion: // the condition holds now, so the refusal is from an earlier state
 		return k.Version, nil, errFirstAttemptConflict
 	}
 	return k.Version, nil, VersionConflict(k, ifVersion)
@@ -223,7 +228,7 @@ func (st *Store) RemoveIdempotent(
 			// The first attempt may have removed the key. If not, this third check fails, and the company stores that refusal.
 			items = append(items, message.Item{Kind: message.CheckKey, Key: stored, Value: impossibleVersion})
 		case ifVersion != AnyVersion:
-			items[1].Value = ifVersion
+			items[1].Value = ifVersion // check the caller's version instead of the one that was read
 		}
 
 		items = append(items, message.Item{Kind: message.DropKey, Key: stored})
@@ -234,7 +239,7 @@ func (st *Store) RemoveIdempotent(
 			return k, err
 		case failed == existenceCheckFailed:
 			return k, absent
-		case ifVersion == k.Version:
+		case ifVersion == k.Version: // the condition held at the read, so the refusal may be that of an earlier attempt
 			return k, errFirstAttemptConflict
 		case ifVersion != AnyVersion:
 			return k, VersionConflict(k, ifVersion)

@@ -121,7 +121,8 @@ func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x m
 		return x, message.Errorf(message.InvalidArgument, "cannot increment a key of table %s: its values have the type %s; use a table of the type int, any, text or bytes, or a transaction", s.Name, valueType)
 	}
 
-	x = keyupdate.Increment(k.Stored, uint64(len(s.Types)), form, delta)
+	typeNumber := uint64(len(s.Types)) // of the newest type, because they are numbered from 1
+	x = keyupdate.Increment(k.Stored, typeNumber, form, delta)
 	err = k.complete(ctx, &x, ttl)
 	return x, err
 }

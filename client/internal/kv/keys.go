@@ -14,8 +14,10 @@ import (
 
 // Value is the state of a key. The key exists if Version is not 0 or Pending is set.
 type Value struct {
-	Data    []byte
-	Kind    uint64        // the number of the value's type in its table; GetReply.Newest if the key does not exist
+	Data []byte
+	// Kind is the number of the value's type in its table. If the key does not exist, it holds GetReply.Newest instead: the
+	// newest version of all keys in the company.
+	Kind    uint64
 	Version uint64        // 0 if the key has no committed value
 	Pending bool          // the caller's transaction will set the key, so it has no version yet
 	TTL     time.Duration // the time that the key had left when it was read; 0 if it does not expire
@@ -78,7 +80,7 @@ func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...m
 		if len(parts) == 0 {
 			return a, a.Err()
 		}
-		first := slices.IndexFunc(items, func(x message.Item) bool { return slots.Placed(x.Key) })
+		first := slices.IndexFunc(items, func(x message.Item) bool { return slots.Placed(x.Key) }) // a marker is not in any slot
 		if err := st.follow(ctx, &trail, c, items[first].Key); err != nil {
 			return nil, err
 		}

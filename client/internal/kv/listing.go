@@ -89,8 +89,10 @@ func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOpti
 }
 
 // listOneCompany is ListRange for a table in a single company. It cannot lock the range, because a lock is a prepared transaction,
-// which needs a second company as its home (coordinator). But one reply is atomic, so a page that needs several replies and changes
-// meanwhile is shortened to one reply.
+// which needs a second company as its home (coordinator).
+//
+// A single reply is atomic, however. If the page needs several replies and changes between them, listOneCompany reads again, and
+// shortens the page to what one reply has.
 func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListOptions) (Page, error) {
 	page, cursors, err := st.merge(ctx, s, s.CompanyIDs(), r, o)
 	if err != nil || cursors[0].replies == 1 {
@@ -130,7 +132,7 @@ func (p Page) checks(s *Schema, r Range, cursors []*cursor) rangeChecks {
 	all := rangeChecks{}
 	for _, cur := range cursors {
 		onPage := sort.Search(len(cur.rows), func(i int) bool { return !r.Contains(cur.rows[i].Key) })
-		check := r.check(s, digest(cur.rows[:onPage]), onPage+1)
+		check := r.check(s, digest(cur.rows[:onPage]), onPage+1) // one more key than was read, so that a new last key is noticed
 		all.add(cur.company, check)
 	}
 	return all
@@ -178,7 +180,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 		return awaitPrepared(ctx, func() error {
 			lock := message.New(message.PREPARE)
 			lock.Txn = locks[c]
-			lock.Value = uint64(homes[c])
+			lock.Value = uint64(homes[c]) // the transaction's home
 			lock.Data = message.AppendItem(nil, &emptyCheck)
 			_, err := st.SendTxPart(ctx, c, lock)
 			return err
@@ -186,7 +188,8 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	})
 
 	if err == nil {
-		// Transactions that were prepared before the locks can still commit. A check of no keys passes once none is left.
+		// Transactions that were prepared before the locks can still commit, so wait for them. A LOOK at the range is a Conflict
+		// until none of them is left.
 		err = wait.Each(companies, func(c message.CompanyID) error {
 			return awaitPrepared(ctx, func() error {
 				look := message.New(message.LOOK)
@@ -198,7 +201,8 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	}
 
 	if err == nil {
-		// From now on only expiry changes the range. Validating the rows would never succeed while keys keep expiring.
+		// From now on only expiry changes the range. The checks that read returns are not validated, because that would never
+		// succeed while keys keep expiring.
 		_, err = read()
 	}
 	if err == nil {

@@ -32,7 +32,7 @@ func (st *Store) MoveSlots(ctx context.Context, s *Schema, progress func(keys, b
 // RepairPlacement makes the companies agree again on who owns the keys of a table, after a recovery has rolled one of them back.
 // It is safe at any time, and it also shortens chains of redirects.
 func (st *Store) RepairPlacement(ctx context.Context, s *Schema) error {
-	return st.RepairIn(ctx, &s.Table, 0)
+	return st.RepairIn(ctx, &s.Table, 0) // 0 selects all companies
 }
 
 // RepairIn is [slots.Mover.RepairIn].
@@ -104,8 +104,12 @@ func (mc moverClient) Pause(n int) error {
 // versionMargin exceeds the versions and log indexes that a company can use up between two steps of one operation.
 const versionMargin = 1 << 20
 
-// restoreVersionOrder prepares the removal of a namespace whose documents have moved. A new namespace of the same name starts in
-// the first companies again, so their versions must exceed all that the other companies have issued (DIRECTORY16).
+// restoreVersionOrder prepares the removal of a namespace whose documents have moved.
+//
+// The versions of a document must keep growing even if its namespace is removed and created again (DIRECTORY16). Each company
+// issues its own versions, and the new namespace starts in the original companies again. So restoreVersionOrder finds the
+// highest version of all the namespace's companies, and raises the original ones above it by writing their markers with a higher
+// version.
 func (st *Store) restoreVersionOrder(ctx context.Context, s *Schema) error {
 	var floor uint64
 	for _, c := range s.CompanyIDs() {
@@ -118,7 +122,7 @@ func (st *Store) restoreVersionOrder(ctx context.Context, s *Schema) error {
 		floor = max(floor, a.Index, a.RefreshReply().Newest)
 	}
 
-	firstCompanies := s.CompanyIDs()[:s.Companies-1]
+	firstCompanies := s.CompanyIDs()[:s.Companies-1] // s.Companies counts the directory too
 	for _, c := range firstCompanies {
 		marker := message.Item{
 			Kind:    message.SetKey,

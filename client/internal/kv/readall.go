@@ -16,7 +16,9 @@ import (
 
 // To read a whole table as of one instant, a client locks the table in all companies, has each leader open a copy-on-write view
 // (PIN), and unlocks. Writers wait only for these round trips, however large the table is. A move of slots consists of
-// transactions, so the views hold each key exactly once.
+// transactions, so the views hold each key exactly once. The client then reads the views page by page, and closes them.
+//
+// In this file, a view is such a frozen copy of one company's keys. It is unrelated to the interface view in view.go.
 
 const (
 	// firstLockLimit ends an attempt that cannot lock some company or open its view, so that writers in the others go on. It
@@ -149,7 +151,7 @@ func (v *tableViews) open(caller context.Context, patience time.Duration) error 
 			if _, err = v.confirm(ctx); err != nil {
 				return err
 			}
-		case message.OutOfMemory:
+		case message.OutOfMemory: // a node has too many open views
 			err = message.Errorf(message.Busy, "%v; try again when one of them has finished", err)
 			limit = firstLockLimit / 2 // the loop doubles it, so the next attempt has the first limit
 		default:
@@ -171,7 +173,7 @@ func (v *tableViews) openAll(ctx context.Context, r Range, limit time.Duration) 
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	companies := v.schema.CompanyIDs()
-	whole := r.check(v.schema, digest(nil), 0)
+	whole := r.check(v.schema, digest(nil), 0) // a check of zero keys, which only names the range
 	checks := rangeChecks{}
 	for _, c := range companies {
 		checks.add(c, whole)
@@ -184,7 +186,7 @@ func (v *tableViews) openAll(ctx context.Context, r Range, limit time.Duration) 
 				if err == nil {
 					v.mu.Lock()
 					defer v.mu.Unlock()
-					v.nodes[c] = message.NodeID(a.Value)
+					v.nodes[c] = message.NodeID(a.Value) // the node that has opened the view
 				}
 				return err
 			})

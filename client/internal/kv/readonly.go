@@ -47,8 +47,9 @@ func (s *Schema) CheckDirectWrite() error {
 func (st *Store) SetReadOnly(ctx context.Context, s *Schema) error {
 	var written sync.Map // the set of companies in which this call has written the marker
 	return st.inRounds(ctx, s, func(s *Schema, c message.CompanyID) (bool, error) {
-		_, rewritten := written.Load(c)
-		changed, err := st.updateMarker(ctx, s, c, true, !rewritten)
+		const marked = true
+		_, alreadyWritten := written.Load(c)
+		changed, err := st.updateMarker(ctx, s, c, marked, !alreadyWritten)
 		if changed {
 			written.Store(c, true)
 		}
@@ -59,7 +60,8 @@ func (st *Store) SetReadOnly(ctx context.Context, s *Schema) error {
 // ClearReadOnly removes the read-only markers of a namespace, before the directory gets a pager without them.
 func (st *Store) ClearReadOnly(ctx context.Context, s *Schema) error {
 	return st.inRounds(ctx, s, func(s *Schema, c message.CompanyID) (bool, error) {
-		return st.updateMarker(ctx, s, c, false, false)
+		const marked, rewrite = false, false
+		return st.updateMarker(ctx, s, c, marked, rewrite)
 	})
 }
 
@@ -131,17 +133,21 @@ func (st *Store) updateMarker(
 
 // alignMarker makes the marker in one company agree with the namespace's current pager, if it disagrees with that of s.
 //
-// Another switch may run meanwhile. The directory is read between the read of the marker and its compare-and-swap, so the marker of
-// a later SetReadOnly is never removed. An absent marker has no version that could protect it in the same way. The directory is
-// therefore read again after a change, which is undone if the pager has changed.
+// Another client may switch the pager meanwhile. Two rules protect its work:
+//
+//   - alignMarker reads the marker's version, then the directory, and then makes a compare-and-swap. A later SetReadOnly changes
+//     the version, so its marker is never removed.
+//   - An absent marker has no version that could protect it in the same way. So alignMarker reads the directory again after each
+//     change, and undoes the change if the pager is different by then.
 func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID) (changed bool, err error) {
 	version, err := st.readOnlyVersion(ctx, s, c)
 	if exists := version != NoVersion; err != nil || exists == slots.HasMarkers(s.Pager) {
 		return false, err
 	}
 
-	// The state that this call has last written. If the marker differs from it again, a client is about to change the pager, and
-	// undoing its work at once could go on forever.
+	// written is whether this call has last set the marker (true) or removed it (false). It never writes the same state twice in
+	// a row. If the marker has been changed back, a client is about to switch the pager, and the two could undo each other
+	// forever.
 	var written bool
 	for {
 		d, err := st.Decided(ctx)

@@ -43,7 +43,7 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 		case len(slots) > 0 && (slots[0] < 0 || slots[len(slots)-1] >= s.SlotCount()):
 			return message.Errorf(message.InvalidArgument, "invalid slot: %s has slots 0 to %d", name, s.SlotCount()-1)
 		case s.Move != nil:
-			continue
+			continue // another move has begun, and must finish first
 		}
 
 		// If other moves have followed ours, a node may be moving our slots back. Leave those, or the two would alternate forever.
@@ -111,6 +111,8 @@ func FinishMove(ctx context.Context, st *Store, name string) error {
 			return full
 		}
 
+		// The directory refuses to end the move if one of the two companies has been restored or recovered, which raises this
+		// sum.
 		generations := d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation
 		tableMove := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: generations}
 		err = st.MoveSlots(ctx, s, nil)

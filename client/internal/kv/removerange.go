@@ -26,9 +26,9 @@ import (
 // does not, or if the cluster's format lacks that operation, the client lists the part and sends each company its keys in
 // batches.
 //
-// Under an idempotency key the directory stores the result, and an attempt that finds one stops. An attempt that was delayed must
-// not remove what the caller wrote after another attempt had answered. So it reads a part, then looks for the result, and then
-// removes only the versions that it read.
+// Under an idempotency key the directory stores the result, and an attempt that finds one stops. Once one attempt has answered,
+// the caller may write new keys into the range, and another attempt that is still running must not remove those. Each attempt
+// therefore reads a part, then looks for a stored result, and then removes only the versions that it has read.
 
 // RemovalHook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
 // a failure. Its Store has no idempotency key. A removal with a hook has to list all keys.
@@ -225,8 +225,8 @@ func (x *removal) dropItems(rows ...message.Row) []message.Item {
 	return items
 }
 
-// removeBatch sends the result of dropItems to a company, or to several if keys have moved. If a key has changed, it removes only
-// that one, which ensures progress, and complete is false.
+// removeBatch sends the result of dropItems to a company, or to several if keys have moved. If the company refuses because a key
+// has changed, removeBatch removes only that key, so that each call makes progress. complete is false then.
 func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []message.Item) (complete bool, err error) {
 	a, failed, err := x.st.ChangeChecked(ctx, c, x.schema, items)
 	switch {
@@ -234,7 +234,7 @@ func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []
 		x.count(ctx, uint64(len(items)/2)) // two items for each key
 		return true, nil
 	case failed > 0 && failed <= uint64(len(items)):
-		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key)
+		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key) // failed counts from 1
 	case a == nil || !slots.IsRedirect(a):
 		return false, err
 	}
@@ -261,9 +261,9 @@ func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byt
 		c = owner
 		var removed bool
 		others := slices.DeleteFunc(x.schema.CompanyIDs(), func(d message.CompanyID) bool { return d == c })
-		if len(others) > 0 {
+		if len(others) > 0 { // a lock is a prepared transaction, which needs a second company as its home
 			removed, err = x.removeLocked(ctx, c, others[0], key)
-		} else { // a lock needs a second company as its home
+		} else {
 			removed, err = x.removeVersion(ctx, c, key, k.Version)
 		}
 
@@ -297,7 +297,8 @@ func (x *removal) removeVersion(
 }
 
 // removeLocked prepares the removal of a key, looks for a stored result, and then commits. The prepared transaction blocks the
-// key's writers, against which a compare-and-swap could lose forever. Only one company takes part, so the home needs no decision.
+// key's writers, against which a compare-and-swap could lose forever. PREPARE has to name another company as the home, but only
+// c changes anything, so the client commits there directly, and the home records no decision.
 func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, key []byte) (removed bool, err error) {
 	ctx = proofs.WithoutReceipts(ctx)
 	m := message.New(message.PREPARE)

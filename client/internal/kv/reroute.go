@@ -8,6 +8,9 @@ import (
 	"dmalloc/message"
 )
 
+// A transaction assigns each key to the company that the client's schema names. If keys have moved, some companies refuse the
+// commit with redirects. The client then assigns those keys to their new companies, and commits again.
+
 // Redirects is the error of a commit that companies refused because keys have moved. It has their replies, by ascending company.
 type Redirects []*message.Message
 
@@ -81,18 +84,19 @@ func (st *Store) reassign(log TxLog, from message.CompanyID, owners map[string]m
 	var arrivals []tablePart       // the parts that have received items
 	markers := map[tablePart]int{} // the index of each part's marker check
 	used := map[tablePart]bool{}   // the parts that have items besides that check
+	// Assign the moved keys to their new owners, and note which companies have marker checks.
 	for i := range log.Len() {
 		c, x := log.At(i)
-		if c == 0 || len(x.Key) < message.TableID {
+		if c == 0 || len(x.Key) < message.TableID { // not a key of a table
 			continue
 		}
 		p := tablePart{company: c, table: string(x.Key[:message.TableID])}
 		owner := owners[string(x.Key)]
-		if slots.IsMarker(x.Key) && x.Kind == message.CheckKey && x.Value == 0 {
+		if slots.IsMarker(x.Key) && x.Kind == message.CheckKey && x.Value == 0 { // the check that the marker is absent
 			markers[p] = i
 			continue
 		}
-		if c == from && owner != 0 && x.Kind != message.CheckKeys {
+		if c == from && owner != 0 && x.Kind != message.CheckKeys { // the check of a range stays, because each company has its own
 			log.Assign(i, owner)
 			p.company = owner
 			if !slices.Contains(arrivals, p) {
@@ -102,6 +106,7 @@ func (st *Store) reassign(log TxLog, from message.CompanyID, owners map[string]m
 		used[p] = true
 	}
 
+	// Each company that has received keys needs the check of the marker too.
 	for _, p := range arrivals {
 		if t := tableOf(st.Directory(), []byte(p.table)); t != nil {
 			st.noteMoved(p.table, t)
@@ -114,7 +119,7 @@ func (st *Store) reassign(log TxLog, from message.CompanyID, owners map[string]m
 		case sourceChecked && !used[source]:
 			// Only the marker check is left there. Move it too, so that the commit may not need that company at all.
 			log.Assign(at, p.company)
-			used[source] = true
+			used[source] = true // so that the same check is not moved again
 		case sourceChecked && !targetChecked:
 			log.Append(p.company, message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(p.table)})
 		}

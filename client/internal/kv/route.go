@@ -55,8 +55,9 @@ func (r *routes) layout(key []byte) (l slots.Layout, known bool) {
 	return l, known
 }
 
-// noteMoved remembers that a table has moved. The client must not forget that when a restore takes the table back, because
-// requests with the newer map may still be running.
+// noteMoved remembers that some keys of a table have moved. prefix is the table's ID. The client keeps that knowledge even if a
+// restore takes the table back to before its first move, because requests that were routed by the newer slot map may still be
+// running.
 func (st *Store) noteMoved(prefix string, t *message.Table) {
 	r := st.routes
 	if r == nil {
@@ -73,7 +74,7 @@ func (st *Store) noteMoved(prefix string, t *message.Table) {
 		all = maps.Clone(*old)
 	}
 
-	if len(all) >= 2*message.MaxTables {
+	if len(all) >= 2*message.MaxTables { // at least half of the entries belong to dropped tables, so remove those
 		d := st.Directory()
 		maps.DeleteFunc(all, func(prefix string, _ slots.Layout) bool { return tableOf(d, []byte(prefix)) == nil })
 	}
@@ -90,7 +91,8 @@ func tableOf(d *message.Directory, key []byte) *message.Table {
 	return nil
 }
 
-// RouteOf returns the Item.Route of a request for one key to company c. It is 0 for the keys of a table that has never moved.
+// RouteOf returns the Item.Route of a request for one key to company c: the key's base company, which had its slot when the
+// table was created. It is 0 if that is c itself, as it is for all keys of a table that has never moved.
 func (st *Store) RouteOf(c message.CompanyID, key []byte) uint8 {
 	if l, moved := st.routes.layout(key); moved {
 		if base := l.Base(key); base != c {
@@ -119,8 +121,11 @@ type departure struct {
 	key     string
 }
 
-// follow prepares the next attempt of a request, one of whose keys a company has redirected. Redirects lead in a circle only if
-// the key is moving back, or if a recovery has lost its arrival. The client then repairs the table, as far as its role allows.
+// follow prepares the next attempt of a request after the company from has redirected one of its keys. It records the redirect
+// in t.
+//
+// Redirects lead in a circle only if the key is moving back, or if a recovery has rolled back its arrival in a company. The
+// client then tries to repair the table's placement, which fails if its role does not permit that.
 func (st *Store) follow(ctx context.Context, t *Trail, from message.CompanyID, key []byte) error {
 	ctx = scope.Without(ctx)
 	st.refreshSoon(ctx)
@@ -185,7 +190,7 @@ func (st *Store) DoKey(ctx context.Context, c message.CompanyID, key []byte, m *
 		if err := st.follow(ctx, &trail, c, key); err != nil {
 			return nil, err
 		}
-		c = message.CompanyID(a.Value)
+		c = message.CompanyID(a.Value) // the company that the redirect names
 	}
 }
 
@@ -252,7 +257,9 @@ func (st *Store) Covering(ctx context.Context, s *Schema, f func(s *Schema) erro
 	}
 }
 
-// Coverage returns the Item.Route of a range check or a change of the marker that goes to all of s.CompanyIDs().
+// Coverage returns the Item.Route of a range check or a change of the marker that goes to all of s.CompanyIDs(). It tells a
+// company how many companies the client is asking, so that it can refuse if those are too few. 0 stands for the table's original
+// companies.
 func (s *Schema) Coverage() uint8 {
 	if s.Reach() == s.Companies {
 		return 0

@@ -27,7 +27,7 @@ type scanRequest struct {
 // sendScan sends one SCAN, to the snapshot in ctx if there is one. ctx must not carry a transaction.
 func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanRequest) (*message.Message, error) {
 	m := message.NewScan(q.mode, q.From, q.Before, uint64(q.limit), q.budget)
-	if q.coverage != 0 {
+	if q.coverage != 0 { // NewScan has encoded the range as one item, but without a Route, so encode it again
 		items, _ := message.ParseItems(m.Data) // the company refuses a malformed range
 		for _, x := range items {
 			x.Route = q.coverage
@@ -45,7 +45,8 @@ func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanReques
 	if err != nil {
 		return nil, err
 	}
-	// An older node ignores the mode. That is harmless for ScanKeys: its rows lack only deadlines, and it has none.
+	// An older node ignores the mode, and returns only keys. That is enough for ScanKeys, which adds only the keys' deadlines,
+	// because keys do not expire on such a node.
 	if a.ScanPage().Mode != q.mode && q.mode != message.ScanKeys {
 		return nil, message.Errorf(message.Unsupported, "the leader of company %s runs an older version of dmalloc, which cannot list values or count keys; restart all nodes with this version", c)
 	}
@@ -183,7 +184,8 @@ func firstPage(cursors []*cursor, o ListOptions) Page {
 		all = append(all, cur.rows...)
 	}
 	slices.SortFunc(all, func(a, b message.Row) int { return bytes.Compare(a.Key, b.Key) })
-	// A key that moves between the replies of two companies is in both. The page then fails validation, but a transaction sees it first.
+	// A key that moves between the replies of two companies is in both. Such a page fails validation, but a transaction
+	// validates only at its commit, and must not see the key twice before that.
 	all = slices.CompactFunc(all, func(a, b message.Row) bool { return bytes.Equal(a.Key, b.Key) })
 
 	var size uint64

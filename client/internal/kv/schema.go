@@ -81,7 +81,7 @@ func (s *Schema) StoredBound(key string) ([]byte, error) {
 
 // CompanyOf returns the company to ask first for a key. It stores the key unless the key has moved since the schema was read.
 func (s *Schema) CompanyOf(stored []byte) message.CompanyID {
-	if s.Slots == nil {
+	if s.Slots == nil { // no move has ended yet, so each key is still in its base company
 		return slots.LayoutOf(&s.Table).Base(stored)
 	}
 	slot := slots.LayoutOf(&s.Table).Slot(stored)

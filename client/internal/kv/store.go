@@ -67,7 +67,8 @@ type Store struct {
 // Slack returns the extra time that timeouts should allow for slow links: see [rpc.Slack].
 func (st *Store) Slack(message.NodeID) time.Duration { return rpc.Slack(st.Host) }
 
-// WithoutKey returns the Store of the long-lived client. It and the next two methods make package idempotency hand out Stores.
+// WithoutKey returns the Store of the long-lived client. This method and the next two override those of the embedded Host, so
+// that the functions of package idempotency return a *Store when they are given one.
 func (st *Store) WithoutKey() idempotency.Caller { return st.Host.WithoutKey().(Host).Store() }
 
 // WithKey returns the Store of a client that works under an idempotency key.
@@ -187,7 +188,7 @@ func (st *Store) withSchema(ctx context.Context, name string, find schemaFinder,
 		return cmp.Or(refreshErr, err)
 	}
 	current, findErr := find(d, name)
-	if findErr != nil || current == s {
+	if findErr != nil || current == s { // the pointers are equal if the definition is unchanged
 		return cmp.Or(findErr, err)
 	}
 	return f(current)

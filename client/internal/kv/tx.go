@@ -94,8 +94,9 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64
 	return 0, nil
 }
 
-// sameKey reports whether two items are about the same key. The items of a key that moves may be assigned to different companies
-// until the commit has followed the redirects.
+// sameKey reports whether key in company c and other in company d are the same key. For a key that belongs to a slot, the
+// companies do not matter: it may be moving, and its items may be assigned to different companies until the commit has followed
+// the redirects. Any other key, such as the marker, exists separately in each company.
 func sameKey(c message.CompanyID, key []byte, d message.CompanyID, other []byte) bool {
 	return bytes.Equal(key, other) && (c == d || slots.Placed(key))
 }
@@ -178,7 +179,7 @@ func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 		return
 	}
 
-	// This namespace normally has a marker. Reading it records a check of its version.
+	// A read-only namespace, or one with a custom pager, normally has a marker. Reading it records a check of its version.
 	k, err := tx.ReadKey(c, marker)
 	dropped := k.Version != 0 && k.Kind == markerDropped
 	if err != nil || dropped {

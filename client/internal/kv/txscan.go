@@ -17,12 +17,15 @@ func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []me
 		return nil, nil, err
 	}
 
+	// Record a check of the part of the range that the reply covers. It has one more key than was read, so that a new last key
+	// is noticed.
 	covered := Range{From: q.From, Before: slices.Clone(q.Before)}
 	if resume != nil {
 		covered.Before = resume
 	}
 	tx.add(c, covered.check(s, digest(rows), len(rows)+1))
 
+	// Apply the transaction's own changes to the rows, in order.
 	for i := range tx.log.Len() {
 		company, x := tx.log.At(i)
 		if !x.Changes() || !covered.Contains(x.Key) {
@@ -32,19 +35,20 @@ func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []me
 			return bytes.Compare(r.Key, key)
 		})
 
-		// The key may have moved, so every company hides its stored row, and the one that the change is assigned to shows the new one.
+		// The key may have moved, so its stored row may come from another company than the one that its change is assigned to.
+		// The scan of that other company omits the row, and the scan of the assigned company shows the new one.
 		hidden := x.Kind == message.DropKey || company != c
 		switch {
 		case x.Kind == message.ExtendKey && found:
-			rows[at].TTL = ttlAfter(x, true, rows[at].TTL)
+			rows[at].TTL = ttlAfter(x, found, rows[at].TTL)
 		case hidden && found:
 			rows = slices.Delete(rows, at, at+1)
 		case hidden, x.Kind == message.ExtendKey:
 			// There is no row to remove or to renew.
 		case found:
-			rows[at] = pendingRow(x, q.mode, ttlAfter(x, true, rows[at].TTL))
+			rows[at] = pendingRow(x, q.mode, ttlAfter(x, found, rows[at].TTL))
 		default:
-			own := Value{TTL: ttlAfter(x, false, 0)}
+			own := Value{TTL: ttlAfter(x, found, 0)}
 			if x.KeepDeadline { // the row whose deadline it keeps may be in another company
 				own, err = tx.ReadKey(c, x.Key)
 				if err != nil {

@@ -21,20 +21,21 @@ func NoteName(ctx context.Context, d *message.Directory, home *message.Company) 
 	}
 	fence := d.Fence()
 	if now := d.Company(home.ID); now != nil && now.Restored > home.Generation {
-		fence-- // a restore has already followed
+		fence-- // d is from after a restore that followed the lookup, so record the lookup as outdated
 	}
 	byname.From(ctx).NoteFence(fence)
 }
 
-// Fenced reports whether a restore can change the meaning of a request. lookups and command are those of its context, and may
-// be nil.
+// Fenced reports whether a restore can change the meaning of a request, which must then carry a fence. lookups has the names
+// that the request's command has looked up, and command is set if that command has several steps. Both come from the request's
+// context, and may be nil.
 func Fenced(m *message.Message, lookups *byname.Lookups, command *multistep.Fence) bool {
 	switch m.Op {
 	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN,
 		message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
-		return len(m.Data) > 0
+		return len(m.Data) > 0 // the data may have keys, which were encoded with cached table definitions
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
-		return lookups.Fence() != 0 || command != nil
+		return lookups.Fence() != 0 || command != nil // the address may come from a name, or from an earlier step
 	case message.MALLOC, message.RESERVE:
 		return command != nil
 	}
@@ -52,8 +53,8 @@ func CheckNames(lookups *byname.Lookups, d *message.Directory) error {
 // CheckTables fails with Missing if a request's data may contain a key of a table that a restore has removed, or has given other
 // types. planned is the directory that the request was encoded with, and now is the current one. planned and key may be nil.
 //
-// It skips the tables that key has pinned. The directory has checked those against restores, and a retry must reach its stored
-// reply even if the table has been dropped since.
+// It skips the tables whose definitions the idempotency key has pinned. The directory has checked those against restores, and a
+// retry must reach its stored reply even if the table has been dropped since.
 func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.Directory, data []byte) error {
 	if planned == nil {
 		return nil
@@ -73,7 +74,7 @@ func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.
 		if err != nil || extends(now.Table(t.Name), t) {
 			continue
 		}
-		if bytes.Contains(data, id) {
+		if bytes.Contains(data, id) { // every stored key begins with its table's ID, so the data need not be parsed
 			return message.Errorf(message.Missing, "a restore has replaced table %s since the request was prepared; nothing was changed; try again", t.Name)
 		}
 	}
