@@ -28,7 +28,7 @@ import (
 func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers, error) {
 	d, err := rc.refreshDirectory(ctx)
 	config := d.Registers
-	config.Replicas = ring.RegisterFactor(d)
+	config.Replicas = ring.RegisterFactor(d) // the actual number of replicas, where the directory may store only an upper limit
 	return config, err
 }
 
