@@ -39,7 +39,7 @@ func messageText(e trace.Event) string {
 		if e.Count == 0 {
 			return fmt.Sprintf("empty append after %s (term %s); commit is %s", index, logTerm, message.IndexText(e.Commit))
 		}
-		previous := e.Index - e.Count
+		previous := e.Index - e.Count // e.Index is the last of the e.Count entries
 		entries := trace.Entries(previous+1, e.Index)
 		return fmt.Sprintf("append %s (%s) after %s (term %s)", entries, e.EntryTerms(), message.IndexText(previous), logTerm)
 	case trace.Ack:

@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file produces the sentences that tell a user what a replica did in one step. It infers that by comparing the replica's
+// state before and after the step. Each text is the predicate of a sentence whose subject is the node, such as "grants the
+// vote".
+
 // change is a replica before and after a step.
 type change struct {
 	before, after Replica
@@ -58,6 +62,7 @@ func ExplainTimeout(before, after Replica) Step {
 func Explain(m raftlog.Message, before, after Replica) Step {
 	c := newChange(before, after)
 	text := c.handled(m)
+	// If the message made the replica a follower in a newer term, say that first.
 	if after.Term > before.Term && after.Role != raftlog.Candidate && after.Role != raftlog.Leader {
 		moved := "moves to " + term(after.Term)
 		if before.Role == raftlog.Leader {
@@ -121,7 +126,7 @@ func (c change) voted(m raftlog.Message, what string) string {
 	b := c.before
 	last, _ := b.Entry(b.Last)
 	switch {
-	case c.after.Withheld > b.Withheld || c.after.Overflow > b.Overflow:
+	case c.after.Withheld > b.Withheld || c.after.Overflow > b.Overflow: // the reply was not queued, so its content is unknown
 		return "decides on the " + what
 	case len(c.sent) == 0 && b.Role == raftlog.Leader:
 		return "ignores it, because it is the leader"
@@ -139,7 +144,8 @@ func (c change) voted(m raftlog.Message, what string) string {
 	return fmt.Sprintf("refuses, because its own log is more up to date: last is %s (%s)", message.IndexText(b.Last), term(last.Term))
 }
 
-// counted explains what a reply does to a campaign in the given role.
+// counted explains what a reply to a request for a vote or a pre-vote does to the campaign. role is the role that asks for such
+// votes.
 func (c change) counted(role, what string) string {
 	majority := c.after.Voters/2 + 1
 	switch {
@@ -167,7 +173,8 @@ func (c change) appended(m raftlog.Message) string {
 		return "rejects it, because it has no entry " + message.IndexText(previous)
 	}
 
-	// A replica reports only its last entries. If they do not reach back to the message's first, the conflict is not visible.
+	// The log has become shorter, so entries were overwritten. A replica reports only its last entries, and if those do not
+	// reach back to the message's first, the place of the conflict is unknown.
 	reachesBack := func(e raftlog.Entry) bool { return e.Index <= previous+1 }
 	if c.after.Last < c.before.Last && !slices.ContainsFunc(c.before.Entries, reachesBack) {
 		return "discards the end of its log, and syncs up to entry " + message.IndexText(c.after.Last) + c.learned()
@@ -226,6 +233,7 @@ func (c change) acknowledged(m raftlog.Message) string {
 	if have := c.after.confirmed(after.Match); 2*have <= c.after.Voters {
 		return fmt.Sprintf("cannot commit entry %s yet: %d of %d voters have confirmed it", message.IndexText(after.Match), have, c.after.Voters)
 	}
+	// A majority has the entry, but Raft commits only entries of the leader's own term by counting.
 	return "cannot commit entry " + message.IndexText(after.Match) + " by counting, because it is from an earlier term"
 }
 

@@ -14,7 +14,7 @@ const (
 // Action is what a user asks for.
 type Action struct {
 	Do   string         // Deliver, Drop or Timeout
-	IDs  []uint64       // in order, so one may name the reply to an earlier one; Deliver without IDs takes the oldest message
+	IDs  []uint64       // the messages, in order; a later one may be the reply to an earlier one; Deliver without IDs takes the oldest
 	Node message.NodeID // for Timeout
 }
 
@@ -34,28 +34,31 @@ type Step struct {
 	Sent    []uint64         `json:"sent"`              // the messages that it queued
 }
 
-// Request is the data of a STEP. Every request except Term returns a Replica.
+// Request is the data of a STEP, which directs one held replica. The reply to every request except Term is a Replica.
+//
+// Users refer to queued messages by number, and a number must be unique among all replicas of the company. The client ensures
+// that with Next, Number and Again.
 type Request struct {
 	Do     string          `json:"do"`
 	Next   uint64          `json:"next,omitempty"`   // the lowest number that no replica has given to a message
 	Number bool            `json:"number,omitempty"` // number the new messages, and those in Again
-	Again  []uint64        `json:"again,omitempty"`  // numbers that concurrent clients have also had another replica use
-	About  raftlog.Message `json:"about,omitzero"`
-	Count  uint64          `json:"count,omitempty"`
-	// Epoch is that of a directory in which the company's owners are changing. A leader waits for it, and takes the next step of
-	// the change.
+	Again  []uint64        `json:"again,omitempty"`  // numbers that two replicas have used, because of concurrent clients
+	About  raftlog.Message `json:"about,omitzero"`   // the message that the request concerns
+	Count  uint64          `json:"count,omitempty"`  // its meaning depends on Do: see Await, Find and Term
+	// Epoch is not 0 while the company's owners are changing. A leader then waits until it has the directory of that epoch, and
+	// takes the next step of the change.
 	Epoch uint64 `json:"epoch,omitempty"`
 }
 
 // The values of Request.Do, in addition to Drop and Timeout.
 const (
-	Look   = "look"
+	Look   = "look"   // only report the state
 	Expect = "expect" // prepare for the message About
 	Send   = "send"   // send the message About
 	Await  = "await"  // wait until more than Count messages have arrived from the sender of About
-	Age    = "age"    // an election timeout has passed since the replica last heard from its leader
+	Age    = "age"    // act as if an election timeout had passed since the replica last heard from its leader
 	Find   = "find"   // wait until the log has the request whose trace.RequestID is Count
-	Term   = "term"   // from a leader: return in the field Term the last term that replica Count has saved, or 0
+	Term   = "term"   // sent by a leader: reply, in the message's Term, with the last term that replica Count has saved, or 0
 )
 
 // Changes reports whether a request carries out a user's action, as opposed to preparing or observing one.
@@ -96,6 +99,7 @@ const (
 // FateOf returns the fate of an entry, as far as the replicas in v know it.
 func FateOf(e raftlog.Entry, v raftlog.View) Fate {
 	for _, r := range v.Replicas {
+		// Look at the replica's committed entry at e's index or, if it has not committed that far, at its last committed one.
 		switch committed, ok := r.Entry(min(r.Commit, e.Index)); {
 		case !ok: // the replica has not reported that entry
 		case committed.Index == e.Index && committed.Term == e.Term:

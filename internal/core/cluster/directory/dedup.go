@@ -9,11 +9,16 @@ import (
 	"dmalloc/message"
 )
 
+// A client that gets no reply sends its request again, and the directory must not apply it twice. So the directory stores its
+// replies to recent requests, by client ID and sequence number, and answers a duplicate with the stored reply. These replies
+// form the deduplication window. When a reply is evicted, package evicted keeps a small trace of it, so that a late duplicate is
+// refused instead of being applied again.
+
 const (
 	// The bounds of the deduplication window. When one is exceeded, the oldest reply is evicted.
 	maxReplies    = company.MaxClients
-	maxReplyBytes = 32 << 20 // of their texts and data
-	replyLifetime = uint64(message.ClientExpiry / 1e6)
+	maxReplyBytes = 32 << 20                           // of their texts and data
+	replyLifetime = uint64(message.ClientExpiry / 1e6) // in milliseconds
 
 	// maxElapsed is how many milliseconds one entry can advance the clock, so that one leader's wrong clock cannot end the window.
 	maxElapsed = 60_000
@@ -41,8 +46,10 @@ type storedReply struct {
 	Attempt uint32           `json:"attempt,omitempty"`
 }
 
-// basis records which companies a stored lookup depends on. A restore or a recovery replaces their data and stored replies, so a
-// retry that used the lookup afterward could change another client's allocation. The zero value is always valid.
+// basis records which companies a stored lookup depends on: those from First to Last. A stored lookup is a reply in which a
+// client has recorded, with RECORD, what a name or a table referred to at its first attempt. A restore or a recovery replaces
+// the companies' data and stored replies, so a retry that still used the lookup could change another client's allocation. The
+// zero value means that the reply depends on no company.
 type basis struct {
 	First       message.CompanyID `json:"first"`
 	Last        message.CompanyID `json:"last"`
@@ -62,6 +69,7 @@ func (b basis) generations(d *message.Directory) (sum uint64) {
 func (a *storedReply) id() requestID { return requestID{a.Client, a.Seq} }
 func (a *storedReply) size() int     { return len(a.Text) + len(a.Data) }
 
+// result returns the stored reply, or a refusal if a company that it depends on has been restored or recovered since.
 func (a *storedReply) result(d *message.Directory) company.Result {
 	if a.Basis != (basis{}) && a.Basis.generations(d) != a.Basis.Generations {
 		return refuse(message.TooOld, "the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; nothing was changed; check the data, and send the request again with a new key")
@@ -78,21 +86,22 @@ func (a *storedReply) result(d *message.Directory) company.Result {
 
 // window is the part of the deduplication state that a snapshot stores.
 type window struct {
-	Clock   uint64         `json:"clock"`             // milliseconds, advanced by the log alone
-	Answers []*storedReply `json:"answers"`           // oldest first; only appended to and cut at the front, so snapshots can share the array
+	Clock uint64 `json:"clock"` // milliseconds, advanced by the log alone
+	// Answers holds the replies, oldest first. It is only appended to and cut at the front, so snapshots can share its array.
+	Answers []*storedReply `json:"answers"`
 	Evicted []byte         `json:"evicted,omitempty"` // from format 7 on, an encoded evicted.Set; only in a snapshot
 }
 
-// dedup stores the replies to recent requests (DIRECTORY19). Unlike a company, it ignores the client's Low, because directory
-// changes are rare and most clients send only one.
+// dedup stores the replies to recent requests (DIRECTORY19). A company drops a reply early once the client reports, in the field
+// Low, that it has received it. The directory ignores Low, because its changes are rare and most clients send only one.
 type dedup struct {
 	window
 	byID    map[requestID]*storedReply
 	size    int // total size of the replies
 	garbage int // size of the evicted replies that the backing array of Answers still holds
 
-	extended bool // the format is 7 or newer, so evictions are recorded
-	byClient bool // the format has EVICTED6
+	extended bool // the data format is 7 or newer, so evictions are recorded
+	byClient bool // the data format is 8 or newer, so a request without an Attempt is recorded by its client ID (EVICTED6)
 	evicted  evicted.Set
 }
 
@@ -168,7 +177,8 @@ func (x *dedup) refusesAsEvicted(m *message.Message) bool {
 
 // applyOnce applies m, or returns the stored result if m is a duplicate.
 func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
-	if s.d.Format() < message.DedupFormat || m.Client == (message.ClientID{}) || m.Seq == 0 || leaderStep(m) {
+	hasID := m.Client != (message.ClientID{}) && m.Seq != 0
+	if s.d.Format() < message.DedupFormat || !hasID || leaderStep(m) {
 		return apply()
 	}
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
@@ -180,7 +190,7 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	switch {
 	case s.dedup.refusesAsEvicted(m):
 		return company.Result{Code: message.TooOld, Index: index, Text: evicted.Refusal}
-	case m.Op == message.RECORD && m.Value == message.RecordQuery:
+	case m.Op == message.RECORD && m.Value == message.RecordQuery: // it only asks for a stored reply, and there is none
 		return company.WithView(company.Result{Index: index}, message.RecordReply{Absent: true})
 	case m.Op == message.RECORD:
 		r, b = record(s.d, m)
@@ -189,7 +199,8 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 		if r.Code == message.Busy || r.Code == message.Stale || r.Code == message.Retry {
 			return r // nothing was done, and the same request may succeed later
 		}
-		if m.Token != 0 && r.Code == message.Done { // another attempt at this request needs to know which one was applied
+		// Attempts with the same idempotency key may differ. The reply repeats the token and data of the one that was applied.
+		if m.Token != 0 && r.Code == message.Done {
 			r.Token, r.Data = m.Token, m.Data
 		}
 	}
@@ -209,6 +220,7 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 		Data:    bytes.Clone(r.Data),
 	}
 	s.dedup.add(a)
+	// Tests set RetryRecords to get a smaller window.
 	if limit := s.d.Settings.Thresholds.RetryRecords; limit > 0 && s.dedup.extended && len(s.dedup.Answers) > limit {
 		s.dedup.evict()
 	}
@@ -222,7 +234,8 @@ func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
 }
 
-// record returns the reply that a RECORD asks to store, and what it depends on.
+// record returns the reply that a RECORD asks to store, and the companies that this reply depends on. The meaning of the
+// request's Subject depends on its step: it is an error code for RecordRefusal, and a company for RecordLookup.
 func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
 	q := m.RecordRequest()
 	switch code := message.Code(q.Subject); q.Step {
@@ -237,7 +250,7 @@ func record(d *message.Directory, m *message.Message) (r company.Result, b basis
 	case message.RecordTable:
 		if t := d.Table(string(m.Data)); t != nil {
 			r.Data = message.JSON(t)
-			b = basis{First: 1, Last: message.CompanyID(t.Reach() - 1)}
+			b = basis{First: 1, Last: message.CompanyID(t.Reach() - 1)} // all companies that may hold the table's keys
 			b.Generations = b.generations(d)
 		}
 		return r, b

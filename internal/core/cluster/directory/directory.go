@@ -59,13 +59,13 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 
 // execute applies one message. A refusal leaves the directory unchanged.
 func (s *State) execute(m *message.Message) company.Result {
-	if m.Op == message.NAME && HasTags(s.d) {
+	if m.Op == message.NAME && HasTags(s.d) { // from format 6 on, names are in the index, and need no copy of the directory value
 		return s.nameStep(m)
 	}
 
 	before, d := s.d, s.d.Clone()
 	result := change(d, m)
-	if result.Code != message.Done || m.Op == message.TERM {
+	if result.Code != message.Done || m.Op == message.TERM { // TERM only marks a new leader, and changes nothing
 		return result
 	}
 
@@ -89,8 +89,10 @@ func refuse(c message.Code, format string, args ...any) company.Result {
 	return company.Result{Code: c, Text: fmt.Sprintf(format, args...)}
 }
 
-// change applies m to d, which is a private copy.
+// change applies m to d, which is a private copy. The meaning of m's generic fields depends on the operation; the parameter
+// names of each function below say what they are.
 func change(d *message.Directory, m *message.Message) company.Result {
+	// Refuse snapshots and restores from older clients that would lose data.
 	if why := dropsSlotMaps(d, m); why.Code != message.Done {
 		return why
 	}
@@ -103,13 +105,14 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return company.Result{}
 	case message.REGCHANGE:
 		q := m.RegChangeRequest()
+		// The planner's request carries the directory's epoch, whereas a user's carries the register epoch.
 		if q.Planned && q.Epoch != d.Epoch {
 			return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", q.Epoch, d.Epoch) // DIRECTORY6
 		}
 		if q.Planned {
-			return beginRegisterChange(d, m.Data, true, 0)
+			return beginRegisterChange(d, m.Data, q.Planned, anyRegisterEpoch)
 		}
-		return beginRegisterChange(d, m.Data, false, q.Epoch)
+		return beginRegisterChange(d, m.Data, q.Planned, q.Epoch)
 	case message.REGRECOVER:
 		return recoverRegisters(d, m.Data, m.Value)
 	case message.REGLAYOUT:
@@ -117,7 +120,8 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.REGUSE:
 		return useRegisters(d)
 	case message.REPLICAS:
-		return setReplicas(d, m.Value, m.Size, m.Data)
+		companyReplicas, registerReplicas := m.Value, m.Size
+		return setReplicas(d, companyReplicas, registerReplicas, m.Data)
 	case message.REGDONE:
 		return finishRegisterChange(d, m.Value)
 	case message.REGKEY:
@@ -151,9 +155,12 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.FORGET:
 		return removeSnapshot(d, string(m.Data))
 	case message.RESTORE:
-		if m.Value == message.RestoreCancel { // the new epoch invalidates changes that were planned earlier
-			raiseMinGeneration(d, m.Length)
-			if d.Restoring != nil && d.Restoring.Undo.ID == string(m.Data) {
+		if m.Value == message.RestoreCancel {
+			// Success raises the epoch, which invalidates every restore that was planned earlier. If the request names the undo
+			// snapshot of the restore in progress, it also reports that this restore has ended.
+			minGeneration, undoID := m.Length, string(m.Data)
+			raiseMinGeneration(d, minGeneration)
+			if d.Restoring != nil && d.Restoring.Undo.ID == undoID {
 				d.Restoring = nil
 			}
 			return company.Result{}
@@ -166,7 +173,8 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.TABLEADD:
 		return addTable(d, m.Data)
 	case message.TABLEDROP:
-		return dropTable(d, m.Data, m.Length)
+		versionFloor := m.Length
+		return dropTable(d, m.Data, versionFloor)
 	case message.TABLEMOVE:
 		return moveSlots(d, m.Value, m.Data)
 	case message.REPLACE:
@@ -197,7 +205,7 @@ func changeNode(d *message.Directory, m *message.Message) company.Result {
 	}
 	if m.Op == message.BOOT {
 		r := boot(n, req)
-		if r.Code == message.Done && d.Format() >= message.TransactionsFormat { // older programs would drop it
+		if r.Code == message.Done && d.Format() >= message.TransactionsFormat { // older programs would not store these fields
 			n.Signs = req.Signs
 			setZone(d, n, req.Zone)
 		}
@@ -225,7 +233,7 @@ func boot(n *message.Node, req message.Node) company.Result {
 		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, req.Boot, n.Boot, n.ID)
 	}
 
-	n.Lost = n.Lost && duplicate
+	n.Lost = n.Lost && duplicate // a new start shows that a node that was given up is back
 	n.Boot = req.Boot
 	n.Address = req.Address
 	n.HTTP = req.HTTP
@@ -253,7 +261,7 @@ func (s *State) Read(m *message.Message) *message.Message {
 type Snapshot struct {
 	stored stored
 	index  uint64
-	names  ordered.Tree[message.Name] // nil if the directory value lists them all
+	names  ordered.Tree[message.Name] // the name index; nil if the directory value lists all names
 }
 
 // stored is the JSON part of a snapshot: the directory's fields and, from format 6 on, a few more.
@@ -277,7 +285,7 @@ func (s *State) Snapshot() *Snapshot {
 		if len(s.dedup.Answers) == 0 { // equal states must have equal bytes, and JSON tells nil from empty
 			x.stored.Dedup.Answers = nil
 		}
-		if s.dedup.evicted.Replies != 0 {
+		if s.dedup.evicted.Replies != 0 { // some reply has been evicted
 			x.stored.Dedup.Evicted = s.dedup.evicted.Append(nil)
 		}
 	}
@@ -291,7 +299,14 @@ const (
 	maxSnapshotSize = 96 << 20 // bytes: above the largest directory with a full deduplication window
 )
 
-// WriteTo writes magic, index, length, JSON and the CRC-32C of all that. The index of names follows if the JSON does not list them all.
+// WriteTo writes the snapshot in this layout, with numbers in little-endian order:
+//
+//	4 bytes  magic
+//	8 bytes  index of the last applied entry
+//	4 bytes  length of the JSON
+//	         JSON of the type stored
+//	4 bytes  CRC-32C of all the above
+//	         the name index (see writeIndex), if the JSON does not list all names
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	body := message.JSON(s.stored)
 	b := append([]byte(magic), make([]byte, 12)...)

@@ -25,6 +25,25 @@
 //	REGKEY  changes the writers of signed registers
 //	RECORD  stores or looks up the outcome of a keyed request; the directory itself does not change
 //
+// # Terms
+//
+//   - directory value: the message.Directory that nodes and clients copy. The state also has a name index and stored replies,
+//     which they do not copy.
+//   - planner: package ring, which the directory's leader runs to propose changes of placement.
+//   - joining, leaving: an owner that is being added as a Raft learner, or is being removed.
+//   - founders: the first replicas of a company, or of a new generation of it.
+//   - members: the nodes that store registers. They have an epoch of their own, the register epoch.
+//   - tag: a number that a company issues for one use of a name. See namesteps.go.
+//   - span: the companies that a table may use, which are those with the lowest IDs.
+//   - namespace: a table whose values are documents.
+//   - program: a version of the dmalloc binary. Owners may run different ones, and must still reach the same state. That is why
+//     newer behavior depends on the data format, and why the texts of stored refusals never change.
+//
+// Most functions return a company.Result. Its zero value means success, and any Code other than Done is a refusal. A function
+// that only checks something is called as in "if why := check(); why.Code != message.Done { return why }".
+//
+// # Invariants
+//
 //	DIRECTORY1  The epoch increases if and only if the directory value changes.
 //	DIRECTORY2  A company never reuses a replica ID.
 //	DIRECTORY3  A node whose boot count does not increase is refused, because its files are an older copy.

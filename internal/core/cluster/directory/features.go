@@ -6,6 +6,9 @@ import (
 	"dmalloc/message"
 )
 
+// The functions whose names start with Can, here and in other files, let a caller check in advance whether the cluster's data
+// format supports a feature.
+
 // CanSnap returns an error if the cluster's format has no snapshots. It lets a client find out before it uploads a large one.
 func CanSnap(d *message.Directory) error {
 	return errorOf(lacks(d, "snapshots", message.SnapshotsFormat))

@@ -13,12 +13,13 @@ import (
 	"dmalloc/message"
 )
 
-// nameIndex maps every name to its address and tag, from format 6 on. It is kept beside the directory value, which every node and
-// client copies, and which lists only some of the entries (DIRECTORY22).
+// nameIndex maps every name to its address and tag, from format 6 on (see namesteps.go). It is not part of the directory value,
+// because every node and client copies that value, and there can be very many names. The value lists only some of them, in
+// Directory.Names (DIRECTORY22).
 type nameIndex struct {
 	entries ordered.Tree[message.Name]
-	fences  map[message.CompanyID]message.TagFence
-	changed []string // the names whose entries the current message has changed
+	fences  map[message.CompanyID]message.TagFence // which of each company's tags may still claim a name (DIRECTORY23)
+	changed []string                               // the names whose entries the current message has changed
 }
 
 func newNameIndex(all []message.Name) nameIndex {
@@ -58,8 +59,11 @@ func (x *nameIndex) list(from string, limit int) (all []message.Name) {
 	return all
 }
 
-// publish updates the directory value after a change of the index, and reports whether the value has changed (DIRECTORY22). Its cost
-// is bounded by message.MaxListedNames. Above that number, only the entries that are listed already can change the value.
+// publish updates Directory.Names after a change of the index, and reports whether the directory value has changed
+// (DIRECTORY22).
+//
+// Its cost is bounded by message.MaxListedNames. With more names than that, the list gains no entries, so it changes only if the
+// index entry of a listed name does.
 func (s *State) publish() bool {
 	x := &s.names
 	d := *s.d // a copy, because the current value is immutable
@@ -83,7 +87,7 @@ func (s *State) publish() bool {
 	fits := count <= message.MaxListedNames
 	if fits {
 		d.Names = x.list("", count)
-		fits = len(d.Names) <= len(s.d.Names) || hasSpace(d)
+		fits = len(d.Names) <= len(s.d.Names) || hasSpace(d) // a list that does not grow needs no check
 	}
 	if !fits {
 		d.Names = nil
@@ -121,9 +125,11 @@ func hasSpace(d message.Directory) bool {
 func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
 	case !HasTags(s.d): // this format has no index
-	case !HasTags(before), m.Op == message.RESTORE && m.Value != message.RestoreCancel:
+	case !HasTags(before), m.Op == message.RESTORE && m.Value != message.RestoreCancel: // an upgrade to tags, or a restore
 		s.names = newNameIndex(s.d.Names)
-	case m.Op == message.RECOVER: // the survivor may have lost the latest changes, so its names are loaded again
+	case m.Op == message.RECOVER:
+		// The surviving replica may have lost the latest changes of names. Remove the tagged entries of the recovered company;
+		// its leader loads them again with NameLoad.
 		var lost []message.Name
 		for i, c := range s.d.Companies {
 			if c.Generation == before.Companies[i].Generation {
@@ -146,11 +152,12 @@ func (s *State) reindex(before *message.Directory, m *message.Message) {
 
 // readNames answers NAMES.
 func (s *State) readNames(m *message.Message) *message.Message {
-	if m.Value == 0 || m.Value > message.MaxNameBatch {
-		return m.Fail(message.Errorf(message.InvalidArgument, "NAMES requested %d entries, but the number must be between 1 and %d", m.Value, message.MaxNameBatch))
+	from, limit := string(m.Data), m.Value
+	if limit == 0 || limit > message.MaxNameBatch {
+		return m.Fail(message.Errorf(message.InvalidArgument, "NAMES requested %d entries, but the number must be between 1 and %d", limit, message.MaxNameBatch))
 	}
 	a := m.Answer(message.Done, "")
-	a.Data = message.EncodeNames(s.names.list(string(m.Data), int(m.Value)))
+	a.Data = message.EncodeNames(s.names.list(from, int(limit)))
 	message.Set(a, message.NamesReply{Generations: s.d.Generations(), Reindexing: s.d.Reindexing()})
 	return a
 }

@@ -6,15 +6,15 @@ import (
 )
 
 const (
-	// maxDirectorySize limits the directory's JSON, in bytes, so that it fits in one message (DIRECTORY10). It leaves space for
-	// the addresses that nodes substitute in their copies when they were started with different ones.
+	// maxDirectorySize limits the directory's JSON, in bytes, so that it fits in one message (DIRECTORY10). It leaves 64 bytes
+	// for each node, because a node may replace the recorded addresses in its own copy with longer, current ones.
 	maxDirectorySize = message.MaxData - 64*message.MaxNodes
 	// maxUserSize is the limit for changes that users request. The rest is reserved for the changes that keep the companies
 	// available.
 	maxUserSize = maxDirectorySize / 2
 	// maxName limits the length of a host name or an address.
 	maxName = 255
-	// minNodeMemory is one page for every possible company.
+	// minNodeMemory is the least memory that a new node must have: one page for every possible company.
 	minNodeMemory = message.MaxCompany * message.PageSize
 )
 
@@ -22,7 +22,7 @@ const (
 func tooLarge(before, after *message.Directory, op message.Op) company.Result {
 	maxSize := maxDirectorySize
 	switch op {
-	case message.ADMIT, message.JOBADD, message.NAME, message.TABLEADD, message.REGKEY:
+	case message.ADMIT, message.JOBADD, message.NAME, message.TABLEADD, message.REGKEY: // additions that users request
 		maxSize = maxUserSize
 	}
 	size := len(message.JSON(after))

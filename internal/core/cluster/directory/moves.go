@@ -8,6 +8,11 @@ import (
 	"dmalloc/message"
 )
 
+// A table's keys are divided into slots, and its slot map says which company has each slot. This file applies TABLEMOVE, which
+// records a move of some slots from one company to another. The directory only tracks the move; the nodes copy the keys. One
+// step begins the move, and another ends it and updates the slot map. A move can also be canceled in between, in which case its
+// end leaves the map unchanged.
+
 // CanMoveSlots returns an error if the cluster's data format does not support TABLEMOVE.
 func CanMoveSlots(d *message.Directory) error {
 	return errorOf(lacks(d, "moving keys between companies", message.TABLEMOVE.Spec().Format))
@@ -28,7 +33,7 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 	}
 
 	if step == message.MoveBegin {
-		if req.After != nil && *req.After != d.MovesBegun() {
+		if req.After != nil && *req.After != d.MovesBegun() { // After is the number of moves, of all tables, that the plan knew of
 			return refuse(message.Stale, "another move began after this move of table %s was planned; plan it again", t.Name)
 		}
 		return beginMove(d, t, req.Move)
@@ -44,8 +49,9 @@ func moveSlots(d *message.Directory, step uint64, data []byte) company.Result {
 		return company.Result{}
 	}
 
+	// The move ends. Unless it was canceled, its slots now belong to the target.
 	if !t.Move.Cancelled {
-		owners := make([]byte, t.SlotCount()) // copies of the directory share the old map
+		owners := make([]byte, t.SlotCount()) // a new map, because copies of the directory share the old one
 		for slot := range owners {
 			owners[slot] = byte(t.SlotOwner(slot))
 			if t.Move.Has(slot) {
@@ -98,7 +104,7 @@ func validMove(d *message.Directory, t *message.Table, m *message.SlotMove) bool
 
 // validPlacement reports whether a table's slot map and move name only companies that exist and that the table may use.
 func validPlacement(d *message.Directory, t *message.Table) bool {
-	if t.Span == 0 {
+	if t.Span == 0 { // the table has never moved
 		return t.Slots == nil && t.Move == nil && t.Moves == 0
 	}
 	validSpan := 1 < t.Companies && t.Companies <= t.Span && t.Span <= len(d.Companies)
@@ -138,7 +144,8 @@ func restorePlacements(d *message.Directory) company.Result {
 // dropsSlotMaps refuses a snapshot or a restore from a client that predates slot maps, and so has left them out (DIRECTORY21).
 func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
 	copiesTables := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply)
-	if !copiesTables || !d.KeysMoved || m.Size == message.KnowsSlots {
+	clientKnowsSlots := m.Size == message.KnowsSlots
+	if !copiesTables || !d.KeysMoved || clientKnowsSlots {
 		return company.Result{}
 	}
 	return refuse(message.Unsupported, "this client is too old for snapshots of a cluster whose tables have moved; use a current version of dmalloc")
@@ -153,7 +160,8 @@ func clearPlacement(t *message.Table) {
 	t.Legacy = false
 }
 
-// markLegacy marks the existing tables when an upgrade makes moves possible.
+// markLegacy marks the existing tables as Legacy if an upgrade to the format to makes moves possible. Those tables may be used
+// by older clients, which cannot follow a move.
 func markLegacy(d *message.Directory, to int) {
 	if first := message.TABLEMOVE.Spec().Format; d.Format() < first && to >= first {
 		for i := range d.Tables {

@@ -11,7 +11,7 @@ import (
 // Latest is the newest format that this program supports.
 const Latest = message.LatestFormat
 
-// lacks refuses a feature that needs a newer format than the cluster's (DIRECTORY13).
+// lacks returns a refusal if the feature called subject needs a newer data format than the cluster's (DIRECTORY13).
 func lacks(d *message.Directory, subject string, needs int) company.Result {
 	if d.Format() >= needs {
 		return company.Result{}
@@ -19,7 +19,7 @@ func lacks(d *message.Directory, subject string, needs int) company.Result {
 	return refuse(message.Unsupported, "this cluster keeps format %d, which has no %s; the command upgrade raises it to %d", d.Format(), subject, Latest)
 }
 
-// HasTags reports whether the cluster ties names to allocations with tags.
+// HasTags reports whether the cluster ties names to allocations with tags (see namesteps.go), which it does from format 6 on.
 func HasTags(d *message.Directory) bool { return d.Format() >= message.TagsFormat }
 
 // CanStoreFiles returns an error if the cluster's data format cannot store the size, mode and owner of shared memory objects.
@@ -38,7 +38,7 @@ func CanRestore(d *message.Directory, r message.SnapshotRecord) error {
 	return message.Errorf(message.Unsupported, "the snapshot has data format %d, but the cluster uses format %d; run `upgrade` first", r.Format, d.Format())
 }
 
-// changeName applies NAME before format 6.
+// changeName applies NAME before format 6, when all names are in the directory value and have no tags.
 func changeName(d *message.Directory, m *message.Message) company.Result {
 	var req message.Name
 	if err := json.Unmarshal(m.Data, &req); err != nil {
@@ -54,9 +54,10 @@ func changeName(d *message.Directory, m *message.Message) company.Result {
 	return setOrRemoveName(d, req, m.Value == message.NameRemove)
 }
 
-// invalidName refuses a name that message.CheckName rejects. It has its own texts because they are stored.
+// invalidName refuses a name that message.CheckName rejects. It does not use that function's error, whose wording may change,
+// because a stored refusal must never change.
 func invalidName(name string) company.Result {
-	if name == "_" || message.IsName(name) {
+	if name == "_" || message.IsName(name) { // the name is well-formed, so it must be a reserved word
 		return refuse(message.InvalidArgument, "%s is a word of the shell and cannot be a name; choose another", message.Quote(name))
 	}
 	return refuse(message.InvalidArgument, "%s cannot be a name: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(name), message.MaxNameLen)

@@ -8,10 +8,25 @@ import (
 	"dmalloc/message"
 )
 
-// This file applies NAME from format 6 on: see section 23 of package message.
+// This file applies NAME from format 6 on. Section 23 of package message has the whole protocol.
+//
+// A name must be unique in the cluster, which only the directory can ensure. It must also vanish when its allocation is freed,
+// which only the allocation's company, its home, can ensure. So both store it. The company issues a tag, a number that
+// identifies this use of the name. The tag is pending until the directory has accepted an entry (name, address, tag) into its
+// index, and it ends when the allocation is freed or the name is removed. An entry whose Tag is 0 dates from format 5, which had
+// no tags.
+//
+// Company leaders keep the index up to date with these steps, which are in the message's Value:
+//
+//	NameClaim   adds the entry of a pending tag, unless the name is taken
+//	NameAdopt   adds the tag to an entry from format 5
+//	NameSelect  finds the entry that a user's request to remove a name applies to
+//	NamePurge   removes one entry whose tag has ended
+//	NameSync    removes several such entries, and stores a fence against late claims of ended tags
+//	NameLoad    adds a company's entries again after a restore or a recovery, while the company is marked Unindexed
 
-// leaderStep reports whether m is a step that leaders may repeat freely. Its reply is not stored, because a burst of new names
-// would push other requests out of the deduplication window.
+// leaderStep reports whether m is a step that leaders may repeat freely, which is any of the above except NameSelect. Its reply
+// is not stored, because a burst of new names would push other requests out of the deduplication window.
 func leaderStep(m *message.Message) bool {
 	return m.Op == message.NAME && m.Value > message.NameRemove && m.Value != message.NameSelect
 }
@@ -28,7 +43,7 @@ func (s *State) nameStep(m *message.Message) company.Result {
 
 	s.publish()
 	if s.d != before {
-		s.d.Epoch++ // DIRECTORY1; it is a new value, which nobody has seen yet
+		s.d.Epoch++ // DIRECTORY1; s.d may be modified here, because it is a new copy that no reader has seen yet
 		r.Value = s.d.Epoch
 	}
 	return r
@@ -58,7 +73,7 @@ func (s *State) changeEntry(m *message.Message) company.Result {
 	}
 
 	switch m.Value {
-	case message.NameSet, message.NameRemove: // the leader had not seen the upgrade yet
+	case message.NameSet, message.NameRemove: // the steps of format 5, from a leader that had not seen the upgrade yet
 		return refuse(message.Busy, "the name %s has not yet been tagged by its company; nothing was changed; try again", n.Name)
 	case message.NameSelect:
 		return s.selectEntry(n)
@@ -88,11 +103,11 @@ func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 		return refuse(message.InvalidArgument, "%s is no address of the heap and gets no name", n.Address)
 	case old == n:
 		return company.Result{} // a duplicate
-	case n.Tag <= fence.Last && !slices.Contains(fence.Pending, n.Tag): // DIRECTORY23
+	case n.Tag <= fence.Last && !slices.Contains(fence.Pending, n.Tag): // the tag is no longer pending (DIRECTORY23)
 		return refuse(message.Stale, "company %s has already decided on the name %s; nothing was changed", home, n.Name)
 	case s.d.Reindexing():
 		return reindexing()
-	case taken && (old.Tag != 0 || old.Address != n.Address):
+	case taken && (old.Tag != 0 || old.Address != n.Address): // only an untagged entry for the same address may be replaced
 		r := refuse(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", n.Name, old.Address, n.Name)
 		r.Data = message.AppendName(nil, old)
 		return r
@@ -100,7 +115,9 @@ func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 		return refuse(message.OutOfMemory, "the cluster has %d names, as many as it can; take one away with name rm NAME", message.MaxNames)
 	}
 
-	for _, e := range s.d.Names { // the company does not know the entries from format 5, which are all listed
+	// An address may have only one name. Its company checks that for tagged names, but does not know the entries from format 5.
+	// Those are all listed in the directory value.
+	for _, e := range s.d.Names {
 		if e.Tag == 0 && e.Address == n.Address && e.Name != n.Name {
 			return refuse(message.Taken, "%s has the name %s already; take it away with name rm %s", n.Address, e.Name, e.Name)
 		}
@@ -112,8 +129,8 @@ func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 // adopt adds the tag to an entry from format 5. It never adds an entry, because the name may have been removed since.
 func (s *State) adopt(n message.Name) company.Result {
 	switch old, _ := s.names.get(n.Name); old {
-	case n:
-	case message.Name{Name: n.Name, Address: n.Address}:
+	case n: // a duplicate
+	case message.Name{Name: n.Name, Address: n.Address}: // the same entry, without a tag
 		s.names.put(n)
 	default:
 		return refuse(message.NotAllocated, "nothing is called %s; name ls lists the names", n.Name)
@@ -121,8 +138,9 @@ func (s *State) adopt(n message.Name) company.Result {
 	return company.Result{}
 }
 
-// selectEntry returns the entry that a request to remove a name applies to, in the data, and its company's generation in the value. The
-// reply is stored, so a repeated request cannot remove a later use of the name. An entry from format 5 is removed at once.
+// selectEntry finds the entry that a request to remove a name applies to. The reply has that entry in Data, and the generation
+// of its company in Value. The reply is stored, so a repeated request cannot remove a later use of the name. An entry from
+// format 5 has no tag that would have to end first, so it is removed at once.
 func (s *State) selectEntry(n message.Name) company.Result {
 	old, ok := s.names.get(n.Name)
 	matches := ok && (n.Address == 0 || n.Address == old.Address) // address 0 matches any
@@ -156,10 +174,10 @@ func (s *State) applyReport(m *message.Message) company.Result {
 	switch unindexed := s.d.Company(report.Company).Unindexed; {
 	case m.Value == message.NameLoad && unindexed:
 		return s.load(report)
-	case m.Value == message.NameLoad: // a late copy could bring back entries that have been purged
-	case unindexed: // for the same reason, nothing is purged permanently while loads are accepted
+	case m.Value == message.NameLoad: // loading has finished, and a late copy could bring back entries that have been purged
+	case unindexed: // NameSync must wait until loading has finished, because a NameLoad could bring back what it purges
 		return reindexing()
-	default:
+	default: // NameSync
 		if report.Fence.Index > s.names.fences[report.Company].Index {
 			s.names.fences[report.Company] = report.Fence
 		}
@@ -170,8 +188,8 @@ func (s *State) applyReport(m *message.Message) company.Result {
 	return company.Result{}
 }
 
-// load adds the names of a company that was restored or recovered. The reply's data lists those that another allocation has: a
-// recovery can bring back a name that was removed and used again.
+// load adds the names of a company that was restored or recovered. A recovery can bring back a name that has since been removed
+// and given to another allocation. load skips such names, and lists them in the reply's Data.
 func (s *State) load(report message.NameReport) (r company.Result) {
 	for _, n := range report.Names {
 		switch old, taken := s.names.get(n.Name); {
@@ -193,7 +211,8 @@ func (s *State) load(report message.NameReport) (r company.Result) {
 func dropsNames(d *message.Directory, m *message.Message) company.Result {
 	// A restore records names too, because it adds its undo snapshot.
 	recordsNames := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply)
-	if !recordsNames || m.Size == message.KnowsIndex {
+	clientKnowsIndex := m.Size == message.KnowsIndex
+	if !recordsNames || clientKnowsIndex {
 		return company.Result{}
 	}
 	if !d.MoreNames && !d.Reindexing() { // the directory value lists all names

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// admit adds a node and returns its ID. A retry with the same key returns the same ID.
+// admit adds a node and returns its ID. The node has chosen a random Key, so that a retry is recognized and returns the same ID.
 func admit(d *message.Directory, data []byte) company.Result {
 	var req message.Node
 	if err := json.Unmarshal(data, &req); err != nil {
@@ -31,6 +31,7 @@ func admit(d *message.Directory, data []byte) company.Result {
 	if why := tooLong(req); why.Code != message.Done {
 		return why
 	}
+	// A Memory of 0 means the cluster's default, which is accepted even if it is below minNodeMemory.
 	if minMemory := min(minNodeMemory, d.Settings.Memory); req.Memory != 0 && req.Memory < minMemory {
 		return refuse(message.InvalidArgument, "a node with %s of memory is too small: the companies that it owns would have no room; give it at least %s, or leave the size to the cluster",
 			message.SizeText(req.Memory), message.SizeText(minMemory))
@@ -73,7 +74,8 @@ func setResources(d *message.Directory, n *message.Node, req message.Node) compa
 	return company.Result{}
 }
 
-// setNeeds divides the nodes' memory according to the usage in data.
+// setNeeds records how many bytes each company uses, as data says, and divides the nodes' memory among the companies
+// accordingly.
 func setNeeds(d *message.Directory, data []byte) company.Result {
 	if why := lacks(d, "dividing memory by need", message.NeedsFormat); why.Code != message.Done {
 		return why
@@ -110,7 +112,7 @@ func beginRemoval(d *message.Directory, id uint64) company.Result {
 	if staying == 0 {
 		return refuse(message.InvalidArgument, "node %s is the last one and cannot leave; stop the cluster instead", n.ID)
 	}
-	if why := tooFew(d, staying, "`node add` another one first"); why.Code != message.Done {
+	if why := tooFew(d, staying, "`node add` another one first"); why.Code != message.Done { // too few for signed registers
 		return why
 	}
 

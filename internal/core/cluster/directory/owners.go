@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// A change of a company's owners takes two log entries. MOVE lists a new replica as Joining, or marks one as Leaving. The
+// company's leader then changes the Raft membership to match (ring.NextStep), and reports the result with REPLACE. A joining
+// owner's field Instead names the replica that it replaces. Company.Next is the next unused replica ID.
+
 // retire gives a node that lost its disk a new incarnation and joining replicas (DIRECTORY2, DIRECTORY4). It does not re-create
 // replicas that were about to leave the node.
 func retire(d *message.Directory, n *message.Node, incarnation uint64) company.Result {
@@ -36,11 +40,11 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 // replaceLostReplica adds a joining replica on a node that has lost its disk, if the node is to remain an owner of c.
 func replaceLostReplica(c *message.Company, id message.NodeID) {
 	rejoin := false
-	var replaces uint64
+	var replaces uint64 // the replica on another node that the new one replaces, or 0
 	kept := c.Owners[:0]
 	for _, o := range c.Owners {
 		if o.Node == id && o.Joining {
-			if !o.Leaving { // it was lost before it had joined, so the new replica takes over its task
+			if !o.Leaving { // the disk was lost before this replica had finished joining, so the new replica takes over its task
 				rejoin = true
 				replaces = o.Instead
 			}
@@ -66,6 +70,9 @@ func beingReplaced(c *message.Company, replica uint64) bool {
 
 // beginOwnerChange applies MOVE, which starts a membership change. It is refused if the directory's epoch differs from the one in
 // the plan, so a duplicate has no effect.
+//
+// A move replaces the replica From with a new one on Node. If From is 0, it only adds a replica. If Node is NoNode, it only
+// removes one.
 func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	var m message.Move
 	if err := json.Unmarshal(data, &m); err != nil {
@@ -143,7 +150,7 @@ func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	if c == nil {
 		return noCompany(d, move.Company)
 	}
-	if move.Node == message.NoNode {
+	if move.Node == message.NoNode { // a removal without a replacement
 		return unlistReplica(d, c, move.Replica, move.Voters)
 	}
 	o := c.Owner(move.Replica)

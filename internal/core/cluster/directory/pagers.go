@@ -6,7 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// CanUseCustomPagers returns an error if the cluster's data format does not support custom pagers, which depend on locks.
+// CanUseCustomPagers returns an error if the cluster's data format does not support custom pagers. They depend on locks, and so
+// need the same format as CanLock.
 func CanUseCustomPagers(d *message.Directory) error {
 	return errorOf(lacks(d, "custom pagers", message.REAP.Spec().Format))
 }

@@ -8,19 +8,23 @@ import (
 	"dmalloc/message"
 )
 
-// Programs that announce no format were released before format 6. Those that know format 5 send a signing key in BOOT.
+// A program is a version of the dmalloc binary. When a node starts or joins, its program announces the newest data format that
+// it knows, in the Value of BOOT or ADMIT. Programs that were released before format 6 announce none. Among those, the ones that
+// know format 5 can be recognized, because they send a signing key in BOOT.
 const (
 	// Unannounced is the newest format that a program may know if it announces none.
-	Unannounced   = 5
+	Unannounced = 5
+	// beforeSigning is the newest format that a program may know if it also sends no signing key.
 	beforeSigning = 4
 )
 
 // Announced returns the newest format that the sender of a BOOT or ADMIT may know.
 func Announced(m *message.Message) int {
 	if m.Value != 0 {
-		return int(min(m.Value, 1<<16))
+		return int(min(m.Value, 1<<16)) // the limit only keeps an absurd value from overflowing
 	}
-	if m.Op == message.BOOT && !bytes.Contains(m.Data, []byte(`"signs":`)) { // inside a JSON string the quotes would be escaped
+	// A search for the field is reliable without decoding: inside a JSON string, its quotes would be escaped.
+	if m.Op == message.BOOT && !bytes.Contains(m.Data, []byte(`"signs":`)) {
 		return beforeSigning
 	}
 	return Unannounced
@@ -41,7 +45,7 @@ func (p Programs) after(m *message.Message) Programs {
 	digits, _, _ := bytes.Cut(bytes.TrimPrefix(m.Data, []byte(`{"id":`)), []byte(","))
 	id, err := strconv.ParseUint(string(digits), 10, 32)
 	if err != nil {
-		return nil // any node's entry may be out of date now
+		return nil // it is unknown which node has started, so any entry may be out of date now
 	}
 	if p == nil {
 		p = Programs{}

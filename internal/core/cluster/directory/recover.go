@@ -12,8 +12,8 @@ import (
 // 2^53, above which JSON readers round.
 const maxGeneration = 1<<13 - 1
 
-// raiseMinGeneration makes later restores and recoveries start at least this generation. A snapshot from the last possible
-// generation can still be restored in a new cluster.
+// raiseMinGeneration makes later restores and recoveries start at least this generation. It caps the value at maxGeneration, so
+// that a snapshot from the last possible generation can still be restored in a new cluster.
 func raiseMinGeneration(d *message.Directory, generation uint64) {
 	if d.Format() >= message.MinGenerationFormat {
 		d.MinGeneration = max(d.MinGeneration, min(generation, maxGeneration))
@@ -52,8 +52,8 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 	}
 
 	c.Generation = d.NextGeneration(c.ID)
-	c.Image = ""
-	c.Unindexed = HasTags(d)
+	c.Image = ""             // this generation does not start from a snapshot
+	c.Unindexed = HasTags(d) // its names must be loaded into the index again
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
 	c.Founders = []message.Founder{{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation, From: m.From}}
 	c.Next++

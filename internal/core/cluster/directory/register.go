@@ -9,11 +9,19 @@ import (
 	"dmalloc/message"
 )
 
+// The nodes that store registers are called members. Changing them takes two log entries. The first sets Registers.Next, and
+// from then on every operation needs a quorum of both the old and the new members. When the values have been copied, REGDONE
+// makes Next the members. Each step raises the register epoch. This file also has the list of job modules.
+
+// anyRegisterEpoch is the expectedEpoch that turns off the check in beginRegisterChange.
+const anyRegisterEpoch = 0
+
 // beginRegisterChange starts moving the registers to the nodes in data, a JSON array. It may supersede a change in progress,
 // because until REGDONE every value is also on a quorum of the old members.
 //
-// planned is false for a user's request, which pins the members (Directory.Chosen) unless it names all nodes. A user may pass the
-// register epoch that they saw as expectedEpoch, so that a late or duplicate request cannot undo a newer change.
+// planned is true for a request from the planner, and false for one from a user. A user's choice is permanent (Directory.Chosen)
+// unless it names all nodes: the planner then adds no other nodes. A user may pass the register epoch that they saw as
+// expectedEpoch, so that a late or duplicate request cannot undo a newer change.
 func beginRegisterChange(d *message.Directory, data []byte, planned bool, expectedEpoch uint64) company.Result {
 	var nodes []message.NodeID
 	if err := json.Unmarshal(data, &nodes); err != nil || len(nodes) == 0 {
@@ -37,7 +45,7 @@ func beginRegisterChange(d *message.Directory, data []byte, planned bool, expect
 		next[i] = message.Member{Node: id, Incarnation: n.Incarnation}
 	}
 
-	if r := &d.Registers; expectedEpoch != 0 && expectedEpoch != r.Epoch {
+	if r := &d.Registers; expectedEpoch != anyRegisterEpoch && expectedEpoch != r.Epoch {
 		if slices.Equal(next, targetMembers(r)) {
 			return company.Result{} // a duplicate
 		}
@@ -80,8 +88,9 @@ func setNext(r *message.Registers, next []message.Member) {
 	}
 }
 
-// recoverRegisters starts moving the registers to the nodes in data, without the other members, whose writes may be lost
-// (DIRECTORY24). The directory cannot tell whether they are gone; the caller must have checked at the register epoch expectedEpoch.
+// recoverRegisters starts moving the registers to the nodes in data, and gives up all other members (DIRECTORY24). Writes that
+// only those have may be lost. The directory cannot tell whether they are gone; the caller must have checked that at the
+// register epoch expectedEpoch.
 func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) company.Result {
 	if why := lacks(d, "recovery of registers", message.REGRECOVER.Spec().Format); why.Code != message.Done {
 		return why
@@ -92,12 +101,13 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 	}
 
 	all := slices.Concat(r.Members, r.Next, r.Lost)
-	if why := beginRegisterChange(d, data, true, 0); why.Code != message.Done || len(r.Next) == 0 {
+	const planned = true // a recovery does not count as a user's permanent choice of members
+	if why := beginRegisterChange(d, data, planned, anyRegisterEpoch); why.Code != message.Done || len(r.Next) == 0 {
 		return why
 	}
 
 	// Every earlier member that is not among the new ones is given up.
-	r.Epoch = expectedEpoch + 1
+	r.Epoch = expectedEpoch + 1 // also if Next already had these nodes, so that beginRegisterChange did not raise it
 	r.Lost = nil
 	for _, m := range all {
 		if !slices.Contains(r.Next, m) && !slices.Contains(r.Lost, m) {
@@ -182,7 +192,7 @@ func addJob(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &j); err != nil {
 		return refuse(message.InvalidArgument, "the description of a job is not JSON")
 	}
-	if message.CheckJobName(j.Name) != nil { // its text may change, but this one is stored
+	if message.CheckJobName(j.Name) != nil { // that error's wording may change, but a stored refusal must not
 		return refuse(message.InvalidArgument, "%s is not a name for a job: use up to %d letters, digits, - _ and . after the first", message.Quote(j.Name), message.MaxJobName)
 	}
 

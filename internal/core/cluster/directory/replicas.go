@@ -14,7 +14,8 @@ func CanSetReplicas(d *message.Directory) error {
 	return errorOf(lacks(d, "changing the number of replicas", message.ReplicasFormat))
 }
 
-// setReplicas applies REPLICAS. It only sets the targets, toward which the planner then moves.
+// setReplicas applies REPLICAS, which sets the number of replicas for each company (owners) and for each register (registers).
+// It only sets the targets, toward which the planner then moves. needs is the data of a NEEDS, which is applied with it.
 func setReplicas(d *message.Directory, owners, registers uint64, needs []byte) company.Result {
 	inRange := min(owners, registers) >= 1 && max(owners, registers) <= message.MaxReplicas
 	suitsSigned := registers == signed.MinReplicas || registers == signed.MaxReplicas
@@ -26,7 +27,9 @@ func setReplicas(d *message.Directory, owners, registers uint64, needs []byte) c
 	return setNeeds(d, needs)
 }
 
-// beginLayoutChange applies REGLAYOUT. It starts a reconfiguration like any other, but with the same members on both sides.
+// beginLayoutChange applies REGLAYOUT. A layout has the number of replicas for each register, and the zones and hosts by which
+// they are spread. Changing it is a reconfiguration like any other, but with the same members on both sides. epoch is the
+// directory's epoch for which the change was planned.
 func beginLayoutChange(d *message.Directory, data []byte, epoch uint64) company.Result {
 	r := &d.Registers
 	if epoch != d.Epoch || len(r.Next) > 0 {
@@ -42,7 +45,8 @@ func beginLayoutChange(d *message.Directory, data []byte, epoch uint64) company.
 	return company.Result{}
 }
 
-// finishLayoutChange installs the next layout, if there is one. Signed registers keep the old one if their certificates depend on it.
+// finishLayoutChange installs the next layout, if there is one. A signed value is valid if the replicas of its time have signed
+// it. So if the layouts differ for any signer, the old one is kept in Former, for checking older values.
 func finishLayoutChange(d *message.Directory) {
 	r := &d.Registers
 	old, next := r.Layout(), r.Target()
@@ -58,7 +62,8 @@ func finishLayoutChange(d *message.Directory) {
 	r.NextLayout = nil
 }
 
-// useRegisters applies REGUSE. Every replica of the first write sends it, so all but one are refused.
+// useRegisters applies REGUSE, which records that a register has been written for the first time. Every replica that gets that
+// write sends REGUSE, so all but the first are refused.
 func useRegisters(d *message.Directory) company.Result {
 	if !d.RegistersUnused() {
 		return refuse(message.Stale, "the use of registers is already recorded")

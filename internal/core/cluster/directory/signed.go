@@ -10,6 +10,9 @@ import (
 	"dmalloc/message"
 )
 
+// With signed registers, the replicas and the writers sign what they send. This file records their public keys: those of the
+// members in Directory.Signers, and those of the writers in Directory.Writers. A writer whose ShutOut is set is banned.
+
 // maxWriterName limits the length of a writer's name, in bytes.
 const maxWriterName = 64
 
@@ -44,6 +47,7 @@ func recordMembers(d *message.Directory) {
 		signer(d, m)
 	}
 	for i := range d.Signers {
+		// Epochs alternates between joining and leaving, so append one if the recorded membership is no longer right.
 		if s := &d.Signers[i]; s.In(r.Epoch) != slices.Contains(r.Members, s.Member) {
 			s.Epochs = append(slices.Clip(s.Epochs), r.Epoch)
 		}
@@ -59,7 +63,8 @@ func tooFew(d *message.Directory, nodes int, advice string) company.Result {
 	return company.Result{}
 }
 
-// changeWriter applies REGKEY.
+// changeWriter applies REGKEY, whose step registers, unregisters, bans or unbans a writer. A step that has nothing to do
+// succeeds.
 func changeWriter(d *message.Directory, step uint64, data []byte) company.Result {
 	var w message.Writer
 	if err := json.Unmarshal(data, &w); err != nil || w.Key == (message.PublicKey{}) || len(w.Name) > maxWriterName {
@@ -107,7 +112,7 @@ func listWriter(d *message.Directory, w message.Writer) company.Result {
 	d.Writers = slices.DeleteFunc(d.Writers, sameNode)
 	if open, _ := countWriters(d); open >= message.MaxWriters {
 		i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return !x.ShutOut && x.Node == nil })
-		if i < 0 {
+		if i < 0 { // only nodes' keys are left, so evict the oldest of those
 			i = slices.IndexFunc(d.Writers, func(x message.Writer) bool { return !x.ShutOut })
 		}
 		d.Writers = slices.Delete(d.Writers, i, i+1)

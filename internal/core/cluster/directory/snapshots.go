@@ -24,18 +24,21 @@ func CanSnapRegisters(d *message.Directory) error {
 	return errorOf(lacks(d, "registers in snapshots", message.BackupsFormat))
 }
 
-// FinishesRestores reports whether the nodes write the registers of a restore if its client dies. Signed registers have no fixed
-// tags, so a second writer could overwrite what was written after the restore.
+// FinishesRestores reports whether the nodes write the registers of a restore if its client dies. That is safe for plain
+// registers, because a restore writes them with a fixed timestamp, so a repeated write cannot replace a newer value. Signed
+// registers have no such timestamp, and a second writer could overwrite what was written after the restore.
 func FinishesRestores(d *message.Directory) bool {
 	return d.Format() >= message.RestoringFormat && !d.Settings.Signed
 }
 
-// PauseToken returns the token with which a client polls the nodes (KEPT) to pause the changes that yield to its restore. The
-// commit of a restore changes the token, which ends the pause. The token of a freeze has one of the two lowest bits set.
+// PauseToken returns the token with which a client that is about to restore asks the nodes, by polling them with KEPT, to delay
+// the operations of YieldsToRestore. The token is derived from Directory.Fence, which every restore changes, so the pause ends
+// when the restore commits. Its two lowest bits are 0, which distinguishes it from the token of a write freeze.
 func PauseToken(d *message.Directory) uint64 { return d.Fence() << 2 }
 
-// YieldsToRestore reports whether op is a change by an application, which waits for a restore instead of invalidating its plan.
-// A name without a tag does not wait, because the directory could not tell afterwards that it belongs to the replaced heap.
+// YieldsToRestore reports whether op is an application's change of the directory that should wait while a restore is being
+// prepared. Otherwise it would raise the epoch, and so invalidate the restore's plan. NAME does not wait in formats without
+// tags, because the directory could not tell afterwards that the name belongs to the replaced heap.
 func YieldsToRestore(d *message.Directory, op message.Op) bool {
 	switch op {
 	case message.TABLEADD, message.TABLEDROP, message.TABLEMOVE, message.JOBADD, message.JOBDROP:
@@ -90,8 +93,10 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 	}
 
 	if i := findSnapshot(d, s.ID); i >= 0 {
-		if listed := d.Snapshots[i]; d.Format() >= message.RelistFormat { // it was loaded again, so `last` must name it
-			// Retention and backups rely on the order of the scheduled snapshots, so one that overtakes another leaves the schedule.
+		// The snapshot is already listed, and has been loaded again. Newer formats move it to the end, so that `last` names it.
+		if listed := d.Snapshots[i]; d.Format() >= message.RelistFormat {
+			// Retention and backups rely on the order of the scheduled snapshots. So if this one moves past another scheduled
+			// one, it no longer counts as scheduled.
 			scheduled := func(x message.Snapshot) bool { return x.Scheduled }
 			listed.Scheduled = listed.Scheduled && !slices.ContainsFunc(d.Snapshots[i+1:], scheduled)
 			d.Snapshots = append(slices.Delete(d.Snapshots, i, i+1), listed)
@@ -112,7 +117,7 @@ func removeSnapshot(d *message.Directory, id string) company.Result {
 		return refuse(message.Missing, "there is no snapshot %s; snap ls lists them", message.Quote(id))
 	}
 	d.Snapshots = slices.Delete(d.Snapshots, i, i+1)
-	if d.Restoring != nil && d.Restoring.Undo.Undoes == id { // nobody can finish it now
+	if d.Restoring != nil && d.Restoring.Undo.Undoes == id { // the restore in progress reads this snapshot, so it cannot finish now
 		d.Restoring = nil
 	}
 	return company.Result{}
@@ -164,11 +169,13 @@ func restore(d *message.Directory, data []byte) company.Result {
 	}
 
 	raiseMinGeneration(d, r.MinGeneration)
-	for _, c := range d.Companies { // a restored key may be in another company than the one that it replaces
+	// A restored key may be in another company than the key that it replaces. Its version must still be higher, so every company
+	// starts a generation above those of all companies.
+	for _, c := range d.Companies {
 		raiseMinGeneration(d, c.Generation+1)
 	}
 	old := d.Clone()
-	d.VersionFloor = max(d.VersionFloor, d.MinGeneration<<message.IndexBits)
+	d.VersionFloor = max(d.VersionFloor, d.MinGeneration<<message.IndexBits) // above every version of an earlier generation
 	for i, x := range r.Companies {
 		id := message.CompanyID(i + 1)
 		if why := restoreOne(d, id, old.NextGeneration(id), x); why.Code != message.Done {
@@ -176,11 +183,12 @@ func restore(d *message.Directory, data []byte) company.Result {
 		}
 	}
 
-	if r.Undo != nil {
+	if r.Undo != nil { // a snapshot of the heap just before the restore
 		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
 			return why
 		}
-		// Only the client writes signed registers, and an older one, which sends no MinGeneration, would never report the end.
+		// The registers are written after this entry, and d.Restoring is set until someone reports that they have been. For
+		// signed registers only the client can do so. An older client, which sends no MinGeneration, never would.
 		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
 		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}
@@ -193,6 +201,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	d.MoreNames = false
 	d.Tables = r.Tables
 	for i, x := range r.Companies {
+		// If the request has only some of the names, the rest must be loaded from the companies that start from the snapshot.
 		d.Companies[i+1].Unindexed = HasTags(d) && r.MoreNames && x.Image != ""
 	}
 	for i := range before {
@@ -222,7 +231,7 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 		}
 		c = *old
 	}
-	if d.Company(id) != nil || d.Format() >= message.MinGenerationFormat {
+	if d.Company(id) != nil || d.Format() >= message.MinGenerationFormat { // in older formats, a new company has generation 0
 		c.Generation, c.Restored = generation, generation
 	}
 	if d.Format() >= message.NeedsFormat {

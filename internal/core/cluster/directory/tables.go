@@ -66,6 +66,7 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if why := normalizePager(req.Pager, pagerKinds(d)); why.Code != message.Done {
 		return why
 	}
+	// A value may refer to the rows of a table by their keys. That table must be content-addressed.
 	for _, to := range t.Refs() {
 		keyedByContent := kind.Content // if the type refers to its own table
 		if to != req.Name {
@@ -100,10 +101,11 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	}
 
 	if t.IsDocument() && req.Pager == nil {
-		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
+		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]} // the default kind
 	}
 
-	// Choose the companies that the table starts in. A re-created namespace gets its original ones (DIRECTORY16).
+	// Choose the companies that the table starts in. req.Companies becomes their number, including the directory. A packed table
+	// starts only in those that are in use, and a re-created namespace gets its original ones (DIRECTORY16).
 	clearPlacement(&req)
 	pack := req.Companies == message.PackTable && CanPack(d)
 	req.Companies = len(d.Companies)
@@ -169,7 +171,8 @@ func normalizePager(p *message.Pager, kinds []string) company.Result {
 	return company.Result{}
 }
 
-// dropTable applies TABLEDROP. It raises the cluster's version floor to newest.
+// dropTable applies TABLEDROP. newest is at least every version of the table's keys. It becomes the cluster's version floor, so
+// that a later table of the same name repeats none of those versions.
 func dropTable(d *message.Directory, data []byte, newest uint64) company.Result {
 	var req message.TableDrop
 	if err := json.Unmarshal(data, &req); err != nil {
@@ -179,7 +182,7 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 	if !found || d.Tables[at].ID != req.ID {
 		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(req.Name))
 	}
-	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // DIRECTORY21
+	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // keys have moved that the client does not know of (DIRECTORY21)
 		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
 	}
 	if d.Format() >= message.DropGenerationsFormat && req.Generations != nil && *req.Generations != d.Generations() {
@@ -194,7 +197,8 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 	return company.Result{}
 }
 
-// recordFormerNamespace records the company count of a dropped table, if it is a namespace (DIRECTORY16).
+// recordFormerNamespace records the company count of a dropped table, if it is a namespace (DIRECTORY16). Only the last
+// message.MaxTables such records are kept.
 func recordFormerNamespace(d *message.Directory, t *message.Table) {
 	if t.Pager == nil {
 		return

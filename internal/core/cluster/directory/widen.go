@@ -5,8 +5,9 @@ import (
 	"dmalloc/message"
 )
 
-// widen puts one more company of each set with the same owners to use. The request names the new count, so that leaders which are
-// overloaded at the same time raise it only once.
+// widen applies WIDEN. In a packed cluster, only the first Widened+1 of the companies that have the same owners take new data
+// (see package packing), and WIDEN raises that number by one. The request names the new value of Widened, so that several
+// leaders that are overloaded at the same time raise it only once.
 func widen(d *message.Directory, to uint64) company.Result {
 	if !d.Settings.Packed || to != uint64(d.Widened)+1 {
 		return refuse(message.Stale, "the companies in use have changed since this request was planned; plan it again")

@@ -28,8 +28,9 @@ func Claim(self Report, address string, now Survey, record *Record, d *message.D
 	members := d.Present()
 	id = message.NoNode
 	for _, n := range members {
+		// A joining node sends its nonce as its Key.
 		if n.Key == self.Nonce && n.Boot == 0 && n.Incarnation == 0 {
-			return message.NoNode, "" // this directory was admitted, and was interrupted before it stored its ID
+			return message.NoNode, "" // this node was already admitted, but stopped before it stored its ID; joining again returns it
 		}
 		if addressOf(n) == address && !answers(n.ID) { // FOUNDING4
 			id = n.ID // the latest, if several have had the address
@@ -39,7 +40,8 @@ func Claim(self Report, address string, now Survey, record *Record, d *message.D
 		return id, ""
 	}
 
-	// Retiring a member invalidates its files, so it must not be one that has moved and is merely down.
+	// Claiming a member's ID invalidates that member's files, so it must not be one that has moved and is merely down. Any
+	// silent peer at an address that the directory does not know could be that member.
 	unknown := slices.DeleteFunc(slices.Clone(now), func(a Answer) bool {
 		hasAddress := func(n message.Node) bool { return addressOf(n) == a.Address }
 		return a.Report != nil || slices.ContainsFunc(d.Nodes, hasAddress)

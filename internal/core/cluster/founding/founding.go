@@ -31,7 +31,7 @@ type Report struct {
 	Nonce    uint64           `json:"nonce,omitempty"`
 	Peers    []string         `json:"peers,omitempty"`
 	Settings message.Settings `json:"settings,omitzero"` // of the cluster that it would create
-	Seen     []uint64         `json:"seen,omitempty"`    // from its last Step
+	Seen     []uint64         `json:"seen,omitempty"`    // the nonces that it saw in its last survey: Step.Seen
 	Site     message.Site     `json:"site,omitzero"`
 
 	// A member of a cluster sends these. An older binary has no Record and no Known.
@@ -50,7 +50,7 @@ type Answer struct {
 	Failure string  // why there was none
 }
 
-// Survey has an answer for each listed peer, including the node that asks, in the order of the sorted list.
+// Survey is one round of asking all listed peers, including the node itself. It has an answer for each, sorted by address.
 type Survey []Answer
 
 // Action is what a node does next.
@@ -75,8 +75,8 @@ type Step struct {
 	Via      Answer         // Join: a member of the cluster
 }
 
-// Next decides from a survey. self is this node's report, and address its entry in self.Peers. The caller must carry out
-// the step before it starts the next survey.
+// Next decides what a node does after the survey now. self is this node's report, and address is its own entry in self.Peers.
+// The caller must carry out the step before it starts the next survey.
 func Next(self Report, address string, now Survey) Step {
 	var members, silent []Answer
 	for _, a := range now {
@@ -139,14 +139,15 @@ func unanswered(silent []Answer) string {
 	return "there is no reply from " + strings.Join(parts, ", ")
 }
 
-// enter decides how to enter the cluster that members belong to.
+// enter decides how this node enters an existing cluster: as one of its founders, or by joining. members are the answers from
+// the nodes of that cluster.
 func enter(self Report, members []Answer) Step {
 	via := members[0]
 	for _, a := range members {
 		if a.Report.Cluster != via.Report.Cluster {
 			return conflict("the node at %s belongs to cluster %s, but the node at %s belongs to cluster %s; list the nodes of one cluster in --peers", via.Address, via.Report.Cluster, a.Address, a.Report.Cluster)
 		}
-		// Prefer the member whose record says the most.
+		// Prefer a member that has a record, and among those one whose record lists the founders.
 		r, best := a.Report.Record, via.Report.Record
 		if r != nil && (best == nil || len(r.Founders) > len(best.Founders)) {
 			via = a
@@ -181,7 +182,7 @@ func newRecord(settings message.Settings, all Survey) Record {
 		r.Settings.Zones = append(r.Settings.Zones, a.Report.Site.Zone)
 		sum.Write(binary.LittleEndian.AppendUint64(nil, a.Report.Nonce))
 	}
-	if slices.Max(r.Settings.Zones) == "" {
+	if slices.Max(r.Settings.Zones) == "" { // no node has a zone
 		r.Settings.Zones = nil
 	}
 	r.Settings.Cluster = hex.EncodeToString(sum.Sum(nil)[:8])

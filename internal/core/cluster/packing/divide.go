@@ -7,11 +7,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file divides a large allocation into blocks in several companies.
+//
 // A full company refuses new keys for every table that has slots in it, until those slots have moved. Allocations therefore leave
-// headroom. Headroom is only a preference: an allocation that needs it gets it.
+// headroom: a fraction of each company's capacity that stays free. It is only a preference, and an allocation that cannot fit
+// otherwise may use it. The constants are the denominators of such fractions.
 const (
-	MinHeadroom    = 32 // an allocation is divided rather than leave a company less than 1/32 of its capacity
-	wantedHeadroom = 8  // once divided, it takes enough companies to leave each 1/8
+	MinHeadroom    = 32 // an allocation is divided if it would leave less than 1/32 of a company's capacity free
+	wantedHeadroom = 8  // once divided, it uses enough companies to leave 1/8 of each free
 )
 
 // Space is the free space that one allocation could get in a company.
@@ -73,7 +76,7 @@ func keepsHeadroom(size uint64, spaces []Space, fraction uint64) bool {
 // space, to within a page. Only the last block may end inside a page. It returns nil if size does not fit.
 func levelBlocks(size uint64, spaces []Space) []message.Block {
 	pages := func(i int) uint64 { return spaces[i].Bytes / message.PageSize }
-	need := size/message.PageSize + min(size%message.PageSize, 1)
+	need := size/message.PageSize + min(size%message.PageSize, 1) // in pages, rounded up
 
 	// Add spaces until they hold enough, and the next one has no more free space than they would be left with.
 	n, sum := 0, uint64(0)

@@ -4,6 +4,9 @@
 // the batches of each Raft log smaller, which costs CPU. A packed cluster therefore uses only the first of them, until it runs low
 // on space or its log limits throughput.
 //
+// The companies with the same owners form a set. A company is "in use" if it is among the first Directory.Widened+1 of its set.
+// The operation WIDEN raises that number by one.
+//
 //	PACKING1  Every set of owners has a company in use, so packing leaves no node without work.
 //	PACKING2  Packing is only a preference. A company that is not in use serves every request, and takes data that does not fit
 //	    elsewhere.

@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// packedHeadroom makes allocations leave a company before it is three quarters full, which is where package balance begins to
-	// move its tables away.
+	// packedHeadroom makes allocations avoid a company that would have less than 1/4 of its capacity left. At that point,
+	// package balance would begin to move its tables away.
 	packedHeadroom = 4
 	// avoidFor is how long a company is tried last after it had no majority.
 	avoidFor = 3 * time.Second
@@ -17,8 +17,9 @@ const (
 // Estimates is what one client believes about the free space of the companies. It is ready for use after Learn.
 type Estimates struct {
 	// Repeatable is for a request with an idempotency key, and must be set before Learn. A retry must reach the same company,
-	// whatever this process has cached and however capacities change as nodes come and go. So all companies start with the same
-	// estimate and are tried in ID order, and each remembers its reply, which may refer the request to another.
+	// whatever this process has cached, and however capacities change as nodes come and go. So all companies start with the same
+	// estimate, and are tried in ID order. Each company stores its reply, so a retry gets the same refusals and takes the same
+	// path.
 	Repeatable bool
 
 	d         *message.Directory
@@ -26,12 +27,14 @@ type Estimates struct {
 	sets      []message.CompanyID // caches ownerSets(d)
 }
 
+// estimate is what a client believes about one company.
 type estimate struct {
+	// bytes is the free space, counting only this client's own allocations since the last call of Set.
 	bytes uint64
-	// others is the part of bytes that other clients and tables had taken at the last report. It only steers packing: they may have
-	// freed it since, so it must not rule the company out.
+	// others is the part of bytes that other clients and tables had taken at the last report. They may have freed it since, so
+	// it only affects which company is preferred, and never rules one out.
 	others     uint64
-	avoidUntil time.Time
+	avoidUntil time.Time // see Avoid
 }
 
 // Learn adopts a directory. It assumes that each new company is empty; the company's replies correct that.
@@ -51,15 +54,18 @@ func (e *Estimates) Learn(d *message.Directory) {
 	}
 }
 
-// Choose returns the company in which to allocate size bytes, other than those in except. In a packed cluster, it prefers those
-// that are in use; one that is short of headroom yields its place to the next with the same owners. Otherwise it takes the company
-// with the most free space. Companies that recently had no majority come last. It returns false if none seems to have the space.
+// Choose returns the company in which to allocate size bytes, other than those in except. It returns false if none seems to have
+// the space.
+//
+// In a packed cluster, it prefers the companies that are in use. One that is short of headroom is skipped, and the next one with
+// the same owners counts as in use instead. Among the candidates, Choose takes the one with the most free space. Companies that
+// recently had no majority come last.
 func (e *Estimates) Choose(size uint64, except map[message.CompanyID]bool, now time.Time) (message.CompanyID, bool) {
 	if e.d.Settings.Packed && !e.Repeatable {
 		if e.sets == nil {
 			e.sets = ownerSets(e.d)
 		}
-		var taken [message.MaxCompany + 1]int // by set of owners
+		var taken [message.MaxCompany + 1]int // how many companies of each set of owners have been considered
 		inUse := func(id message.CompanyID, x estimate) bool {
 			if now.Before(x.avoidUntil) || x.bytes-size < x.others+e.d.Companies[id].Capacity/packedHeadroom {
 				return false
@@ -79,8 +85,8 @@ func (e *Estimates) Emptiest(size uint64, except map[message.CompanyID]bool, now
 	return e.emptiest(size, except, now, func(message.CompanyID, estimate) bool { return true })
 }
 
-// emptiest offers the companies that have size bytes to accept, in ID order, and returns the accepted one with the most free space.
-// Ties go to the lowest ID.
+// emptiest returns the company with the most free space among those that have size bytes and for which accept is true. It calls
+// accept in ID order. Ties go to the lowest ID.
 func (e *Estimates) emptiest(
 	size uint64,
 	except map[message.CompanyID]bool,
@@ -96,8 +102,9 @@ func (e *Estimates) emptiest(
 			continue
 		}
 		free := x.bytes
+		// Count what others have taken only if the company is nearly full. Until then, each client spreads its own load evenly.
 		if left := x.bytes - min(x.bytes, x.others); left < size+e.d.Companies[id].Capacity/packedHeadroom {
-			free = left // only near the end, because until then each client should spread its own load
+			free = left
 		}
 
 		avoided := now.Before(x.avoidUntil)

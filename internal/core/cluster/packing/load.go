@@ -2,7 +2,7 @@ package packing
 
 // Load is what the leader of a company has measured over about a second.
 type Load struct {
-	Requests float64 // that the company has served, per second
+	Requests float64 // requests that the company has served, per second
 	Applying float64 // the fraction of the time that the company has spent applying entries, which it does one at a time
 
 	Own     float64 // cores that the leader's process has used
@@ -16,9 +16,10 @@ const (
 	// busyApplying is well below 1, because clients wait for their replies: while an entry is synced, replicated and answered, there
 	// is little to apply. A leader that applies for half of the time has therefore reached the limit of its log.
 	busyApplying = 0.5
-	// busyRequests tells a process that is busy with the company's requests from one that is busy with a job or a snapshot.
+	// busyRequests is the request rate from which a busy process is assumed to be busy with the company, and not with a job or a
+	// snapshot.
 	busyRequests = 1000
-	busyProcess  = 0.9 // of the allowed cores
+	busyProcess  = 0.9 // a process that uses this fraction of its allowed cores is saturated
 	// Sustained is the number of consecutive measurements that must be Limited before another company is put to use. That is never
 	// undone, so a burst must not cause it.
 	Sustained = 5
@@ -32,5 +33,6 @@ func (l Load) Busy() bool { return l.Applying >= busyApplying || l.Requests >= b
 func (l Load) Limited() bool {
 	saturated := l.Busy() && l.Allowed > 0 && l.Own >= busyProcess*l.Allowed
 	atLimit := l.Applying >= busyApplying || saturated
+	// Spare cores are either idle ones on this host, or those of the other owners' hosts.
 	return (atLimit && l.Idle >= 1) || (saturated && l.Apart)
 }

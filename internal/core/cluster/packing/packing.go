@@ -10,7 +10,7 @@ import (
 // companies with the same owners. In a cluster that is not packed, it returns all companies. It never includes the directory.
 func InUse(d *message.Directory) []message.CompanyID {
 	var ids []message.CompanyID
-	var taken [message.MaxCompany + 1]int // by set of owners
+	var taken [message.MaxCompany + 1]int // how many companies of each set have been seen so far
 	for id, set := range ownerSets(d) {
 		taken[set]++
 		inUse := !d.Settings.Packed || taken[set] <= d.Widened+1
@@ -35,7 +35,8 @@ func HasSpare(d *message.Directory, id message.CompanyID) bool {
 	return same > d.Widened+1
 }
 
-// ownerSets returns, for each company, the first company with the same owners. The directory is in a set of its own.
+// ownerSets returns the set of each company, indexed by ID. A set consists of the companies with the same owners, and is
+// identified by its lowest ID. The directory is alone in set 0.
 func ownerSets(d *message.Directory) []message.CompanyID {
 	sets := make([]message.CompanyID, len(d.Companies))
 	for id := 1; id < len(d.Companies); id++ {

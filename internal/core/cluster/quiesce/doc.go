@@ -9,6 +9,9 @@
 //	follower  awake ───────────────────────────▶ idle
 //	            ▲◀── any other message, or silence: it gets the ticks that it missed ──┘
 //
+// A tick is one unit of Raft's logical clock, in which it counts its timeouts. An objection is a follower's reply that refuses
+// to go idle.
+//
 //	QUIESCE1  A follower goes idle only on an idle heartbeat with the leader, term and commit index of its last Raft heartbeat.
 //	    It objects to any other, so a lagging follower keeps its leader awake.
 //	QUIESCE2  When a leader falls silent, an idle follower starts an election as soon, on average, as one that is awake.

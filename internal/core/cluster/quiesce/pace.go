@@ -22,17 +22,18 @@ func (t Times) IdleStep() time.Duration { return time.Duration(t.Election) * t.T
 // IdleInterval returns the interval between idle heartbeats.
 func (t Times) IdleInterval() time.Duration { return 2 * t.IdleStep() }
 
-// grace returns the silence for which an idle follower gets no ticks. It is how much longer, on average, a leader lives after its
-// last idle heartbeat than after its last Raft heartbeat (QUIESCE2).
+// grace returns how much of its leader's silence an idle follower does not count when it gets its missed ticks. A leader dies,
+// on average, half an interval after its last heartbeat. That interval is longer for idle heartbeats than for Raft's, and grace
+// is the difference. An idle follower therefore starts an election as soon after the death as one that is awake (QUIESCE2).
 func (t Times) grace() time.Duration {
 	return (t.IdleInterval() - time.Duration(t.Heartbeat)*t.Tick) / 2
 }
 
 const (
 	askEvery      = 4  // one in this many idle heartbeats requests a reply
-	heavyCooldown = 12 // in election timeouts; Raft needs ten to lift its proposal rate limit and release memory
-	freeElections = 3  // in a row without a winner, before the timeout backs off; a few split votes are normal
-	maxDoublings  = 3  // of the timeout, when it backs off
+	heavyCooldown = 12 // election timeouts to stay awake after a heavy request; Raft needs ten to lift its rate limit and free memory
+	freeElections = 3  // elections in a row without a winner before the timeout backs off; a few split votes are normal
+	maxDoublings  = 3  // how often the timeout may double when it backs off
 )
 
 // Beat is the content of a Raft heartbeat or an idle heartbeat.
@@ -59,14 +60,14 @@ type Replica struct {
 	sinceLeader  int           // ticks since the last message from the leader
 	leaderGoneAt time.Duration // when the leader starts to count as gone; 0 for never
 
-	stretch   float64 // by which the interval between ticks exceeds Times.Tick
-	progress  float64 // toward the next tick, from 0 to 1
-	elections int     // since there last was a leader
-	lastTerm  uint64  // of those elections
+	stretch   float64 // the factor by which the interval between ticks exceeds Times.Tick
+	progress  float64 // the fraction of that interval that has passed since the last tick
+	elections int     // elections since there last was a leader
+	lastTerm  uint64  // the term of the last of those elections
 
 	leads     bool // as passed to the last Step
 	followers []Follower
-	idleBeats int // sent since the leader went idle
+	idleBeats int // rounds of idle heartbeats since the leader went idle
 }
 
 // New returns the schedule of a replica that is awake.
@@ -110,7 +111,8 @@ func (r *Replica) tickDue() bool {
 // Work wakes the replica and keeps it awake. It returns the ticks that a follower has missed, which the caller must deliver
 // first.
 func (r *Replica) Work(now time.Duration) (ticks int) {
-	r.cooldown = max(r.cooldown, 2*r.times.Election+r.times.Heartbeat) // QUIESCE3
+	// A leader checks its quorum once in each election timeout, so two of them include a complete check (QUIESCE3).
+	r.cooldown = max(r.cooldown, 2*r.times.Election+r.times.Heartbeat)
 	return r.wake(now)
 }
 
@@ -141,8 +143,8 @@ func (r *Replica) wake(now time.Duration) (ticks int) {
 	return r.catchUp(silentTicks)
 }
 
-// catchUp returns the ticks that bring sinceLeader up to silence. They never complete the election timeout, because two followers
-// that did so at the same instant would split the vote.
+// catchUp returns the ticks that bring sinceLeader up to silence, which is also in ticks. It stops one tick short of the
+// election timeout, because two followers that reached the timeout at the same instant would split the vote.
 func (r *Replica) catchUp(silence int) int {
 	return r.give(max(0, min(silence, r.times.Election-1)-r.sinceLeader))
 }
@@ -169,7 +171,8 @@ func (r *Replica) Heartbeat(b Beat) {
 }
 
 // IdleHeartbeat processes an idle heartbeat. follows says whether Raft has the same leader and term. If beat is true, the caller must
-// pass Raft a regular heartbeat, which resets the election timeout. If object is true, it must send the leader an objection.
+// pass Raft a regular heartbeat, which resets the election timeout. If object is true, the follower refuses to go idle, and the
+// caller must tell the leader so (QUIESCE1).
 func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, object bool) {
 	object = !follows || b != r.last
 	beat = object || !r.idle
@@ -179,10 +182,12 @@ func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, 
 	return beat, object
 }
 
-// LeaderDisconnected records that the connection to the leader has closed. The follower remains bound to that leader for wait.
+// LeaderDisconnected records that the connection to the leader has closed, which usually means that its process has died. For
+// the time wait, the follower has promised not to vote for another leader. After that, Step skips the fixed part of the election
+// timeout (QUIESCE5). LeaderDisconnected returns the missed ticks, as Work does.
 func (r *Replica) LeaderDisconnected(now, wait time.Duration) (ticks int) {
 	if !r.times.Textbook {
-		r.leaderGoneAt = now + max(wait, 1)
+		r.leaderGoneAt = now + max(wait, 1) // never 0, which would mean that the leader is not gone
 	}
 	return r.Work(now)
 }
@@ -241,7 +246,8 @@ func (r *Replica) leaderSilent(now time.Duration) bool {
 	return now-r.lastIdleBeat > r.times.IdleInterval()+r.times.IdleStep()/2
 }
 
-// Step advances the time to now.
+// Step advances the time to now, and returns the ticks and idle heartbeats that are due. leads says whether the replica is the
+// leader.
 func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 	roleChanged := leads != r.leads
 	if r.idle && (roleChanged || (!leads && r.leaderSilent(now))) {
@@ -261,7 +267,7 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 		return r.becomeIdle(now)
 	}
 
-	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads {
+	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads { // QUIESCE5
 		r.leaderGoneAt = 0
 		d.Ticks += r.catchUp(r.times.Election)
 	}
@@ -304,7 +310,7 @@ func (r *Replica) idleBeat(now time.Duration) Due {
 		}
 		r.followers[i].answered = false
 	}
-	if r.idleBeats > askEvery && 2*answers < len(r.followers) {
+	if r.idleBeats > askEvery && 2*answers < len(r.followers) { // the first request has no earlier answers to count
 		r.Work(now)
 	}
 	return Due{IdleHeartbeats: r.followers, Ask: true}

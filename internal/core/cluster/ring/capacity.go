@@ -20,10 +20,10 @@ func SetNeeds(d *message.Directory, used Usage) {
 	SetCapacities(d)
 }
 
-// SetCapacities gives each company the smallest share of its current owners (RING4). If a node has two replicas of a company, one of
-// which is lost, they count as one.
+// SetCapacities divides each node's memory into shares for its companies, and sets each company's capacity to the smallest share
+// that any of its owners gives it (RING4). If a node has two replicas of a company, one of which is lost, they count as one.
 func SetCapacities(d *message.Directory) {
-	held := make([][]*message.Company, len(d.Nodes))
+	held := make([][]*message.Company, len(d.Nodes)) // the companies of each node
 	for i := 1; i < len(d.Companies); i++ {
 		c := &d.Companies[i]
 		c.Capacity = 0
@@ -38,8 +38,11 @@ func SetCapacities(d *message.Directory) {
 	}
 }
 
-// divide limits the capacities of a node's companies to their shares of its pages. The shares are equal, except that each covers the
-// company's Need with some headroom: a third more, or as much as half of the free pages allow. Needs that do not fit are ignored.
+// divide limits the capacities of a node's companies to their shares of its pages.
+//
+// The shares are equal, except that each must cover its company's Need plus some headroom. The total headroom is a third of all
+// needs, but at most half of the pages that remain after them. Each company gets a part of it in proportion to its need. If the
+// needs together exceed the node's pages, they are ignored.
 func divide(pages uint64, companies []*message.Company) {
 	var needed uint64
 	for _, c := range companies {
@@ -47,15 +50,15 @@ func divide(pages uint64, companies []*message.Company) {
 	}
 	fits := 0 < needed && needed <= pages
 	headroom := min(needed/3, (pages-min(pages, needed))/2)
-	if fits {
+	if fits { // the largest needs come first, because what they leave determines the equal share of the others
 		slices.SortStableFunc(companies, func(a, b *message.Company) int { return cmp.Compare(b.Need, a.Need) })
 	}
 
-	equals := uint64(len(companies)) // those that share the remaining pages
+	equals := uint64(len(companies)) // the number of companies that share the remaining pages equally
 	for _, c := range companies {
 		share := pages / equals
 		if fits {
-			if least := neededPages(c) * (needed + headroom) / needed; least > share {
+			if least := neededPages(c) * (needed + headroom) / needed; least > share { // an equal share is too small
 				share = least
 				pages -= least
 				equals--

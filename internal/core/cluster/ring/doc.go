@@ -19,6 +19,25 @@
 //
 // Nodes appear on the circle in ID order. Neighbors are in different zones or on different hosts where possible.
 //
+// # Terms
+//
+//   - planner: the rules of Next. The directory's leader proposes the changes that they return.
+//   - site: the zone and the host of a node.
+//   - Crowding: how many other copies share a copy's zone and host (spread.go). Lower is better.
+//   - exposure: whether losing one zone or host would cost a company its majority (spread.go). Lower is better.
+//   - load: the number of companies, other than the directory, that a node owns.
+//   - share: the part of a node's memory that one of its companies may use. A company's capacity is its smallest share.
+//   - need: a company's recorded usage, which its shares should cover. NEEDS records it.
+//   - preferred leader: the first owner of a company.
+//   - dead, down, away: three degrees of a node's unavailability; see Liveness.
+//   - usable node: one that has started, and is not dead, leaving, gone or given up.
+//   - final owners: the owners that a company will have when its current membership change has finished.
+//   - members: the nodes that store registers.
+//
+// Company 0 is the directory, which uses no share of memory. Replica ID 0 means "no replica".
+//
+// # Invariants
+//
 //	RING1  Owners are distinct and are the nodes with the highest weights. The order of the argument does not matter.
 //	RING2  Removing a node moves only the keys that it owned. Adding one moves only the keys that it receives.
 //	RING3  In a plan, the replica counts of any two nodes differ by at most 1, and so do the numbers of companies

@@ -14,9 +14,11 @@ func WithMemory(d *message.Directory, id message.NodeID, memory uint64) *message
 	return d
 }
 
-// Fit checks that the data still fits if the directory changes from d to next. Allocations cannot move, so a company that outgrows its
-// share has to get memory from the others. Fit then returns the needs, which the caller must record with NEEDS before the change. If the
-// data does not fit even so, it returns the reason.
+// Fit checks that the data still fits if the directory changes from d to next. There are three outcomes:
+//   - The data fits as it is. Both results are empty.
+//   - A company's share would be too small, and its allocations cannot move, but the other companies can spare the memory. Fit
+//     returns the needs, which the caller must record with NEEDS before the change.
+//   - The data does not fit. Fit returns the reason.
 func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
 	c := shortfall(d, next, used)
 	if c == nil {
@@ -24,7 +26,7 @@ func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
 	}
 
 	why = fmt.Sprintf("company %s uses %s, but its capacity would be %s", c.ID, message.RoughSize(used[c.ID]), message.RoughSize(c.Capacity))
-	next = placementOf(next)
+	next = placementOf(next) // a copy, in which to try the needs
 	SetNeeds(next, used)
 	switch {
 	case shortfall(d, next, used) != nil:
@@ -35,7 +37,8 @@ func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
 	return used, ""
 }
 
-// shortfall returns a company whose capacity shrinks from d to next, to zero or to less than the bytes that it uses.
+// shortfall returns a company whose capacity shrinks from d to next and is then zero, or less than the bytes that it uses. It
+// returns nil if there is none.
 func shortfall(d, next *message.Directory, used Usage) *message.Company {
 	for _, before := range d.Companies {
 		c := next.Company(before.ID)

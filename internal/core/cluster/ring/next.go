@@ -26,21 +26,37 @@ type Change struct {
 // Next returns the next change that brings d closer to the desired placement. dead reports whether a node has been dead long
 // enough to be replaced. Each change reduces the defect that prompted it, so the sequence terminates (RING5).
 //
-// In order of priority, Next cancels changes that cannot finish; replaces owners on dead nodes, replaces those on leaving nodes and
-// adds missing ones, starting with the company most at risk; removes surplus owners; changes the layout of the registers;
-// moves them to the usable nodes; balances replicas; separates replicas that share a zone or host; adds a company; and removes a
-// drained node. Next assumes that all data fits; see Liveness.Used.
+// Next tries these rules in order of priority:
+//
+//  1. Cancel a change that cannot finish (cancelJoin, cancelTrim).
+//  2. Replace owners on dead nodes, then those on leaving nodes, and then add missing ones. The company most at risk comes first
+//     (replace).
+//  3. Remove surplus owners (trim).
+//  4. Change the layout of the registers, and move them to the usable nodes (layOutRegisters, moveRegisters).
+//  5. Even out the number of replicas on the nodes (balance).
+//  6. Separate replicas that share a zone or host (separate).
+//  7. Add a company if the cluster has grown (addCompany).
+//  8. Remove a leaving node that has no replicas left (finishRemoval).
+//
+// Next assumes that all data fits; see Liveness.Used.
 func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
 	return NextWith(d, Liveness{Dead: dead})
 }
 
 // Liveness is what the planner knows in addition to the directory. A nil function always reports false.
 type Liveness struct {
-	Dead  func(message.NodeID) bool    // dead long enough to be replaced
-	Down  func(message.NodeID) bool    // dead or never heard from: it keeps its replicas, but is the last choice for new ones
-	Away  func(message.NodeID) bool    // unreachable now: it founds no company, because its disk may be lost without the directory knowing
-	Stuck func(message.CompanyID) bool // the company's move is not progressing, so other moves need not wait for it
-	Used  func() Usage                 // of all companies, or nil if that is unknown now; without the function, all data fits
+	// Dead reports that a node has been dead long enough for its replicas to be replaced.
+	Dead func(message.NodeID) bool
+	// Down reports that a node is dead, was never heard from, or has a nearly full disk. It keeps its replicas, but is the last
+	// choice for new ones.
+	Down func(message.NodeID) bool
+	// Away reports that a node is unreachable right now. It founds no company, because it may have lost its disk without the
+	// directory knowing.
+	Away func(message.NodeID) bool
+	// Stuck reports that a company's move is not progressing, so other moves need not wait for it.
+	Stuck func(message.CompanyID) bool
+	// Used returns the usage of all companies, or nil if that is unknown now. If the function itself is nil, all data fits.
+	Used func() Usage
 }
 
 func (b Liveness) withDefaults() Liveness {
@@ -60,7 +76,7 @@ func (b Liveness) withDefaults() Liveness {
 	return b
 }
 
-// NextWith is like Next, but takes all of the planner's beliefs.
+// NextWith is like Next, but takes everything that is known about the nodes' liveness and the companies' usage.
 func NextWith(d *message.Directory, b Liveness) Change {
 	p := newPlanner(d, b)
 	if len(p.usable) == 0 {
@@ -95,10 +111,10 @@ type planner struct {
 	waiting   int                    // how many of those add an owner on a stopped node, and so transfer nothing
 	position  map[message.NodeID]int // by node, its index on the circle
 
-	measure  func() Usage // Liveness.Used
-	measured bool
+	measure  func() Usage               // Liveness.Used
+	measured bool                       // measure has been called
 	used     Usage                      // the result of measure
-	unplaced map[message.CompanyID]bool // those for whose new replica no node has space
+	unplaced map[message.CompanyID]bool // the companies that need a new replica, for which no node has space
 }
 
 func newPlanner(d *message.Directory, b Liveness) *planner {
@@ -154,7 +170,8 @@ func newPlanner(d *message.Directory, b Liveness) *planner {
 	return p
 }
 
-// hasStarted reports whether a node counts as started. Only one that was admitted later, and so has a key, needs evidence of that.
+// hasStarted reports whether a node counts as started. The cluster's initial nodes, whose Key is 0, always do. A node that was
+// admitted later must have recorded a start, or be a member of the registers.
 func (p *planner) hasStarted(n message.Node) bool {
 	return n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)
 }
@@ -177,6 +194,7 @@ func finalOwners(c *message.Company) []message.Owner {
 		if o.Leaving || o.Joining {
 			continue
 		}
+		// If a joining replica replaces o, it takes o's position.
 		for _, j := range c.Owners {
 			if j.Joining && !j.Leaving && (j.Instead == o.Replica || j.Node == o.Node) {
 				o = message.Owner{Node: j.Node, Replica: j.Replica}
@@ -230,8 +248,9 @@ func (p *planner) wanted(c *message.Company) int {
 	return wantedAmong(p.d, c.ID, len(p.usable))
 }
 
-// choose returns the best node to replace c's replica instead. It prefers, in this order, a node that is not down, the least
-// Crowding, and the lowest load. For the directory, the position on the circle takes the place of the load.
+// choose returns the best node for a new replica of c. instead is the ID of the replica that it replaces, or 0. choose prefers,
+// in this order, a node that is not down, the least Crowding, and the lowest load. For the directory, the position on the circle
+// takes the place of the load.
 func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bool) {
 	return p.chooseFrom(p.usable, c, instead)
 }
@@ -288,8 +307,9 @@ func (p *planner) moveOf(c *message.Company, to message.NodeID, from uint64) Cha
 	return Change{Op: message.MOVE, Move: message.Move{Company: c.ID, Node: to, From: from, Epoch: p.d.Epoch}}
 }
 
-// place returns the change that gives c a new replica on the best node with space for it. If there are nodes, but none has the space,
-// it marks c as unplaced. A node that is down is no substitute for those that are up and full.
+// place returns the change that gives c a new replica on the best node with space for it. instead is as in choose. If there are
+// candidates, but none has the space, place marks c as unplaced. As long as some candidate is up, it does not fall back to nodes
+// that are down.
 func (p *planner) place(c *message.Company, instead uint64, by origin) (Change, bool) {
 	best, exists := p.choose(c, instead)
 	if !exists || p.unplaced[c.ID] {
@@ -331,8 +351,10 @@ func (p *planner) byRisk() []*message.Company {
 // cancelJoin cancels the join of a replica whose node is no longer usable. The replica may already be a voter, so it stays listed
 // until Raft has removed it, and only then does another one join.
 //
-// The join is not canceled if it replaces a lost replica of its own node and no other node is available, unless that node is
-// being removed. A join that adds a missing owner is also canceled if its node is only down and another node is up.
+// There are two special cases:
+//   - A join that replaces a lost replica on the same node continues if no other node is available, unless that node is being
+//     removed.
+//   - A join that adds a missing owner is canceled even if its node is only down, provided that another node is up.
 func (p *planner) cancelJoin() (Change, bool) {
 	for _, c := range p.byRisk() {
 		for _, o := range c.Owners {
@@ -350,7 +372,7 @@ func (p *planner) shouldCancelJoin(c *message.Company, o message.Owner) bool {
 		return false
 	}
 
-	replaces := o.Instead // 0 if o adds a missing owner
+	replaces := o.Instead // or else the lost replica on the same node; stays 0 if o adds a missing owner
 	for _, old := range c.Owners {
 		if replaces == 0 && old.Node == o.Node && !old.Joining {
 			replaces = old.Replica
@@ -368,8 +390,10 @@ func (p *planner) shouldCancelJoin(c *message.Company, o message.Owner) bool {
 	return hasAlternative || changesNode || addsOwner || p.d.Nodes[o.Node].Leaving
 }
 
-// replace repairs a company that has an owner on a dead or leaving node, or too few owners. Joins that wait for a stopped node hold
-// back only further joins of that kind, which would all start at once when it returns.
+// replace repairs a company that has an owner on a dead or leaving node, or too few owners.
+//
+// A join that waits for a stopped node transfers nothing, so it does not count toward MaxConcurrentMoves for other repairs. It
+// does count for further joins on stopped nodes, because those would all start at once when the nodes return.
 func (p *planner) replace() (Change, bool) {
 	if p.moves-p.waiting >= MaxConcurrentMoves {
 		return Change{}, false
@@ -394,6 +418,7 @@ func (p *planner) replace() (Change, bool) {
 		}
 	}
 
+	// Add missing owners.
 	for _, c := range all {
 		if c.Changing() || len(c.Owners) >= p.wanted(c) {
 			continue
@@ -422,7 +447,8 @@ func (p *planner) replaceOwner(c *message.Company, o message.Owner) (Change, boo
 		return change, true
 	}
 
-	// A leaving node gives up its replica if too few nodes remain, but never for lack of space.
+	// No replacement is possible, so the replica can only be removed. A leaving node gives it up if too few nodes remain, but
+	// never for lack of space. A dead replica is removed if that makes the company more tolerant of failures.
 	dispensable := leaving && !p.unplaced[c.ID] && p.keepsMajorityWithout(c, o)
 	harmful := p.dead(o.Node) && p.gainsByShrinking(c)
 	if dispensable || harmful {
@@ -431,7 +457,8 @@ func (p *planner) replaceOwner(c *message.Company, o message.Owner) (Change, boo
 	return Change{}, false
 }
 
-// originOfAdditions says why companies lack owners: because of `replicas`, unless a node has failed.
+// originOfAdditions says why companies lack owners. If a user has set their number with `replicas` and no node has failed, the
+// additions are requested. Otherwise they are automatic.
 func (p *planner) originOfAdditions() origin {
 	failed := func(n message.Node) bool { return !n.Gone && p.dead(n.ID) }
 	if p.d.Replicas == 0 || slices.ContainsFunc(p.d.Nodes, failed) {
@@ -465,7 +492,7 @@ func (p *planner) moveRegisters() (Change, bool) {
 		return Change{}, false
 	}
 
-	wanted := r.Members
+	wanted := r.Members // the members that the registers have, or are moving to
 	if len(r.Next) > 0 {
 		wanted = r.Next
 		if !slices.ContainsFunc(r.Next, func(m message.Member) bool { return p.dead(m.Node) }) {
@@ -537,7 +564,8 @@ func (p *planner) balance() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
-	// A move skews if it takes a preferred leader to a node with no fewer of them, or misses the chance to take one to a node with fewer.
+	// skews reports whether a move is bad for the balance of preferred leaders. If the old node has more of them than the new
+	// one, it is best to move a replica that is a preferred leader. Otherwise it is best to move one that is not.
 	skews := func(r relocation) bool {
 		return (r.from == r.c.Owners[0]) != (p.preferred[r.from.Node] > p.preferred[r.to])
 	}
@@ -578,10 +606,10 @@ func (p *planner) balance() (Change, bool) {
 }
 
 // addCompany creates another company when the cluster has grown. If the cluster was created with a non-default number of
-// companies, the difference from the default is preserved. A cluster for learning keeps the companies that it has.
+// companies, the difference from the default is preserved. A cluster for learning (--learn) keeps the companies that it has.
 //
 // The founders must be reachable, because a company would never start if a majority of its founders had already lost their disks.
-// If too few nodes are reachable, or their other companies cannot spare its share, addCompany waits.
+// addCompany waits if too few nodes are reachable, or if their other companies cannot spare the memory for the new one.
 func (p *planner) addCompany() (Change, bool) {
 	s := p.d.Settings
 	usual := Companies(s.Nodes, s.Memory)

@@ -29,7 +29,7 @@ func Companies(nodes int, memory uint64) int {
 		return 1
 	}
 	companies := min(nodes, message.MaxCompany)
-	high, total := bits.Mul64(uint64(nodes), memory)
+	high, total := bits.Mul64(uint64(nodes), memory) // if high is not 0, the total has overflowed, and memory is no limit
 	if pieces := total / MinCompanyMemory; high == 0 && pieces < uint64(companies) {
 		companies = int(pieces)
 	}
@@ -83,7 +83,7 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		}
 		d.Companies = append(d.Companies, company(message.CompanyID(k+1), owners))
 	}
-	if s.Version >= message.ZonesFormat {
+	if s.Version >= message.ZonesFormat { // older formats keep the plain circle, as older programs compute it
 		spreadFounders(d, around)
 	}
 
@@ -96,8 +96,8 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	return d
 }
 
-// spreadFounders applies RING7 to a plan. It keeps the even circle unless a company is Misplaced there, and always keeps the
-// preferred leaders.
+// spreadFounders spreads each company's initial owners over zones and hosts (RING7). around is the circle. If no company is
+// Misplaced on the circle, only the directory's owners may change. The preferred leaders never change.
 func spreadFounders(d *message.Directory, around []message.NodeID) {
 	ignoreNone := func(message.NodeID) bool { return false }
 	size := directorySize(d, d.Settings.Replicas, ignoreNone)
@@ -135,8 +135,8 @@ func company(id message.CompanyID, nodes []message.NodeID) message.Company {
 	return c
 }
 
-// circle orders the nodes so that neighbors are in different zones or, without zones, on different hosts where possible. It spaces
-// the nodes of each evenly around the circle.
+// circle orders the nodes so that neighbors are in different zones or, without zones, on different hosts where possible. To that
+// end, it spaces the nodes of each zone or host evenly around the circle.
 func circle(nodes []message.Node) []message.NodeID {
 	size := map[string]int{}
 	for _, n := range nodes {
@@ -145,7 +145,7 @@ func circle(nodes []message.Node) []message.NodeID {
 
 	type place struct {
 		node      message.NodeID
-		at, parts int // the position is (2*at+1)/(2*parts) of a full turn
+		at, parts int // the node is number at of parts in its zone or host; its position is (2*at+1)/(2*parts) of a full turn
 	}
 	seen := map[string]int{}
 	places := make([]place, len(nodes))
@@ -155,6 +155,7 @@ func circle(nodes []message.Node) []message.NodeID {
 		seen[domain]++
 	}
 
+	// Sort by position. The fractions are compared by cross-multiplication, which is exact.
 	slices.SortFunc(places, func(a, b place) int {
 		return cmp.Or(cmp.Compare((2*a.at+1)*b.parts, (2*b.at+1)*a.parts), cmp.Compare(a.node, b.node))
 	})

@@ -44,7 +44,7 @@ func settle(d *message.Directory) *message.Directory {
 func exhaust(d *message.Directory, b Liveness, rules ...rule) *message.Directory {
 	b.Used = nil
 	d = withMovesFinished(d)
-	for { // RING5
+	for { // terminates by RING5
 		change, ok := newPlanner(d, b).first(rules...)
 		if !ok {
 			return d
@@ -94,9 +94,9 @@ func complete(d *message.Directory, change Change) {
 func Unplaced(d *message.Directory, b Liveness) []message.CompanyID {
 	d = withMovesFinished(d)
 	unplaced := map[message.CompanyID]bool{}
-	for { // RING5
+	for { // terminates by RING5
 		p := newPlanner(d, b)
-		p.unplaced = unplaced // nodes only gain replicas, so these need not be tried again
+		p.unplaced = unplaced // repairs only add replicas to nodes, so a company that did not fit need not be tried again
 		change, ok := p.replace()
 		if !ok && len(unplaced) > 0 {
 			change, ok = p.first((*planner).trim, (*planner).balance)
@@ -111,8 +111,9 @@ func Unplaced(d *message.Directory, b Liveness) []message.CompanyID {
 	}
 }
 
-// MemoryToReplace returns a --memory with which the planner could give all replicas of the dead nodes to its first choices. It
-// returns 0 if the nodes have enough. It is much faster than Unplaced, but does not try the other choices, which may suffice.
+// MemoryToReplace returns a --memory with which the planner could move every replica of the dead nodes to the node that it
+// prefers. It returns 0 if the nodes already have enough. It is much faster than Unplaced, but it does not try other nodes, so
+// less memory may suffice.
 func MemoryToReplace(d *message.Directory, b Liveness) uint64 {
 	wanted := withHeadroom(b.Used())
 	var largest uint64
@@ -138,8 +139,9 @@ func MemoryToReplace(d *message.Directory, b Liveness) uint64 {
 	return memoryForNeeds(next)
 }
 
-// anyPlacementFits reports whether equal shares would cover the largest company even if the node with the least memory were the
-// busiest, and took all replicas of the dead nodes. It saves running the planner for each node of a large cluster.
+// anyPlacementFits is a quick test of the worst case: the node with the least memory has the most replicas, and also takes all
+// those of the dead nodes. It reports whether equal shares would even then cover largest bytes. It saves running the planner for
+// each node of a large cluster.
 func anyPlacementFits(d *message.Directory, dead func(message.NodeID) bool, largest uint64) bool {
 	load := make([]uint64, len(d.Nodes))
 	var moved uint64

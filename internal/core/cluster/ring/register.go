@@ -12,6 +12,7 @@ const Shards = 1024
 
 // Shard returns the shard of a register.
 func Shard(r message.RegisterID) int {
+	// The multiplier, the golden ratio in 64 bits, spreads the small numbers of address spaces over all bits.
 	return int(mix(r.Address^uint64(r.Space)*0x9e3779b97f4a7c15) >> (64 - 10)) // the top 10 bits select one of the 1024 shards
 }
 
@@ -20,7 +21,7 @@ func Shard(r message.RegisterID) int {
 func Replicas(shard int, members []message.Member, l message.RegisterLayout) []message.Member {
 	key := mix(uint64(shard))
 	node := func(m message.Member) message.NodeID { return m.Node }
-	if len(l.Sites) > 0 {
+	if len(l.Sites) > 0 { // prefer members in different zones and on different hosts
 		ranked := heaviest(key, members, len(members), node)
 		site := func(m message.Member) Site { return l.Site(m.Node) }
 		members = Spread(ranked, l.Replicas, site)

@@ -8,7 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up. The needs are those of [Fit].
+// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up. If needs is not nil, the
+// caller must record it before the removal; see [Fit].
 func CheckRemoval(
 	d *message.Directory,
 	id message.NodeID,
@@ -38,7 +39,7 @@ func CheckRemoval(
 		}
 	}
 
-	needs, why := Fit(d, without(d, id), used)
+	needs, why := Fit(d, without(d, id), used) // without predicts the directory after the node has left
 	if why == "" {
 		why = checkEachMove(d, id, running, used)
 	}
@@ -51,7 +52,7 @@ func CheckRemoval(
 // checkEachMove returns the reason for which a removal would stop halfway, or "". The data may fit in the end, but not on the way
 // there, or only on a node that is down.
 func checkEachMove(d *message.Directory, id message.NodeID, running func(message.NodeID) bool, used Usage) (why string) {
-	if len(used) == 0 { // no company has data, whereas the planner takes nil for an unknown usage
+	if len(used) == 0 { // no company has data; the planner would mistake a nil map for an unknown usage
 		return ""
 	}
 	beliefs := Liveness{
@@ -66,7 +67,8 @@ func checkEachMove(d *message.Directory, id message.NodeID, running func(message
 	return ""
 }
 
-// Removal reports the progress of a node's removal. The fields Of and Left are equal, because the directory has no history.
+// Removal reports the progress of a node's removal. It sets both Left and Of to the number of companies that the node still
+// owns, because the directory does not record how many it had at first.
 func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	var names []string
 	for _, c := range owned(d, id) {
@@ -108,6 +110,7 @@ func HasReplica(d *message.Directory, id message.NodeID) bool {
 func Successor(d *message.Directory, id message.NodeID) (message.NodeID, bool) {
 	address := d.Node(id).Address
 	for _, n := range d.Nodes[id+1:] {
+		// IDs from Settings.Nodes on belong to nodes that joined after the cluster was created.
 		if address != "" && n.Address == address && int(n.ID) >= d.Settings.Nodes && !n.Gone {
 			return n.ID, true
 		}

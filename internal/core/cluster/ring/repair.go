@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// sites returns the sites of c's final owners, ignoring the replica without.
+// sites returns the sites of c's final owners, except for the replica whose ID is without.
 func (p *planner) sites(c *message.Company, without uint64) (all []Site) {
 	for _, o := range finalOwners(c) {
 		if o.Replica != without {
@@ -18,7 +18,7 @@ func (p *planner) sites(c *message.Company, without uint64) (all []Site) {
 	return all
 }
 
-// crowding returns the Crowding of a node among c's final owners, ignoring the replica without.
+// crowding returns the Crowding of a node among c's final owners, except for the replica whose ID is without.
 func (p *planner) crowding(c *message.Company, n message.NodeID, without uint64) int {
 	return Crowding(p.d.Site(n), p.sites(c, without))
 }
@@ -28,11 +28,12 @@ type relocation struct {
 	c    *message.Company
 	from message.Owner
 	to   message.NodeID
-	gain int // in Crowding
+	gain int // by how much the move reduces Crowding
 	gap  int // how many more companies the old node owns than the new one
 }
 
-// relocations yields the moves of an owner that increase neither Crowding, so that none undoes another, nor exposure.
+// relocations yields the moves of the owner o to one of the targets that increase neither Crowding nor exposure. Because
+// Crowding never increases, no move can undo one that reduced it.
 func (p *planner) relocations(c *message.Company, o message.Owner, targets []message.NodeID) iter.Seq[relocation] {
 	return func(yield func(relocation) bool) {
 		owners := c.OwnerNodes()
@@ -66,7 +67,7 @@ func (p *planner) separate() (Change, bool) {
 	}
 
 	targets := slices.DeleteFunc(slices.Clone(p.usable), func(n message.NodeID) bool { return p.away(n) || p.down(n) })
-	full := map[message.NodeID]bool{}
+	full := map[message.NodeID]bool{} // the targets that had no space for a replica
 	for i := range p.d.Companies {
 		c := &p.d.Companies[i]
 		for _, s := range p.separations(c, targets) {
@@ -83,8 +84,8 @@ func (p *planner) separate() (Change, bool) {
 	return Change{}, false
 }
 
-// separations lists the moves for a company whose owners are all up, the best first. Uneven load costs capacity, so a replica moves
-// to a busier node only if the company is Misplaced.
+// separations lists the moves that reduce a company's Crowding, the best first. It lists none unless all owners are up. Uneven
+// load costs capacity, so a replica moves to a busier node only if the company is Misplaced.
 func (p *planner) separations(c *message.Company, targets []message.NodeID) (all []relocation) {
 	owners := c.OwnerNodes()
 	unavailable := func(n message.NodeID) bool { return p.away(n) || !p.isUsable[n] }
@@ -92,8 +93,8 @@ func (p *planner) separations(c *message.Company, targets []message.NodeID) (all
 		return nil
 	}
 
-	anywhere := c.ID == 0 || Misplaced(p.d, owners, targets) // the directory takes no capacity
-	for _, o := range slices.Backward(c.Owners) {            // the first is the preferred leader
+	anywhere := c.ID == 0 || Misplaced(p.d, owners, targets) // the directory takes no capacity, so it may go to a busier node
+	for _, o := range slices.Backward(c.Owners) {            // backward, so that the preferred leader is the last choice
 		for r := range p.relocations(c, o, targets) {
 			if r.gain > 0 && (anywhere || r.gap >= 0) {
 				all = append(all, r)

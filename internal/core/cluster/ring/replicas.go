@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// CheckReplicas returns an error if the companies cannot have n owners each. running reports whether a node is up. The needs are
-// those of [Fit].
+// CheckReplicas returns an error if the companies cannot have n owners each. running reports whether a node is up. If needs is
+// not nil, the caller must record it with the change; see [Fit].
 func CheckReplicas(
 	d *message.Directory,
 	n int,
@@ -27,7 +27,9 @@ func CheckReplicas(
 		return nil, message.Errorf(message.InvalidArgument, "the registers are confined to %d of the nodes; give them more with `reg spread` first", len(d.Registers.Members))
 	}
 
-	for _, x := range d.Present() { // the planner may not know yet that it is down, and would drop a live replica instead
+	// Refuse to reduce the number while an owner is down. The planner may not know that yet, and would drop a live replica
+	// instead.
+	for _, x := range d.Present() {
 		if n < CompanyFactor(d) && !running(x.ID) && len(owned(d, x.ID)) > 0 {
 			return nil, message.Errorf(message.InvalidArgument, "node %s has replicas, but is unreachable; first restart it, or run `node remove %[1]s`", x.ID)
 		}
@@ -35,7 +37,7 @@ func CheckReplicas(
 
 	next := d.Clone()
 	next.Replicas = n
-	needs, why := Fit(d, settle(next), used)
+	needs, why := Fit(d, settle(next), used) // settle predicts the directory after the planner's moves
 	if why != "" {
 		return nil, message.Errorf(message.OutOfMemory, "%s; first add nodes, restart them with a larger --memory, or delete data", why)
 	}
@@ -55,7 +57,7 @@ func (p *planner) trim() (Change, bool) {
 			continue
 		}
 		if c.ID == 0 && !OnEveryNode(p.d.Settings) && len(c.Owners) <= directorySize(p.d, CompanyFactor(p.d), absent) {
-			continue // fewer owners would be safer only with nodes that are not running
+			continue // a smaller directory would be safer only if nodes that are not running were available
 		}
 
 		worst := slices.MaxFunc(c.Owners, func(a, b message.Owner) int {
@@ -72,8 +74,8 @@ func (p *planner) trim() (Change, bool) {
 	return Change{}, false
 }
 
-// cancelTrim keeps a leaving owner that the majority needs, because others have failed since. trim then chooses one of those. If
-// Raft removes the owner anyway, NextStep reports that to the directory.
+// cancelTrim cancels the removal of an owner that the majority now needs, because other owners have failed since. trim then
+// removes one of the failed ones instead. If Raft has removed the owner anyway, NextStep reports that to the directory.
 func (p *planner) cancelTrim() (Change, bool) {
 	cannotVote := func(o message.Owner) bool { return o.Joining || p.dead(o.Node) || p.away(o.Node) }
 	for _, c := range p.byRisk() {
@@ -83,15 +85,17 @@ func (p *planner) cancelTrim() (Change, bool) {
 		for _, o := range live {
 			canStay := o.Leaving && p.isUsable[o.Node] && !p.down(o.Node)
 			if canStay && needsAllLive && p.d.Format() >= message.ReplicasFormat {
-				return p.move(c, o.Node, o.Replica)
+				return p.move(c, o.Node, o.Replica) // a move to the replica's own node cancels its removal
 			}
 		}
 	}
 	return Change{}, false
 }
 
-// RegistersIgnoreSites reports whether the registers are not spread until the operator runs `replicas` or sets a zone. Nodes cannot
-// act for older clients if registers are signed, nor tell which of their requests need all replicas.
+// RegistersIgnoreSites reports whether the registers' replicas are placed without regard to zones and hosts, for the sake of
+// older clients. Those do not know sites, so nodes normally forward their requests. But nodes cannot act for a client if
+// registers are signed, and with `--acks all` they cannot tell which requests need all replicas. In such clusters, the registers
+// are spread only once the operator has run `replicas` or set a zone.
 func RegistersIgnoreSites(d *message.Directory) bool {
 	breaksOlderClients := d.Settings.Signed || d.Settings.Acks == "all"
 	unconfigured := d.Replicas == 0 && len(d.Registers.Sites) == 0
@@ -111,6 +115,7 @@ func WantedLayout(d *message.Directory) message.RegisterLayout {
 		}
 	}
 
+	// Sites matter only if some nodes, but not all, share a zone or a host.
 	sharesWithSome := func(s Site) bool {
 		zone, host := sharing(s, present)
 		someShareZone := 1 < zone && zone < len(present)

@@ -7,7 +7,7 @@ import (
 )
 
 // SnapshotNodes returns the nodes that store a company's part of each snapshot: its voting owners. A snapshot from another cluster may
-// contain companies that this one lacks. Their parts are placed by Spread, in rendezvous order.
+// contain companies that this one lacks. For such a part, the nodes are ranked by rendezvous hashing, and chosen by Spread.
 func SnapshotNodes(d *message.Directory, id message.CompanyID) (all []message.NodeID) {
 	if c := d.Company(id); c != nil {
 		for _, o := range c.Owners {
@@ -17,7 +17,7 @@ func SnapshotNodes(d *message.Directory, id message.CompanyID) (all []message.No
 		}
 		return all
 	}
-	if d.Format() < message.ZonesFormat {
+	if d.Format() < message.ZonesFormat { // older formats ignore zones and hosts
 		return rankForPart(d, id, CompanyFactor(d))
 	}
 	return Spread(rankForPart(d, id, len(d.Nodes)), max(1, CompanyFactor(d)), d.Site)

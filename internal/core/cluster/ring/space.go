@@ -10,7 +10,7 @@ import (
 const NearlyFullPercent = 90
 
 // Occupied returns the bytes of its capacity that a replica cannot give up. That is more than it uses if small allocations are
-// scattered over many pages.
+// scattered over many pages, so only the largest possible allocation (Room) counts as free.
 func Occupied(r message.ReplicaStatus) uint64 {
 	if r.Used == 0 {
 		return 0
@@ -41,7 +41,7 @@ const (
 // admit decides whether the planner may propose a MOVE or a FOUND that gives nodes another replica (RING8). It returns that change,
 // or the NEEDS that must precede it.
 func (p *planner) admit(change Change, by origin) (Change, bool) {
-	if p.measure == nil {
+	if p.measure == nil { // without Liveness.Used, all data is assumed to fit
 		return change, true
 	}
 	if by == automatic && p.stopsWrites(change) {
@@ -53,7 +53,7 @@ func (p *planner) admit(change Change, by origin) (Change, bool) {
 	}
 
 	wanted := p.usage()
-	if wanted == nil {
+	if wanted == nil { // the usage is unknown now
 		return Change{}, false
 	}
 	if by == automatic {
@@ -67,7 +67,8 @@ func (p *planner) admit(change Change, by origin) (Change, bool) {
 		return change, true
 	}
 
-	// The change is planned again after NEEDS. If it could fail then, two changes could replace each other's needs forever.
+	// The change fits only after NEEDS has been recorded, and is then planned again. Check that it will pass at that point.
+	// Otherwise two changes could keep replacing each other's needs forever.
 	recorded := placementOf(p.d)
 	SetNeeds(recorded, needs)
 	if shortfall(recorded, during(recorded, change), wanted) != nil {

@@ -13,8 +13,9 @@ type Site = message.Site
 // zoneCost makes one shared zone worse than any number of shared hosts.
 const zoneCost = message.MaxNodes
 
-// sharing counts the sites that are in the zone of s, and those on its host. A host without a zone is a zone of its own, so the
-// first node that is given a zone does not attract a replica of everything.
+// sharing counts how many of the others are in the zone of s, and how many are on its host. A host without a zone counts as a
+// zone of its own. If all such hosts formed one zone, the first node that was given a zone would attract a replica of
+// everything.
 func sharing(s Site, others []Site) (zone, host int) {
 	for _, o := range others {
 		sameHost := s.Host == o.Host
@@ -62,8 +63,8 @@ func Spread[T any](ranked []T, r int, site func(T) Site) []T {
 	return slices.Clone(all[:r]) // a caller that keeps the result should not keep all candidates
 }
 
-// exposure grades the voters of a Raft group: 0 if a majority survives the loss of any zone or host. A host that it cannot lose adds
-// 1, and such a zone adds 2.
+// exposure rates how vulnerable the voters of a Raft group are. It is 0 if a majority survives the loss of any one zone or host.
+// It adds 1 if losing some host would cost the majority, and 2 if losing some zone would.
 func exposure(d *message.Directory, voters []message.NodeID) (grade int) {
 	sites := make([]Site, len(voters))
 	for i, n := range voters {
@@ -81,19 +82,22 @@ func exposure(d *message.Directory, voters []message.NodeID) (grade int) {
 	return grade
 }
 
-// Misplaced reports whether as many voters, chosen from nodes, would survive the loss of any zone or host while these do not.
+// Misplaced reports whether the voters are more exposed to the loss of a zone or host than the same number of voters would be if
+// Spread chose them from nodes.
 func Misplaced(d *message.Directory, voters, nodes []message.NodeID) bool {
 	return exposure(d, Spread(nodes, len(voters), d.Site)) < exposure(d, voters)
 }
 
 // directoryOwners returns the number of replicas that the directory should have, if there are enough nodes.
 func directoryOwners(d *message.Directory) int {
+	// Only a node that was admitted after the cluster's creation has a Key.
 	neverStarted := func(id message.NodeID) bool { return d.Nodes[id].Key != 0 && d.Nodes[id].Boot == 0 }
 	return directorySize(d, CompanyFactor(d), neverStarted)
 }
 
-// directorySize gives the directory only three replicas, like the companies, if more would make it depend on one zone or host. For
-// example, four voters in three zones cannot lose the zone that has two.
+// directorySize returns the number of replicas for the directory, which is normally DirectoryOwners. If the companies have three
+// replicas, the directory also gets only three in case more would make it depend on one zone or host. For example, four voters
+// in three zones cannot lose the zone that has two. Nodes for which ignore is true do not count.
 func directorySize(d *message.Directory, replicas int, ignore func(message.NodeID) bool) int {
 	if replicas == 3 && d.Format() >= message.ZonesFormat {
 		candidates := slices.DeleteFunc(stayingWithout(d, message.NoNode), ignore)

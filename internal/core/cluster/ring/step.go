@@ -30,10 +30,10 @@ const (
 
 // Members is the current Raft membership of a company.
 type Members struct {
-	Voting  map[uint64]message.NodeID
-	Joining map[uint64]message.NodeID
-	Gone    map[uint64]bool
-	Lost    map[uint64]bool // members whose disk is lost
+	Voting  map[uint64]message.NodeID // the nodes of the voters, by replica ID
+	Joining map[uint64]message.NodeID // likewise for the learners
+	Gone    map[uint64]bool           // replicas that Raft has removed
+	Lost    map[uint64]bool           // members whose disk is lost
 }
 
 // NextStep returns the next step for a company whose leader is the replica self. down reports whether a node is believed dead.
@@ -55,9 +55,8 @@ func NextStep(
 ) Step {
 	p := stepper{c: c, now: now, self: self, caughtUp: caughtUp, down: down}
 
-	// Start with members that the directory no longer lists: they joined or were promoted, and were then lost or canceled before
-	// that was recorded. They would otherwise count toward the quorum forever. A member that the directory does not list yet
-	// stays.
+	// Start with members that the directory no longer lists. Such a replica joined or was promoted, and was then lost or
+	// canceled before the directory recorded that. It would otherwise count toward the quorum forever.
 	var wait Step
 	if old, ok := p.unlisted(); ok {
 		wait = p.remove(old)
@@ -89,7 +88,8 @@ type stepper struct {
 	down     func(message.NodeID) bool
 }
 
-// unlisted returns the lowest replica ID that Raft has and that the directory no longer lists.
+// unlisted returns the lowest replica ID that Raft has and that the directory no longer lists. An ID from c.Next on does not
+// count: this copy of the directory is merely too old to list it.
 func (p *stepper) unlisted() (lowest uint64, found bool) {
 	for _, have := range []map[uint64]message.NodeID{p.now.Voting, p.now.Joining} {
 		for replica := range have {
@@ -129,7 +129,7 @@ func (p *stepper) step(o message.Owner) Step {
 		return Step{Join, o.Replica, o.Node}
 	case !p.caughtUp(o.Replica):
 		return Step{Wait, o.Replica, o.Node}
-	case remains && (p.now.Voting[old] == o.Node || p.dead(old)):
+	case remains && (p.now.Voting[old] == o.Node || p.dead(old)): // the old replica has lost its disk or is dead, so it goes first
 		return p.remove(old)
 	}
 	return Step{Promote, o.Replica, o.Node}

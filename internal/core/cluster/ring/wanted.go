@@ -7,13 +7,13 @@ import (
 )
 
 // OnEveryNode reports whether the number of replicas follows the number of nodes, up to message.MaxReplicas. It does in a cluster
-// for learning that began with a replica on every node.
+// for learning (--learn) that began with a replica on every node.
 func OnEveryNode(s message.Settings) bool { return s.Learn && s.Replicas >= s.Nodes }
 
 // CompanyFactor returns the current replication factor of the companies. Settings.Replicas is only its initial value.
 //
-// It guides the planner and the reports. Neither Plan nor a logged operation may depend on it, because older programs must reach
-// the same state.
+// It guides the planner and the reports. Neither Plan nor an operation in the directory's log may depend on it: older versions
+// of dmalloc do not have this rule, and must reach the same state.
 func CompanyFactor(d *message.Directory) int {
 	if OnEveryNode(d.Settings) {
 		return min(len(d.Present()), message.MaxReplicas)

@@ -8,10 +8,11 @@ import (
 const (
 	// SlowSync is the sync time from which a disk counts as slow.
 	SlowSync = 50 * time.Millisecond
-	// An overdue sync is assumed to take overdueSync. If only its elapsed time counted, most of an election timeout would pass while
-	// the estimate grew.
+	// An overdue sync is assumed to take at least overdueSync. If only its elapsed time counted, the estimate would grow too
+	// slowly, and most of an election timeout would pass in the meantime.
 	overdueSync = time.Second
-	// overdueLinger lets the messages arrive that an overdue sync has held up.
+	// overdueLinger is how long a sync still counts as overdue after it has ended, so that the messages that it delayed can
+	// arrive.
 	overdueLinger = 200 * time.Millisecond
 )
 
@@ -20,7 +21,7 @@ type Disk struct {
 	samples      [5]time.Duration // the newest first
 	lastWrite    time.Duration    // the duration of the last sync of the log
 	running      []time.Duration  // when each sync in progress began, the oldest first
-	overdueUntil time.Duration
+	overdueUntil time.Duration    // until this time, a sync counts as overdue
 }
 
 // Begin records the start of a sync that Raft waits for.
@@ -38,8 +39,9 @@ func (d *Disk) Add(took time.Duration) {
 	d.AddProbe(took)
 }
 
-// AddProbe records the duration of a sync that tests an idle disk. It can only confirm or refute that the disk is slow, because the
-// log's direct writes can be much faster than a sync through the file system's journal.
+// AddProbe records the duration of a probe: a sync whose only purpose is to test an idle disk. The log's direct writes can be
+// much faster than a probe, which goes through the file system's journal. So a probe counts as no slower than the log's last
+// sync. It can confirm or refute that the disk is slow, but cannot make it seem slower.
 func (d *Disk) AddProbe(took time.Duration) {
 	copy(d.samples[1:], d.samples[:])
 	d.samples[0] = min(took, d.lastWrite)
@@ -62,7 +64,7 @@ func (d *Disk) current(now time.Duration) time.Duration {
 	if len(d.running) > 0 {
 		elapsed = now - d.running[0]
 	}
-	if elapsed > max(SlowSync, usual*5/4) {
+	if elapsed > max(SlowSync, usual*5/4) { // the oldest sync is overdue
 		d.overdueUntil = now + overdueLinger
 	}
 	if now < d.overdueUntil {

@@ -4,6 +4,9 @@
 // Nodes that share a company send each other reports. A report has the sender's sync time and election timeouts. It also echoes the
 // timestamp of the last report in the other direction, as NTP does, so a round trip is measured without a reply.
 //
+// The usual sync time is the median of the recent syncs. A sync is overdue while it takes clearly longer than that. "Usual"
+// values ignore overdue syncs, and "current" values include them.
+//
 //	TIMING1  A node's election timeout is long enough for the fastest majority of each of its companies. A slow minority does not
 //	    affect it while the others are alive.
 //	TIMING2  A follower's timeout is at least that of its leader, whose heartbeats slow down with its ticks.

@@ -14,15 +14,15 @@ type Timeouts struct {
 // Report is what one node tells another.
 type Report struct {
 	Sent        time.Duration // by the sender's clock
-	Echo        time.Duration // Sent of the receiver's last report, or 0
-	Held        time.Duration // since that report arrived
+	Echo        time.Duration // the field Sent of the last report that the sender got from the receiver, or 0
+	Held        time.Duration // how long ago the sender got that report; the receiver subtracts it from the round trip
 	Sync        time.Duration // the sender's usual sync time
 	CurrentSync time.Duration // longer than Sync while a sync is overdue
 	Timeouts    Timeouts
 	Subscribes  bool // the sender needs the receiver's reports
 }
 
-// reportTag is the first byte of a report. It tells reports from other data in a TEST.
+// reportTag is the first byte of a report. Reports travel in TEST messages, and it distinguishes them from other data in those.
 const reportTag = 'T'
 
 // Encode returns the report's wire format: reportTag, and then the fields in little-endian order.

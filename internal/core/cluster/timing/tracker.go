@@ -13,15 +13,15 @@ const (
 	// FastTimeout is the default election timeout. Fixed timeouts elsewhere assume a cluster that needs no more.
 	FastTimeout = 300 * time.Millisecond
 
-	maxLoneSync = 1500 * time.Millisecond // TIMING4
-	syncsInARow = 8                       // that a write to the log needs when it starts a new file
+	maxLoneSync = 1500 * time.Millisecond // the longest sync of a single slow disk that the other nodes wait for (TIMING4)
+	syncsInARow = 8                       // the syncs that a write to the log needs when it starts a new file
 
 	reportInterval = time.Second
 	urgentInterval = 200 * time.Millisecond // replaces reportInterval during an election or an overdue sync
-	silentAfter    = 3 * reportInterval     // plus a round trip, without the echo of a newer report
-	farRoundTrip   = 400 * time.Millisecond // the failure detector's probes barely allow for this
-	slowDiskRatio  = 4                      // by which a disk must be slower than the others to give up its leaderships
-	slowDiskAfter  = 3 * time.Second        // and for how long
+	silentAfter    = 3 * reportInterval     // a peer is silent if it has echoed no report for this long, plus a round trip
+	farRoundTrip   = 400 * time.Millisecond // from this round trip on, the failure detector's probes may time out
+	slowDiskRatio  = 4                      // a disk that is this many times slower than the others gives up its leaderships
+	slowDiskAfter  = 3 * time.Second        // once it has been slow for this long
 )
 
 // Election returns the election timeout for a round trip and a sync time. A vote waits for up to two syncs on each side. A leader
@@ -35,14 +35,15 @@ func Slack(election time.Duration) time.Duration { return max(0, election-FastTi
 
 // peer is what a node knows about another.
 type peer struct {
-	last       Report
-	arrived    time.Duration   // when last arrived
-	echoed     time.Duration   // when the newest report that it has confirmed was sent; 0 after a lost connection
-	roundTrips []time.Duration // the last three
+	last       Report          // its latest report
+	arrived    time.Duration   // when that report arrived
+	echoed     time.Duration   // when this node sent the newest report that the peer has echoed; 0 after a lost connection
+	roundTrips []time.Duration // the last three samples
 	slowSince  time.Duration   // since when its syncs have taken SlowSync, or 0
 }
 
-// roundTrip returns the shortest recent sample, which leaves out the time in queues. A first sample may include a handshake.
+// roundTrip returns the shortest recent sample, which leaves out the time in queues. It returns 0 until there are two samples,
+// because the first may include the connection's handshake.
 func (p *peer) roundTrip() time.Duration {
 	if len(p.roundTrips) < 2 {
 		return 0
@@ -55,7 +56,8 @@ func (p *peer) alive(now time.Duration) bool {
 	return p.echoed != 0 && now-p.echoed < silentAfter+p.roundTrip()
 }
 
-// current reports whether what the peer said of overdue syncs still counts. Its machine may have failed during one.
+// current reports whether the peer's last report is recent enough for its overdue syncs to count. A peer with an overdue sync
+// reports every urgentInterval. If it stops, its machine may have failed, and must not keep the timeouts extended.
 func (p *peer) current(now time.Duration) bool {
 	return p.alive(now) && now-p.arrived < 2*urgentInterval
 }
@@ -75,8 +77,8 @@ type Tracker struct {
 	Disk Disk
 
 	self      message.NodeID
-	peers     []peer        // by node; this node's own entry has its last Step
-	announced Report        // the last one that was sent
+	peers     []peer        // indexed by node ID; this node's own entry has the result of its last Step
+	announced Report        // the last report that was sent
 	distance  time.Duration // see Distance
 }
 
@@ -119,7 +121,8 @@ func (t *Tracker) Disconnected(id message.NodeID) { t.peer(id).echoed = 0 }
 func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (due bool) {
 	own := Report{Sent: now, Sync: t.Disk.Usual(), CurrentSync: t.Disk.current(now)}
 
-	// The timeouts that this node needs in order to form a majority with the peer p.
+	// These functions return the timeouts that this node needs in order to form a majority with the peer p. The slower of the
+	// two disks counts, but an overdue sync on only one of them counts only as far as tolerated allows.
 	usualTimeout := func(p *peer) time.Duration {
 		return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync, p.last.Sync)))
 	}
@@ -162,8 +165,8 @@ func changedMuch(a, b Report) bool {
 		differ(a.Timeouts.Usual, b.Timeouts.Usual, FastTimeout)
 }
 
-// tolerated returns the sync time of a single disk if the others should wait for it, and otherwise 0 (TIMING4). usual is that
-// of the others.
+// tolerated returns sync, the sync time of one disk, if the other nodes should wait for that disk. If it is so slow that its
+// node should be replaced as the leader instead, tolerated returns 0 (TIMING4). usual is the sync time of the other disks.
 func tolerated(sync, usual time.Duration) time.Duration {
 	if sync > max(maxLoneSync, syncsInARow*usual) {
 		return 0
@@ -171,7 +174,7 @@ func tolerated(sync, usual time.Duration) time.Duration {
 	return sync
 }
 
-// differ reports whether one duration exceeds both the other and the floor by a half.
+// differ reports whether the longer duration is more than 1.5 times the shorter one, and also more than 1.5 times floor.
 func differ(a, b, floor time.Duration) bool { return 2*max(a, b) > 3*max(min(a, b), floor) }
 
 func owns(c *message.Company, id message.NodeID) bool {
@@ -199,12 +202,15 @@ func (t *Tracker) ofMajority(now time.Duration, c *message.Company, cost func(*p
 	if len(all) == 0 {
 		return cost(&t.peers[t.self])
 	}
-	return slices.Max(all[:(len(all)+1)/2])
+	return slices.Max(all[:(len(all)+1)/2]) // with this node, that many others are a majority
 }
 
-// Reports returns the reports to send after a Step, by recipient. Besides the owners of its companies, a node measures those that
-// the failure detector suspects, because they may only be far away. The directory's owners balance leaderships, so they hear of a
-// slow disk. They also tell a node without companies how slow the cluster is.
+// Reports returns the reports to send after a Step, by recipient. A node exchanges reports with:
+//   - the other owners of its companies;
+//   - the nodes that the failure detector suspects, because they may only be far away, and those known to be far away;
+//   - the directory's owners, if its disk is slow, because they balance the leaderships;
+//   - the directory's owners, if it owns no company, to learn from them how slow the cluster is;
+//   - any node that has subscribed to its reports for one of these reasons.
 func (t *Tracker) Reports(
 	now time.Duration,
 	d *message.Directory,
