@@ -171,7 +171,7 @@ func (p *parser) clock(w []string) Fault {
 }
 
 func (p *parser) lie(w []string) Fault {
-	f := Fault{Kind: Lying, Node: p.node(w[0]), Lie: Lie(slices.Index(Lies(), w[1]) + 1)}
+	f := Fault{Kind: Lying, Node: p.node(w[0]), Lie: Lie(slices.Index(Lies(), w[1]) + 1)} // an unknown mode gives 0
 	if f.Lie == 0 {
 		p.fail(message.InvalidArgument, "invalid lie mode %s: expected old, other, silent or split", message.Quote(w[1]))
 	}

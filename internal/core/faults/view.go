@@ -50,7 +50,7 @@ func (s Set) For(node message.NodeID, nodes int) View {
 			v.addLinkFault(f, node, nodes)
 		case DropReplies:
 			if f.Node == node {
-				v.DropReplies = 1 - (1-v.DropReplies)*(1-f.Loss/100)
+				v.DropReplies = 1 - (1-v.DropReplies)*(1-f.Loss/100) // a reply arrives only if neither fault drops it
 			}
 		case Hold:
 			v.Hold = &f.Company
@@ -62,7 +62,7 @@ func (s Set) For(node message.NodeID, nodes int) View {
 			}
 		case Lying:
 			if f.Node == node {
-				v.Lie = max(v.Lie, f.Lie)
+				v.Lie = max(v.Lie, f.Lie) // the constants are in order of precedence (FAULT2)
 			}
 		case Clock:
 			if f.Node == node {
@@ -115,7 +115,7 @@ func (v *View) addLinkFault(f Fault, node message.NodeID, nodes int) {
 	if f.Kind == Slow {
 		l.Delay += f.By
 	} else {
-		l.Drop = 1 - (1-l.Drop)*(1-f.Loss/100)
+		l.Drop = 1 - (1-l.Drop)*(1-f.Loss/100) // a frame arrives only if neither fault drops it
 	}
 	v.Links[other] = l
 }

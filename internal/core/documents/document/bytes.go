@@ -7,8 +7,13 @@ import (
 	"dmalloc/message"
 )
 
-// A text is encoded as a length byte and its bytes. An entry is the lengths of its ID and sig (a byte each) and of its body (a
-// varint), followed by those three fields. Entries can therefore be located and copied without decoding them.
+// This file has the binary encoding that stored documents and edits share. A text is encoded as a length byte and its bytes. An
+// entry is encoded as follows, so it can be located and copied without decoding it:
+//
+//	1 byte   length of the ID
+//	1 byte   length of the sig
+//	varint   length of the body
+//	         the ID, the sig and the body
 
 func appendText(b []byte, s string) []byte {
 	b = append(b, byte(len(s)))
@@ -101,7 +106,7 @@ func (p *parser) spans(n int) (ends []uint32) {
 	b := p.b[p.at:]
 	at := 0
 	for i := range ends {
-		if at+3 > len(b) {
+		if at+3 > len(b) { // the three lengths take at least 3 bytes
 			p.fail()
 			return nil
 		}
@@ -130,17 +135,17 @@ func (p *parser) spans(n int) (ends []uint32) {
 
 // entry decodes an entry. Its body aliases the input.
 func (p *parser) entry() (e Entry) {
-	id := int(p.byte())
-	sig := int(p.byte())
-	body := p.count(message.MaxData)
-	if id == 0 || id > MaxID || sig > MaxID {
+	idLen := int(p.byte())
+	sigLen := int(p.byte())
+	bodyLen := p.count(message.MaxData)
+	if idLen == 0 || idLen > MaxID || sigLen > MaxID {
 		p.fail()
 		return Entry{}
 	}
-	e.ID = p.string(id)
-	e.Sig = p.string(sig)
-	if body > 0 {
-		e.Body = p.take(body)
+	e.ID = p.string(idLen)
+	e.Sig = p.string(sigLen)
+	if bodyLen > 0 {
+		e.Body = p.take(bodyLen)
 	}
 	return e
 }
@@ -159,7 +164,7 @@ func sigOf(entry []byte) []byte {
 // entryHeaderLen returns the size of an encoded entry's length fields.
 func entryHeaderLen(entry []byte) int {
 	n := 3
-	for entry[n-1] >= 0x80 {
+	for entry[n-1] >= 0x80 { // the varint of the body's length continues
 		n++
 	}
 	return n

@@ -18,8 +18,8 @@ func sameBody(a, b json.RawMessage) bool {
 	return bytes.Equal(x.canonical(nil), y.canonical(nil)) && x.err == nil && y.err == nil
 }
 
-// canonical appends a value with the members of each object sorted, so that equal values give equal bytes. Unlike decoding into
-// maps, it needs little more memory than the text.
+// canonical appends the next value to b with the members of each object sorted, so that equal values give equal bytes. The
+// result is only for comparing, and is not valid JSON. Unlike decoding into maps, this needs little more memory than the text.
 func (w *walker) canonical(b []byte) []byte {
 	switch w.peek() {
 	case '[':

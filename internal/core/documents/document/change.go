@@ -43,8 +43,8 @@ type Change struct {
 // End is the Index after all entries.
 const End = math.MaxInt32
 
-// entryOrder tracks the order of a document's entries while changes are applied. It refers to entries by number: the n existing
-// entries are 0 to n-1, and the entry of change i is n+i.
+// entryOrder tracks the order of a document's entries while changes are applied, without copying the entries. It refers to them
+// by number: the n existing entries are 0 to n-1, and the entry that change i inserts or modifies is n+i.
 type entryOrder[S ~string | ~[]byte] struct {
 	order []int32          // the entries' numbers, by position
 	keyed bool             // the entries are sorted by ID
@@ -115,12 +115,12 @@ func (s *entryOrder[S]) do(c *Change, at int, n int32) bool {
 	case Remove:
 		s.order = slices.Delete(s.order, at, at+1)
 	case Move:
-		if !s.keyed {
+		if !s.keyed { // a keyed document is always sorted by ID, so a move has no effect there
 			n = s.order[at]
 			s.order = slices.Delete(s.order, at, at+1)
 			s.put(c, n)
 		}
-		return true
+		return true // the entry keeps its number, so the index is unchanged
 	}
 
 	if s.index != nil {
@@ -144,7 +144,7 @@ func (s *entryOrder[S]) put(c *Change, n int32) {
 	case *c.After == "":
 		at = 0
 	default:
-		if before := s.find(*c.After); before >= 0 {
+		if before := s.find(*c.After); before >= 0 { // if that entry has been removed, Index applies
 			at = before + 1
 		}
 	}
@@ -168,7 +168,7 @@ func replay(d *Document, changes []Change, g *guard) *Document {
 		return &changes[int(n)-existing].Entry
 	}
 
-	var s *entryOrder[string]
+	var s *entryOrder[string] // created at the first change of an entry
 	for i := range changes {
 		c := &changes[i]
 		switch c.Kind {
@@ -248,8 +248,8 @@ func annotate(changes []Change, on *Document, g *guard) []Change {
 		if !placed || c.After != nil || on.Keyed {
 			continue
 		}
-		before := "" // do has set hint to the entry's position
-		if s.hint == len(s.order)-1 {
+		before := ""
+		if s.hint == len(s.order)-1 { // s.do has set hint to the entry's new position
 			c.Index = End
 			continue
 		}

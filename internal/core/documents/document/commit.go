@@ -1,9 +1,15 @@
 package document
 
-// Commit returns newer with its changes relative to the cluster's state, under an id that the caller generates. If older already
-// has changes, they may be in flight, so older (or its Base, if it has one) becomes the Base of the new changes.
+// This file manages the pending changes of a local copy. A copy has at most two layers of them: those that are in flight to the
+// cluster, and those that were made since. With one layer, the changes are in Document.Changes. With two, Document.Base is the
+// state after the first layer and has its changes, and Document.Changes has the second.
+
+// Commit records the user's edit from older to newer. It returns newer with its pending changes, under an id that the caller
+// generates. If older already has changes, they may be in flight, so older (or its Base, if it has one) becomes the Base of the
+// new changes.
 func Commit(older, newer *Document, id string) *Document { return commit(older, newer, id, nil) }
 
+// commit is Commit under a guard.
 func commit(older, newer *Document, id string, g *guard) *Document {
 	x := *newer
 	x.ChangesID = id
@@ -26,6 +32,7 @@ func (d *Document) isAhead() bool { return d.ChangesID != "" || len(d.Changes) >
 // recomputed.
 func Rebase(newer, older *Document, id string) *Document { return rebase(newer, older, id, nil) }
 
+// rebase is Rebase under a guard.
 func rebase(newer, older *Document, id string, g *guard) *Document {
 	if !newer.isAhead() {
 		return older

@@ -3,7 +3,7 @@ package document
 import "slices"
 
 // Diff returns the changes that turn from into to, in the order links, removals, modifications, moves and insertions. Insertions
-// use positions in the new document. Both documents must have the same type, array or hash.
+// use positions in the new document. Either both documents must be keyed, or neither.
 func Diff(from, to *Document) []Change { return diff(from, to, nil) }
 
 // diff is Diff under a guard.
@@ -58,7 +58,7 @@ func diff(from, to *Document, g *guard) []Change {
 	}
 	changes = append(changes, modified...)
 
-	// Moves: rank the common entries by their new positions, and sort that permutation.
+	// Moves: rank the common entries by their new positions, and sort that permutation. Each step of the sort is one move.
 	common := slices.Sorted(slices.Values(places))
 	if !from.Keyed {
 		ranks := make([]int32, len(newPart))
@@ -68,7 +68,8 @@ func diff(from, to *Document, g *guard) []Change {
 		for i, at := range places {
 			places[i] = ranks[at]
 		}
-		for _, m := range moves(places, 8*len(places), g) {
+		greedyLimit := 8 * len(places) // MaxChangeList depends on this
+		for _, m := range moves(places, greedyLimit, g) {
 			changes = append(changes, Change{Kind: Move, Index: same + int(m), Entry: Entry{ID: newPart[common[m]].ID}})
 		}
 	}
@@ -85,9 +86,11 @@ func diff(from, to *Document, g *guard) []Change {
 	return append(changes, inserted...)
 }
 
-// moves sorts a permutation and returns the elements that it moved, each to its final position. It always moves the element that
-// is furthest from its position, the first one on a tie. After limit moves, it sorts the rest from left to right, which always
-// terminates.
+// moves sorts a permutation of 0 to len(p)-1 in place, and returns the elements that it moved, in order. Each move puts the
+// element x at position x, but later moves may shift it again.
+//
+// It first works greedily: it moves the element that is furthest from its position, the first one on a tie. That usually takes
+// few moves. After limit such moves, it sorts the rest from left to right, which always terminates.
 func moves(p []int32, limit int, g *guard) (moved []int32) {
 	move := func(at int) {
 		x := p[at]

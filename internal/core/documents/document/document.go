@@ -35,10 +35,10 @@ type Document struct {
 	Head    string // the first document of the list, or ""
 	Next    string // the next document of the list
 	Prev    string // the previous document; stored but not hashed
-	Keyed   bool   // the entries are a set, sorted by ID
+	Keyed   bool   // the entries are a set, sorted by ID; JSON calls this the type "hash"
 	Entries []Entry
 
-	// The pending changes of a local copy.
+	// The pending changes of a local copy: see commit.go.
 	Changes   []Change  // relative to Base or, if that is nil, to the cluster's state
 	ChangesID string    // the edit ID under which they are sent
 	Base      *Document // the state that includes the changes already in flight
@@ -60,17 +60,19 @@ func (d *Document) sum() uint32 {
 	return h.end()
 }
 
-// hasher computes the CRC of the low bytes of the UTF-16 code units of its input. It buffers the input, because a CRC of many
-// bytes at once is faster.
+// hasher computes the CRC of the low bytes of the UTF-16 code units of its input. That is what a JavaScript client gets by
+// taking one byte for each character code, and both must compute the same hash. The hasher buffers its input, because a CRC of
+// many bytes at once is faster.
 type hasher struct {
 	keyed bool
 	sum   uint32 // the CRC of what has been flushed
-	sigs  uint64 // of a keyed document: the sum of their CRCs
+	sigs  uint64 // for a keyed document: the sum of the CRCs of its sigs
 	n     int    // bytes in buf
 	buf   [512]byte
 }
 
-// add appends a text. It never splits a character between two buffers.
+// add appends a text to the input. It never splits a character between two buffers, because flush converts each buffer
+// separately.
 func add[S ~string | ~[]byte](h *hasher, s S) {
 	if len(s) <= len(h.buf)-h.n {
 		h.n += copy(h.buf[h.n:], s)
@@ -82,7 +84,7 @@ func add[S ~string | ~[]byte](h *hasher, s S) {
 			n--
 		}
 		if n == 0 && h.n == 0 {
-			n = min(len(s), len(h.buf)) // not UTF-8
+			n = min(len(s), len(h.buf)) // a whole buffer without the start of a character is not UTF-8, so split it anywhere
 		}
 		h.n += n
 		s = s[n:]
@@ -215,7 +217,8 @@ func invalidID(field, s string) error {
 	return nil
 }
 
-// wrongID is invalidID for MergeTo. Companies store its texts, so they must not change; package refusal rewords them for display.
+// wrongID is like invalidID, but for MergeTo, which runs in the state machine. Companies store the texts of its errors, so they
+// must never change. Package refusal rewords them for display.
 func wrongID(field, s string) error {
 	switch {
 	case len(s) > MaxID:

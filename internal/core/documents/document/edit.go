@@ -27,15 +27,20 @@ const ( // flags in a change's kind byte
 	hasAfter = 0x80
 )
 
-// AppendEdit encodes an edit:
+// AppendEdit encodes an edit. Texts and entries are encoded as in bytes.go.
 //
-//	version 1, id, of   a byte, with 0x80 if the edit is fresh; two texts
-//	rev, n              varints: n changes follow
-//	kind                a byte, with 0x40 if Was and 0x80 if After follow
-//	  + M               an entry; + has its position before it, a varint
-//	  - >               the entry's id; > has its position before it
-//	  HEAD_M NEXT_M     the link
-//	  was, after        texts
+//	byte     editVersion, plus freshFlag
+//	2 texts  ID and Of
+//	varint   Rev
+//	varint   the number of changes
+//
+// Each change follows as:
+//
+//	byte     its Kind, plus hasWas and hasAfter
+//	varint   Index, only for Insert and Move
+//	         the entry for Insert and Modify, the entry's ID for Remove and Move, or else the link
+//	text     Was, if hasWas is set
+//	text     After, if hasAfter is set
 func AppendEdit(b []byte, e *Edit) []byte {
 	version := byte(editVersion)
 	if e.Fresh {
@@ -93,7 +98,7 @@ func ParseEdit(b []byte) (*Edit, error) {
 	if n > MaxChanges {
 		return nil, tooManyChanges(n)
 	}
-	if n > uint64(len(b)) {
+	if n > uint64(len(b)) { // each change takes at least a byte, so do not allocate for a damaged count
 		p.fail()
 		n = 0
 	}

@@ -31,7 +31,7 @@ func (d *Document) AppendJSON(b []byte, index bool) []byte {
 	if index {
 		b = d.appendIndex(append(b, `,"__index":`...))
 	}
-	if d.isAhead() {
+	if d.isAhead() { // a local copy with pending changes
 		b = AppendChanges(append(b, `,"__changes":`...), d.Changes)
 		b = appendQuoted(append(b, `,"__changes_id":`...), d.ChangesID)
 	}

@@ -9,8 +9,8 @@ import (
 const (
 	// MaxDepth is how deeply lists and objects may be nested in an entry. The entry itself is the first level.
 	MaxDepth = 64
-	// MaxChangeList is the length of a list of changes that is not an edit: the input of a tool, or a document's __changes. Diff
-	// never returns more: for each entry a modification and nine moves, and the two links.
+	// MaxChangeList limits a list of changes that is not an edit: the input of a tool, or a document's __changes. Diff never
+	// returns more. It yields at most one modification and nine moves for each entry, and two changes of links.
 	MaxChangeList = 10*MaxEntries + 2
 	// MaxEditSize is the size of an encoded edit in bytes. It has to fit into one message, with the document's key.
 	MaxEditSize = message.MaxData
@@ -19,7 +19,7 @@ const (
 // quota is what remains of a limit while the parser builds a document or an edit.
 type quota struct {
 	left    int
-	refusal string
+	refusal string // the error text for exceeding the limit
 }
 
 var (
@@ -58,8 +58,8 @@ type guard struct {
 	err   error
 }
 
-// step reports whether the work may continue on a document with that many entries. An edit may exceed MaxEntries between its
-// insertions and its removals, and so may a tool.
+// step reports whether the work may continue on a document with that many entries. It allows MaxChanges more than MaxEntries,
+// because an edit may insert entries before it removes others, and so may a tool.
 func (g *guard) step(entries int) bool {
 	if g == nil {
 		return true

@@ -24,15 +24,16 @@ type Report struct {
 	Repeated bool     // the edit is a duplicate; Met and Dropped are the original ones, if the history still has them
 }
 
-// Row types of a report. A report is a 4-byte hash, a byte that is 1 for a duplicate, and rows. A row is its type, the index of
-// the change as a varint, and the previous entry or link.
+// An encoded report is a 4-byte hash, a byte that is 1 for a duplicate, and one row for each conflict or skipped change. A row
+// is its type, the index of the change as a varint, and the content that the change found. These are the row types.
 const (
-	rowDropped = iota
-	rowEntry
-	rowLink
-	rowRefused = 0x80 // a flag: the change was skipped
+	rowDropped = iota // the change was skipped; no content follows
+	rowEntry          // a conflict; the previous entry follows
+	rowLink           // a conflict; the previous link follows
+	rowRefused = 0x80 // a flag for rowEntry and rowLink: the change was not applied
 )
 
+// appendReport returns an encoded report. repeated is 1 for a duplicate, and otherwise 0.
 func appendReport(sum uint32, repeated byte, rows []byte) []byte {
 	b := make([]byte, 0, 5+len(rows))
 	b = binary.LittleEndian.AppendUint32(b, sum)
@@ -92,7 +93,8 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	return r, nil
 }
 
-// merger applies an edit to a stored document.
+// merger applies an edit to a stored document, without decoding the entries. The stored entries have the numbers 0 to
+// len(ends)-1 in its entryOrder, and higher numbers refer to the entries of the edit's changes.
 type merger struct {
 	*frame
 	*entryOrder[[]byte]
@@ -102,7 +104,7 @@ type merger struct {
 	maybeDuplicate bool   // the edit may duplicate one that has left the history
 	rows           []byte // of the report
 
-	quoted map[subject]bool // what the report has quoted since it outgrew maxReports
+	quoted map[subject]bool // the entries and links whose content the report has included since it outgrew maxReports
 }
 
 // subject is an entry or a link of the stored document.
@@ -150,6 +152,8 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 	}
 
 	m.summary = summary
+	// An edit whose base version predates the history may have been applied already, without a trace. It must not overwrite
+	// anything that has changed since (DOCUMENT4).
 	m.maybeDuplicate = !e.Fresh && e.Rev < m.forgotten
 	for i := range e.Changes {
 		m.change(i)
@@ -179,15 +183,18 @@ func (m *merger) conflict(i int, kind byte, was []byte) (apply bool) {
 	if !apply {
 		kind |= rowRefused
 	}
+	// An entry's change without an annotation claims nothing about what its writer saw, so it is reported only if it is refused.
 	if !apply || c.Was != "" || kind == rowLink {
 		m.quote(kind, i, was)
 	}
 	return apply
 }
 
-// quote adds a row with the entry or link that change i met. A report larger than maxReports quotes each of them only once more,
-// and lists further refused changes as dropped, so it is never much larger than the document. Such a report is not stored, which
-// is why this limit does not affect replicated state (DOCUMENT6).
+// quote adds a row to the report with was, the entry or link that change i found.
+//
+// Once the report is larger than maxReports, it includes each entry or link only once more, and lists further refused changes of
+// it as dropped. A report is therefore never much larger than the document. The history does not store such a large report, so
+// this limit does not affect replicated state (DOCUMENT6).
 func (m *merger) quote(kind byte, i int, was []byte) {
 	c := &m.edit.Changes[i]
 	s := subject{entry: c.Entry.ID}
@@ -230,7 +237,7 @@ func (m *merger) change(i int) {
 		if c.Kind != Remove && sig == c.Entry.Sig {
 			return // already applied
 		}
-		unseen := c.Kind != Insert && sig != c.Was
+		unseen := c.Kind != Insert && sig != c.Was // the entry is not the one that the writer saw
 		if unseen && !m.conflict(i, rowEntry, current) {
 			return
 		}

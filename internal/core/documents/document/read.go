@@ -81,7 +81,7 @@ func (w *walker) document(isBase bool) *Document {
 			default:
 				d.Base = w.document(true)
 			}
-		case "_hash", "__index", "__base_sync":
+		case "_hash", "__index", "__base_sync": // accepted, but not used
 			w.skip()
 		default:
 			w.fail("unknown document field %s; store your own data in the entries", message.Quote(name))
@@ -97,7 +97,7 @@ func (w *walker) document(isBase bool) *Document {
 // entries reads the entries of a document, from an array or from an object that has their IDs as names.
 func (w *walker) entries() (all []Entry) {
 	seen := map[string]bool{}
-	count, size := entryCount, documentSize
+	count, size := entryCount, documentSize // copies of the quotas, which this call uses up
 	add := func(id string) {
 		if !w.spend(&count, 1) {
 			return
@@ -126,8 +126,8 @@ func (w *walker) entries() (all []Entry) {
 	return all
 }
 
-// entry reads an entry. id is its member name, if it has one. Its size is charged to size; nil stands for the limit of a single
-// entry.
+// entry reads an entry. If the entries are the members of an object, id is this member's name; otherwise it is empty. The
+// entry's bytes are subtracted from the quota size. If size is nil, the limit for a single entry applies.
 func (w *walker) entry(id string, size *quota) (e Entry) {
 	e.ID = id
 	if w.peek() != '{' {
@@ -222,7 +222,8 @@ func (c *Change) parts() int {
 	return 2
 }
 
-// part reads element i of a change's JSON array into c.
+// part reads element i of a change's JSON array into c. The elements are the kind, the position (only for Insert and Move), the
+// entry, ID or link, and an optional annotation.
 func (w *walker) part(c *Change, i int, size *quota) {
 	switch {
 	case i == 0:
@@ -235,7 +236,7 @@ func (w *walker) part(c *Change, i int, size *quota) {
 		if c.Kind == 0 {
 			w.fail("unknown change type %s: expected +, -, M, >, HEAD_M or NEXT_M", message.Quote(word))
 		}
-	case i == c.parts():
+	case i == c.parts(): // the annotation
 		note := w.text("the annotation at the end of a change")
 		if c.Kind == Insert || c.Kind == Move {
 			c.After = &note

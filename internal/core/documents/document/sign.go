@@ -10,9 +10,11 @@ import (
 	"dmalloc/message"
 )
 
-// Sign gives each entry the id and sig that it lacks. It also replaces the sig of an entry that was changed without getting a new
-// one: a generated sig that does not fit the content, or the sig that the entry has in was with another body. was is the stored
-// document, or nil. draw returns a new id.
+// Sign gives each entry the ID and sig that it lacks. was is the stored document, or nil. draw returns a new random ID.
+//
+// Sign also replaces the sig of an entry that was changed without getting a new one. It detects that in two ways: a sig that
+// dmalloc generated no longer matches the entry's content (signature.go), or was has the entry with the same sig but another
+// body.
 func Sign(d, was *Document, draw func() string) *Document {
 	x := *d
 	x.Entries = slices.Clone(d.Entries)
@@ -63,7 +65,7 @@ func sign(e *Entry, old map[string]*Entry, draw func() string) {
 	}
 }
 
-// changedUnderSig reports whether e has the sig of was, which may be nil, but another body.
+// changedUnderSig reports whether e has the same sig as was, but another body. was may be nil.
 func changedUnderSig(e, was *Entry) bool {
 	return was != nil && was.Sig == e.Sig && !sameBody(was.Body, e.Body)
 }

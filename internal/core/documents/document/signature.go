@@ -12,8 +12,9 @@ import (
 //
 //	~  5 characters of nonce  6 characters of SHA-256 over nonce, id and body
 //
-// If such a sig comes back with other content, as from a file that was edited by hand, it is recognized without knowing the
-// document's history, and replaced. Sigs that clients choose have another form and are opaque.
+// If an entry comes back with such a sig but other content, for example from a file that was edited by hand, the checksum
+// reveals the change without the document's history, and Sign replaces the sig. Sigs that clients choose have another form, and
+// are not checked.
 const (
 	sigMark   = '~'
 	sigPrefix = 6 // the mark and the nonce
@@ -57,8 +58,9 @@ func (e *Entry) verified() bool {
 	return e.hasGeneratedSig() && withChecksum(e.Sig[:sigPrefix], e) == e.Sig
 }
 
-// HashCovers reports whether the hash of d depends on all of its content, so that it can replace a version in a condition. It
-// does not if d has links, which the hash confuses or omits, or an entry whose sig says nothing about its content.
+// HashCovers reports whether the hash of d depends on all of its content, so that a condition can use the hash in place of a
+// version. That is not so if d has links: the hash omits Prev, and does not separate Head from Next. Nor is it so if an entry's
+// sig has no valid checksum of its content.
 func HashCovers(d *Document) bool {
 	hasLinks := d.Head != "" || d.Next != "" || d.Prev != ""
 	unverified := func(e Entry) bool { return !e.verified() }

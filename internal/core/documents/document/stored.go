@@ -14,8 +14,11 @@ const (
 	flagKeyed     = 1
 
 	maxReports = 16 << 10 // bytes of reports in the history; the oldest are dropped first, but their edit IDs stay
+	// Besides its report, a record of the history has a length byte, an ID, a version of up to 10 bytes and the report's length
+	// in 3.
 	maxHistory = maxReports + HistoryLen*(1+MaxEditID+10+3)
-	// MaxContent limits the stored size of a document's entries.
+	// MaxContent limits the stored size of a document's entries. It leaves space for the history, and 1024 bytes for the other
+	// fields.
 	MaxContent = message.MaxValue - maxHistory - 1024
 )
 
@@ -97,7 +100,7 @@ func (f *frame) read() []Entry {
 	size := 0
 	for i := range all {
 		e := f.entry(int32(i))
-		size += int(e[0]) + int(e[1])
+		size += int(e[0]) + int(e[1]) // the lengths of the ID and the sig
 	}
 
 	var texts strings.Builder
@@ -183,13 +186,13 @@ func appendEditRecord(b []byte, m editRecord) []byte {
 	return append(b, m.report...)
 }
 
-// historySummary holds what addEdit needs to know about a history.
+// historySummary holds what addEdit needs to know about a history, in order to drop its oldest record without parsing it again.
 type historySummary struct {
-	edits   int
+	edits   int    // number of records
 	reports int    // total size of the reports
-	first   int    // size of the oldest report
+	first   int    // size of the oldest record's report
 	second  int    // offset of the second record
-	before  uint64 // the document's version before the second edit
+	before  uint64 // the document's version before the second record's edit
 }
 
 // findEdit looks up an edit in a history. If it is absent, findEdit also returns a summary of the history.
@@ -226,8 +229,9 @@ func findEdit(history []byte, id string) (report []byte, known bool, p historySu
 	return nil, false, p
 }
 
-// addEdit appends an edit to a history with the summary p. If the history is full, it drops the oldest edit. The new history is
-// kept followed by latest, and now is the version up to which edits may be missing from it.
+// addEdit appends the record m to a history with the summary p. If the history is full, it drops the oldest record. To save a
+// copy, it returns the new history in two parts: kept, followed by latest. now is the new value of forgotten, the version up to
+// which edits may be missing from the history.
 func addEdit(history []byte, p historySummary, forgotten uint64, m editRecord) (kept, latest []byte, now uint64) {
 	if p.edits == HistoryLen {
 		history = history[p.second:]
@@ -316,8 +320,8 @@ func (d *Document) bounds() error {
 
 // size returns the stored size of the entry.
 func (e *Entry) size() int {
-	n := 3 + len(e.ID) + len(e.Sig) + len(e.Body)
-	for rest := len(e.Body); rest >= 0x80; rest >>= 7 {
+	n := 3 + len(e.ID) + len(e.Sig) + len(e.Body)       // the three lengths take at least a byte each
+	for rest := len(e.Body); rest >= 0x80; rest >>= 7 { // the further bytes of the body's length, which is a varint
 		n++
 	}
 	return n

@@ -31,15 +31,18 @@ func SignByContent(d *Document) *Document {
 	}
 
 	for i := range x.Entries {
-		if e := &x.Entries[i]; e.Sig == "" { // the nonce depends on the body too, which makes a collision of two sigs unlikely
+		// The nonce is derived from the body too, which makes a collision of two sigs unlikely.
+		if e := &x.Entries[i]; e.Sig == "" {
 			e.Sig = newSig(e, string(normalBody(e.Body)))
 		}
 	}
-	return Sign(&x, nil, nil)
+	return Sign(&x, nil, nil) // replaces outdated sigs; every entry has an ID and a sig by now, so Sign draws none
 }
 
-// KeepSigs returns the signed document d with sigs that differ from those in was, which may be nil, exactly where the entries
-// differ. The exception is a sig that a client chose in place of another that a client chose: that counts as a change.
+// KeepSigs adjusts the sigs of the signed document d, so that they differ from those in was exactly where the entries differ. An
+// unchanged entry gets its old sig back, and a changed one that still has its old sig gets a new one. was may be nil.
+//
+// There is one exception: if a client has replaced one sig of its own choice with another, the entry counts as changed.
 func KeepSigs(d, was *Document) *Document {
 	x := *d
 	old := byID(was)

@@ -138,8 +138,9 @@ func (f *toolRun) fail(name string, err error) {
 	}
 }
 
-// read parses an input. If the input is an object with one of the wrappers as a member, such as the answer of a command, parse
-// reads that member. Earlier wrappers take precedence.
+// read calls parse for the input with the given name, and reports whether it succeeded. The input may be wrapped in an object,
+// such as the JSON output of a command. If it has a member named in wrappers, parse reads only that member. Earlier names take
+// precedence.
 func (f *toolRun) read(name string, parse func(*walker), wrappers ...string) bool {
 	if !f.poll() {
 		return false
@@ -181,7 +182,7 @@ func memberOffset(b []byte, names []string) (offset int) {
 	return offset
 }
 
-// document reads a document, or an answer that has one.
+// document reads an input that is a document, or a command's output that contains one.
 func (f *toolRun) document(name string) (d *Document) {
 	if !f.read(name, func(w *walker) { d = w.document(false) }, "document") {
 		return &Document{}
@@ -199,7 +200,7 @@ func (f *toolRun) two(a, b string) (x, y *Document) {
 	return x, y
 }
 
-// changes reads a list of changes, or an answer, an edit or a document that has one.
+// changes reads an input that is a list of changes, or a command's output, an edit or a document that contains one.
 func (f *toolRun) changes() (all []Change) {
 	if !f.read("changes", func(w *walker) { all = w.changes(listCount, nil) }, "changes", "__changes") {
 		return nil

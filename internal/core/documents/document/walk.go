@@ -30,7 +30,8 @@ func decodeValid(b []byte) ([]byte, error) {
 	}
 }
 
-// walker reads JSON that is known to be valid. It reports only what documents forbid, such as two members of one name.
+// walker reads JSON that is known to be valid, so it checks neither the syntax nor the end of its input. It reports only what
+// documents forbid, such as two members with the same name.
 type walker struct {
 	b     []byte
 	at    int
@@ -135,6 +136,7 @@ func shortName(name string) string {
 
 // name reads the name of a member, with its quotes.
 func (w *walker) name() string {
+	// Fast path: a name without a backslash ends at the next quote.
 	end := bytes.IndexByte(w.b[w.at+1:], '"') + w.at + 2
 	if name := w.b[w.at:end]; bytes.IndexByte(name, '\\') < 0 {
 		w.at = end
@@ -250,7 +252,7 @@ func (w *walker) unicodeEscape(b []byte) []byte {
 	r := w.unit()
 	if utf16.IsSurrogate(r) {
 		if w.b[w.at+1] == '\\' && w.b[w.at+2] == 'u' {
-			half := w.at
+			half := w.at // the end of the first escape, in case the second does not complete a pair
 			w.at += 2
 			if whole := utf16.DecodeRune(r, w.unit()); whole != utf8.RuneError {
 				return utf8.AppendRune(b, whole)

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxUnlogged limits the bytes of replies that wait with one document, because they share its message. Beyond this, changes
-	// wait for the write-back.
+	// maxUnlogged limits the bytes of replies that wait for the write-back of one document, because they must fit in one message
+	// with it. Beyond this limit, changes wait for the write-back.
 	maxUnlogged = 32 << 10
 	// answerSize bounds the size of an encoded reply without its text.
 	answerSize = 116
@@ -24,7 +24,8 @@ type unlogged struct {
 	bytes int
 }
 
-// add appends an answer, and drops those whose replies its client has confirmed.
+// add appends an answer. It drops the same client's answers whose sequence numbers are below a.Low, because the client has
+// received those and will not retry them.
 func (u *unlogged) add(a company.LiveAnswer) {
 	kept := u.all[:0]
 	sent := u.sent
@@ -42,7 +43,7 @@ func (u *unlogged) add(a company.LiveAnswer) {
 	u.bytes += answerSize + len(a.Text)
 }
 
-// logged drops the answers that were sent.
+// logged drops the answers that were sent in a write-back, once the log has them.
 func (u *unlogged) logged() {
 	for _, a := range u.all[:u.sent] {
 		u.bytes -= answerSize + len(a.Text)
@@ -71,7 +72,8 @@ type requestID struct {
 	seq    uint64
 }
 
-// recent holds the newest answers of a leader in a cluster whose format cannot log them.
+// recent holds the newest answers that cannot go to the log, either because the cluster's data format does not allow it or
+// because their document already has maxUnlogged bytes of them.
 type recent struct {
 	byID  map[requestID]company.LiveAnswer
 	order []requestID // the oldest first
@@ -124,7 +126,7 @@ func (s *Set) Answered(m *message.Message, key []byte) (company.LiveAnswer, bool
 	return a, found
 }
 
-// Repeat answers a repeated request with its first outcome. The Set has the document that x changes.
+// Repeat answers a retried request m with first, the outcome of its first attempt. The document that x changes must be loaded.
 func (s *Set) Repeat(m *message.Message, x *message.Item, first company.LiveAnswer) Step {
 	a := m.Answer(first.Code, first.Text)
 	a.Value = first.Value

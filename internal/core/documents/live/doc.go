@@ -4,6 +4,11 @@
 //	request ─▶ Plan ─▶ still the leader? ─▶ Accept ─▶ reply, change feed
 //	                                           └─▶ dirty queue ─▶ NextWriteBack ──PAGEOUT──▶ log ─▶ WriteBackDone
 //
+// A live namespace trades durability for speed: the leader answers a change from memory, and writes the document to the Raft log
+// later, in a PAGEOUT request. That is a write-back. A document is dirty while the log lacks its latest version or the replies
+// to its changes. A row is one document in a write-back or in the change feed. The leader reserves a range of version numbers in
+// the log in advance, and the clock of a Set is the last version that it has issued.
+//
 //	LIVE1  Versions increase across all documents of a Set, and each is issued once. They are reserved in the log, so a later
 //	    leader's versions are greater.
 //	LIVE2  A document stays in the queue until the log has exactly its cached version.

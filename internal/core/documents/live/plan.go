@@ -18,7 +18,8 @@ func Change(items []message.Item) (at int, ok bool) {
 		case message.CheckKey:
 		case message.SetKey, message.DropKey, message.EditKey:
 			x := &items[i]
-			needsLog := x.TTL != 0 || x.Deadline != 0 || x.Version != 0 || x.IsUpdate() // deadlines, moves and updates
+			// A Set supports no expiry, no keys that arrive with their version from another company, and no in-place updates.
+			needsLog := x.TTL != 0 || x.Deadline != 0 || x.Version != 0 || x.IsUpdate()
 			if at >= 0 || needsLog {
 				return 0, false
 			}
@@ -50,7 +51,7 @@ type Step struct {
 func (s *Set) Plan(m *message.Message, items []message.Item, at int, version func(key []byte) uint64) Step {
 	x := &items[at]
 	d := s.docs[string(x.Key)]
-	if d.answers.bytes >= maxUnlogged && !d.full {
+	if d.answers.bytes >= maxUnlogged && !d.full { // if the company is full, waiting for a write-back would not help
 		return Step{MustWait: true}
 	}
 
@@ -83,6 +84,7 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		}
 	}
 
+	// Evaluate the checks. The Value of a CheckKey is the version that the key must have.
 	for i := range items {
 		y := &items[i]
 		if y.Kind != message.CheckKey {
@@ -101,11 +103,11 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 	switch {
 	case mergeErr != nil:
 		return refuse(m.Fail(mergeErr))
-	case x.Kind == message.DropKey && d.version == 0:
+	case x.Kind == message.DropKey && d.version == 0: // the document does not exist
 		return done(0)
 	case d.full && x.Kind != message.DropKey:
 		return refuse(m.Answer(message.OutOfMemory, "the document's company is out of space; nothing was changed; delete other documents, free allocations or add nodes"))
-	case s.Left() == 0:
+	case s.Left() == 0: // the reserved versions are used up
 		return Step{MustWait: true}
 	}
 
@@ -120,7 +122,7 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		step.edit = x.Data
 	}
 	done(step.version)
-	step.Answer.Index = s.clock + 1
+	step.Answer.Index = s.clock + 1 // the clock after Accept
 	return step
 }
 
@@ -158,7 +160,8 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 	return r
 }
 
-// Look answers a LOOK that only checks versions.
+// Look answers a LOOK that only checks versions. The Value of each item is the version that its key must have, or 0 if the key
+// must not exist. version supplies the versions of keys that are not in the Set.
 func (s *Set) Look(m *message.Message, items []message.Item, version func(key []byte) uint64) *message.Message {
 	absent := slices.ContainsFunc(items, func(x message.Item) bool { return x.Value == 0 })
 	for i := range items {
@@ -171,7 +174,9 @@ func (s *Set) Look(m *message.Message, items []message.Item, version func(key []
 	}
 
 	a := m.Answer(message.Done, "")
-	if absent { // an absent key may have been created and removed; for others the version suffices
+	// An equal version proves that a key is unchanged. But an absent key may have been created and removed in between, so the
+	// reply says as of which version it was absent.
+	if absent {
 		a.Index = s.clock
 	}
 	return a

@@ -37,9 +37,9 @@ type doc struct {
 	version   uint64   // 0 if it does not exist
 	logged    uint64   // its version in the log
 	value     []byte   // the stored encoding; immutable
-	sent      uint64   // the version in the last row sent
+	sent      uint64   // the version in its last write-back
 	uncertain []uint64 // versions whose write-back has an unknown outcome, so the log may have one of them instead of logged
-	full      bool     // the company had no space for it
+	full      bool     // its last write-back failed, because the company had no space for it
 	dirty     bool     // it is in the queue
 	answers   unlogged
 	element   *list.Element // its place in Set.lru
@@ -185,7 +185,7 @@ func (s *Set) WriteBackDone(results []byte) (lost []string, again bool) {
 		default:
 			// The log has another version than expected. It is not the one that was sent, or the row would have been accepted.
 			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent })
-			if n := len(d.uncertain); n > 0 { // an earlier write-back may have succeeded
+			if n := len(d.uncertain); n > 0 { // an earlier write-back may have succeeded, so try again from that version
 				d.logged = d.uncertain[n-1]
 				d.uncertain = d.uncertain[:n-1]
 				again = true
@@ -232,17 +232,19 @@ func (s *Set) enqueue(d *doc) {
 	}
 }
 
-// Mark identifies the changes that were not in the log at one moment.
+// Mark identifies the changes that were not in the log at one moment, so that a caller can wait until they are. The caller gets
+// a Mark, passes it to Extend after each WriteBackDone, and is done when Passed is true.
 type Mark struct {
-	queued   uint64
-	inFlight bool // rows were in flight, and their documents may already have had newer changes
+	queued   uint64 // Set.queued at that moment
+	inFlight bool   // rows were in flight, and their documents may already have had newer changes
 }
 
-// Mark returns the mark of this moment. Until it has passed, the caller hands it to Extend after each WriteBackDone.
+// Mark returns the mark of this moment.
 func (s *Set) Mark() Mark { return Mark{s.queued, s.inFlight > 0} }
 
-// Extend makes m cover the documents that WriteBackDone has queued again, if they may still have changes from before m. again is
-// WriteBackDone's result. Rows that were sent after m have all those changes, so constant edits cannot keep m from passing.
+// Extend makes m cover the documents that WriteBackDone has queued again, if they may still have changes from before m. That is
+// so if their rows were sent before m was taken, or must be resent; again is WriteBackDone's result. Any row that is sent after
+// m has all of those changes. So continuous edits cannot keep m from passing.
 func (s *Set) Extend(m *Mark, again bool) {
 	if again || m.inFlight {
 		*m = Mark{queued: s.queued}

@@ -14,22 +14,24 @@ const (
 
 // Copy is a local copy of a document with its pending edits. It is immutable: Do returns a new one.
 type Copy struct {
-	Document *document.Document // the cluster's version; empty if it has none
-	Rev      uint64             // its version; 0 if it is not known to exist
+	Document *document.Document // the cluster's state of the document; empty if it has none
+	Rev      uint64             // the version of that state; 0 if the document is not known to exist
 	Asked    bool               // the cluster has reported its state
 	Stale    bool               // a change was missed, so the whole document must be fetched
-	Gone     bool               // the document was removed while edits were unsent; Document is its last state
-	Sent     *Sent
-	Next     []document.Change // unsent changes, made after those of Sent
-	Since    int64             // when the first change in Next was made, in milliseconds
-	Refused  *message.Error    // why the cluster rejected Sent
-	Lost     []Loss            // conflicts not yet reported to the user
-	Drop     bool              // the user removed the document after Sent, and Next starts a new one
-	Seen     uint64            // the version that the user removed
-	Floor    uint64            // versions up to this one are known to be removed
+	Gone     bool               // others removed the document while edits were unsent; Document is its last state
+	Sent     *Sent              // the batch in flight, or nil
+	Next     []document.Change  // unsent changes, made after those of Sent
+	Since    int64              // when the first change in Next was made, in milliseconds
+	Refused  *message.Error     // why the cluster rejected Sent
+	Lost     []Loss             // conflicts not yet reported to the user
+	Drop     bool               // the user removed the document after Sent, and Next starts a new one
+	// Seen is the version that the user removed. The removal is sent only if Rev still equals it. It advances with Rev when a
+	// new version has only this copy's own edits.
+	Seen  uint64
+	Floor uint64 // versions up to this one are known to be removed
 
 	shown *document.Document // see Shown
-	hash  string             // of the document, in an outline
+	hash  string             // the hash of the document while Document is nil: see outline.go
 }
 
 // Sent is a batch of changes in flight.
@@ -38,9 +40,9 @@ type Sent struct {
 	Rev     uint64 // the version on which the changes are based
 	Since   int64  // when the first of them was made
 	Changes []document.Change
-	At      uint64 // the version that includes them, once they are acknowledged
+	At      uint64 // the version that includes them; 0 until the cluster has acknowledged them
 	Hash    string // the hash of that version
-	In      bool   // Copy.Document includes them
+	In      bool   // Copy.Document already includes them
 	Removal bool   // the batch removes the document if it is still at Rev
 }
 
@@ -118,14 +120,14 @@ func Changes(shown, next *document.Document) []document.Change {
 
 // normalize finishes a step: it retires an acknowledged batch and recomputes the visible document.
 func (c *Copy) normalize() *Copy {
-	// An edit that changed nothing causes no event, so its version is adopted here.
+	// An acknowledged edit that changed nothing causes no event from the cluster, so its version is adopted here.
 	if s := c.Sent; s != nil && s.At > c.Rev && !s.Removal && document.Hash(c.Document) == s.Hash {
 		if c.Seen == c.Rev {
 			c.Seen = s.At
 		}
 		c.Rev = s.At
 	}
-	if s := c.Sent; s != nil && s.At != 0 && (s.In || c.Rev >= s.At) {
+	if s := c.Sent; s != nil && s.At != 0 && (s.In || c.Rev >= s.At) { // the batch is acknowledged, and Document includes it
 		c.Sent = nil
 	}
 
@@ -156,15 +158,17 @@ func (c *Copy) edit(changes []document.Change, timeMS int64) {
 		return
 	}
 
-	// If others' changes make the coalesced changes give another result, keep the changes separate.
+	// Coalescing reorders changes. Together with changes from others, that can give another document than the user made. In that
+	// case, keep the changes separate.
 	c.normalize()
 	if document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) {
 		c.Next = slices.Concat(before, changes)
 	}
 }
 
-// add appends changes to Next, and reports whether it coalesced any. Repeated changes of an entry become one, which retains the
-// content that the writer saw first. An unsent insertion and its removal cancel out.
+// add appends changes to Next, and reports whether it coalesced any. Repeated changes of an entry become one, which keeps the
+// annotation of the first, and so the content that the writer originally saw. An unsent insertion and its removal cancel out,
+// unless another change refers to that entry for its position.
 func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 	if len(c.Next) == 0 {
 		c.Since = timeMS
@@ -234,10 +238,10 @@ func (c *Copy) startSend(id string) {
 	switch {
 	case c.Sent != nil || c.Gone:
 		return
-	case c.Drop && c.Rev != c.Seen:
+	case c.Drop && c.Rev != c.Seen: // others have changed the document since the user removed it
 		c.cancelRemoval()
 		return
-	case c.Drop && c.Rev != 0:
+	case c.Drop && c.Rev != 0: // the removal is a batch of its own
 		c.Sent = &Sent{ID: id, Rev: c.Rev, Removal: true}
 		c.Drop = false
 		return
@@ -249,7 +253,7 @@ func (c *Copy) startSend(id string) {
 	c.Drop = false
 	n := 0 // the number of changes that fit in the batch
 	for size := 0; n < len(c.Next) && n < document.MaxChanges; n++ {
-		size += len(c.Next[n].Entry.Body) + 2*document.MaxID
+		size += len(c.Next[n].Entry.Body) + 2*document.MaxID // an estimate, with space for an ID and a sig
 		if n > 0 && size > maxBatchBytes {
 			break
 		}
@@ -299,7 +303,8 @@ func (c *Copy) answered(s *Step) {
 
 	loss := Loss{Met: s.Met}
 	for _, x := range s.Dropped {
-		if x.Kind == document.Modify || x.Kind == document.Insert { // the other changes agree with the removal
+		// A removal or a move of an entry that others have removed loses nothing, so it is not reported.
+		if x.Kind == document.Modify || x.Kind == document.Insert {
 			loss.Dropped = append(loss.Dropped, x)
 		}
 	}
@@ -316,7 +321,8 @@ func (c *Copy) answered(s *Step) {
 		return
 	}
 
-	// If the changes alone explain the new hash, nobody else has changed anything.
+	// If applying the batch locally gives the hash in the reply, nobody else has changed anything. The copy can then adopt the
+	// new version without waiting for it to arrive.
 	guess := document.Replay(c.Document, sent.Changes)
 	if document.Hash(guess) == s.Hash {
 		if c.Seen == c.Rev {
@@ -350,7 +356,7 @@ func (c *Copy) applyRemote(s *Step) {
 		return
 	}
 
-	d := s.Document
+	d := s.Document // nil if the step has only the changes since the version s.From
 	switch {
 	case d != nil:
 		c.Stale = false
@@ -375,6 +381,7 @@ func (c *Copy) applyRemote(s *Step) {
 
 	// The new state may already include the batch in flight.
 	if c.Sent != nil && slices.Contains(s.Edits, c.Sent.ID) {
+		// If the batch is the only difference, the new version is one that the user has seen.
 		if c.Seen == rev && document.Hash(d) == document.Hash(document.Replay(was, c.Sent.Changes)) {
 			c.Seen = s.Rev
 		}
@@ -392,11 +399,11 @@ func (c *Copy) removedRemotely(rev uint64) {
 	switch {
 	case outdated:
 		return
-	case c.Gone || notKnownToExist:
+	case c.Gone || notKnownToExist: // nothing new
 		c.Asked = true
 		c.Stale = false
 		return
-	case c.removing():
+	case c.removing(): // the user wanted it removed anyway
 		c.Sent = nil
 		c.Drop = false
 		c.Asked = true

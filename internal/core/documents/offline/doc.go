@@ -6,6 +6,10 @@
 // One batch of changes is in flight at a time. It is retried unchanged until it is answered, and the cluster deduplicates it by
 // its ID. A copy can therefore be resumed at any point, after a crash or by another process.
 //
+// The inputs of the state machine are steps (step.go). The visible document is what the user sees: the cluster's state with the
+// local changes applied. A rev is a version that the cluster has given to the document. Package document defines changes, edits
+// and sigs.
+//
 //	OFFLINE1  Connected copies converge once editing stops.
 //	OFFLINE2  No edit is lost or applied twice, whatever happens to requests and replies. The writer of an edit learns which
 //	    entries it overwrote, and gets their previous content.

@@ -5,8 +5,11 @@ import (
 	"dmalloc/message"
 )
 
-// An outline is a Copy whose Document is nil, because it has not been decoded yet. Only a copy that is [AtRest] has an outline. Its
-// fields and its methods There, Unsent, Ready and Settled are those of the whole copy; nothing else may be used before [Complete].
+// A copy is stored as a log of steps. Decoding the documents in all of them is slow, and often unnecessary. So a reader can
+// first Skim the steps, which gives an outline, and call Complete only when it needs the document.
+//
+// An outline is a Copy whose Document is nil. Only a copy that is [AtRest] has one. Its other fields and its methods There,
+// Unsent, Ready and Settled are valid; nothing else may be used before [Complete].
 
 // AtRest reports whether a copy has nothing to send, to report or to repair.
 func AtRest(c *Copy) bool {
@@ -29,7 +32,8 @@ func Checkpoint(c *Copy) *Step { return &Step{Kind: Kept, Whole: c, Hash: Hash(c
 // Skim applies an encoded step to the outline c without decoding the step's document. That works for a step that contains the whole
 // document and leaves the copy at rest. For any other step, Skim returns false and leaves c unchanged.
 //
-// current says that c has all earlier steps. Otherwise only a step that replaces the whole copy can be skimmed.
+// current says that c reflects all earlier steps. If it does not, only a step that replaces the whole copy (Kept) can be
+// skimmed.
 func Skim(c *Copy, current bool, step []byte) bool {
 	// Read the fields in the order of Step.Append, and skip those that an outline does not need.
 	p := &parser{b: step}
@@ -63,7 +67,7 @@ func Skim(c *Copy, current bool, step []byte) bool {
 		next.Since = int64(p.num())
 		unsent := p.part()
 		lost := p.part()
-		if flags&^isAsked != 0 || len(unsent)+len(lost) > 0 {
+		if flags&^isAsked != 0 || len(unsent)+len(lost) > 0 { // the copy is not at rest
 			return false
 		}
 	default:

@@ -30,11 +30,12 @@ func Redo(lost []document.Change, was, current *document.Document) (*document.Do
 	// Restore the content of the entries.
 	for _, id := range ids {
 		c := first[id]
-		from := was.Index(id)
-		at := next.Index(id)
+		from := was.Index(id) // the entry's position after the lost edits, or -1
+		at := next.Index(id)  // its position in the cluster's document, or -1
 		switch {
 		case from < 0 && at < 0: // neither document has it
 		case from < 0: // the lost edits removed it
+			// Remove it again, unless others have changed it since the writer saw it.
 			if theirs := next.Entries[at]; c.Kind == document.Insert || theirs.Sig == c.Was {
 				next = next.Delete(id)
 			} else {
@@ -48,7 +49,7 @@ func Redo(lost []document.Change, was, current *document.Document) (*document.Do
 			theirs, mine := next.Entries[at], was.Entries[from]
 			switch {
 			case theirs.Sig == mine.Sig || c.Kind == document.Move: // there is no content to restore
-			case c.Kind == document.Modify && theirs.Sig == c.Was:
+			case c.Kind == document.Modify && theirs.Sig == c.Was: // nobody else has changed it
 				next = next.Edit(mine)
 			default:
 				modify := document.Change{Kind: document.Modify, Entry: mine}

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Kind is the type of a Step. The values are stored in files and must not change. Each comment ends with the fields that the step
-// uses.
+// Kind is the type of a Step. The values are stored in files and must not change. In the comments below, the names after a colon
+// are the fields of Step that the kind uses.
 type Kind uint8
 
 const (
@@ -22,7 +22,7 @@ const (
 	Removed                   // the cluster does not have the document as of a version: Rev
 	Reset                     // the cluster is a different one or has lost its state, so versions are not comparable
 	Discarded                 // the user discards the unsent edits
-	LossSeen                  // the user has seen this many entries of Lost: Rev
+	LossSeen                  // the user has seen the first entries of Lost: Rev, which is their number and not a version
 	Kept                      // a checkpoint replaces the copy: Whole
 	Again                     // the rejected batch is retried
 	Dropped                   // the user removes the document
@@ -51,7 +51,7 @@ func (c *Copy) Do(s *Step) *Copy {
 	x := *c
 	switch s.Kind {
 	case Edited:
-		x.Refused = nil // it is tried again
+		x.Refused = nil // any action of the user causes a rejected batch to be tried again
 		x.edit(s.Changes, s.When)
 	case Put:
 		x.Refused = nil
@@ -68,7 +68,7 @@ func (c *Copy) Do(s *Step) *Copy {
 		x.removedRemotely(s.Rev)
 	case Reset:
 		x.requeue()
-		x.Rev = min(x.Rev, oldestRev)
+		x.Rev = min(x.Rev, oldestRev) // any version from the new cluster must count as newer
 		x.Stale = true
 		x.Asked = false
 		x.Floor = 0
@@ -257,7 +257,8 @@ func appendPart(b []byte, part []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(part))), part...)
 }
 
-// appendChanges encodes changes as a sequence of edits of at most document.MaxChanges each.
+// appendChanges encodes changes as a sequence of edits of at most document.MaxChanges each, and ends it with an empty part. The
+// edits get a placeholder ID, because ParseEdit requires one.
 func appendChanges(b []byte, changes []document.Change) []byte {
 	for len(changes) > 0 {
 		n := min(len(changes), document.MaxChanges)

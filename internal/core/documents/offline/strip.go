@@ -10,7 +10,8 @@ import (
 // strippedBody replaces an omitted entry body. It is not valid JSON, so it cannot be mistaken for a real one.
 const strippedBody = "{?}"
 
-// Strip omits the entry bodies that d also has, so that a copy stored next to d is small. It leaves Sent intact.
+// Strip returns the copy without the entry bodies that d also has. A caller that stores both d and the copy then stores each
+// body only once. Strip leaves Sent intact.
 func (c *Copy) Strip(d *document.Document) *Copy {
 	return c.mapEntries(d, func(e, match *document.Entry) {
 		if match != nil && len(e.Body) > len(strippedBody) {

@@ -11,11 +11,13 @@ import (
 const (
 	// CallTimeout is the time that a pager has for one call.
 	CallTimeout = 10 * time.Second
-	// MaxCalls is the number of calls that a pager has open at most, not counting those that its handlers wait for.
+	// A pager's handler may itself use a document, and so wait for another call.
+	//
+	// MaxCalls is the most calls that a pager may have open, not counting those that its handlers wait for.
 	MaxCalls = 32
 	// MaxDepth is the longest chain of calls in which each handler waits for the next call.
 	MaxDepth = 32
-	// MaxOpenCalls is the number of calls that a pager has open at most, including those that its handlers wait for.
+	// MaxOpenCalls is the most calls that a pager may have open, including those that its handlers wait for.
 	MaxOpenCalls = MaxCalls * MaxDepth
 	// MaxWait is how long the broker holds a request before it replies that the work is still in progress.
 	MaxWait = time.Second
@@ -63,12 +65,12 @@ type Request struct {
 	ID        message.ClientID `json:",omitzero"` // the same in all attempts at a write
 	First     bool             `json:",omitzero"` // no other request has had this ID, so no broker can have refused it
 	Kind      Kind             `json:",omitzero"`
-	IfVersion uint64           `json:"When,omitzero"` // the write's condition
-	Receipt   bool             `json:",omitzero"`
-	Account   string           `json:",omitzero"` // the HTTP token on whose behalf a node asks
-	Parent    string           `json:",omitzero"` // the handle of the call whose handler asks
+	IfVersion uint64           `json:"When,omitzero"` // the version that the document must have for the write to apply
+	Receipt   bool             `json:",omitzero"`     // the client wants a receipt
+	Account   string           `json:",omitzero"`     // the HTTP token on whose behalf a node sends the request
+	Parent    string           `json:",omitzero"`     // if a pager's handler sends the request: the handle of its call
 
-	// PagerWatch. The broker applies Ack, Remove and Add in that order, and ignores a request whose Seq it has passed.
+	// PagerWatch. The broker applies Ack, Remove and Add in that order. It ignores a request whose Seq it has already passed.
 	Session, Seq uint64   `json:",omitzero"`
 	Ack          []string `json:",omitzero"` // the documents in the last reply
 	Remove, Add  []string `json:",omitzero"` // in PagerPoll, Add is what the pager believes to be watched
@@ -115,7 +117,7 @@ type Reply struct {
 
 	// PagerPoll.
 	Cursor  string `json:",omitzero"`
-	Reset   bool   `json:",omitzero"` // the cursor was another broker's
+	Reset   bool   `json:",omitzero"` // the request's cursor came from another broker
 	Options string `json:",omitzero"`
 	Calls   []Call `json:",omitzero"`
 
@@ -130,7 +132,9 @@ type Call struct {
 	Left       time.Duration // the time that remains for the call
 	Partial    bool          `json:",omitzero"` // Cached did not fit, and has to be fetched with PagerCached
 
-	Cached, Proposed []byte `json:"-"` // stored documents, or nil
+	// Cached is the document before the call, and Proposed is what a write would make of it. Both are in the stored encoding, or
+	// nil.
+	Cached, Proposed []byte `json:"-"`
 }
 
 // Err returns the outcome of the step.
@@ -141,8 +145,8 @@ func (r *Reply) Err() error {
 	return message.Errorf(r.Code, "%s", r.Text)
 }
 
-// A message is a sequence of parts, each with its length as a varint: the fields as JSON, and then the documents, which would
-// not fit into a message as JSON.
+// An encoded message is a sequence of parts, each preceded by its length as a varint. The first has the fields as JSON. The
+// others are the binary fields that the method parts lists, which would be too large for a message as JSON.
 
 func (r *Request) parts() []*[]byte { return []*[]byte{&r.Body} }
 

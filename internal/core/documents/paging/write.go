@@ -47,6 +47,8 @@ func SameContent(accepted, pushed []byte) bool {
 		return true
 	}
 
+	// If the pager pushed the document without IDs, Supply has derived them from the content. Do the same here, and compare
+	// again.
 	for i := range x.Entries {
 		x.Entries[i].ID = ""
 		x.Entries[i].Sig = ""
@@ -92,13 +94,13 @@ func (r *Request) Propose(c Cached) (p Proposal, err error) {
 	return p, message.Errorf(message.InvalidArgument, "%s is not a kind of write", message.Quote(string(r.Kind)))
 }
 
-// Supply validates and encodes a document of a pager, and generates the ids and sigs that its entries lack. The document's own
-// ID may be empty, because Replace sets it.
+// Supply validates and encodes a document that a pager supplies, and generates the IDs and sigs that its entries lack. The
+// document's own ID may be empty, because Replace sets it.
 func Supply(d *document.Document) ([]byte, error) {
 	d = document.SignByContent(d)
 	named := *d
 	if named.ID == "" {
-		named.ID = "(unnamed)"
+		named.ID = "(unnamed)" // only for Check, which requires an ID
 	}
 	if err := named.Check(); err != nil {
 		return nil, err
@@ -106,9 +108,12 @@ func Supply(d *document.Document) ([]byte, error) {
 	return (&document.Stored{Document: *d}).Append(nil), nil
 }
 
-// Replace returns the bytes to store if the document id gets the encoded content in body. cached is its current state, and proposed
-// is its state after the write that body replaces. Both may be nil. An entry keeps the sig that it has in either, unless it has
-// changed, so a browser whose optimistic update was right sees no change.
+// Replace returns the bytes to store for the document id, given its new content in body. cached is its current stored state. If
+// body is a pager's replacement for a client's write, proposed is the state that this write would have produced. Both may be
+// nil.
+//
+// An unchanged entry keeps the sig that it has in cached or proposed. A browser that has already applied its own write therefore
+// sees no change if the pager kept that write.
 func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
 	s, err := document.ParseStored(body)
 	if err != nil {
@@ -123,7 +128,7 @@ func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	var history []byte // PAGING2
+	var history []byte // the stored document whose history of edits is kept; proposed has the client's edit in it (PAGING2)
 	for _, stored := range [][]byte{cached, proposed} {
 		was, err := Parse(stored)
 		if err != nil {

@@ -46,8 +46,8 @@ type feed struct {
 	unreachable bool    // the company's owners cannot be reached
 	since       int64   // since when, in milliseconds on the caller's clock
 
-	renewed map[string]lostRange // by key: the versions that the last change of leader lost
-	gaps    []lostRange          // versions that earlier leaders may have lost
+	renewed map[string]lostRange // by key: the versions that the last change of leader lost; see Renewed
+	gaps    []lostRange          // versions of any document that earlier leaders may have lost
 }
 
 // lostRange records that a new leader changed a document's version from before to after. The versions in between are lost.
@@ -61,20 +61,20 @@ type Copy struct {
 	Company message.CompanyID
 	Key     string
 
-	state         *State   // nil if nothing is known
-	history       []*State // earlier states, oldest first
-	knownIndex    uint64   // state includes all log entries up to this one
-	partialIndex  uint64   // state includes at least one change of this entry
-	requiredIndex uint64   // state is up to date once knownIndex reaches this entry
-	stale         bool     // the document is known to have changed
-	readQueued    bool     // it is in feed.reads
-	checkQueued   bool     // it is in feed.checks
-	reading       bool     // a read is in flight
-	requests      uint64   // number of the last read or check that was sent
-	answered      uint64   // number of the last one that was answered
-	minRequest    uint64   // the highest minRequest of any item, or pagerRequest
-	pagerRequest  uint64   // the first request sent after a custom pager supplied the document
-	source        source
+	state         *State            // nil if nothing is known
+	history       []*State          // earlier states, oldest first
+	knownIndex    uint64            // state includes all log entries up to this one
+	partialIndex  uint64            // state includes at least one change of this entry
+	requiredIndex uint64            // state is up to date once knownIndex reaches this entry
+	stale         bool              // the document is known to have changed
+	readQueued    bool              // it is in feed.reads
+	checkQueued   bool              // it is in feed.checks
+	reading       bool              // a read is in flight
+	requests      uint64            // number of the last read or check that was sent
+	answered      uint64            // number of the last one that was answered
+	minRequest    uint64            // the highest minRequest of any item, or pagerRequest
+	pagerRequest  uint64            // the first request sent after a custom pager supplied the document
+	source        source            // whether a custom pager has confirmed the document
 	buffered      []message.FeedRow // changes that arrived while a read was in flight
 	items         []*item
 	acked         uint64        // version produced by the caller's own edit, which the writer may learn before the feed reports it
@@ -91,9 +91,9 @@ type item struct {
 	c          *Copy
 	name       string
 	pos        int    // index in Copy.items
-	rev        uint64 // the watcher's rev, as delivered or as it claimed
-	sameRev    uint64 // a later rev with the same content
-	hash       string
+	rev        uint64 // the rev that the watcher has: the last one delivered, or the one that it claimed when it joined
+	sameRev    uint64 // a later rev with the same content, or 0
+	hash       string // the hash of the content that the watcher has, or ""
 	hasState   bool   // the watcher has some state of the document
 	gone       bool   // the watcher knows that the document does not exist
 	fresh      bool   // the watcher was told that its state is current
@@ -183,7 +183,7 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	}
 
 	if c.state == nil && it.rev != 0 {
-		c.state = &State{Rev: it.rev}
+		c.state = &State{Rev: it.rev} // if a check confirms the watcher's rev, the document need not be read
 	}
 	if lost := f.loss(key, it.rev); lost.after != 0 { // the watcher was not connected here when the loss was reported
 		it.pendingLoss = lost
@@ -248,10 +248,11 @@ func (b *Board) detach(it *item) {
 	}
 
 	b.dropHistory(c)
-	if last == 0 {
+	unwatched := last == 0
+	if unwatched {
 		c.source = confirmed // the namespace may have another pager when the next watcher comes
 	}
-	if last == 0 && (c.state == nil || c.state.Stored == nil) {
+	if unwatched && (c.state == nil || c.state.Stored == nil) {
 		b.forget(c)
 		return
 	}
@@ -274,8 +275,8 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 			it.rev = 0
 			it.sameRev = 0
 			it.hash = ""
-			it.hasState = it.gone
-			it.minRequest = 0 // it counts requests for the old copy
+			it.hasState = it.gone // only the knowledge that the document does not exist carries over
+			it.minRequest = 0     // it counts requests for the old copy
 			b.attach(it, company, key)
 		}
 	}

@@ -5,6 +5,20 @@
 //	FEED ───────▶ Begin, Heard ─┐             ┌─▶ Next: a watcher's events
 //	GET, REFRESH ▶ Got, Checked ┴─▶ copies ───┴─▶ Reads, Checks: requests to send
 //
+// # Terms
+//
+//   - copy: the locally cached state of one document, which all of its watchers share.
+//   - item: one watcher's subscription to one document.
+//   - rev: a document's version. An index is a position in its company's Raft log.
+//   - feed: a company's stream of changes. Its cursor is the index up to which it has been received.
+//   - read, check: a request for a whole document, and a cheaper one that asks only whether a rev is still current
+//     (revalidation).
+//   - fresh: known to be current.
+//   - read window: the limit on the documents that are being read for one watcher. An item that must wait for it is parked.
+//   - loss: versions of a live document that a leader had acknowledged from memory, and that its successor does not have.
+//
+// # Invariants
+//
 //	WATCH1  A watcher sees increasing revs of a document. It may skip states, but never the last one.
 //	WATCH2  Every event shows a state that the company had: an edit appears entirely or not at all, and is never retracted.
 //	WATCH3  A document is read after its company's change feed has started, so no change is missed in between.

@@ -25,7 +25,7 @@ type Event struct {
 	Since   int64
 	Before  uint64 // for RolledBack: the versions between Before and After are lost
 	After   uint64
-	Memo    any  // of State
+	Memo    any  // State.Memo
 	Shared  bool // other watchers will get the same state
 }
 
@@ -35,7 +35,7 @@ func (b *Board) queue(it *item) {
 		it.queued = true
 		it.w.queue = append(it.w.queue, it)
 		it.c.waiting++
-		if it.c.waiting == 1 && it.c.element != nil {
+		if it.c.waiting == 1 && it.c.element != nil { // the copy moves to the list of undelivered ones
 			b.updateLRU(it.c)
 		}
 	}
@@ -65,7 +65,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 
 	for w.head < len(w.queue) || b.unpark(w) {
 		it := w.pop()
-		if !it.queued {
+		if !it.queued { // it was detached after it was queued
 			continue
 		}
 		it.queued = false
@@ -74,7 +74,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		if lost := it.pendingLoss; lost.after != 0 {
 			it.pendingLoss = lostRange{}
 			it.reportedLoss = lost.after
-			b.queue(it)
+			b.queue(it) // the actual state follows in another event
 			return Event{Kind: RolledBack, Name: it.name, Before: lost.before, After: lost.after}, true
 		}
 
@@ -127,7 +127,8 @@ func (b *Board) SuspendIfIdle(w *Watcher) bool {
 	return true
 }
 
-// eventFor returns the event for an item, if it has one.
+// eventFor returns the event for an item, if it has one, and records that the watcher has got it. It also schedules the read or
+// the check that the item's copy needs.
 func (b *Board) eventFor(it *item) (Event, bool) {
 	c, s := it.c, it.c.state
 	fresh := b.fresh(c) && !c.awaitsReply(it) && !it.awaitsPager()
@@ -142,6 +143,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 	if s.Gone && it.awaitsPager() {
 		return b.uncachedEvent(it)
 	}
+	// A state without content is delivered only if it is fresh, and so is any state for a watcher that asked for that.
 	needsFresh := it.sync || s.Gone || s.Stored == nil
 	if needsFresh && !fresh {
 		return Event{}, false
@@ -164,7 +166,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 		it.fresh = true
 		it.sync = false
 		return e, true
-	case s.Stored == nil:
+	case s.Stored == nil: // only the rev is known, and the watcher does not have it
 		b.requestRead(it)
 		return Event{}, false
 	case it.hasState && !fresh && (it.rev == 0 || it.rev > s.Rev):
@@ -178,7 +180,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 			if old.Rev != it.rev && old.Rev != it.sameRev {
 				continue
 			}
-			if old.equal(s) {
+			if old.equal(s) { // only the rev has changed
 				it.sameRev = s.Rev
 				return b.currentEvent(it, e)
 			}
@@ -215,11 +217,12 @@ func (it *item) knows(s *State) bool {
 	if sameRev && hashesAgree {
 		return true
 	}
-	return it.rev == 0 && s.identifiedBy(it.hash)
+	return it.rev == 0 && s.identifiedBy(it.hash) // the watcher has given only a hash
 }
 
-// currentEvent confirms the content that a watcher has: once at first, and again whenever the document has that content under a
-// newer rev. The watcher needs the last rev for conditional writes (WATCH1).
+// currentEvent turns e into an event that confirms the content that a watcher has. The watcher gets one when its content is
+// first known to be fresh, and again whenever the document has that content under a newer rev, because conditional writes need
+// the last rev (WATCH1).
 func (b *Board) currentEvent(it *item, e Event) (Event, bool) {
 	newer := !e.State.Gone && e.State.Rev > it.rev
 	alreadyTold := it.fresh && !newer

@@ -24,8 +24,9 @@ func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	}
 }
 
-// Renewed is called after Begin when a new leader serves the live documents. Each row gives a document's version in the log and
-// its new version. A copy with a version between the two has been rolled back: its watchers saw a state that is lost.
+// Renewed is called after Begin when a new leader serves the live documents. That leader has only the versions that reached the
+// log, and gives each document a new, higher version. Each row has the version from the log in Before, and the new one in
+// Version. A copy with a version between the two has been rolled back: its watchers saw a state that is lost.
 func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	f := b.feed(id)
 	if len(rows) > 0 {
@@ -75,6 +76,8 @@ func (f *feed) loss(key string, rev uint64) lostRange {
 		return exact
 	}
 	for _, gap := range f.gaps {
+		// If the document's logged version is inside the gap, the document was written back then, and the gap does not apply to
+		// it.
 		if gap.contains(rev) && !gap.contains(exact.before) {
 			return gap
 		}
@@ -82,7 +85,7 @@ func (f *feed) loss(key string, rev uint64) lostRange {
 	return lostRange{}
 }
 
-// reportLosses tells each watcher once that a version is lost which it has seen or written.
+// reportLosses tells each watcher, once, if a version that it has seen or that the caller has written is lost.
 func (b *Board) reportLosses(f *feed) {
 	for _, c := range f.copies {
 		if c.state == nil || c.state.Gone {
@@ -143,7 +146,7 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 	for i := range rows {
 		if c := b.copies[string(rows[i].Key)]; c != nil && c.Company == id {
 			b.applyChange(c, &rows[i])
-		} else if slots.IsRecord(rows[i].Key) {
+		} else if slots.IsRecord(rows[i].Key) { // not a document, but a company's record of which slots it has
 			b.placementChanged(f, &rows[i])
 		}
 	}
@@ -162,7 +165,7 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 	}
 	if len(c.items) == 0 { // the next watcher will have to read it
 		c.markStale(r.Index)
-		if r.Version == 0 {
+		if r.Version == 0 { // the document was removed
 			b.forget(c)
 		}
 		return
@@ -180,8 +183,8 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 	var next *State
 	switch {
 	case r.Cause == message.CauseMoved: // a read will find its new company
-	case r.Version == 0:
-		next = &State{Rev: max(r.Before, r.Index-1), Gone: true} // the same entry may re-create it
+	case r.Version == 0: // the document was removed
+		next = &State{Rev: max(r.Before, r.Index-1), Gone: true} // below r.Index, because the same entry may re-create it
 	case r.Edit != nil:
 		next = c.state.merged(r)
 	}
@@ -314,7 +317,7 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 	if index >= max(c.knownIndex, c.partialIndex) { // otherwise the replying owner lags behind what another one has reported
 		c.knownIndex = index
 		old := c.state
-		if s.Gone && old != nil && !old.isUnverified() {
+		if s.Gone && old != nil && !old.isUnverified() { // the rev of a removal must be at least every earlier rev (WATCH1)
 			s.Rev = max(s.Rev, old.Rev)
 		}
 		changed := old == nil || old.Gone != s.Gone || old.Rev != s.Rev
@@ -352,7 +355,7 @@ func (b *Board) release(it *item) {
 	if it.reading {
 		it.reading = false
 		it.w.reading--
-		it.w.size = max(it.c.state.size(), it.w.size-it.w.size/8)
+		it.w.size = max(it.c.state.size(), it.w.size-it.w.size/8) // the maximum decays by an eighth with each read
 	}
 }
 
@@ -440,16 +443,16 @@ func (b *Board) Checked(k Check, index uint64, holds bool) {
 }
 
 // SetUnreachable records whether a company's owners are unreachable, and since when.
-func (b *Board) SetUnreachable(id message.CompanyID, silent bool, since int64) {
+func (b *Board) SetUnreachable(id message.CompanyID, unreachable bool, since int64) {
 	f := b.feed(id)
-	if f.unreachable == silent {
+	if f.unreachable == unreachable {
 		return
 	}
-	f.unreachable = silent
+	f.unreachable = unreachable
 	f.since = since
 	for _, c := range f.copies {
 		for _, it := range c.items {
-			if silent {
+			if unreachable {
 				it.w.unreachable++
 			} else {
 				it.w.unreachable--

@@ -6,11 +6,12 @@ import (
 	"dmalloc/message"
 )
 
-// placementChanged revalidates the copies of a namespace. The feed reports no change for a nonexistent document when its slot
-// moves, but the document would now be created in the other company.
+// placementChanged revalidates the copies of a namespace after the row r has reported that some of its slots have moved. The
+// feed reports nothing for a nonexistent document when its slot moves, although the document would now be created in the other
+// company.
 func (b *Board) placementChanged(f *feed, r *message.FeedRow) {
 	for _, c := range f.copies {
-		if strings.HasPrefix(c.Key, string(r.Key[:message.TableID])) {
+		if strings.HasPrefix(c.Key, string(r.Key[:message.TableID])) { // every key begins with the ID of its namespace
 			c.requiredIndex = max(c.requiredIndex, r.Index)
 			b.queueCheck(c)
 		}

@@ -1,6 +1,9 @@
 package watch
 
-// source is how far a custom pager has confirmed a copy.
+// In a namespace with a custom pager, the cluster only caches documents, and a user's program is their source. What the cluster
+// has is therefore not fresh until that pager has supplied the document (WATCH7).
+
+// source says whether a custom pager has confirmed a copy.
 type source uint8
 
 const (
@@ -9,8 +12,8 @@ const (
 	unavailable               // the pager is not running, or has failed
 )
 
-// awaitsPager reports whether what the cluster has must be marked as not fresh for this watcher. Freshness is never taken back
-// from a watcher, so it gets all later events as usual.
+// awaitsPager reports whether the watcher's states must be marked as not fresh, because the pager has not supplied the document,
+// or the copy has not been revalidated since it did. Once a watcher has had a fresh state, it gets all later events as usual.
 func (it *item) awaitsPager() bool {
 	return !it.fresh && (it.c.source != confirmed || it.c.pagerRequest > it.c.answered)
 }

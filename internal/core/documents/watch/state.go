@@ -28,10 +28,10 @@ func Read(version uint64, stored []byte) (*State, error) {
 	return &State{Rev: version, Hash: document.Hash(&d.Document), Stored: stored}, nil
 }
 
-// merged returns the state after the edit in r, or nil if it cannot be computed from s.
+// merged returns the state after the edit in r, or nil if it cannot be computed from s. s may be nil.
 func (s *State) merged(r *message.FeedRow) *State {
 	var was []byte
-	if r.Before != 0 {
+	if r.Before != 0 { // otherwise the edit creates the document
 		if s == nil || s.Stored == nil || s.Rev != r.Before {
 			return nil
 		}
