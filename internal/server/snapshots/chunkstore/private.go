@@ -25,9 +25,9 @@ func (s privateFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File
 }
 
 func (s privateFS) OpenReadWrite(
-path string,
-category vfs.DiskWriteCategory,
-options ...vfs.OpenOption,
+	path string,
+	category vfs.DiskWriteCategory,
+	options ...vfs.OpenOption,
 ) (vfs.File, error) {
 	defer restrict(path)
 	return s.FS.OpenReadWrite(path, category, options...)
