@@ -22,8 +22,8 @@ import (
 
 // peerAddresses is what the node knows about where the other nodes are.
 type peerAddresses struct {
-	fromLauncher atomic.Pointer[[]message.Node]
-	discovered   atomic.Pointer[[]message.Node] // by package discovery
+	fromLauncher atomic.Pointer[[]message.Node] // set by SetPeers
+	discovered   atomic.Pointer[[]message.Node] // found by package discovery, on a node without a launcher
 
 	mu      sync.Mutex                        // serializes updatePeers, and guards what follows
 	current map[message.NodeID]transport.Peer // the addresses that the transport last got
@@ -46,7 +46,7 @@ func (n *Node) SetPeers(peers []message.Node, dead []message.NodeID) {
 
 // refreshAddresses applies changed addresses to the cached directory and to the transport.
 func (n *Node) refreshAddresses() {
-	for {
+	for { // repeats if another goroutine has replaced the cached directory in the meantime
 		old := n.directory.Load()
 		d := old.Clone()
 		n.overrideAddresses(d)
@@ -54,7 +54,7 @@ func (n *Node) refreshAddresses() {
 			break
 		}
 	}
-	n.updatePeers(true)
+	n.updatePeers(true) // force: the transport redials even if no address has changed
 }
 
 // askUnlistedNodes fetches the directory from the nodes whose addresses are known, but that the cached directory does not list. A
@@ -69,7 +69,7 @@ func (n *Node) askUnlistedNodes(ctx context.Context) {
 	defer cancel()
 	_ = wait.Each(unlisted, func(p message.Node) error { // the next refresh asks again
 		m := message.New(message.DIRECTORY)
-		m.Epoch = d.Epoch
+		m.Epoch = d.Epoch // the version that this node already has
 		a, err := n.transport.Call(ctx, p.ID, m, nil)
 		if err != nil {
 			return err
@@ -92,7 +92,8 @@ const unlistedTimeout = 300 * time.Millisecond
 func (n *Node) addressOverrides(d *message.Directory) (all []message.Node) {
 	if found := n.peers.discovered.Load(); found != nil {
 		for _, p := range *found {
-			if have := d.Node(p.ID); have == nil || discovery.Compare(p, *have) >= 0 { // unless d has a later start of that node
+			// Skip the discovered address if d has a later start of that node.
+			if have := d.Node(p.ID); have == nil || discovery.Compare(p, *have) >= 0 {
 				all = append(all, p)
 			}
 		}
@@ -123,7 +124,7 @@ func (n *Node) self() message.Node {
 		Boot:        n.identity.Boot,
 		Incarnation: n.cfg.Incarnation,
 	}
-	if me.Host == "" && int(n.cfg.ID) < len(n.cfg.Hosts) {
+	if me.Host == "" && int(n.cfg.ID) < len(n.cfg.Hosts) { // an initial node finds its host in the cluster's list
 		me.Host = n.cfg.Hosts[n.cfg.ID]
 	}
 	if n.cfg.HTTP != nil {
@@ -149,8 +150,8 @@ func (n *Node) newDiscovery() *discovery.Service {
 	})
 }
 
-// topology returns the number of nodes and the direct links between them. If this node is not in d yet, it gets a link to every
-// node, because it could not fetch a newer directory otherwise.
+// topology returns the number of nodes and the direct links between them. If this node is not in d yet, it is added to a copy of
+// d, which gives it a link to every node. It could not fetch a newer directory otherwise.
 func (n *Node) topology(d *message.Directory) (int, []message.Edge) {
 	if int64(n.cfg.ID) >= int64(len(d.Nodes)) {
 		d = d.Clone()
@@ -170,9 +171,11 @@ func (n *Node) updatePeers(force bool) {
 	n.peers.mu.Lock()
 	defer n.peers.mu.Unlock()
 
+	// Collect the address of each other node (peers), and the IDs of the nodes that are still in the cluster (ids).
 	d := n.directory.Load()
 	peers := map[message.NodeID]transport.Peer{}
 	ids := []message.NodeID{}
+	// put records x's address, unless that of a later incarnation is already recorded.
 	put := func(x message.Node) {
 		if x.ID == n.cfg.ID || x.Address == "" {
 			return
@@ -182,17 +185,18 @@ func (n *Node) updatePeers(force bool) {
 		}
 	}
 	for _, x := range d.Nodes {
-		put(x) // including a removed node, which may still ask whether it was removed
-		if !x.Gone {
+		put(x)       // including a removed node, which may still ask whether it was removed
+		if !x.Gone { // Gone: the node has been removed from the cluster
 			ids = append(ids, x.ID)
 		} else if x.ID == n.cfg.ID {
-			n.leftOnce.Do(func() { close(n.left) })
+			n.leftOnce.Do(func() { close(n.left) }) // tells the caller of Left that this process may exit
 		}
 	}
 	for _, x := range n.addressOverrides(d) {
 		put(x)
 	}
 
+	// Pass on what has changed since the last call.
 	if force || !maps.Equal(peers, n.peers.current) {
 		n.peers.current = peers
 		n.transport.SetPeers(peers)
@@ -200,7 +204,7 @@ func (n *Node) updatePeers(force bool) {
 	if !slices.Equal(ids, n.peers.ids) {
 		n.peers.ids = ids
 		n.transport.SetTopology(n.topology(d))
-		if n.members != nil {
+		if n.members != nil { // the failure detector starts after the transport
 			n.members.SetNodes(ids)
 		}
 	}

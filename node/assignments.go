@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file makes the node's replicas match the directory. In each round of the reconcile loop, it deletes the replicas that
+// their companies have removed, and starts those that the directory assigns to this node. n.owners runs the replicas. n.identity
+// (the identity file) has a replicaRecord for each one, which is saved before the replica's files are created or deleted.
+
 // dropTimeout limits one attempt to delete a replica. The next tick tries again.
 const dropTimeout = 3 * time.Second
 
@@ -43,7 +47,7 @@ func (n *Node) reconcileAssignments() {
 
 	d := n.directory.Load()
 	me := d.Node(n.cfg.ID)
-	if me == nil || me.Incarnation != n.cfg.Incarnation {
+	if me == nil || me.Incarnation != n.cfg.Incarnation { // d's assignments are not meant for this data directory
 		return
 	}
 
@@ -51,7 +55,7 @@ func (n *Node) reconcileAssignments() {
 	n.dropUnassigned(d)
 	for i := range d.Companies {
 		c := &d.Companies[i]
-		n.owners.SetReplicaNodes(c.ID, c.Owners)
+		n.owners.SetReplicaNodes(c.ID, c.Owners) // tells Raft on which node each replica is
 		for _, o := range c.Owners {
 			if o.Node == n.cfg.ID {
 				n.startIfDue(c, o)
@@ -63,7 +67,7 @@ func (n *Node) reconcileAssignments() {
 // startIfDue starts an assigned replica, unless it has been deleted here, or has just failed to start. The caller holds n.assign.mu.
 func (n *Node) startIfDue(c *message.Company, o message.Owner) {
 	id := replicaKey{c.ID, o.Replica}
-	dropped := o.Replica <= n.identity.Dropped[c.ID]
+	dropped := o.Replica <= n.identity.Dropped[c.ID] // Dropped has the highest ID of a replica that was deleted here
 	if dropped || time.Since(n.assign.failedStarts[id]) < startRetryDelay {
 		return
 	}
@@ -71,7 +75,7 @@ func (n *Node) startIfDue(c *message.Company, o message.Owner) {
 	delete(n.assign.failedStarts, id)
 	if err := n.startAssigned(c, o); err != nil {
 		n.assign.failedStarts[id] = time.Now()
-		n.recovery.SetStartError(c.ID, o.Replica, err)
+		n.recovery.SetStartError(c.ID, o.Replica, err) // for the node's status, and the text of redirects
 		n.cfg.Log.Error("failed to join a company", "company", c.ID, "replica", o.Replica, "error", err)
 	}
 }
@@ -89,12 +93,13 @@ func (n *Node) saveFormat(format int) {
 	}
 }
 
-// startAssigned starts an assigned replica, unless a replica of the same company is already running here. If it fails to start the
-// replica or to record the start, the caller retries later, because the company is waiting for the replica.
+// startAssigned starts an assigned replica, unless a replica of the same company is already running here. It returns nil both
+// when the replica runs and when there is nothing to do yet. If it fails to start the replica or to record the start, the caller
+// retries later, because the company is waiting for the replica.
 func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	record := n.identity.find(c.ID, o.Replica)
 	if r := n.owners.Replica(c.ID); r != nil {
-		if record != nil && r.Replica == o.Replica {
+		if record != nil && r.Replica == o.Replica { // it is running, but saving that fact may have failed
 			return n.markStarted(c.ID, o.Replica)
 		}
 		return nil
@@ -105,7 +110,7 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	}
 
 	assignment := owner.Assignment{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
-	founder := n.recovery.Founder(c)
+	founder := n.recovery.Founder(c) // this node's entry among the founders of c's generation, or nil
 	// A replica starts either as a founder of the company's generation, or as a learner that joins an existing Raft group.
 	switch {
 	case record != nil && (record.Removed || record.Started): // it has run here before, and must not be created again
@@ -124,7 +129,7 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 		} else if assignment.HasInitialState && !n.owners.HasInitialState(c.ID, o.Replica) { // the company must not start empty
 			return message.Errorf(message.Corrupt, "the initial state of company %s is missing; restore %s from a backup", c.ID, owner.InitialStatePath(n.cfg.Dir, c.ID, o.Replica))
 		}
-		n.transfers.SchedulePreferred(c.ID)
+		n.transfers.SchedulePreferred(c.ID) // if this replica wins the election, it hands the leadership to the first owner
 		return n.startReplica(assignment)
 	case o.Joining:
 		assignment.Join = true
@@ -137,8 +142,8 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 // if the directory no longer lists it and its company confirms that it is not a member.
 func (n *Node) dropUnassigned(d *message.Directory) {
 	var unconfirmed []replicaKey
-	for _, k := range slices.Clone(n.identity.Replicas) {
-		if !k.Removed && !unlisted(d, k) {
+	for _, k := range slices.Clone(n.identity.Replicas) { // a copy, because dropReplica deletes from the list
+		if !k.Removed && !unlisted(d, k) { // k.Removed: an earlier call of dropReplica was interrupted
 			continue
 		}
 
@@ -146,13 +151,13 @@ func (n *Node) dropUnassigned(d *message.Directory) {
 		c := d.Company(k.Company)
 		oldGeneration := c != nil && k.Generation < c.Generation
 		key := replicaKey{k.Company, k.Replica}
-		confirmed := k.Removed || oldGeneration || n.assign.removable[key]
+		confirmed := k.Removed || oldGeneration || n.assign.removable[key] // checkMembership sets removable, for a later round
 		if !confirmed {
 			unconfirmed = append(unconfirmed, key)
 			continue
 		}
 
-		if !n.saveInitialStateIfNeeded(c, k) {
+		if !n.saveInitialStateIfNeeded(c, k) { // a recovery needs this replica's state, and saving it has failed
 			continue
 		}
 		if err := n.dropReplica(k); err != nil {
@@ -176,7 +181,7 @@ func (n *Node) checkMembership(replicas []replicaKey) {
 	if len(replicas) == 0 {
 		return
 	}
-	n.assign.checkingMembership.Start(n.spawn, func() {
+	n.assign.checkingMembership.Start(n.spawn, func() { // does nothing while the previous check is running
 		for _, s := range replicas {
 			ctx, cancel := wait.Within(n.ctx, memberTimeout)
 			member, err := n.heap.Member(ctx, s.company, s.replica)
@@ -197,7 +202,7 @@ func answerMember(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.redirect(m, reply)
 		return
 	}
-	if !r.Leads() || !n.recovery.InCurrentGeneration(r) {
+	if !r.Leads() || !n.recovery.InCurrentGeneration(r) { // only the leader of the current generation may answer
 		reply(r.NotLeader(m))
 		return
 	}
@@ -213,7 +218,7 @@ func (n *Node) dropReplica(k replicaRecord) error {
 		}
 	}
 
-	if k.Company != 0 {
+	if k.Company != 0 { // the page table (for SQL) shows only the companies of the heap
 		n.table.Detach(k.Company)
 	}
 

@@ -12,10 +12,11 @@ import (
 // Each start of a node is recorded in the directory, with BOOT. Until the node has seen that record, it does not act for its
 // companies, because its copy of the directory may lack decisions from the time when it was down.
 
-// announceStart records this start of the node in the directory. It fails the node if its files are an old copy (NODE1).
+// announceStart records this start of the node in the directory, and retries until that succeeds. It fails the node if the
+// directory has seen more starts than the identity file counts, because the files are then an old copy (NODE1 in doc.go).
 func (n *Node) announceStart() {
 	me := n.self()
-	me.Signs = n.receipts.Key().Public() // with which others verify this node's signatures
+	me.Signs = n.receipts.Key().Public() // the key with which others verify this node's signatures
 	if err := n.checkRecord(); err != nil {
 		n.fail(err)
 		return
@@ -31,7 +32,7 @@ func (n *Node) announceStart() {
 			if me.Zone != "" && n.directory.Load().Format() < message.ZonesFormat {
 				n.cfg.Log.Warn("the zone has no effect until you run `upgrade`", "zone", me.Zone)
 			}
-			close(n.announced)
+			close(n.announced) // tells the failure detector
 			// If registers are signed, add this node's key to the directory's writers now. A failure is harmless: the first write of
 			// a signed register then does it, but needs the directory's leader.
 			_ = n.heap.ListKey(n.ctx)
@@ -54,7 +55,7 @@ func (n *Node) announceStart() {
 func (n *Node) checkRecord() error {
 	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
 		ctx, cancel := wait.Within(n.ctx, 5*time.Second)
-		d, err := n.heap.Decided(ctx)
+		d, err := n.heap.Decided(ctx) // the linearizable read
 		cancel()
 		if err == nil {
 			return n.cfg.CheckLastStart(*cmp.Or(d.Node(n.cfg.ID), &message.Node{ID: n.cfg.ID}))
@@ -69,7 +70,7 @@ func (n *Node) checkRecord() error {
 func (n *Node) refreshUntilStartRecorded() {
 	for !n.startRecorded() && n.ctx.Err() == nil {
 		n.refreshDirectory()
-		ctx, cancel := context.WithTimeout(n.ctx, busyInterval)
+		ctx, cancel := context.WithTimeout(n.ctx, busyInterval) // a short pause before the next fetch
 		n.awaitStartRecorded(ctx)
 		cancel()
 	}

@@ -11,10 +11,11 @@ import (
 // The methods in this file make host a client.Carrier. The node's own client reaches this node without a socket, and the
 // others through the transport.
 
-// Ask sends a request to a node, and passes the reply to s. It returns an ID for Forget.
+// Ask sends a request to a node, and passes the reply to s, together with the caller's tag. It returns an ID for Forget, which
+// is 0 for a request to this node.
 func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
 	if to != h.n.cfg.ID {
-		return h.n.transport.Ask(to, m, h.n.recorder.Ask(to, m, s), tag)
+		return h.n.transport.Ask(to, m, h.n.recorder.Ask(to, m, s), tag) // the recorder wraps s, for `trace`
 	}
 
 	own := *m
@@ -22,7 +23,7 @@ func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag u
 	own.Target = to
 	own.Data = append([]byte(nil), m.Data...) // the caller may reuse its buffer before the entry is proposed
 	h.n.Handle(&own, func(a *message.Message) {
-		if a.Op == message.ALIVE {
+		if a.Op == message.ALIVE { // confirms only that the request has arrived; the final reply follows
 			s.Alive(tag)
 			return
 		}
@@ -36,7 +37,7 @@ func (h host) Forget(id uint64) { h.n.transport.Forget(id) }
 
 // send is like Ask, but passes the reply to a callback.
 func (h host) send(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
-	id := h.Ask(to, m, transport.Funcs(nil, done), 0)
+	id := h.Ask(to, m, transport.Funcs(nil, done), 0) // no callback for ALIVE, and no tag
 	return func() { h.Forget(id) }
 }
 
@@ -61,8 +62,8 @@ func (n *Node) askOnce(ctx context.Context, to message.NodeID, m *message.Messag
 		m   *message.Message
 		err error
 	}
-	m.Target = to
-	m.Final = to
+	m.Target = to // the next hop
+	m.Final = to  // the final destination
 	done := make(chan outcome, 1)
 	cancel := host{n}.send(to, m, func(m *message.Message, err error) { done <- outcome{m, err} })
 	defer cancel()

@@ -23,7 +23,7 @@ func answerMetrics(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.replyText(m, reply, func() []byte {
 		var b bytes.Buffer
 		n.writeMetrics(&b)
-		return exposition.Families(b.Bytes())
+		return exposition.Families(b.Bytes()) // groups the samples, and adds help texts and types
 	})
 }
 
@@ -36,7 +36,8 @@ func answerJournal(n *Node, m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// replyText runs f in a query slot, and replies with its result, truncated to message.MaxData.
+// replyText runs f in a query slot (one of the node's limited goroutines for slow requests), and replies with its result,
+// truncated to message.MaxData.
 func (n *Node) replyText(m *message.Message, reply func(*message.Message), f func() []byte) {
 	// query would encode a result as JSON. So it gets a function that does nothing, and f runs in the reply function instead,
 	// which is called while the slot is still held.
@@ -50,12 +51,13 @@ func (n *Node) replyText(m *message.Message, reply func(*message.Message), f fun
 	n.query(m, answer, queryTimeout, func(context.Context) (any, error) { return nil, nil })
 }
 
-// answerSQL handles SQL, a query of the page table.
+// answerSQL handles SQL, a query of the page table. A query may run for long, so n.polled runs it as a task, and the client
+// polls for its progress and result.
 func answerSQL(n *Node, m *message.Message, reply func(*message.Message)) {
 	text := string(m.Data)
 	n.polled.Serve(host{n}, m, reply, tasks.Work{
 		Timeout: queryTimeout,
-		Run:     func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) },
+		Run:     func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) }, // 0: the default limit of rows
 		Progress: func() (p tasks.Progress) {
 			p.Count, p.Text = n.table.Progress()
 			return p

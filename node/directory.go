@@ -21,7 +21,7 @@ import (
 
 // loadLocalDirectory adopts the directory from this node's own replica of company 0, if it has one.
 func (n *Node) loadLocalDirectory() {
-	if n.owners == nil {
+	if n.owners == nil { // the node is still starting
 		return
 	}
 	r := n.owners.Replica(0)
@@ -45,7 +45,8 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 			return
 		}
 
-		// The cached directory is already a copy of this very d, as at every tick of an idle node. Skip the copying.
+		// Shortcut: directorySource, which is set below, is the value from which the cached directory was copied. If that is
+		// this very d, as at every tick of an idle node, skip the copying.
 		if n.directorySource.Load() == d && old.Epoch == d.Epoch {
 			n.dropOldGenerations(old)
 			n.registers.Learn(old) // repeated, because the registers may have failed to save their configuration last time
@@ -53,7 +54,7 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 		}
 
 		// The shortcut above skips most components, so d qualifies for it only if all of them exist and are notified now.
-		complete := n.open.Load()
+		allComponentsExist := n.open.Load()
 		next := n.withOverrides(d, old)
 		n.dropOldGenerations(next) // before any other node can learn that this one has the directory
 		if !n.directory.CompareAndSwap(old, next) {
@@ -66,8 +67,8 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 		if n.registers.IsOpen() {
 			n.registers.Learn(next)
 		}
-		n.updatePeers(false)
-		if complete {
+		n.updatePeers(false) // not forced: only if addresses or members have changed
+		if allComponentsExist {
 			n.directorySource.Store(d)
 		}
 		if old == nil || old.Epoch != next.Epoch {
@@ -118,7 +119,7 @@ func (n *Node) dropOldGenerations(d *message.Directory) {
 // is also so while the directory's membership changes, because Raft stops sending to a removed replica without notifying it.
 func (n *Node) directoryMayBeStale() bool {
 	r := n.owners.Replica(0)
-	if r == nil || n.directory.Load().Companies[0].Changing() {
+	if r == nil || n.directory.Load().Companies[0].Changing() { // Changing: owners are being added or removed
 		return true
 	}
 	_, _, known := r.Leader()
@@ -168,7 +169,7 @@ func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) 
 	a := m.Answer(message.Done, "")
 	a.Epoch = d.Epoch
 	if m.Epoch > d.Epoch { // the caller knows a newer directory, so fetch that in the background
-		n.refreshing.Start(n.spawn, n.refreshDirectory)
+		n.refreshing.Start(n.spawn, n.refreshDirectory) // does nothing if such a fetch is already running
 	}
 	// A caller that already has this epoch gets a reply without data.
 	if m.Epoch != d.Epoch || m.Epoch == 0 {

@@ -12,6 +12,9 @@
 //	run            a series of blocks that a company has preallocated for one node, which allocates them by itself
 //	session        a number that identifies one process of a node, and grows with each start
 //	data format    the version of what the cluster logs and stores, which `upgrade` raises (docs/design/formats.md)
+//	generation     a counter of a company, which increases when a restore or a recovery replaces its state and its Raft group
+//	recorded start the directory's record of a node's current process (boot.go); services call a node with one "admitted"
+//	hold           the injected fault `raft hold`, under which a company's Raft makes progress only by the user's steps
 //
 // # The basic commands
 //
@@ -34,12 +37,13 @@
 //
 // # The path of a request
 //
-//	socket ──▶ receive ──▶ handleRemote ──▶ Handle ──▶ stages ──▶ route ─┬─▶ serveLogged ──▶ documents ──▶ lessor ──▶ Replica.Do
-//	                                          ▲                          ├─▶ serveRead ──────────────────▶ lessor ──▶ Replica.Read
-//	web, jobs ──▶ the node's own client ──────┘                          └─▶ serveDirectoryLogged ──────────────────▶ Replica.Do
+//	socket ─▶ receive ─▶ handleRemote ─▶ Handle ─▶ stages ─▶ route ─┬─▶ serveLogged ─▶ admit ─▶ documents ─▶ lessor ─▶ Replica.Do
+//	                                       ▲                        ├─▶ serveRead ─▶ servingReplica ───────▶ lessor ─▶ Replica.Read
+//	web, jobs ─▶ the node's own client ────┘                        └─▶ serveDirectoryLogged ────────────────────────▶ Replica.Do
 //
 // Every step gets the request and a function for the reply, and returns without waiting. Services call route as Host.Submit.
-// These are the steps for `m 100`, which the client sends as a MALLOC to the leader of a company:
+// These are the steps for `m 100`, which by default the client sends as a MALLOC to the leader of a company. With --runs, it
+// first tries the shorter path of "A preallocated block" below.
 //
 //  1. Package transport reads the frame, decodes the message, and calls Node.receive (paths.go). That wraps the reply function for
 //     tracing, auditing, injected faults and older clients.
@@ -47,9 +51,11 @@
 //  3. Handle (handle.go) looks up the operation's handler, which is the chain allocate of requestPaths (paths.go).
 //  4. The only stage of that chain, CompleteName of package naming, passes the request on, because it asks for no name.
 //  5. route (paths.go) sees in the operation's message.Spec that it is logged by a company, and calls serveLogged.
-//  6. admit (paths.go) finds the local replica, or redirects the client. It refuses a request that is out of date (package fence),
-//     has invalid arguments (company.Precheck), or needs a newer data format (package upgrade).
-//  7. Propose of package documents passes it on, unless it could take space that cached documents need.
+//  6. serveLogged (paths.go) first calls admit, which finds the local replica, or redirects the client. admit refuses a request
+//     that is out of date (package fence), has invalid arguments (company.Precheck), or needs a newer data format (package
+//     upgrade).
+//  7. serveLogged then calls Propose of package documents, with that replica. Propose passes the request on, unless it could
+//     take space that cached documents need.
 //  8. Lessor.Do of package lessor calls Replica.Do. If a lease or a snapshot blocks the request, it waits here and is submitted again.
 //  9. Replica.Do puts the request into a Raft entry, or replies NotLeader. See "The path of a write" in
 //     internal/server/company/owner/doc.go.
@@ -58,6 +64,20 @@
 //  11. The leader's replica calls the reply function with the address. The reply returns through the same steps in
 //     reverse. Handle adds how much space the company has left (package packer), and counts the request. The transport sends the
 //     reply on the connection that carried the request.
+//
+// # A preallocated block
+//
+// Preallocation is off by default. In a cluster that was started with --runs, the client first sends `m 100` as a TAKE to the
+// user's node, which need not lead or own any company. Steps 1 and 2 are the same. Then:
+//
+//  3. Handle finds the handler of TAKE, which is Allocator.handleTake in internal/server/leases/holder/allocator.go. The request
+//     does not reach route, and needs no Raft entry.
+//  4. handleTake calls Allocator.Take, which takes the next block of a run, and records that in the node's run file. The node's
+//     own client calls Allocator.Take directly, without a message.
+//  5. handleTake replies with the block's address. If the node has no block of that size, it replies Busy, and the client sends
+//     a MALLOC as above.
+//  6. In the background, the allocator asks companies for runs (RUN), reports how many blocks it has allocated (CLAIM), and
+//     returns the unused ones (SETTLE). These go through the companies' logs. See docs/design/preallocation.md.
 //
 // # A table put
 //

@@ -16,7 +16,7 @@ import (
 type injectedFaults struct {
 	disk      faultfs.Switch                    // under the log and the registers
 	clockSkew atomic.Int64                      // in nanoseconds
-	held      atomic.Pointer[message.CompanyID] // the company under the fault `raft hold`
+	held      atomic.Pointer[message.CompanyID] // the company under the fault `raft hold`, or nil
 	replyLoss atomic.Uint64                     // the probability of `drop replies`, as the bits of a float64
 }
 
@@ -46,7 +46,7 @@ func (n *Node) SetFaults(v faults.View) {
 	n.faults.replyLoss.Store(math.Float64bits(v.DropReplies))
 	n.faults.clockSkew.Store(int64(v.Clock))
 	n.faults.held.Store(v.Hold)
-	if n.open.Load() {
+	if n.open.Load() { // until then, openLog passes n.faults.held to the replicas
 		n.owners.Hold(v.Hold)
 	}
 	if n.registers.IsOpen() {
@@ -61,8 +61,8 @@ func (n *Node) now() time.Time { return time.Now().Add(time.Duration(n.faults.cl
 
 // dropsReply decides at random whether the injected fault `drop replies` discards the reply to a write.
 func (n *Node) dropsReply() bool {
-	probability := n.faults.replyLoss.Load()
-	return probability != 0 && rand.Float64() < math.Float64frombits(probability)
+	bits := n.faults.replyLoss.Load()
+	return bits != 0 && rand.Float64() < math.Float64frombits(bits)
 }
 
 // withReplyLoss returns reply, or a function that drops the final reply if the fault hits this request. The request is executed
@@ -72,16 +72,16 @@ func (n *Node) withReplyLoss(m *message.Message, reply func(*message.Message)) f
 		return reply
 	}
 	fromClient := m.Source == message.NoNode
-	writes := m.Op.Logged() || m.Op == message.REGPUT || m.Op == message.REGSTORE
+	writes := m.Op.Logged() || m.Op == message.REGPUT || m.Op == message.REGSTORE // the writes of registers bypass Raft
 	if !fromClient || !writes {
 		return reply
 	}
 
 	return func(a *message.Message) {
-		if a.Op == message.ALIVE {
+		if a.Op == message.ALIVE { // confirms only that the request has arrived
 			reply(a)
 		} else {
-			n.recorder.Dropped(n.cfg.ID, message.NoNode, a)
+			n.recorder.Dropped(n.cfg.ID, message.NoNode, a) // so that `trace` shows the loss
 		}
 	}
 }

@@ -5,7 +5,8 @@ import (
 	"dmalloc/internal/server/service"
 )
 
-// newDocuments builds the service of live documents. n.lessor and n.stalls must be set.
+// newDocuments builds the service of live documents. n.lessor and n.stalls must be set. addTable is the next step of a TABLEADD
+// on its way to the directory.
 func (n *Node) newDocuments(addTable service.Handler) *documents.Service {
 	return documents.New(host{n}, documents.Config{
 		Lessor:     n.lessor,

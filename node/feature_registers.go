@@ -32,22 +32,23 @@ func (n *Node) openRegisters() (err error) {
 		BatchReplies: n.transport.BatchReplies,
 		Stalls:       n.stalls,
 		Signing:      signing,
-		AwaitConfirm: true,
+		AwaitConfirm: true, // serve no value until this node knows of every earlier recovery (QUORUM7)
 		Thresholds:   n.cfg.Settings.Thresholds,
-		Moved:        func(count uint64) { n.owners.ReportRegisterMove(count) }, // n.owners is not set yet
+		Moved:        func(count uint64) { n.owners.ReportRegisterMove(count) }, // a closure, because n.owners is not set yet
 	})
 	if err != nil {
 		return err
 	}
 
-	n.registers.Replica().Lie(n.cfg.Faults.Lie)
-	if !n.identity.Registers {
+	n.registers.Replica().Lie(n.cfg.Faults.Lie) // the injected fault under which the replica gives false answers
+	if !n.identity.Registers {                  // the files exist now, so later starts must find them (MustExist)
 		n.identity.Registers = true
 		if err := n.identity.save(n.cfg.Dir); err != nil {
 			return err
 		}
 	}
 
+	// A fatal error of the registers stops the node.
 	n.tasks.Go(func() {
 		select {
 		case err := <-n.registers.Replica().Failed():

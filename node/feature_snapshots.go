@@ -33,17 +33,18 @@ func (n *Node) newSnapshots() *snapshots.Service {
 	})
 }
 
-// restorePause is how long one poll of a restore pauses the directory. Its client polls once a second.
+// restorePause is how long changes of the directory stay paused after each poll by a client that prepares a restore. That client
+// polls once a second, so the pause ends soon after it has finished or died.
 const restorePause = 2 * time.Second
 
-// rejectDuringRestore refuses a change of the directory, and returns true, if it has to wait for a restore. Only the progress of the
-// restore depends on this: a change that gets through invalidates its plan.
+// rejectDuringRestore refuses a change of the directory, and returns true, while a client is preparing a restore. The change
+// would invalidate the plan of the restore. So the refusal only helps the restore to finish; correctness does not depend on it.
 func (n *Node) rejectDuringRestore(m *message.Message, reply func(*message.Message)) bool {
 	d := n.directory.Load()
-	if !directory.YieldsToRestore(d, m.Op) {
+	if !directory.YieldsToRestore(d, m.Op) { // only applications' changes are paused, not those that run the cluster
 		return false
 	}
-	lastPoll := n.snapshots.LastAwaited(directory.PauseToken(d))
+	lastPoll := n.snapshots.LastAwaited(directory.PauseToken(d)) // the zero time if no client has polled
 	if time.Since(lastPoll) >= restorePause {
 		return false
 	}
@@ -67,17 +68,19 @@ func (n *Node) neededInitialStates(d *message.Directory) (states snapshots.Initi
 	n.assign.mu.Lock()
 	defer n.assign.mu.Unlock()
 
+	// Pending: this node is to found a restored company (Image names the snapshot's data), and has not created its replica yet.
 	for _, c := range d.Companies {
 		f := n.recovery.Founder(&c)
 		if f == nil || c.Image == "" || c.Owner(f.Replica) == nil {
 			continue
 		}
-		dropped := f.Replica <= n.identity.Dropped[c.ID]
+		dropped := f.Replica <= n.identity.Dropped[c.ID] // it has run here, and was deleted
 		if !dropped && n.identity.find(c.ID, f.Replica) == nil {
 			states.Pending = append(states.Pending, snapshots.InitialState{Company: c.ID, Replica: f.Replica})
 		}
 	}
 
+	// InUse: the replica exists, and no Raft snapshot has replaced its initial state yet.
 	for _, k := range n.identity.Replicas {
 		if k.HasInitialState {
 			states.InUse = append(states.InUse, snapshots.InitialState{Company: k.Company, Replica: k.Replica})

@@ -42,7 +42,8 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		took := time.Since(n.started) - begin
 
 		// A CHANGE that acquires a lock may have waited for the lock's holder, which does not count as latency. Package lockqueue
-		// has stored that wait in DelayMS. If it has not, DelayMS is still the client's limit, which may exceed took.
+		// has replaced the request's DelayMS, the client's limit for that wait, with the actual wait. If it has not, the limit
+		// may exceed took, hence the min.
 		if m.Op == message.CHANGE {
 			delayMS := min(m.LockRequest().DelayMS, uint64(took.Milliseconds()))
 			took -= time.Duration(delayMS) * time.Millisecond
@@ -125,7 +126,7 @@ func (n *Node) whyNoReplica(d *message.Directory, id message.CompanyID) string {
 	if c == nil { // the sender may have a newer directory
 		return fmt.Sprintf("node %s knows only companies 0 to %d, not company %s; if a node has just been added, try again", n.cfg.ID, len(d.Companies)-1, id)
 	}
-	if failed := n.recovery.Unstarted(*c); len(failed) > 0 {
+	if failed := n.recovery.Unstarted(*c); len(failed) > 0 { // the local replica has failed to start, and State says why
 		return fmt.Sprintf("the replica on node %s is not serving: %s", n.cfg.ID, failed[0].State)
 	}
 	// The directory lists this node as a founder of a restored or recovered company, but its replica has not started yet.

@@ -25,6 +25,7 @@ func (h host) Directory() *message.Directory { return h.n.directory.Load() }
 func (h host) Heap() *client.Heap            { return h.n.heap }
 func (h host) Go(f func()) bool              { return h.n.spawn(f) }
 
+// Replica and Replicas return nothing while n.owners is nil, because the services are built before the Raft log is opened.
 func (h host) Replica(id message.CompanyID) *owner.Replica {
 	if h.n.owners == nil {
 		return nil
@@ -38,6 +39,9 @@ func (h host) Replicas() []*owner.Replica {
 	}
 	return h.n.owners.Replicas()
 }
+
+// The next methods have other names in service.Host than in the node. Route only finds the replica that may serve m, Admit also
+// checks that m may be logged, and Submit serves m.
 
 func (h host) Redirect(m *message.Message, reply service.Reply) { h.n.redirect(m, reply) }
 
@@ -64,8 +68,8 @@ func (h host) Slow(
 	h.n.runSlow(m, reply, timeout, f)
 }
 
-// SendRaft drops batches for a replica whose disk was lost. Raft keeps sending it every entry until its replacement has caught up,
-// and the replacement needs that bandwidth.
+// SendRaft sends a batch of Raft messages. It drops a batch for an earlier incarnation of the node, whose disk was lost. Raft
+// keeps sending every entry to such a replica until its replacement has caught up, and the replacement needs that bandwidth.
 func (h host) SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error {
 	if n := h.Directory().Node(to); n != nil && incarnation < n.Incarnation {
 		return nil
@@ -86,7 +90,7 @@ func (h host) Suspect(id message.NodeID) bool           { return h.PeerState(id)
 func (h host) Dead(id message.NodeID) bool              { return h.n.dead(id) }
 func (h host) DeadOrUnknown(id message.NodeID) bool     { return h.n.deadOrUnknown(id) }
 func (h host) LostNodes() map[message.NodeID]bool       { return h.n.lostNodes() }
-func (h host) Exited(id message.NodeID) bool            { return h.n.transport.Down(id) }
+func (h host) Exited(id message.NodeID) bool            { return h.n.transport.Down(id) } // as reported by the launcher
 func (h host) SlowDisk(id message.NodeID) bool          { return h.n.latency.SlowDisk(id) }
 
 func (h host) Serving() bool                          { return h.n.open.Load() }

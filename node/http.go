@@ -33,6 +33,7 @@ func (n *Node) openWeb() (err error) {
 		return nil
 	}
 
+	// The host names under which clients may address this node.
 	names := slices.Clone(n.cfg.Hosts)
 	for _, f := range n.cfg.Founders {
 		names = append(names, founding.HostOf(f.Address))
@@ -107,7 +108,7 @@ func (n *Node) openWeb() (err error) {
 // SetTokens replaces Config.Tokens. The node must serve HTTP.
 func (n *Node) SetTokens(tokens [][]byte) error { return n.web.SetTokens(tokens) }
 
-// webHeap is the node's client as package web sees it.
+// webHeap is the node's client as package web sees it. Its methods adapt those of client.Heap to the interfaces of that package.
 type webHeap struct{ *client.Heap }
 
 var _ features.Heap = webHeap{}

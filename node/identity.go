@@ -59,9 +59,10 @@ func decodeIdentity(b []byte) (id identity, err error) {
 		return id, err
 	}
 
-	if id.Sum == "" {
+	if id.Sum == "" { // written by an older program
 		return id, nil
 	}
+	// encode computes the checksum again, so an intact file is reproduced byte for byte.
 	if again, err := id.encode(); err != nil || !bytes.Equal(again, b) {
 		return id, errors.New("checksum mismatch")
 	}
@@ -92,6 +93,7 @@ func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, 
 		return nil, message.Errorf(message.InvalidArgument, "node %s cannot use the data directory %s: %v; choose a writable directory", cfg.ID, dir, err)
 	}
 
+	// id is what the configuration expects. It is the identity of a new data directory, and an existing file must match it.
 	id := &identity{
 		Version:     cfg.Settings.Version,
 		Cluster:     cfg.Settings.Cluster,
@@ -153,7 +155,7 @@ func ReadStored(dir string) (*StoredIdentity, error) {
 // matches returns an error if the files belong to another cluster, node, format or incarnation.
 func (id *identity) matches(dir string, want *identity) error {
 	switch {
-	case id.Version < want.Version || id.Version > directory.Latest:
+	case id.Version < want.Version || id.Version > directory.Latest: // older than the cluster's settings, or newer than this program
 		return message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc uses format %d; use the version that wrote the files", dir, id.Version, max(want.Version, directory.Latest))
 	case id.Cluster != want.Cluster:
 		return message.Errorf(message.InvalidArgument, "%s belongs to cluster %s, not %s; choose another data directory", dir, id.Cluster, want.Cluster)
@@ -203,7 +205,8 @@ func (id *identity) save(dir string) error {
 	return nil
 }
 
-// journal returns whether the Raft logs have a shared journal, or should get one now.
+// journal returns whether the Raft logs already have a shared journal (RequireJournal), get one at this start because the data
+// format now permits it (NewJournal), or have none.
 func (id *identity) journal() owner.Journal {
 	switch {
 	case id.Journal:

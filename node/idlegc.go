@@ -10,8 +10,8 @@ import (
 // and the garbage of a large transfer would stay for minutes.
 const idleGarbage = 6 << 20
 
-// scanShare raises that threshold to a share of the heap with pointers, which each collection has to scan. Otherwise a light load
-// would cost more, the more keys and names the node stores.
+// scanShare raises that threshold to 1/scanShare of the memory with pointers, which each collection has to scan. Otherwise the
+// cost of a light load would grow with the number of keys and names that the node stores.
 const scanShare = 4
 
 // idleAllocLimit is the most bytes that a node may allocate between two checks and still count as idle. The number of requests
@@ -48,8 +48,9 @@ func (t *idleCollector) collectIfIdle() {
 	allocated := t.samples[allocatedSample].Value.Uint64()
 	idle := allocated-t.allocated < idleAllocLimit
 	t.allocated = allocated
-	t.live = min(t.live, size)
-	if !idle || size-t.live < max(idleGarbage, t.scanned/scanShare) {
+	t.live = min(t.live, size) // the runtime may have collected by itself since the last call
+	growth := size - t.live
+	if !idle || growth < max(idleGarbage, t.scanned/scanShare) {
 		return
 	}
 

@@ -13,14 +13,16 @@ const maxInflight = 4096
 // inflight holds the repeatable requests that this node has not answered yet. A client resends such a request until it
 // gets a reply, and copies of a slow one must not each take a query slot or read the disk again.
 type inflight struct {
-	mu     sync.Mutex
-	copies map[requestID]func(*message.Message) // replies to the newest copy; nil while there is none
+	mu sync.Mutex
+	// copies has an entry for each running request. Its value is the function that answers the newest copy (a resend) of that
+	// request, or nil if no copy has arrived.
+	copies map[requestID]func(*message.Message)
 }
 
 type requestID struct {
 	client message.ClientID
 	seq    uint64
-	op     message.Op // a caller must not share the reply to an operation that its role forbids
+	op     message.Op // part of the ID, so that a caller cannot receive the reply to an operation that its role forbids
 }
 
 // handle passes m to do, unless m is a copy of a running request: then it shares that request's reply.
@@ -37,9 +39,9 @@ func (r *inflight) handle(m *message.Message, reply service.Reply, do service.Ha
 	switch {
 	case isCopy: // replaces the reply function of any earlier copy
 		r.copies[id] = reply
-	case r.copies == nil:
+	case r.copies == nil: // the first request creates the map
 		r.copies = map[requestID]func(*message.Message){id: nil}
-	case !full:
+	case !full: // in a full table, the request runs without an entry
 		r.copies[id] = nil
 	}
 	r.mu.Unlock()

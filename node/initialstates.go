@@ -11,14 +11,14 @@ import (
 // A replica that founds a new generation of its company starts from an initial state: see package recovery. The identity
 // file records which replicas depend on an initial state, until a Raft snapshot has replaced it.
 
-// saveInitialStateIfNeeded reports whether a replica may be deleted now. If the company's new generation starts from that
-// replica, it first saves the replica's state as an initial state. If the deletion has already begun, the initial state was saved
-// earlier.
+// saveInitialStateIfNeeded reports whether the local replica k of company c may be deleted now. If a recovery has chosen k's
+// state as the start of the company's new generation, it first saves that state as an initial state. c is nil if the directory
+// does not list the company.
 func (n *Node) saveInitialStateIfNeeded(c *message.Company, k replicaRecord) bool {
-	if c == nil || k.Removed {
+	if c == nil || k.Removed { // if the deletion has already begun, the initial state was saved earlier
 		return true
 	}
-	f := n.recovery.Founder(c)
+	f := n.recovery.Founder(c) // this node's new replica, if any; From is the old replica whose state it takes over
 	if f == nil || f.From != k.Replica {
 		return true
 	}
@@ -28,7 +28,7 @@ func (n *Node) saveInitialStateIfNeeded(c *message.Company, k replicaRecord) boo
 	}
 
 	err := n.owners.WriteInitialState(c.ID, f.Replica)
-	n.recovery.SetStartError(c.ID, f.Replica, err)
+	n.recovery.SetStartError(c.ID, f.Replica, err) // for the node's status; nil clears an earlier error
 	if err != nil {
 		n.cfg.Log.Error("failed to save a company's state for recovery", "company", c.ID, "replica", k.Replica, "error", err)
 		return false
@@ -40,8 +40,8 @@ func (n *Node) saveInitialStateIfNeeded(c *message.Company, k replicaRecord) boo
 // sealTimeout limits one attempt to write a company's whole state to a Raft snapshot.
 const sealTimeout = 10 * time.Minute
 
-// ensureSealed reports whether r is independent of its initial state, so that other replicas may join from it. If not, it starts
-// taking the Raft snapshot that replaces the initial state.
+// ensureSealed reports whether r is sealed: independent of its initial state, so that other replicas may join from it. If not,
+// it starts taking the Raft snapshot that replaces the initial state, unless an earlier call is still taking it.
 func (n *Node) ensureSealed(r *owner.Replica) bool {
 	s := replicaKey{r.ID, r.Replica}
 	n.assign.mu.Lock()
@@ -53,7 +53,7 @@ func (n *Node) ensureSealed(r *owner.Replica) bool {
 	}
 	n.assign.mu.Unlock()
 	if !dependent || busy {
-		return !dependent
+		return !dependent // sealed, or still being sealed
 	}
 
 	n.spawn(func() {
@@ -81,7 +81,7 @@ func (n *Node) releaseInitialState(r *owner.Replica) error {
 	n.assign.mu.Lock()
 	defer n.assign.mu.Unlock()
 	k := n.identity.find(r.ID, r.Replica)
-	if k == nil {
+	if k == nil { // the replica was deleted in the meantime, with its initial state
 		return nil
 	}
 	k.HasInitialState = false

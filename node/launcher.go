@@ -21,7 +21,8 @@ func (n *Node) SetLauncher(w client.Way) {
 	n.control.SetNodes(n.heap)
 }
 
-// newControlPlane returns the services that forward the launcher's requests, or act in its place.
+// newControlPlane returns two services. commands forwards requests such as `kill` to the launcher, or acts in its place. faults
+// injects faults in a cluster without a launcher.
 func (n *Node) newControlPlane() (commands, faults service.Service, err error) {
 	in, err := injector.New(host{n}, injector.Config{
 		Allowed: n.cfg.Drills,
@@ -37,7 +38,8 @@ func (n *Node) newControlPlane() (commands, faults service.Service, err error) {
 		return commands, faults, err
 	}
 
-	// A launcher starts all founders of its cluster, so one that runs by itself proves that there is none.
+	// standalone says that the whole cluster has no launcher. A launcher starts all founders of its cluster. So there is none if
+	// this node finds its peers by itself, and either is a founder or knows that the founders did the same.
 	standalone := n.cfg.Discovery != nil && (len(n.cfg.Founders) > 0 || int(n.cfg.ID) < n.cfg.Settings.Nodes)
 	plane := controlplane.New(host{n}, controlplane.Config{
 		Launcher:   func() *control.Client { return &n.control.Client },

@@ -8,10 +8,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file connects the node to the failure detector (package member, n.members), in which each node is Alive, Suspect, Dead,
+// or Unknown if it has not been heard from since this node started.
+
 // Send sends a packet of the failure detector.
 func (h host) Send(to message.NodeID, packet []byte) error { return h.tell(message.GOSSIP, to, packet) }
 
-// sendReport sends a report of latencies. As the data of a TEST, it does not disturb an older node.
+// sendReport sends a report of latencies to another node. It is sent as the data of a TEST (a ping), so that an older node
+// accepts it too.
 func (h host) sendReport(to message.NodeID, packet []byte) error {
 	return h.tell(message.TEST, to, packet)
 }
@@ -86,7 +90,7 @@ func (n *Node) detectorView() []message.PeerState {
 				Node:        s.Node,
 				State:       s.State.String(),
 				ForMS:       now.Sub(s.Since).Milliseconds(),
-				Unheard:     n.members.Unheard(s.Node),
+				Unheard:     n.members.Unheard(s.Node), // it has missed several direct probes in a row
 				RoundTripUS: n.latency.RoundTrip(s.Node).Microseconds(),
 			})
 		}
@@ -106,8 +110,9 @@ func (n *Node) loads() map[message.NodeID]int {
 // lostNodes returns the nodes that have been dead long enough to be replaced. For that whole time, the failure detector must have
 // considered them dead or unknown, and the transport must have received nothing from them.
 func (n *Node) lostNodes() map[message.NodeID]bool {
-	ms, enabled := n.cfg.Settings.ReplacementDelay() // from the process, because settings that may change between starts are not in the log
-	if !enabled || n.faults.held.Load() != nil {     // a user who steps through Raft leaves nodes down on purpose
+	// The delay comes from this process's settings, not from the directory, because it may change between starts.
+	ms, enabled := n.cfg.Settings.ReplacementDelay()
+	if !enabled || n.faults.held.Load() != nil { // under `raft hold`, the user leaves nodes down on purpose
 		return nil
 	}
 

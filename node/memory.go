@@ -18,7 +18,8 @@ func (n *Node) openSpill() (err error) {
 		return nil
 	}
 
-	log := n.cfg.Log // do not capture n: the page stores' cleanups keep this callback reachable
+	// The callback must not capture n. The page stores' cleanups keep it reachable, so a closed node could never be collected.
+	log := n.cfg.Log
 	n.spill, err = spill.Open(spill.Config{
 		Dir:     dir,
 		MinFree: logReserve,
@@ -80,8 +81,8 @@ func (n *Node) memoryUse() message.MemoryUse {
 		u.Cache = n.memory.cached.CachedBytes()
 	}
 
-	resident, mapped := platform.Resident()
-	if n.spill != nil { // mapped pages do not count, because the kernel evicts them as needed
+	resident, mapped := platform.Resident() // the process's resident bytes, and how many of them are mapped files
+	if n.spill != nil {                     // mapped pages do not count, because the kernel evicts them as needed
 		_, u.Spill = n.spill.Use()
 		// offHeap bytes of the mapped memory are the executable and its libraries, which still count.
 		resident -= mapped - min(mapped, offHeap)
@@ -89,7 +90,7 @@ func (n *Node) memoryUse() message.MemoryUse {
 	return u.WithLimits(n.memoryLimits()).WithResident(resident)
 }
 
-// memoryLimits returns this node's memory limits for the heap and for the cache.
+// memoryLimits returns this node's memory limits for the replicated heap (not the Go heap) and for the cache.
 func (n *Node) memoryLimits() (heap, cache uint64) {
 	heap = cmp.Or(n.cfg.Memory, n.directory.Load().Memory(n.cfg.ID))
 	cache = cmp.Or(n.cfg.Settings.Cache, message.DefaultCache)
@@ -101,24 +102,25 @@ const offHeap = 24 << 20
 
 // adjustMemory sets the limits of the collector and the cache from the node's current use of memory.
 func (n *Node) adjustMemory() {
-	_, busy := n.owners.Progress()
+	_, busy := n.owners.Progress() // some replica is doing long work, such as loading a snapshot
 	n.memory.loading = busy && !n.loaded.Load()
-	n.memory.adjust(n.memoryUse(), offHeap+n.table.Bytes(), n.cfg.SetGCLimits)
+	outsideGoHeap := offHeap + n.table.Bytes() // SQLite allocates the page table's memory itself
+	n.memory.adjust(n.memoryUse(), outsideGoHeap, n.cfg.SetGCLimits)
 }
 
 // adjust passes new limits to the collector and the cache, if they have changed enough. Near its limit, the collector runs more
-// often instead of letting the process grow. It does not count the bytes outside the Go heap, so they are subtracted from its
-// limit.
-func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(limit uint64, growth int)) {
+// often instead of letting the process grow. It does not count the bytes outside the Go heap (outside), so they are subtracted
+// from its limit. setGCLimits may be nil.
+func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, setGCLimits func(limit uint64, growth int)) {
 	limit := u.Limit - min(u.Limit, outside)
 	growth := gcPercentFor(u)
 	if m.loading {
 		growth = min(growth, loadingGCPercent)
 	}
-	if collect != nil && (differsByStep(limit, m.gcLimit) || growth != m.gcPercent) {
+	if setGCLimits != nil && (differsByStep(limit, m.gcLimit) || growth != m.gcPercent) {
 		m.gcLimit = limit
 		m.gcPercent = growth
-		collect(limit, growth)
+		setGCLimits(limit, growth)
 	}
 
 	if budget := u.CacheBudget(); m.cached != nil && differsByStep(budget, m.budget) {
@@ -129,7 +131,7 @@ func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(l
 
 const (
 	garbageAllowance = 64 << 20 // bytes of garbage allowed regardless of the pages; about the Go heap of a node without pages
-	gcPercentStep    = 5        // percent
+	gcPercentStep    = 5        // the percentage is rounded down to a multiple of this
 	// minGCPercent bounds the cost of collecting, per byte of garbage: each collection marks and sweeps every page.
 	minGCPercent = 10
 	// loadingGCPercent applies while a node loads its data, which creates garbage much faster than serving it. A node that has run
@@ -142,7 +144,7 @@ const (
 // garbage should therefore not grow with them, because the kernel has to allocate and zero every page of it.
 func gcPercentFor(u message.MemoryUse) int {
 	pointerFree := u.InMemory() + u.Cache
-	scanned := u.Tables + garbageAllowance
+	scanned := u.Tables + garbageAllowance // the allowance also estimates the rest of the Go heap
 	// Allow as much garbage as there is memory to scan, plus the allowance, and express that as a share of the whole live heap.
 	percent := int(100 * (scanned + garbageAllowance) / (scanned + pointerFree))
 	return max(minGCPercent, min(100, percent/gcPercentStep*gcPercentStep))

@@ -44,9 +44,9 @@ func (n *Node) writeMetrics(w io.Writer) {
 		fmt.Fprintf(w, "dmalloc_%s %d\n", g.Name, g.Value)
 	}
 
-	one, two := n.registers.Replica().Reads()
-	if one+two > 0 {
-		fmt.Fprintf(w, "dmalloc_register_reads_one_round_ratio %g\n", float64(one)/float64(one+two))
+	oneRound, twoRounds := n.registers.Replica().Reads() // the register reads that clients have reported
+	if oneRound+twoRounds > 0 {
+		fmt.Fprintf(w, "dmalloc_register_reads_one_round_ratio %g\n", float64(oneRound)/float64(oneRound+twoRounds))
 	}
 	fmt.Fprintf(w, "dmalloc_jobs_running %d\n", n.jobs.Running())
 	fmt.Fprintf(w, "dmalloc_replicas_resting %d\n", n.owners.IdleReplicas())
@@ -114,12 +114,12 @@ func writeReplicaMetrics(w io.Writer, self message.NodeID, r message.ReplicaStat
 
 // writeRetryWindows writes for how long a company recognizes retries, and idempotency keys.
 func writeRetryWindows(w io.Writer, r *owner.Replica) {
-	var replies, keys uint64
+	var repliesMS, keysMS uint64
 	known := false
-	r.View(func(m owner.Machine) { replies, keys, known = m.RetryWindows() })
+	r.View(func(m owner.Machine) { repliesMS, keysMS, known = m.RetryWindows() })
 	if known {
-		fmt.Fprintf(w, "dmalloc_company_retry_window_seconds{company=\"%s\"} %g\n", r.ID, float64(replies)/1000)
-		fmt.Fprintf(w, "dmalloc_company_key_window_seconds{company=\"%s\"} %g\n", r.ID, float64(keys)/1000)
+		fmt.Fprintf(w, "dmalloc_company_retry_window_seconds{company=\"%s\"} %g\n", r.ID, float64(repliesMS)/1000)
+		fmt.Fprintf(w, "dmalloc_company_key_window_seconds{company=\"%s\"} %g\n", r.ID, float64(keysMS)/1000)
 	}
 }
 

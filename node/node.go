@@ -122,12 +122,12 @@ type Node struct {
 	faults injectedFaults
 
 	// How far the node has come, from its start to its stop.
-	founding  atomic.Bool   // this is a founder's first start, and it can answer PEER
+	founding  atomic.Bool   // this is a founder's first start, so it may answer PEER (discovery) before it is open
 	open      atomic.Bool   // the replicas are open, so requests can be served
 	announced chan struct{} // closed when the directory has recorded this start
 	loaded    atomic.Bool   // Ready has waited for the replicas
 	starting  atomic.Bool   // a node without a launcher has not caught up yet: see Rejoin
-	copied    atomic.Bool   // since its start, the node has once had every copy that it can get
+	copied    atomic.Bool   // the node has fetched all data that it lacked at its start: see stillCopying
 	readiness readiness     // the result of the last check for /readyz
 	stopping  atomic.Bool   // Drain has begun
 	left      chan struct{} // closed when the directory says that this node has left
@@ -146,8 +146,10 @@ const maxQueries = 8 + tasks.MaxRunning // concurrent slow requests, such as SQL
 
 // Start opens the node's files and begins to serve. It returns before the node has caught up: see Ready.
 func Start(cfg Config) (_ *Node, err error) {
+	// With --acks all, every owner must acknowledge each change. None acknowledges an allocation from preallocated blocks, so
+	// those are turned off.
 	if message.AcksDefault.All(cfg.Settings.Acks) {
-		cfg.Settings.Runs = 0 // no owner acknowledges an allocation from preallocated blocks
+		cfg.Settings.Runs = 0
 	}
 	if cfg.DiskSpace == nil {
 		cfg.DiskSpace = func() (free, total uint64) { return resources.DiskSpace(cfg.Dir) }
@@ -171,6 +173,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n.directory.Store(initial)
 	n.table = sqlview.New()
 
+	// Build the services, and connect to the other nodes and to the launcher.
 	if err := n.openServices(); err != nil {
 		return nil, err
 	}
@@ -180,14 +183,14 @@ func Start(cfg Config) (_ *Node, err error) {
 	if cfg.JoinDirectory != nil {
 		n.adoptDirectory(cfg.JoinDirectory)
 	}
-	n.SetPeers(cfg.Peers, nil)
+	n.SetPeers(cfg.Peers, nil) // no node is known to be dead yet
 	n.SetFaults(cfg.Faults)
 	n.control = client.NewControl(cfg.Control, client.Options{Certs: cfg.Certs})
 	if err := n.openMembers(n.directory.Load()); err != nil {
 		return nil, err
 	}
 
-	n.table.Watched = func() []message.Watched { return n.heap.Watched() }
+	n.table.Watched = func() []message.Watched { return n.heap.Watched() } // a closure, because n.heap is not set yet
 	n.table.Documents = n.documents.List
 	n.memory.cached = n.holder
 	if err := n.openClients(); err != nil {
@@ -197,6 +200,8 @@ func Start(cfg Config) (_ *Node, err error) {
 	// Only a founder's first start may answer PEER before the replicas are open. After a restart, such an early reply would omit
 	// the starts that the log records, and a node that has lost its log could pass for a new founder (FOUNDING3).
 	n.founding.Store(n.identity.Boot == 1 && !cfg.Join && !n.addedLater())
+
+	// Open the stored data. From n.open on, the node serves requests.
 	registers := make(chan error, 1)
 	go func() { registers <- n.openRegisters() }() // its syncs overlap those of the log
 	err = n.openLog()
@@ -244,13 +249,14 @@ func newNode(cfg Config) *Node {
 		ObserveSync: n.stats.LogSync.Add,
 		Suspected:   func(id message.NodeID) bool { return n.members.State(id) == member.Suspect },
 	})
+	// Every timeout that wait.Within derives from n.ctx is extended by the measured slowness of the network and the disks.
 	n.ctx, n.cancel = context.WithCancel(wait.WithAllowance(context.Background(), n.latency.Allowance))
 	n.audit = audit.New(cfg.Log, n.directory.Load)
 	n.starting.Store(cfg.Discovery != nil)
 	return n
 }
 
-// openClients creates the node's own clients.
+// openClients creates the node's own clients: n.heap, and n.nearHeap, which prefers this node's replicas.
 func (n *Node) openClients() (err error) {
 	c := client.Config{
 		Carrier:   host{n},
@@ -275,7 +281,7 @@ func (n *Node) openClients() (err error) {
 	if err != nil {
 		return err
 	}
-	n.nearHeap.SignAs(n.heap)
+	n.nearHeap.SignAs(n.heap) // both write signed registers with the same key
 	return nil
 }
 
@@ -399,8 +405,8 @@ func (n *Node) flushAndRelease() {
 
 	var last sync.WaitGroup
 	last.Go(func() { n.documents.Shutdown(n.ctx) }) // first, because the other owners may be about to stop too
-	last.Go(func() { n.runs.EndSession(ctx) })
-	last.Go(func() { n.awaitFlushes(ctx) })
+	last.Go(func() { n.runs.EndSession(ctx) })      // returns the unused preallocated blocks
+	last.Go(func() { n.awaitFlushes(ctx) })         // lets the other nodes write their cached data to this node's replicas
 	n.holder.ReleaseAll(ctx)
 	last.Wait()
 }

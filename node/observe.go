@@ -13,6 +13,7 @@ import (
 )
 
 // Applied and Restored make host an owner.Observer. They run on the goroutines that apply entries, and must not block.
+// Applied passes the effects of a log entry to the cached directory (for company 0), the services and the page table.
 func (h host) Applied(id message.CompanyID, a *company.Applied) {
 	if id == 0 {
 		h.n.loadLocalDirectory()
@@ -21,6 +22,7 @@ func (h host) Applied(id message.CompanyID, a *company.Applied) {
 	h.n.table.Changed(id, a.Changed, a.Log)
 }
 
+// Restored is called when a replica's whole state has been replaced by a Raft snapshot.
 func (h host) Restored(id message.CompanyID) {
 	if id == 0 {
 		h.n.loadLocalDirectory()
@@ -34,7 +36,8 @@ func (h host) Restored(id message.CompanyID) {
 
 // onLeaderChange records a change of leadership in the election history.
 func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.NodeID) {
-	if n.raftState.Observe(id, term, leader) && leader != message.NoNode {
+	changed := n.raftState.Observe(id, term, leader)
+	if changed && leader != message.NoNode {
 		events.Elected(n.cfg.Log, id, term, leader)
 	}
 	n.statusWatch.Notify()
@@ -42,8 +45,8 @@ func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.
 
 // forgetLeader records that a company's leader is unknown, because the local replica was deleted and sees no more elections.
 func (n *Node) forgetLeader(id message.CompanyID) {
-	n.raftState.Update(func(h *election.History) bool {
-		h.End(id, election.ByNobody)
+	n.raftState.Update(func(h *election.History) (changed bool) {
+		h.End(id, election.ByNobody) // ends the leader's tenure at its last sign, although nobody has seen it fail
 		_, term, ok := h.WhoIs(id)
 		return ok && h.Observe(id, term, message.NoNode, n.now().UnixMilli())
 	})
@@ -77,7 +80,7 @@ func (s pageTableSource) Summary() sqlview.Summary {
 }
 
 func (s pageTableSource) Leases() (out []message.Lease) {
-	s.view(func(c *company.Company) { out = c.Leases(0, 0, math.MaxInt) })
+	s.view(func(c *company.Company) { out = c.Leases(0, 0, math.MaxInt) }) // all, from the first address and token
 	return out
 }
 

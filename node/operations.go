@@ -31,5 +31,10 @@ func (n *Node) coreService() service.Service {
 	} {
 		handlers[op] = func(m *message.Message, reply service.Reply) { h(n, m, reply) }
 	}
-	return service.Service{Name: "core", Handlers: handlers, Missing: n.missingReplicas, Tick: func() { n.stillCopying() }}
+	return service.Service{
+		Name:     "core",
+		Handlers: handlers,
+		Missing:  n.missingReplicas,
+		Tick:     func() { n.stillCopying() }, // for its side effect: it notes when the copying after the start has ended
+	}
 }

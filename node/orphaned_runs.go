@@ -13,14 +13,15 @@ type nodeSession struct {
 	session uint64
 }
 
-// orphanedRunGrace is how long a node's next process has to settle its predecessor's runs itself. Only it knows exactly which
-// blocks were allocated.
+// orphanedRunGrace is how long a node's next process has to settle its predecessor's runs itself, which means to return their
+// unused blocks. Only that process knows exactly which blocks were allocated.
 const orphanedRunGrace = 5 * time.Second
 
 // settleOrphanedRuns makes a company that this node leads reclaim the runs of processes that have exited, if their successors have
 // not settled them. Blocks that may have been allocated stay allocated (RUN5). seen holds when each such process was first
 // noticed, and the result replaces it at the next tick.
 func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Time) map[nodeSession]time.Time {
+	// Find the processes that have runs in this company.
 	found := map[nodeSession]bool{}
 	r.View(func(m owner.Machine) {
 		if h, ok := m.(*owner.Heap); ok {
@@ -46,10 +47,10 @@ func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Ti
 			continue
 		}
 
-		// Reclaim the unused blocks of all runs of node Final, in its sessions up to this one.
+		// Reclaim the unused blocks of all runs of that node, in its sessions up to this one.
 		m := message.New(message.SETTLE)
 		m.Company = r.ID
-		m.Final = s.node
+		m.Final = s.node // the node whose runs end
 		m.Source = n.cfg.ID
 		message.Set(m, message.SettleAllRequest{Session: s.session})
 		n.lessor.Do(r, m, func(*message.Message) {}) // a failure is retried at the next tick

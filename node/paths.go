@@ -26,7 +26,7 @@ func (n *Node) receive(_ context.Context, from transport.Peer, m *message.Messag
 		reply(a)
 		return
 	}
-	m.Caller = from.Caller
+	m.Caller = from.Caller  // the sender's identity comes from its connection, not from the message
 	n.fence.AddKey(from, m) // an older client does not mark its idempotency keys
 
 	// A reply passes these from the last to the first.
@@ -175,7 +175,7 @@ func (n *Node) servingReplica(m *message.Message, reply service.Reply) *owner.Re
 	}
 
 	// The replica must be ready to act for its company.
-	if !n.recovery.InCurrentGeneration(r) {
+	if !n.recovery.InCurrentGeneration(r) { // a recovery may have replaced this replica while the node was down
 		reply(m.Answer(message.NotLeader, fmt.Sprintf("node %s has just started, and is waiting for the directory to confirm that it is still an owner of company %s; this requires a majority of the directory's owners", n.cfg.ID, m.Company)))
 		return nil
 	}

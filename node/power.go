@@ -25,7 +25,8 @@ func WatchPower(dir string, temporary bool) (fail func() error) {
 		if err := disk.Fail(powerGrace, random); err != nil {
 			return err
 		}
-		// Run files are never synced. After a real power failure the new boot id makes them unreadable; emptying them does the same.
+		// Run files, which record the use of preallocated blocks, are never synced. After a real power failure, the machine's
+		// new boot ID makes the node distrust them. Emptying them has the same effect.
 		return holder.TruncateRunFiles(dir)
 	}
 }

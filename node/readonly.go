@@ -44,6 +44,7 @@ func (n *Node) confine(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
+	// Serve a copy with the aliases, and restore the client's own IDs in the reply.
 	own := *m
 	own.Client = alias(m.Client)
 	own.Txn.Client = alias(m.Txn.Client)
@@ -60,7 +61,8 @@ func (n *Node) confine(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-// alias is a one-way function, so no ID has the ID of another client as its alias.
+// alias returns the ID under which a read-only client's requests are served. It is a one-way function, so a client cannot choose
+// an ID whose alias is the ID of another client. The zero ID, which means none, stays zero.
 func alias(id message.ClientID) message.ClientID {
 	if id == (message.ClientID{}) {
 		return id
@@ -83,17 +85,19 @@ func (n *Node) writeBack(ctx context.Context, m *message.Message) (*message.Mess
 		defer cancel()
 	}
 
+	// Take the replies as they arrive. a is nil if a replica could not be reached.
 	for range replicas {
 		select {
 		case a := <-replies:
 			if a != nil && a.Status == message.Done && a.Tag().Compare(m.Tag()) >= 0 {
+				// Send the write to this node again, now with a trusted value and with the node itself as its sender.
 				put := *m
 				put.Data = a.Data
 				put.Source = n.cfg.ID
 				put.SetTag(a.Tag())
 				return n.askOnce(ctx, n.cfg.ID, &put)
 			}
-		case <-ctx.Done():
+		case <-ctx.Done(): // the remaining iterations do not block either
 		}
 	}
 	return nil, message.Errorf(message.Conflict, "no reachable replica of %s has the value to write back; nothing was changed; read it again", m.Register())

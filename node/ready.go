@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// A node that has started passes three milestones. Ready waits until it has caught up wherever that is possible. Rejoin waits
+// until the cluster can rely on it again. unready says at any time why /readyz fails. A node's "copies" are the data that it has
+// to fetch after its start, such as replicas, registers and snapshots.
+
 // leaderlessTimeout is how long a starting node waits for a company without a leader. The company's majority may be down, and this
 // node may be the first of several to restart.
 const leaderlessTimeout = 3 * time.Second
@@ -18,7 +22,7 @@ const leaderlessTimeout = 3 * time.Second
 func (n *Node) Ready(ctx context.Context) error {
 	ctx = wait.WithAllowance(ctx, n.latency.Allowance)
 
-	// Wait until its replicas are assigned and promoted.
+	// Wait until a new node is in the directory, and until a node that lost its disk votes again.
 	for (n.addedLater() && !n.startRecorded()) || n.joining() {
 		if !wait.Sleep(ctx, busyInterval) {
 			return ctx.Err()
@@ -35,15 +39,16 @@ func (n *Node) Ready(ctx context.Context) error {
 			return err
 		}
 	}
-	n.loaded.Store(true)
+	n.loaded.Store(true) // tells adjustMemory that the loading is over
 
+	// The remaining waits share one short timeout, and the node is ready even if they time out.
 	short, cancel := wait.Within(ctx, leaderlessTimeout)
 	defer cancel()
-	n.awaitStartRecorded(short) // the directory may have no majority
-	n.resources.AwaitMemory(short)
-	n.awaitCopies(short) // a long transfer must not delay the start of a cluster
+	n.awaitStartRecorded(short)    // the directory may have no majority
+	n.resources.AwaitMemory(short) // until the directory has the --memory of this start
+	n.awaitCopies(short)           // a long transfer must not delay the start of a cluster
 	if founding {
-		n.transfers.BalanceInitial(ctx)
+		n.transfers.BalanceInitial(ctx) // spreads the leaders, which the first elections have chosen at random
 	}
 	return nil
 }
@@ -76,7 +81,7 @@ func (n *Node) awaitCaughtUp(ctx context.Context, r *owner.Replica, patience tim
 func (n *Node) Rejoin(ctx context.Context) error {
 	n.awaitStartRecorded(ctx)
 	if restarted := n.identity.Boot > 1 || n.cfg.Incarnation > 0; restarted { // clients may have found it down
-		wait.Sleep(ctx, transport.RedialWithin-time.Since(n.started))
+		wait.Sleep(ctx, transport.RedialWithin-time.Since(n.started)) // until all of them have tried to connect again
 	}
 
 	for _, r := range n.owners.Replicas() {
@@ -119,7 +124,7 @@ func (n *Node) stillCopying() string {
 	}
 	// The replicas come first, because they determine what the other services should have.
 	for _, m := range append(n.missingReplicas(), n.services.Missing()...) {
-		if m.Copying() {
+		if m.Copying() { // they are being fetched, so they are worth waiting for
 			return m.Items[0]
 		}
 	}
@@ -150,26 +155,27 @@ func (n *Node) missingReplicas() []message.MissingCopies {
 
 // joining reports whether a node that lost its disk has yet to become a voter in all its companies and a replica of its registers.
 func (n *Node) joining() bool {
+	// Config.Join is set both for a node that lost its disk and for a newly added one. The latter has nothing to get back.
 	newcomer := n.addedLater() && n.cfg.Incarnation == 0
 	if !n.cfg.Join || newcomer {
 		return false
 	}
 
 	d := n.directory.Load()
-	if me := d.Node(n.cfg.ID); me == nil || me.Incarnation != n.cfg.Incarnation {
+	if me := d.Node(n.cfg.ID); me == nil || me.Incarnation != n.cfg.Incarnation { // d does not know of the new disk yet
 		return true
 	}
 	for _, c := range d.Companies {
 		for _, o := range c.Owners {
 			held := n.faults.held.Load()
-			underHold := held != nil && *held == c.ID // it joins only when the user steps through that
+			underHold := held != nil && *held == c.ID // under `raft hold`, it joins only by the user's steps, so do not wait
 			if o.Node == n.cfg.ID && o.Joining && !underHold {
 				return true
 			}
 		}
 	}
 	for _, m := range d.Registers.Members {
-		if m.Node == n.cfg.ID && m.Incarnation != n.cfg.Incarnation {
+		if m.Node == n.cfg.ID && m.Incarnation != n.cfg.Incarnation { // the registers still list the lost disk
 			return true
 		}
 	}

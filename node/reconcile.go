@@ -35,7 +35,8 @@ func (n *Node) reconcileLoop() {
 	n.adjustMemory()
 
 	for state.tick = 1; ; state.tick++ {
-		round := make(chan struct{}) // closed when the round ends; replaced by that of awaitRound, if it has asked for the round
+		// round is closed when this round ends. If awaitRound has asked for the round, its channel takes the place of this one.
+		round := make(chan struct{})
 		select {
 		case <-n.ctx.Done():
 			return
@@ -45,7 +46,7 @@ func (n *Node) reconcileLoop() {
 		}
 
 		n.reconcileNode(&state)
-		timer.Reset(coalesce.Until(reconcileInterval))
+		timer.Reset(coalesce.Until(reconcileInterval)) // aligned with the process's other timers, so that it wakes less often
 		if n.changeInProgress() {
 			timer.Reset(busyInterval)
 		}
@@ -73,7 +74,7 @@ func (n *Node) reconcileNode(state *reconcileState) {
 	if n.directoryMayBeStale() && (state.tick%directoryRefreshTicks == 1 || n.changeInProgress()) {
 		n.refreshDirectory()
 	}
-	state.events.Observe(n.eventView())
+	state.events.Observe(n.eventView()) // logs what has changed since the last round
 
 	n.adjustMemory()
 	if state.tick%idleGCTicks == 0 && n.cfg.SetGCLimits != nil { // without SetGCLimits, the node shares its process with other code
@@ -92,7 +93,7 @@ func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
 		// have to take over soon.
 		n.recovery.Announce(r)
 	}
-	if !r.Leads() {
+	if !r.Leads() { // forget what only a leader keeps
 		delete(state.pending, r.ID)
 		delete(state.orphaned, r.ID)
 		n.transfers.CancelPreferred(r.ID)
@@ -104,10 +105,10 @@ func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
 	}
 
 	if sealed {
-		audit := state.tick%membershipAuditTicks == 0 && !r.Held()
+		audit := state.tick%membershipAuditTicks == 0 && !r.Held() // check even if the directory shows no change
 		n.placement.ReconcileMembership(r, audit)
 	}
-	if r.Held() { // the rest would wait for the user's steps, or add entries between them
+	if r.Held() { // under `raft hold`, the rest would wait for the user's steps, or add entries between them
 		return
 	}
 
@@ -115,7 +116,7 @@ func (n *Node) reconcileReplica(state *reconcileState, r *owner.Replica) {
 	n.transfers.ToPreferred(r)                              // moves the leadership of a new or moved company to its first owner
 	n.transfers.FromSlowDisk(r)                             // gives up the leadership if this node's disk is slow
 	n.placement.ReconcileCapacity(r)
-	if r.ID != 0 {
+	if r.ID != 0 { // a company of the heap, not the directory
 		state.pending[r.ID] = n.resolveTransactions(r, state.pending[r.ID])
 		state.orphaned[r.ID] = n.settleOrphanedRuns(r, state.orphaned[r.ID])
 		n.names.Sweep(r) // finishes the changes of names that were left half done

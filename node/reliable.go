@@ -22,7 +22,7 @@ const (
 // readiness is the result of the last check.
 type readiness struct {
 	mu      wait.Mutex // held during a check
-	why     string
+	why     string     // why the cluster cannot rely on this node; "" if it can
 	checked time.Time
 }
 
@@ -38,9 +38,9 @@ func (n *Node) unreliable() string {
 	return r.why
 }
 
-// compareWithOwners asks the other owners of this node's companies for their status. A follower cannot tell by itself that it lags, or
-// that its leader does not hear it. The check ends as soon as the answers suffice, so that a frozen node does not delay the probes of
-// the others.
+// compareWithOwners asks the other owners of this node's companies for their status, and returns why this node is not ready, or
+// "". A follower cannot tell by itself that it lags, or that its leader does not hear it. The check ends as soon as the answers
+// so far show that the node is ready, so that one frozen owner does not delay /readyz on the others.
 func (n *Node) compareWithOwners() string {
 	ctx, cancel := wait.Within(n.ctx, ownersTimeout)
 	var asking sync.WaitGroup

@@ -78,6 +78,7 @@ func (n *Node) openOwners(initial *message.Directory) error {
 		}
 	}
 
+	// Tell Raft where the replicas are, and check that no log is missing.
 	for _, c := range initial.Companies {
 		n.owners.SetReplicaNodes(c.ID, c.Owners)
 	}
@@ -89,7 +90,7 @@ func (n *Node) openOwners(initial *message.Directory) error {
 
 	all := n.storedAssignments(initial)
 
-	if err := n.owners.Prepare(all...); err != nil {
+	if err := n.owners.Prepare(all...); err != nil { // creates or opens all logs concurrently
 		return err
 	}
 	if n.founding.Load() { // one save instead of one in each markStarted
@@ -110,7 +111,7 @@ func (n *Node) openOwners(initial *message.Directory) error {
 
 // storedAssignments returns the replicas to start, according to the identity file.
 func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assignment) {
-	for _, k := range slices.Clone(n.identity.Replicas) {
+	for _, k := range slices.Clone(n.identity.Replicas) { // a copy, because forget deletes from the list
 		if k.Removed {
 			continue // reconcileAssignments deletes it
 		}
@@ -129,12 +130,12 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 			Company:         k.Company,
 			Generation:      k.Generation,
 			Replica:         k.Replica,
-			Voting:          !k.Joined,
+			Voting:          !k.Joined, // a replica that has joined always starts as a learner: see replicaRecord.Joined
 			Join:            k.Joined && !k.Started,
 			HasInitialState: k.HasInitialState,
 		}
 		if k.HasInitialState {
-			n.snapshots.AttachInitialState(&assignment)
+			n.snapshots.AttachInitialState(&assignment) // if that state comes from a snapshot of the heap
 		}
 		if founds {
 			for _, o := range c.Owners {
@@ -189,9 +190,9 @@ func (n *Node) startReplica(s owner.Assignment) error {
 
 	foundsGeneration := s.Generation > 0 && len(s.Founders) > 0
 	if s.HasInitialState || foundsGeneration {
-		n.recovery.BeginGeneration(s.Company, s.Replica)
+		n.recovery.BeginGeneration(s.Company, s.Replica) // it serves nothing until all nodes know the new generation
 	}
-	n.documents.ResetFeed(s.Company) // the feed may belong to an earlier replica on this node
+	n.documents.ResetFeed(s.Company) // the feed of document changes may belong to an earlier replica on this node
 	r, err := n.owners.Start(s, state)
 	if err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 	"dmalloc/message"
 )
 
-// allows reports whether a peer in the given role is among the senders. Without certificates, a node cannot verify the role
-// that a peer claims: see transport.Role.
+// allows reports whether a peer in role r belongs to s, the class of senders that an operation permits. certificates says that
+// the cluster uses them. Without certificates, a node cannot verify the role that a peer claims: see transport.Role.
 func allows(s message.Sender, r transport.Role, certificates bool) bool {
 	switch s {
 	case message.FromAnyone:
@@ -17,7 +17,7 @@ func allows(s message.Sender, r transport.Role, certificates bool) bool {
 		return r == transport.RoleNode
 	case message.FromLauncherOrNodes:
 		return r == transport.RoleNode || r == transport.RoleLauncher
-	case message.FromJoinersOrNodes:
+	case message.FromJoinersOrNodes: // any peer with administrative access, except one whose certificate is only a client's
 		return r.Access() == message.Admin && (r != transport.RoleClient || !certificates)
 	}
 	return false
@@ -26,9 +26,10 @@ func allows(s message.Sender, r transport.Role, certificates bool) bool {
 // sendersOf returns who may send m. Some operations are stricter than their Spec for certain values of their fields.
 func sendersOf(m *message.Message) message.Sender {
 	switch {
-	case m.Op == message.REGCHANGE && m.Value != 0, byHolder(m): // a planned change, or a request by the holder of a lease or run
+	// In a REGCHANGE, Value marks a change of the registers' members that a node has planned.
+	case m.Op == message.REGCHANGE && m.Value != 0, byHolder(m):
 		return message.FromNodes
-	case m.Op == message.MAP && m.Value == message.MapExpire:
+	case m.Op == message.MAP && m.Value == message.MapExpire: // MAP manages the shared mappings of programs
 		return message.FromNodes
 	case m.Op == message.MAP && m.Value >= message.MapJoin: // Value is the step, and those from MapJoin on are for members of a mapping
 		return message.FromJoinersOrNodes // a mapd presents its node's certificate
@@ -42,7 +43,7 @@ func byHolder(m *message.Message) bool {
 	case message.RUN, message.CLAIM, message.SETTLE:
 		return true
 	case message.FREE:
-		return m.FreeRequest().Session != 0
+		return m.FreeRequest().Session != 0 // a node frees a block of one of its runs
 	case message.LEASE:
 		return m.Value != 0 // the holder's session
 	case message.RELEASE:
@@ -66,7 +67,8 @@ func (n *Node) forbidden(from transport.Role, m *message.Message) string {
 
 // handleRemote serves a request from the network. It authorizes the sender and deduplicates the request before it calls Handle.
 func (n *Node) handleRemote(from transport.Role, m *message.Message, reply func(*message.Message)) {
-	if m.Op.Valid() && m.Op.Spec().From != message.FromNobody { // Handle refuses the others as unsupported
+	// Handle refuses an invalid operation, or one that nobody may send, as unsupported.
+	if m.Op.Valid() && m.Op.Spec().From != message.FromNobody {
 		if why := n.forbidden(from, m); why != "" {
 			n.stats.Refused.Add(1)
 			reply(m.Answer(message.Forbidden, why))

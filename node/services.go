@@ -35,12 +35,14 @@ func (n *Node) openServices() (err error) {
 	if err != nil {
 		return err
 	}
-	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now) // after the last slow step, which would count as a stall
+	// The stall detector notices pauses of this process. It is created after the last slow step, which would count as a stall.
+	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now)
 
 	n.recovery = recovery.New(host{n}, n.cfg.Incarnation)
 	n.upgrade = upgrade.New(host{n})
 	n.registers = keeper.New(host{n})
-	n.recorder = recorder.New(n.cfg.ID, n.identity.Boot > 1 || n.cfg.Join)
+	restarted := n.identity.Boot > 1 || n.cfg.Join
+	n.recorder = recorder.New(n.cfg.ID, restarted)
 	n.openLeasing()
 	moves := rebalance.New(host{n}, n.stalls)
 	n.documents = n.newDocuments(moves.AddTable)
@@ -90,7 +92,8 @@ func (n *Node) openServices() (err error) {
 	})
 
 	master := leadership.NewMaster(host{n})
-	balancer := leadership.NewBalancer(host{n}, n.cfg.Discovery != nil)
+	noLauncher := n.cfg.Discovery != nil
+	balancer := leadership.NewBalancer(host{n}, noLauncher)
 	n.transfers = leadership.NewTransfers(host{n}, master, leadership.Config{
 		Started:         n.started,
 		FirstStart:      n.identity.Boot == 1,

@@ -8,8 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// rejectLate returns a refusal if m must not run late and may have been queued while this process was stalled. Otherwise it
-// returns nil. A refused request has no effect, and a client that is still waiting resends it.
+// A stall is a time in which this process did not run, for example because it was paused. A request that waited through a stall
+// may be one that its client has given up. Some operations (Spec.NotLate) do harm if they run after the client's later requests.
+
+// rejectLate returns a refusal if m is such an operation, and the process has stalled after since, the earliest time at which m
+// can have arrived. Otherwise it returns nil. A refused request has no effect, and a client that is still waiting resends it.
 func (n *Node) rejectLate(m *message.Message, since stall.Moment) *message.Message {
 	if !m.Op.Spec().NotLate || !n.stalls.StalledSince(since) {
 		return nil
@@ -22,7 +25,7 @@ func (n *Node) rejectLate(m *message.Message, since stall.Moment) *message.Messa
 	return a
 }
 
-// onStall is called after the process has been stalled.
+// onStall is called after the process has been stalled. slept says that the whole machine was suspended.
 func (n *Node) onStall(duration time.Duration, slept bool) {
 	n.cfg.Log.Warn("process stalled (paused, host suspended, or starved of CPU); rejecting requests that arrived earlier", "for", duration.Round(time.Millisecond))
 	n.transport.AfterStall(slept)

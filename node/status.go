@@ -30,18 +30,18 @@ func (n *Node) Status() message.NodeStatus {
 	s.CaughtUp = n.checkLeaders() == nil && !n.starting.Load()
 	s.Stopping = n.stopping.Load()
 	s.Cache = n.holder.Status()
-	s.Work, _ = n.owners.Progress()
+	s.Work, _ = n.owners.Progress() // a description of long work, such as loading a snapshot
 	s.TimeMS = time.Now().UnixMilli()
 	s.DiskFree, s.DiskTotal = n.cfg.DiskSpace()
 	s.DiskStalledMS = n.resources.DiskStalled().Milliseconds()
 	s.SyncUS = n.latency.Sync().Microseconds()
-	if timeout := n.owners.ElectionTimeout(); timeout > n.cfg.Settings.ElectionTimeout() {
+	if timeout := n.owners.ElectionTimeout(); timeout > n.cfg.Settings.ElectionTimeout() { // reported only if it was raised
 		s.ElectionMS = timeout.Milliseconds()
 	}
 	s.Detector = n.detectorView()
 	s.Jobs = n.jobs.Running()
 	for _, other := range n.directory.Load().Nodes {
-		if d := n.transport.Delay(other.ID); d > 0 {
+		if d := n.transport.Delay(other.ID); d > 0 { // from the topology's latency, or an injected fault
 			s.Delays = append(s.Delays, message.Delay{Node: other.ID, US: d.Microseconds()})
 		}
 	}
@@ -59,17 +59,19 @@ func (n *Node) Status() message.NodeStatus {
 	s.OldClient = n.transport.ServesOldClient()
 	for i := range s.Replicas {
 		x := &s.Replicas[i]
-		x.Paused = n.lessor.Paused(x.Company)
+		x.Paused = n.lessor.Paused(x.Company) // a restore has frozen it
 		if x.Leader == nil {
 			x.Lacking = n.fence.Lacking(x.Company) // the tables whose moved keys this replica may lack
 		} else if *x.Leader == n.cfg.ID {
-			x.Unheard = n.raftState.Unheard(x, n.notAlive)
+			x.Unheard = n.raftState.Unheard(x, n.notAlive) // the voters that do not answer this leader
+			// Announcing: a restored or recovered company is still waiting for all nodes to learn of its new generation.
 			x.Announcing = n.recovery.AnnouncementOverdue(x.Company, x.Replica)
 		}
 	}
 
-	s.Unstarted = n.recovery.Unstarted(n.directory.Load().Companies...)
-	s.Missing = n.services.Missing() // after the replicas, so that it covers each of them
+	s.Unstarted = n.recovery.Unstarted(n.directory.Load().Companies...) // the replicas that have failed to start
+	// The data that the node still has to fetch. It is listed after the replicas, so that it covers each of them.
+	s.Missing = n.services.Missing()
 	return s
 }
 
@@ -91,11 +93,11 @@ func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
 	a.Data = m.Data
 	a.Index = uint64(n.latency.Slack().Milliseconds()) // how much longer a write may take than in a fast cluster
-	n.latency.Receive(m.Source, m.Data)
+	n.latency.Receive(m.Source, m.Data)                // ignores data that is not a report
 	q := m.PingRequest()
-	if q.AskShutdown { // only a node that is shutting down asks
-		n.documents.NoteShutdown(m.Source, q.Echo)
-		n.holder.FlushAll()
+	if q.AskShutdown { // the sender is shutting down, and asks whether this node is too
+		n.documents.NoteShutdown(m.Source, q.Echo) // Echo is then the sender's session
+		n.holder.FlushAll()                        // while the sender's replicas can still take the cached writes
 	}
 	message.Set(a, message.PingReply{Echo: q.Echo, ShuttingDown: q.AskShutdown && n.documents.ShuttingDown()})
 	reply(a)

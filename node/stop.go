@@ -34,19 +34,22 @@ func (n *Node) Drain(ctx context.Context) error {
 		n.holder.ReleaseAll(ctx)
 	})
 
+	// Resign fails if no other owner takes over, as when all nodes are stopping. Do not wait for requests then, because Close
+	// must write back live documents while the companies still have a majority.
 	if err := n.transfers.Resign(ctx); err != nil {
-		return err // Close must write back live documents while the companies still have a majority
+		return err
 	}
 	unfinished := n.finishRequests(ctx)
-	return cmp.Or(n.transfers.Resign(ctx), unfinished) // it may have won an election in the meantime
+	return cmp.Or(n.transfers.Resign(ctx), unfinished) // again, because the node may have won an election in the meantime
 }
 
 // awaitFlushes has the other nodes flush their cached writes, for which they may need this node's replicas.
 func (n *Node) awaitFlushes(ctx context.Context) {
-	if !n.cfg.Settings.WriteBack {
+	if !n.cfg.Settings.WriteBack { // without write-back, no node caches writes
 		return
 	}
 	_ = wait.Each(n.directory.Load().Present(), func(peer message.Node) error { // the node stops in any case
+		// Poll each other live node until its cache has no dirty pages.
 		for peer.ID != n.cfg.ID && !n.dead(peer.ID) {
 			var status message.NodeStatus
 			a, err := n.askOnce(ctx, peer.ID, message.New(message.STATUS))
@@ -96,10 +99,10 @@ func (n *Node) finishRequests(ctx context.Context) error {
 
 // awaitLeaderless returns once some local replica has had no leader for drainLeaderlessTimeout, or when ctx is done.
 func (n *Node) awaitLeaderless(ctx context.Context) {
-	served := time.Now()
-	for ctx.Err() == nil && time.Since(served) < drainLeaderlessTimeout {
+	allLed := time.Now() // when every local replica last had a leader
+	for ctx.Err() == nil && time.Since(allLed) < drainLeaderlessTimeout {
 		if n.checkLeaders() == nil {
-			served = time.Now()
+			allLed = time.Now()
 		}
 		wait.Sleep(ctx, drainPoll)
 	}
@@ -117,7 +120,7 @@ func (n *Node) admitJob(m *message.Message, reply func(*message.Message)) func(*
 		return answer
 	}
 	a := m.Answer(message.Unavailable, fmt.Sprintf("node %s is shutting down; nothing was changed", n.cfg.ID))
-	a.Value = message.JobAbandoned
+	a.Value = message.JobAbandoned // tells the client that another node can run the job
 	answer(a)
 	return nil
 }

@@ -13,6 +13,9 @@ import (
 	"dmalloc/message"
 )
 
+// A transaction that spans companies uses two-phase commit, which its client drives. If the client dies, the transaction stays
+// unfinished (pending) in some companies, and their leaders finish it here.
+
 const (
 	resolveAfter   = 2 * time.Second // how long a transaction may stay unfinished before the leader resolves it
 	resolveTimeout = time.Second     // for all transactions of one company in one tick, because other companies wait
@@ -37,6 +40,7 @@ func (n *Node) resolveTransactions(
 		return nil
 	}
 
+	// A known transaction keeps its time, and a new one is due after resolveAfter. Finished ones drop out of the map.
 	now := n.now()
 	next := map[company.PendingKey]time.Time{}
 	for _, p := range all {
@@ -51,7 +55,7 @@ func (n *Node) resolveTransactions(
 			break
 		}
 
-		next[p.Key()] = now
+		next[p.Key()] = now // still due at the next tick, but after those that were not tried
 		if err := n.resolve(ctx, r, p); err != nil {
 			n.cfg.Log.Warn("failed to resolve a transaction", "company", r.ID, "txn", p.Txn.String(), "error", err)
 			continue
@@ -64,9 +68,9 @@ func (n *Node) resolveTransactions(
 // resolve finishes one transaction of r's company, with the code that its client would have run.
 func (n *Node) resolve(ctx context.Context, r *owner.Replica, p company.Pending) error {
 	switch {
-	case len(p.Others) > 0: // this company is its home, and has the decision that the others need
+	case len(p.Others) > 0: // this company is its home and has committed it; the other companies still need the commit
 		return n.heap.Conclude(ctx, r.ID, p.Txn, p.Others)
-	case p.State == message.Reserved: // it is undecided here
+	case p.State == message.Reserved: // it is prepared here, so ask its home for the outcome, and commit or abort
 		return n.heap.Settle(ctx, r.ID, p.HomeCompany, p.Txn)
 	default: // a freed allocation still has parts in other companies
 		// The first block is the one in this company. multistep.Since makes the command fail if the heap is restored meanwhile.

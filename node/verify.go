@@ -30,12 +30,13 @@ func answerSpace(n *Node, m *message.Message, reply func(*message.Message)) {
 			return r.Space()
 		}
 		found, err := r.Map(n.directory.Load().Format())
-		found.Restricted = n.cfg.Certs != nil || n.cfg.Guard != nil || len(n.cfg.Tokens) > 0
+		found.Restricted = n.cfg.Certs != nil || n.cfg.Guard != nil || len(n.cfg.Tokens) > 0 // the cluster authenticates its clients
 		return found, err
 	})
 }
 
-// answerVerify handles VERIFY. It replies with checksums of the local replica's state.
+// answerVerify handles VERIFY. It replies with checksums of the local replica's state. Hashing may take long, so n.polled runs
+// it as a task, and the client polls for its progress and result.
 func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {
@@ -43,7 +44,7 @@ func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
-	from := m.Index
+	from := m.Index // hash the state after this log entry, so that all replicas hash the same state
 	q := m.VerifyRequest()
 	waitMS := min(q.WaitMS, 1<<20) // so that the conversion cannot overflow
 	maxWait := min(time.Duration(waitMS)*time.Millisecond, maxChecksumWait)
