@@ -20,6 +20,8 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
+// documentForms returns the subcommands of `doc`. Each has its form, its help text, its effect and its function. The effect
+// tells `receipt` whether the subcommand makes a change, and whether the cluster can prove that change.
 func documentForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"add DOCUMENT [AT] JSON", "add an entry at the end, or at position AT", repl.Provable, addEntry},
@@ -122,12 +124,13 @@ type editRequest struct {
 func sendEdit(ctx context.Context, s *repl.Shell, req editRequest) (repl.Result, error) {
 	name := req.name
 	x := req.edit.Changes[0]
-	done, err := heap(s).EditDocument(ctx, name, &req.edit, client.AnyVersion)
+	done, err := heap(s).EditDocument(ctx, name, &req.edit, client.AnyVersion) // unconditional: concurrent edits are merged
 
 	code := message.CodeOf(err)
 	outcomeUnknown := code == message.Unavailable || code == message.Timeout
 	switch {
 	case outcomeUnknown && s.Tx == nil:
+		// The command `again` calls s.Retry.
 		s.Retry = func(ctx context.Context, s *repl.Shell) (repl.Result, error) { return sendEdit(ctx, s, req) }
 		return repl.Result{}, &message.Error{
 			Code: code,
@@ -145,7 +148,8 @@ func sendEdit(ctx context.Context, s *repl.Shell, req editRequest) (repl.Result,
 	return editResult(ctx, s, name, done), nil
 }
 
-// editResult reports an edit with the current document, which may include later changes by other clients.
+// editResult reports an edit with the current document, which may include later changes by other clients. If the document cannot
+// be read, it reports the revision and hash of the edit itself.
 func editResult(ctx context.Context, s *repl.Shell, name string, done client.Edited) repl.Result {
 	rev := done.Rev
 	hash := done.Hash
@@ -177,7 +181,8 @@ func documentFields(name string, rev uint64, hash string) []repl.Field {
 	return []repl.Field{{"name", name}, {"rev", format.Plain(rev)}, {"hash", hash}}
 }
 
-// describeConflict describes a concurrent change by another client, and which change won.
+// describeConflict describes a concurrent change by another client, and which change won. m.Change is this client's change, and
+// m.Entry or m.Link is what the other client had stored.
 func describeConflict(m client.DocumentMet) string {
 	subject := "entry " + message.Quote(m.Change.Entry.ID)
 	was := string(m.Entry.Body)
@@ -275,7 +280,7 @@ func moveEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, c.Usage("invalid position %s", message.Quote(c.Args[3].Text))
 	}
 	return onEntry(s, c, func(d *client.Document, at int) (client.DocumentChange, error) {
-		if d.Keyed {
+		if d.Keyed { // its entries are a set, not a list
 			return client.DocumentChange{}, message.Errorf(message.InvalidArgument,
 				"cannot move an entry: %s is unordered, because its _type is hash; nothing was changed", c.Args[1].Text)
 		}
@@ -310,7 +315,7 @@ func removeEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	name := c.Args[1].Text
-	if positionComment.MatchString(c.Comment) {
+	if positionComment.MatchString(c.Comment) { // `doc rm DOCUMENT #2`: the shell has taken the #2 for a comment
 		return repl.Result{}, message.Errorf(message.InvalidArgument,
 			"# starts a comment, so this command would remove all of %s; nothing was changed; use @%s to remove one entry",
 			name, c.Comment[1:])
@@ -325,7 +330,8 @@ func removeEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 }
 
-// dropDocument removes the current revision of a document, and includes it in the result.
+// dropDocument removes the current revision of a document, and includes it in the result. For a small document, it prints a
+// command that restores it. For a larger one, it asks for confirmation instead.
 func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	d, rev, err := s.Heap.Document(ctx, name)
@@ -400,7 +406,8 @@ func putDocument(s *repl.Shell, c *repl.Call, b []byte) (repl.Result, error) {
 
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	if _, id, _ := strings.Cut(name, "/"); d.ID != id { // the JSON may be a copy of a document with another name
+	// The JSON may be a copy of a document with another name. Drop that ID, so that the name in the command applies.
+	if _, id, _ := strings.Cut(name, "/"); d.ID != id {
 		d.ID = ""
 	}
 	done, err := heap(s).PutDocument(ctx, name, d, client.AnyVersion)
@@ -427,6 +434,7 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
+		// The user may have meant to print one entry, so do not silently create a file with its id as the name.
 		namesEntry := d.Index(file) >= 0 || slices.Contains(shortIDs(d), file)
 		if namesEntry {
 			reason := message.Quote(file) + " is the id of an entry (omit it to print all entries)"
@@ -453,7 +461,7 @@ func readDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Note:   fmt.Sprintf("%s: %s, %shash %s%s", name, plural.Count(len(d.Entries), "entry"), revText(rev), hash, links(name, d)),
 	}
 	r.Columns, r.Rows = documentRows(d)
-	r.Styled = true
+	r.Styled = true // Text has colors of its own, and is already escaped
 	r.Text, err = showDocument(s, d)
 	return r, err
 }
@@ -536,7 +544,7 @@ func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			next = ns + "/"
 			break
 		}
-		rows, more, err := s.Heap.Documents(ctx, ns, from, min(limit-len(all), client.MaxTableList))
+		rows, nextID, err := s.Heap.Documents(ctx, ns, from, min(limit-len(all), client.MaxTableList))
 		if err != nil {
 			return repl.Result{}, err
 		}
@@ -544,8 +552,8 @@ func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			all = append(all, row{ns + "/" + x.ID, format.Plain(x.Rev), x.Size})
 			r.Rows = append(r.Rows, []string{ns + "/" + x.ID, format.Plain(x.Rev), format.Plain(x.Size)})
 		}
-		if more != "" {
-			next = ns + "/" + more
+		if nextID != "" { // the namespace has more documents
+			next = ns + "/" + nextID
 			break
 		}
 	}
@@ -605,6 +613,7 @@ func linkDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	// Was is the link that this client has seen, so that a concurrent change of it is reported.
 	x.Was = d.Next
 	if x.Kind == client.DocumentSetHead {
 		x.Was = d.Head

@@ -11,6 +11,9 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// This file has the tab completion. c.Prefix is the part of the word that has been typed. c.Cached fetches a list from the
+// cluster, and keeps it for a short time under the given key.
+
 func listNamespaceNames(ctx context.Context, h repl.Heap) ([]string, error) {
 	d, err := h.Directory(ctx)
 	if err != nil {

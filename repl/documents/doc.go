@@ -8,6 +8,8 @@
 //	change    one operation, such as inserting an entry. Its field Was has the sig or the link that the writer saw.
 //	edit      a list of changes that is applied at once
 //	link      a reference to the next document of a list, or to its first document (the head)
+//	hash      a checksum of a document's content, with which users compare copies
+//	pager     the setting that determines how a namespace stores its documents; a custom pager is a user's program
 //
 // # Conventions
 //
@@ -22,4 +24,6 @@
 //   - format.Escape(text, false) makes text safe for a terminal. With true, it keeps newlines and tabs.
 //   - repl.StateOf returns a map in which the package keeps state between the commands of one shell.
 //   - repl.Partial lets a listing return what it can get while some companies are down.
+//   - s.Tx is the transaction between `begin` and `commit`, or nil. s.Heap and heap(s) are both the cluster, as seen from that
+//     transaction. s.Heap has the methods that all commands share, and heap(s) those of this package.
 package documents

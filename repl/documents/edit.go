@@ -52,6 +52,7 @@ func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	r, err := mergeEdited(s, c, name, file, text, original, rev)
+	// Keep the file only if it has edits that were not applied.
 	saved, readErr := os.ReadFile(file)
 	if err != nil && readErr == nil && !bytes.Equal(saved, text) {
 		return repl.Result{}, fmt.Errorf("%w; your edits are saved in %s", err, file)
@@ -60,7 +61,8 @@ func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, err
 }
 
-// mergeEdited lets the user edit the file, and applies the differences from original to the document.
+// mergeEdited lets the user edit the file, and applies the differences from original to the document. text is the file's initial
+// content, and rev is the revision of original.
 func mergeEdited(
 	s *repl.Shell, c *repl.Call, name, file string, text []byte, original *client.Document, rev uint64,
 ) (repl.Result, error) {
@@ -81,7 +83,7 @@ func mergeEdited(
 	}
 
 	r := editResult(ctx, s, name, done)
-	for _, x := range done.Dropped {
+	for _, x := range done.Dropped { // the changes that were skipped
 		note := "another client had removed entry " + message.Quote(x.Entry.ID) + "; your change to it was not applied"
 		r.Note = strings.TrimPrefix(r.Note+"\n"+note, "\n")
 	}
@@ -95,7 +97,7 @@ func editUntilValid(s *repl.Shell, c *repl.Call, file string, text []byte, origi
 			return nil, err
 		}
 		b, err := userfile.Read(file, "a document", maxDocumentFile)
-		if err != nil || bytes.Equal(b, text) {
+		if err != nil || bytes.Equal(b, text) { // an unchanged file yields no changes
 			return original, err
 		}
 
@@ -125,7 +127,7 @@ func editUntilValid(s *repl.Shell, c *repl.Call, file string, text []byte, origi
 // changesIdentity reports whether an edit has changed a document's _id or _type. Omitting the _id does not change it.
 func changesIdentity(original, updated *client.Document) bool {
 	renamed := updated.ID != original.ID && updated.ID != ""
-	return renamed || updated.Keyed != original.Keyed
+	return renamed || updated.Keyed != original.Keyed // Keyed: the _type is hash
 }
 
 // runEditor runs the editor on the shell's terminal. Ctrl-C goes to the editor.
@@ -152,8 +154,8 @@ func runEditor(s *repl.Shell, c *repl.Call, file string) error {
 		cmd.Stderr = s.Options.Err
 		c.Progress.Pause()
 		defer c.Progress.Resume()
-		defer s.LendTerminal()()
-		defer s.IgnoreInterrupts()()
+		defer s.LendTerminal()()     // holds back the shell's messages until the editor has exited
+		defer s.IgnoreInterrupts()() // and keeps Ctrl-C from canceling the command until then
 	}
 	if err := cmd.Run(); err != nil {
 		if c.Ctx.Err() != nil {

@@ -13,6 +13,7 @@ import (
 // findEntry returns the position of the entry that a word names. The word is an id, a prefix of an id, or @ and a position. If the
 // user may have meant another entry, findEntry either fails, or returns a note that says which one it chose.
 func findEntry(name string, d *client.Document, w repl.Word) (at int, note string, err error) {
+	// The word may be readable as a position (2 or @2), as a whole id, or as both.
 	position, numeric := repl.ParsePosition(w.Text)
 	hasAtSign := numeric && w.Text[0] == '@'
 	isPosition := numeric && position < len(d.Entries)
@@ -29,7 +30,7 @@ func findEntry(name string, d *client.Document, w repl.Word) (at int, note strin
 			`%s is ambiguous in %s: it is the id of one entry and the position of another; `+
 				`write "%[1]s" in quotes for the first, or %[3]s for the second`,
 			w.Text, name, repl.QuoteWord(d.Entries[position].ID))
-	case isID:
+	case isID: // a bare number that is also another entry's position; the id wins
 		return at, fmt.Sprintf("note: %s was interpreted as the id of the entry at @%d; for a position, write @%[1]s", w.Text, at), nil
 	case hasAtSign && isPosition:
 		return position, "", nil

@@ -52,6 +52,7 @@ type Heap interface {
 	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
 	DropNamespace(ctx context.Context, name string) error
 	Namespaces(ctx context.Context) ([]message.Table, error)
+	// Unsent counts the documents of a mirrored namespace whose edits the other side lacks.
 	Unsent(ctx context.Context, ns string) (documents int, err error)
 	PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error)
 	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error)
@@ -69,7 +70,8 @@ func heap(s *repl.Shell) Heap {
 	return h
 }
 
-// inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
+// inTransaction is the heap between `begin` and `commit`. A method that it does not override (in transaction.go) bypasses the
+// transaction.
 type inTransaction struct {
 	Heap
 	tx *repl.OpenTx

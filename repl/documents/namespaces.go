@@ -17,6 +17,8 @@ import (
 	"dmalloc/repl/internal/keyed"
 )
 
+// namespaceForms returns the subcommands of `ns`. Each has its form, its help text, its effect and its function. The effect
+// tells `receipt` whether the subcommand makes a change, and whether the cluster can prove that change.
 func namespaceForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"add LABEL [PAGER] [--options JSON]", "create a namespace, or change its pager", repl.Unprovable, makeNamespace},
@@ -61,6 +63,7 @@ func (n *namespace) mirrors() bool {
 	return pager.Mirrors()
 }
 
+// namespaceOf describes the namespace that t stores. A namespace is a table that has a pager.
 func namespaceOf(t message.Table) namespace {
 	n := namespace{Name: t.Name}
 	if t.Pager != nil {
@@ -115,8 +118,8 @@ func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Columns: []string{"namespace", "pager", "options"},
 		Empty:   "no namespaces; create one with `ns add LABEL`",
 	}
-	mirrors := slices.ContainsFunc(all, func(n namespace) bool { return n.mirrors() })
-	if mirrors {
+	anyMirror := slices.ContainsFunc(all, func(n namespace) bool { return n.mirrors() })
+	if anyMirror {
 		r.Columns = append(r.Columns, "unsent")
 	}
 
@@ -130,24 +133,25 @@ func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			case message.Done:
 				n.Unsent = &unsent
 				row = append(row, strconv.Itoa(unsent))
-			case message.Unavailable:
+			case message.Unavailable: // with Failure, the listing is still printed, but the command fails
 				r.Failure = message.Errorf(message.Unavailable, "cannot count the unsent documents of %s: %v", n.Name, err)
 				row = append(row, "(unknown)")
 			default:
 				return repl.Result{}, err
 			}
-		} else if mirrors {
+		} else if anyMirror {
 			row = append(row, "")
 		}
 		r.Rows = append(r.Rows, row)
 	}
 
-	keyed.AddPlacement(s, c, &r, tables)
+	keyed.AddPlacement(s, c, &r, tables) // the columns that say which companies store each namespace
 	addInstances(ctx, s, &r, all)
 	return r, nil
 }
 
-// addInstances adds a column with the active instances if any namespace has a custom pager, and one with the standbys.
+// addInstances adds two columns if any namespace has a custom pager: the instance of the user's program that serves the
+// namespace, and the other instances, which stand by.
 func addInstances(ctx context.Context, s *repl.Shell, r *repl.Result, all []namespace) {
 	service, ok := s.Options.Heap.(interface {
 		PagerInstances(ctx context.Context) (map[string]client.PagerInstances, error)

@@ -110,7 +110,8 @@ func commonFields(d *client.Document) (names []string) {
 	return names
 }
 
-// showDocument formats a document with one row for each entry, including its position and ID.
+// showDocument formats a document with one row for each entry, including its position and ID. It returns "" for JSON and CSV
+// output, which do not use the text.
 func showDocument(s *repl.Shell, d *client.Document) (string, error) {
 	if len(d.Entries) == 0 || s.Output != "table" {
 		return "", nil
@@ -188,7 +189,7 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		ctx, cancel := c.RequestContext()
 		d, rev, err := s.Heap.Document(ctx, name)
 		cancel()
-		if message.CodeOf(err) == message.Missing && len(all) > 0 {
+		if message.CodeOf(err) == message.Missing && len(all) > 0 { // only a missing first document is an error
 			r.Note = fmt.Sprintf("broken link: %s links to %s, which does not exist", all[len(all)-1].Name, name)
 			break
 		}
@@ -206,7 +207,8 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		fmt.Fprintf(&text, "%s: %s\n%s", s.Paint("", format.Escape(name, false)), plural.Count(len(d.Entries), "entry"), table)
+		heading := s.Paint("", format.Escape(name, false)) // colored like a table's header
+		fmt.Fprintf(&text, "%s: %s\n%s", heading, plural.Count(len(d.Entries), "entry"), table)
 
 		if d.Next == "" {
 			break
@@ -223,7 +225,7 @@ func walkDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	r.Text = text.String()
-	r.Styled = true
+	r.Styled = true // Text has colors of its own, and is already escaped
 	r.Fields = []repl.Field{{"documents", all}}
 	return r, nil
 }

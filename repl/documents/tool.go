@@ -18,6 +18,9 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
+// A tool is a function of package document that works on files, without a cluster: it compares, transforms or hashes documents.
+// Tool.Takes has the names of its inputs, and Tool.Gives the name of its output, which is JSON.
+
 // MaxDocumentText limits an input file of a tool, which may contain two documents and a change for every entry.
 const MaxDocumentText = 16 << 20
 
@@ -97,7 +100,7 @@ func runTool(ctx context.Context, t *document.Tool, words []string, read func(na
 	}
 
 	newID := func() string { return strings.ToLower(rand.Text()[:16]) }
-	return t.RunUntil(in, newID, ctx.Err)
+	return t.RunUntil(in, newID, ctx.Err) // gives up once ctx.Err returns an error
 }
 
 // toolText formats a tool's output with one line for each entry or change. Except for a hash, it remains valid JSON.
@@ -115,6 +118,7 @@ func jsonLines(b []byte) []byte {
 
 	var out bytes.Buffer
 	var open []byte // the enclosing brackets
+	// breaksLines reports whether the current place is directly in the outermost value, or in a list of an outermost object.
 	breaksLines := func() bool { return len(open) == 1 || string(open) == "{[" }
 	newLine := func() { out.WriteString("\n" + strings.Repeat("  ", len(open))) }
 

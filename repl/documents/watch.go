@@ -75,13 +75,14 @@ func watchedNames(names []string) string {
 }
 
 // watchInBackground prints the events of a document between prompts. It returns after the first event or the shell's timeout.
+// The watch then continues until the caller calls stop.
 func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), err error) {
 	// The watch outlives the command, and has no timeout, so that it survives outages.
 	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0))
 	first := make(chan struct{}) // closed after the first event
 	done := make(chan error, 1)
 	printer := &eventPrinter{}
-	begun := false
+	begun := false // first is closed
 	printEvent := func(e client.DocumentEvent) error {
 		text := printer.describe(&e)
 		if s.Output == "json" {
@@ -98,6 +99,7 @@ func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), e
 
 	go func() {
 		err := repl.CatchPanic(func() error {
+			// A Seen with only a name says that the shell has no revision of the document yet.
 			return heap(s).WatchDocuments(ctx, []client.Seen{{Name: name}}, printEvent)
 		})
 		if begun && ctx.Err() == nil && err != nil { // the command has returned, so nobody else reports it
@@ -117,8 +119,8 @@ func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), e
 	case err := <-done: // the watch has failed at once, for example because there is no such namespace
 		cancel()
 		return nil, err
-	case <-request.Done():
-		if c.Ctx.Err() != nil {
+	case <-request.Done(): // after a mere timeout, the watch continues
+		if c.Ctx.Err() != nil { // the user has interrupted the command
 			stop()
 			return nil, c.Ctx.Err()
 		}
@@ -159,7 +161,7 @@ func watchFor(s *repl.Shell, c *repl.Call, names []string, length time.Duration)
 			return repl.Result{}, err
 		}
 	}
-	return repl.Result{Printed: true, PrintedJSON: true}, nil
+	return repl.Result{Printed: true, PrintedJSON: true}, nil // the shell prints nothing more, in any format
 }
 
 // documentLine formats an event as JSON.
@@ -214,7 +216,7 @@ func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 		return name + " does not exist yet"
 	case client.DocumentRolledBack:
 		return "the latest changes to " + name + " were lost: its company's leader failed before writing them to disk"
-	case client.DocumentWhole:
+	case client.DocumentWhole: // the complete document, instead of changes
 		v.known[e.Name] = e.Document
 		if e.Cached {
 			return fmt.Sprintf("%s has %s in the cache; waiting for its pager", name, plural.Count(len(e.Document.Entries), "entry"))
@@ -232,11 +234,11 @@ func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 	return ""
 }
 
-// describeChange says what a change does to a document.
+// describeChange says what a change does to d, which is the document before the change.
 func describeChange(c *client.DocumentChange, d *client.Document) string {
 	e := c.Entry
 	at := d.Index(c.Entry.ID)
-	if at >= 0 && (c.Kind == client.DocumentRemove || c.Kind == client.DocumentMove) {
+	if at >= 0 && (c.Kind == client.DocumentRemove || c.Kind == client.DocumentMove) { // these changes carry only the entry's ID
 		e = d.Entries[at]
 	}
 	body := "an empty entry"
@@ -311,7 +313,7 @@ func whoWatches(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		node := "this shell"
 		rev := ""
 		newest := "unknown"
-		if w.Node != nil {
+		if w.Node != nil { // nil stands for the shell's own client
 			node = w.Node.String()
 		}
 		if w.Rev != 0 {

@@ -1,6 +1,10 @@
 // Package drills has the shell commands that test the cluster under random faults and compare its replicas: drill, monkey and
 // verify.
 //
+// A drill runs its own clients while it injects faults, and then checks their results; package internal/lab/drill does the work.
+// The monkey injects faults in the background, while users work. The launcher, which owns the nodes' processes, runs it. The
+// shell reaches the launcher through s.Options.Control.
+//
 // # Conventions
 //
 // Feature describes the commands to the shell (package repl). The shell checks a line against the command's forms, and then

@@ -29,7 +29,7 @@ const (
 	maxDrill  = 7 * 24 * time.Hour
 )
 
-// drillOptions returns the help text of OPTION.
+// drillOptions returns the help text of OPTION, the placeholder for the options in the usage of `drill`.
 func drillOptions() string {
 	text := "any of the following"
 	for _, o := range allDrillOptions() {
@@ -38,7 +38,7 @@ func drillOptions() string {
 	return text
 }
 
-// DrillOption is an option of drill, for a command line that has the same ones.
+// DrillOption describes an option of the shell's `drill`, so that the program's `dmalloc drill` can offer the same ones.
 type DrillOption struct {
 	Name string // without dashes
 	Does string
@@ -314,7 +314,7 @@ func parseDrill(c *repl.Call) (drillRequest, error) {
 func (q *drillRequest) prepareFiles() error {
 	for _, name := range []string{q.script, q.html} {
 		_, err := os.Stat(filepath.Dir(name))
-		if err != nil && name != "" {
+		if err != nil && name != "" { // "": the option was not given
 			return userfile.Error("write", name, err)
 		}
 	}
@@ -338,7 +338,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if s.Options.Control == nil || s.Options.Dialer == nil {
+	if s.Options.Control == nil || s.Options.Dialer == nil { // Dialer connects the drill's own clients
 		return repl.Result{}, message.Errorf(message.Unsupported,
 			"cannot run a drill: this shell has no launcher to kill and revive nodes; use `dmalloc drill`, or the shell of `dmalloc up`")
 	}
@@ -366,7 +366,8 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	// drill gets a new context that only follows the command's cancellation.
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	defer context.AfterFunc(c.Ctx, cancel)()
+	stopFollowing := context.AfterFunc(c.Ctx, cancel)
+	defer stopFollowing()
 	showProgress := func(line string) { c.Progress.Set("seed %d: %s", q.cfg.Seed, line) }
 	res, err := drill.Run(ctx, cluster, q.cfg, showProgress)
 	if err != nil {
@@ -404,13 +405,13 @@ func drillCluster(s *repl.Shell, c *repl.Call, snapshots drill.SnapshotStore) dr
 // with a launcher accepts all of them.
 func canDrill(s *repl.Shell, c *repl.Call, cfg drill.Config) error {
 	remote, ok := s.Options.Control.(*client.Control)
-	if !ok { // only a client.Control may turn out to have no launcher behind it
+	if !ok { // the launcher is in this process; only a remote connection may turn out to have none behind it
 		return nil
 	}
 	if _, err := remote.States(c.Ctx); message.CodeOf(err) != message.Unsupported { // only a launcher supports States
 		return nil
 	}
-	if verb := cfg.NeedsLauncher(); verb != "" {
+	if verb := cfg.NeedsLauncher(); verb != "" { // a fault of the drill that only a launcher can inject, such as kill
 		return message.Errorf(message.Unsupported,
 			"cannot run the drill: it uses `%s`, and this cluster has no launcher; "+
 				"choose faults such as --faults partition,slow,clock, or use `dmalloc drill`",
@@ -455,7 +456,7 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots 
 		return nil, err
 	}
 
-	for _, n := range d.Present() {
+	for _, n := range d.Present() { // the nodes that have not been removed
 		cfg.IDs = append(cfg.IDs, n.ID)
 	}
 	cfg.Next = message.NodeID(len(d.Nodes)) // the ID that the next new node will get
@@ -468,9 +469,11 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots 
 	cfg.WriteBack = d.Settings.WriteBack
 	cfg.Format = d.Format()
 	cfg.AcksAll = d.Settings.Acks == "all"
-	cfg.Relayed = len(d.Settings.Topology) > 0
+	cfg.Relayed = len(d.Settings.Topology) > 0 // some messages pass through other nodes
+	// The drill must stay within what both the companies and the registers tolerate. Liars is how many nodes may lie.
 	cfg.Replicas, cfg.Liars = drill.Tolerance(cfg.Replicas, ring.RegisterFactor(d), d.Settings.Signed)
 
+	// The faults that are in effect before the drill begins.
 	active, _ := s.Options.Control.Faults(ctx) // canDrill reports a cluster that cannot inject faults
 	for _, f := range active {
 		cfg.Active = append(cfg.Active, f.Fault)
@@ -513,10 +516,10 @@ func awaitEqualReplicas(ctx context.Context, s *repl.Shell) error {
 		all, err := heap(s).Verify(ctx, 0, allCompanies)
 		missing := ""
 		for _, v := range all {
-			if v.Wrong != "" {
+			if v.Wrong != "" { // the owners differ
 				return message.Errorf(message.Broken, "%s", v.Wrong)
 			}
-			missing = cmp.Or(missing, v.Missing)
+			missing = cmp.Or(missing, v.Missing) // says which owners could not be compared
 		}
 
 		if err == nil && missing == "" {
@@ -550,6 +553,7 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 		},
 	}
 
+	// These parts of the report exist only in a drill that has exercised the feature.
 	if res.Absorbed != nil {
 		r.Fields = append(r.Fields, repl.Field{"absorbed", res.Absorbed})
 	}
@@ -589,8 +593,8 @@ func drillResult(q *drillRequest, res *drill.Result, width int) (repl.Result, er
 		format.Plain(res.LongestMS),
 	}}
 
-	r.Text = tty.Fold(res.Story(), width)
-	if example := res.Example(); example != nil {
+	r.Text = tty.Fold(res.Story(), width)         // the report in prose, wrapped to the terminal
+	if example := res.Example(); example != nil { // a finding with the operations that show it
 		lines := []string{}
 		for _, o := range example.Ops {
 			lines = append(lines, o.String())

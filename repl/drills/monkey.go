@@ -119,7 +119,7 @@ func durationSetter(name string, maximum time.Duration, field func(q *message.Mo
 	}
 }
 
-// monkeyOptions returns the help text of HOW.
+// monkeyOptions returns the help text of HOW, the placeholder for the options in the usage of `monkey start`.
 func monkeyOptions() string {
 	text := "any of the following"
 	for _, o := range allMonkeyOptions() {
@@ -131,7 +131,7 @@ func monkeyOptions() string {
 // parseMonkey converts the arguments of `monkey` into a request.
 func parseMonkey(c *repl.Call) (q message.MonkeyRequest, err error) {
 	if len(c.Args) == 0 {
-		return q, nil
+		return q, nil // an empty request only asks for the monkey's state
 	}
 	q.Do = message.MonkeyCommand(c.Args[0].Text)
 	for _, o := range allMonkeyOptions() {
@@ -203,7 +203,7 @@ func monkey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	default:
 		r.Text = format.Escape(state.Text, false) + "\n"
 	}
-	if state.Wrong != "" {
+	if state.Wrong != "" { // the comparison of the owners has found a difference
 		r.Failure = message.Errorf(message.Broken, "%s", state.Wrong)
 	}
 	return r, nil

@@ -28,7 +28,7 @@ func verify(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	verified = slices.Clone(format.NonNil(verified))
+	verified = slices.Clone(format.NonNil(verified)) // it is modified below; NonNil makes JSON show [] instead of null
 
 	r := repl.Result{
 		Columns: []string{"company", "index", "root", "owners", "finding"},

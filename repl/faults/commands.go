@@ -128,13 +128,14 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Options.Control == nil {
 		return repl.Result{}, repl.NoLauncher("inject a fault into")
 	}
-	if err := s.ConfirmAbbreviation(c); err != nil {
+	if err := s.ConfirmAbbreviation(c); err != nil { // asks if the name of a destructive command was abbreviated
 		return repl.Result{}, err
 	}
 
 	fault := c.Verb.Name + " " + strings.Join(words, " ")
 	if c.Verb.Name == "partition" || c.Verb.Name == "drop" {
-		// CutCosts names the companies that would lose their majority with this fault.
+		// CutCosts names the companies that would lose their majority with this fault. CostOf gives it a report of the cluster's
+		// health, and returns "" if the shell would not ask the user anyway.
 		lost := s.CostOf(c, func(r health.Report) string { return r.CutCosts(fault) })
 		if lost != "" {
 			if err := s.Confirm(c, "With this fault, "+lost+"."); err != nil {
@@ -200,6 +201,7 @@ func heal(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for _, f := range ended {
 		r.Text += fmt.Sprintf("ended fault %d: %s\n", f.ID, f.Fault)
 	}
+	// After `heal` of everything, point out what it cannot heal, such as killed and paused nodes.
 	if healedAll := len(words) == 0 || words[0] == "all"; healedAll {
 		if left, err := s.Options.Control.Faults(c.Ctx); err == nil && len(left) > 0 { // the note is optional
 			r.Note = "still active: " + health.DescribeFaults(left, nil)

@@ -65,6 +65,8 @@ type Answer struct {
 	err       error
 }
 
+// The methods of Answer ignore their arguments, because the request has already been performed with those of the same line.
+
 func (a *Answer) Directory(context.Context) (*message.Directory, error) { return a.directory, nil }
 
 func (a *Answer) Write(context.Context, []byte, message.Addr) (client.Written, error) {
@@ -107,7 +109,7 @@ func (r *Runner) Do(ctx context.Context, ops []Op, timeout time.Duration) []Answ
 
 	// A group that fails slowly, as during an outage, only delays its lines. Back off, so that such attempts take little of the time.
 	took := time.Since(start)
-	slow := took >= timeout/leaseTimeoutDivisor
+	slow := took >= timeout/leaseTimeoutDivisor // at least the shortest time limit of any step
 	if err != nil && slow {
 		r.resume = time.Now().Add(backoffFactor * took)
 	}
@@ -116,7 +118,7 @@ func (r *Runner) Do(ctx context.Context, ops []Op, timeout time.Duration) []Answ
 
 // do is Do without the backoff. It returns neither answers nor an error if the ops cannot be grouped.
 func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Answer, error) {
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := context.WithTimeout(ctx, timeout) // hasWriteLease and change derive their own limits from ctx
 	defer cancel()
 	d, err := r.cluster.Directory(limited)
 	if err != nil {
@@ -128,7 +130,7 @@ func (r *Runner) do(ctx context.Context, ops []Op, timeout time.Duration) ([]Ans
 	}
 
 	accessesMemory := slices.ContainsFunc(ops, func(op Op) bool { return op.Table == "" })
-	if accessesMemory {
+	if accessesMemory { // GROUP3
 		leased, err := r.hasWriteLease(ctx, timeout/leaseTimeoutDivisor)
 		if leased || err != nil {
 			return nil, err
@@ -172,7 +174,7 @@ func (r *Runner) hasWriteLease(ctx context.Context, wait time.Duration) (bool, e
 	return slices.ContainsFunc(leases, func(l message.Lease) bool { return l.Mode == "w" }), err
 }
 
-// change applies ops as one transaction (GROUP1). It returns an error only if nothing was changed.
+// change applies ops as one transaction (GROUP1), and fills in answers. It returns an error only if nothing was changed.
 func (r *Runner) change(ctx context.Context, ops []Op, answers []Answer, timeout time.Duration) error {
 	changes := make([]client.TxChange, len(ops))
 	for i, op := range ops {
@@ -194,7 +196,7 @@ func (r *Runner) change(ctx context.Context, ops []Op, answers []Answer, timeout
 		return err
 	}
 
-	// Once it has been sent, the transaction outlasts ctx by the grace period.
+	// If the user interrupts the command, the transaction gets the grace period to finish, so that its outcome is known.
 	txCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(grace, cancel) })
@@ -228,12 +230,12 @@ func (r *Runner) read(ctx context.Context, ops []Op, answers []Answer) error {
 	for i, op := range ops {
 		if op.Table == "" {
 			ranges = append(ranges, client.Range{Address: op.Address, Data: op.Data})
-			answers[i].data = op.Data
+			answers[i].data = op.Data // ReadBatch fills this buffer
 		} else {
 			gets[op.Table] = append(gets[op.Table], i)
 		}
 	}
-	if len(gets) > len(ops)/4 { // each table takes a round trip
+	if len(gets) > len(ops)/4 { // each table takes a round trip, so the group would gain little
 		return message.Errorf(message.InvalidArgument, "the lines read too many tables")
 	}
 
@@ -246,6 +248,7 @@ func (r *Runner) read(ctx context.Context, ops []Op, answers []Answer) error {
 		}
 	}
 
+	// A transaction that has only conditions succeeds if all bytes and versions are still as they were read.
 	checks := make([]client.TxCheck, len(ops))
 	for i, op := range ops { // a missing key has version 0, which checks that it is absent
 		checks[i] = client.TxCheck{
@@ -272,7 +275,7 @@ func (r *Runner) getKeys(
 
 	rows, batchErr := r.cluster.TableGetBatchUpTo(ctx, table, keys, limit)
 	for n, i := range indexes {
-		switch err := client.ErrorAt(batchErr, n); {
+		switch err := client.ErrorAt(batchErr, n); { // the error of the nth key
 		case err == nil:
 			answers[i].applied.Row = rows[n]
 		case message.CodeOf(err) == message.Missing:

@@ -65,6 +65,7 @@ func (h *Writer) appendPosition() {
 // Write adds the next bytes of the dump.
 func (h *Writer) Write(p []byte) (int, error) {
 	n := len(p)
+	// First complete the line that an earlier call has begun.
 	if len(h.pending) > 0 {
 		k := min(h.perLine-len(h.pending), len(p))
 		h.pending = append(h.pending, p[:k]...)

@@ -24,9 +24,11 @@ type builtIn struct {
 
 func jobVerb() repl.Verb {
 	return repl.Verb{
-		Name:    "job",
-		Run:     runJobCommand,
-		Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange}, // a job's own writes do not count
+		Name: "job",
+		Run:  runJobCommand,
+		// One for each form. They tell `receipt` that adding and removing a module are changes without a receipt. What a job
+		// itself writes does not count as a change by the command.
+		Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange},
 		Long:    true,
 		Forms:   []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},
 		Does:    "run a program on the node that stores its data",
@@ -73,7 +75,7 @@ func runJobCommand(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	r, err := run(s, c)
-	r.Fields = append([]repl.Field{{"do", action}}, r.Fields...)
+	r.Fields = append([]repl.Field{{"do", action}}, r.Fields...) // the JSON names the subcommand
 	return r, err
 }
 
@@ -84,7 +86,8 @@ func parseInput(s *repl.Shell, c *repl.Call, w repl.Word) (message.JobAddress, e
 		return a, nil
 	}
 
-	// If the word is a number, or has a prefix other than "heap:", the error stands. Anything else may be a name or `_`.
+	// If the word is a number, or has a prefix other than "heap:", the error stands. Anything else may be the name of an
+	// allocation, or `_` for the last address that the shell has printed.
 	address := strings.TrimPrefix(w.Text, "heap:")
 	_, numberErr := message.ParseAddr(address)
 	if numberErr == nil || strings.Contains(address, ":") {
@@ -262,7 +265,7 @@ func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	size := s.SizeColumn()
+	showSize := s.SizeColumn() // adds units to sizes; nil unless the output is a terminal
 	r := repl.Result{
 		Columns: []string{"job", "kind", "size", "sha256", "does"},
 		Right:   []bool{false, false, true},
@@ -270,8 +273,8 @@ func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			if column == "sha256" {
 				return cell[:min(12, len(cell))]
 			}
-			if size != nil {
-				return size(column, cell)
+			if showSize != nil {
+				return showSize(column, cell)
 			}
 			return cell
 		},
@@ -291,7 +294,7 @@ func listJobs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // inputNames lists registers and allocations for completion.
 func inputNames(ctx context.Context, h repl.Heap) ([]string, error) {
-	registers, err := h.(Heap).ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions)
+	registers, err := h.(Heap).ListRegisters(ctx, h.Home(), 0, repl.MaxCompletions) // those on the shell's node
 	names := format.Map(registers, func(e client.RegisterEntry) string {
 		return message.JobAddress{Number: e.Address}.String()
 	})

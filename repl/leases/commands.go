@@ -181,7 +181,7 @@ func leases(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Rows = append(r.Rows, leaseRow(l))
 	}
 	if err != nil { // show the leases of the companies that replied
-		err = s.Explain(c.Ctx, err)
+		err = s.Explain(c.Ctx, err) // words it for the user
 		r.Failure = message.Errorf(message.CodeOf(err), "the list of leases is incomplete: %v", err)
 	}
 	return r, nil
@@ -195,7 +195,7 @@ func syncBack(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if a, err = s.ParseAddress(c, c.Args[0]); err != nil {
 			return repl.Result{}, err
 		}
-		if a == 0 {
+		if a == 0 { // Sync would take it for all blocks
 			return repl.Result{}, message.Errorf(message.InvalidArgument,
 				"0x0 is not allocated; run `sync` without an address to flush everything")
 		}

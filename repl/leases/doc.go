@@ -1,5 +1,8 @@
 // Package leases has the shell commands that manage the leases of the shell's node: lease, release, leases and sync.
 //
+// A lease is a node's right to cache pages for a limited time. With --write-back, the holder of a write lease also caches
+// writes, until it flushes them to the company.
+//
 // # Conventions
 //
 // Feature describes the commands to the shell (package repl). The shell checks a line against the command's forms, and then

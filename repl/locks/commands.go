@@ -21,6 +21,7 @@ import (
 type Locks interface {
 	Lock(ctx context.Context, name string, o client.LockOptions) (*client.Lock, error)
 	ReleaseLock(ctx context.Context, name string, token uint64) error
+	// RequireLock makes the transaction of the context tx commit only if the lock still has that fencing token.
 	RequireLock(tx context.Context, name string, token uint64) error
 	GetLock(ctx context.Context, name string) (client.LockInfo, error)
 	Locks(ctx context.Context, from string, limit int) (all []client.LockInfo, next string, err error)
@@ -67,7 +68,8 @@ func lockVerbs() []repl.Verb {
 	}
 }
 
-// heldLock is a lock that this shell has acquired and not yet unlocked. It may have been lost.
+// heldLock is a lock that this shell has acquired and not yet unlocked. It may have been lost, for example because it could not
+// be renewed in time. The lock's Context has ended then.
 type heldLock struct {
 	*client.Lock
 	stopWarning func() bool // cancels the notice of its loss
@@ -130,7 +132,7 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[0].Text
 	service, unsupported := lockService(s)
 	o, err := lockOptions(c)
-	old := repl.StateOf[ownLocks](s)[name]
+	old := repl.StateOf[ownLocks](s)[name] // from an earlier `lock` of this name
 	switch {
 	case err != nil || unsupported != nil:
 		return repl.Result{}, cmp.Or(err, unsupported)
@@ -149,7 +151,7 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	defer c.Progress.Resume()
-	o.Waiting = func(held client.LockInfo) {
+	o.Waiting = func(held client.LockInfo) { // called if another client holds the lock
 		c.Progress.Pause() // the note explains the wait
 		s.Console.Say(format.Gray, fmt.Sprintf("note: %v; waiting", &client.LockHeldError{Info: held}))
 	}
@@ -163,6 +165,7 @@ func lock(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
+	// Warn the user if the lock is lost later.
 	stopWarning := context.AfterFunc(l.Context(), func() {
 		s.Console.Say(format.Yellow, "warning: "+context.Cause(l.Context()).Error())
 	})
@@ -230,7 +233,7 @@ func listLocks(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	from := "" // the name at which the next page begins
 	for {
 		ctx, cancel := c.RequestContext()
-		page := make([]client.LockInfo, 1)
+		page := make([]client.LockInfo, 1) // `locks LOCK` has one page, with that lock
 		if len(c.Args) > 0 {
 			page[0], err = service.GetLock(ctx, c.Args[0].Text)
 		} else {
@@ -273,8 +276,9 @@ func lockNames(ctx context.Context, h repl.Heap) ([]string, error) {
 	return format.Map(simple, func(l client.LockInfo) string { return l.Name }), err
 }
 
-// requireLocks makes the transaction that `begin` has opened depend on the shell's locks, and on the one in its options. If that
-// fails, the transaction stays open but cannot commit, so that a script's next commands do not run without the lock.
+// requireLocks is called by `begin`. It makes the new transaction depend on the shell's locks, and on the one that the options
+// --lock and --token of `begin` name. If that fails, the transaction stays open but cannot commit, so that a script's next
+// commands do not run without the lock.
 func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 	name, named := c.Option("--lock")
 	if !named && len(repl.StateOf[ownLocks](s)) == 0 && !c.Flag("--token") {
@@ -282,15 +286,15 @@ func requireLocks(s *repl.Shell, c *repl.Call) (err error) {
 	}
 	defer func() {
 		if err != nil {
-			s.Tx.Failed = "begin"
-			s.Tx.Crashed = true // makes `commit` abort without asking
+			s.Tx.Failed = "begin" // the command that has failed in the transaction
+			s.Tx.Crashed = true   // makes `commit` abort without asking
 			err = fmt.Errorf("%w; the transaction is open but cannot commit, so run `abort`", err)
 		}
 	}()
 
 	service, unsupported := lockService(s)
 	token, err := tokenOption(c)
-	tx, txErr := s.Tx.Transaction.Tx(c.Ctx)
+	tx, txErr := s.Tx.Transaction.Tx(c.Ctx) // the client's transaction, which is also a context
 	err = cmp.Or(err, unsupported, txErr)
 	if err != nil {
 		return err
@@ -321,7 +325,7 @@ func unlockAll(s *repl.Shell) {
 	held := slices.Collect(maps.Values(repl.StateOf[ownLocks](s)))
 	err := wait.Each(held, func(l *heldLock) error {
 		l.stopWarning()
-		if err := l.Unlock(ctx); !errors.Is(err, client.ErrLockLost) {
+		if err := l.Unlock(ctx); !errors.Is(err, client.ErrLockLost) { // a lost lock needs no release
 			return err
 		}
 		return nil

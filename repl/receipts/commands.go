@@ -45,7 +45,7 @@ func receiptVerbs() []repl.Verb {
 
 // receipt is `receipt [FILE]`.
 func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	if len(c.Args) > 0 {
+	if len(c.Args) > 0 { // check the file name before anything is fetched
 		if _, err := c.FileArg(0); err != nil {
 			return repl.Result{}, err
 		}
@@ -61,11 +61,11 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	type proof struct {
 		client.Receipt
 		Name string `json:"name,omitempty"` // of the file that it was written to
-		Text string `json:"file"`
+		Text string `json:"file"`           // the contents of that file
 	}
 	var all []proof
 	r := repl.Result{}
-	for i, id := range s.Receipts {
+	for i, id := range s.Receipts { // a large write has one receipt for each part
 		c.Progress.Set("%d of %d", i, len(s.Receipts))
 		ctx, cancel := c.RequestContext()
 		x, err := heap(s).Receipt(ctx, id)
@@ -85,7 +85,7 @@ func receipt(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			}
 		}
 		all = append(all, p)
-		r.Text += x.Says + "\n"
+		r.Text += x.Says + "\n" // what the receipt proves, in words
 	}
 
 	if len(c.Args) == 0 {

@@ -1,5 +1,9 @@
 // Package receipts has the shell commands that prove changes: receipt and keys.
 //
+// A receipt is a signed proof that the cluster has made a change. After `set receipts on`, the shell remembers the IDs of the
+// last change's receipts in Shell.Receipts. `receipt` fetches the proofs for those IDs, and `keys` the public keys that verify
+// them.
+//
 // # Conventions
 //
 // Feature describes the commands to the shell (package repl). The shell checks a line against the command's forms, and then

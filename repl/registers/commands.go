@@ -18,6 +18,8 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
+// registerForms returns the subcommands of `reg`. Each has its form, its help text, its effect and its function. The effect
+// tells `receipt` whether the subcommand changes data; a write of a register has no receipt, so it is Unprovable.
 func registerForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"r REGISTER [FILE]", "print a register's value or save it to a file", repl.NoChange, readRegister},
@@ -81,7 +83,7 @@ func registerVerb() repl.Verb {
 	}.With(registerForms())
 }
 
-// registerRow is a row of `reg ls`. Text repeats the register's number as a string; see repl.ExactField.
+// registerRow is a row of `reg ls`. Text repeats the register's number as a string, which JSON readers do not round.
 type registerRow struct {
 	client.RegisterEntry
 	Text uint64 `json:"address,string"`
@@ -195,16 +197,16 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, extra repl.Fi
 		r.Note = fmt.Sprintf("the value of register %d is empty", number)
 	case base64Cell == "": // printable text
 		r.Text = strings.TrimSuffix(text, "\n") + "\n"
-	default:
+	default: // binary data: print the dump directly, and tell the shell that the output is done
 		h := hexdump.NewOffsets(s.Console).Fit(s.Console.Width())
-		_, _ = h.Write(x.Value)
+		_, _ = h.Write(x.Value) // End returns the error
 		r.Printed = true
 		return r, h.End()
 	}
 	return r, nil
 }
 
-// fullTag formats a tag with the writer's whole ID, which Tag.String abbreviates.
+// fullTag formats a tag: its timestamp, its writer's ID and that writer's operation number. Tag.String abbreviates the ID.
 func fullTag(t message.Tag) string { return fmt.Sprintf("%d.%s.%d", t.TS, t.Writer, t.Op) }
 
 // writeRegister is `reg w REGISTER TEXT`.
@@ -213,7 +215,7 @@ func writeRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if c.Tail == "" {
+	if c.Tail == "" { // Tail is TEXT: the rest of the line, verbatim
 		return repl.Result{}, c.Usage("TEXT is missing; to write an empty value, use `reg load` with an empty file")
 	}
 	if len(c.Tail) > message.MaxData {
@@ -223,7 +225,7 @@ func writeRegister(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	r, err := putRegister(s, c, number, []byte(c.Tail))
-	r.Note = strings.TrimSpace(r.Note + "\n" + repl.NoteQuotes(c.Tail, len(c.Tail)))
+	r.Note = strings.TrimSpace(r.Note + "\n" + repl.NoteQuotes(c.Tail, len(c.Tail))) // warns if quotes around TEXT were stored too
 	return r, err
 }
 
@@ -262,7 +264,7 @@ func putRegister(s *repl.Shell, c *repl.Call, number uint64, value []byte) (repl
 
 // listRegisters is `reg ls [NODE]`.
 func listRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	node := s.Heap.Home()
+	node := s.Heap.Home() // the node to which the shell is attached
 	if len(c.Args) > 1 {
 		var err error
 		if node, err = repl.ParseNode(c.Args[1].Text); err != nil {
@@ -284,6 +286,7 @@ func listRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		},
 	}
 
+	// Stream prints each row that is passed to do, so that the whole list is never in memory.
 	var bytes uint64
 	r, n, err := repl.Stream(s, l, func(do func(registerRow) error) error {
 		return eachRegister(s, c, node, func(e client.RegisterEntry) error {
@@ -308,6 +311,7 @@ func eachRegister(s *repl.Shell, c *repl.Call, node message.NodeID, do func(clie
 			return err
 		}
 
+		// The next page begins after the last number, so a page that is out of order could make this loop repeat or skip.
 		last := from
 		for i, e := range page {
 			duplicate := i > 0 && e.Address == last
@@ -362,7 +366,7 @@ func registerPlace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			format.List(p.Next),
 		}},
 	}
-	if len(p.Next) > 0 {
+	if len(p.Next) > 0 { // the registers are moving to these nodes
 		r.Fields = append(r.Fields, repl.Field{"next", p.Next})
 	}
 	r.Fields = append(r.Fields, repl.ExactField("address", number))
@@ -387,7 +391,7 @@ func registerMembers(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Right:   []bool{true, true},
 		Rows:    [][]string{{format.Plain(m.Epoch), strconv.Itoa(m.Replicas), format.List(m.Members), format.List(m.Next)}},
 	}
-	if len(m.Next) > 0 {
+	if len(m.Next) > 0 { // the registers are moving to these nodes
 		r.Fields = append(r.Fields, repl.Field{"next", m.Next})
 	}
 	return r, nil
@@ -423,7 +427,7 @@ func move(s *repl.Shell, c *repl.Call, nodes []message.NodeID) error {
 
 	c.Progress.Set("contacting the directory")
 	err := heap(s).SpreadRegisters(ctx, nodes, func(text string) {
-		startTimer.Stop()
+		startTimer.Stop() // the first report of progress shows that the move has started
 		c.Progress.Step(text)
 	})
 	if err != nil && c.Ctx.Err() == nil && ctx.Err() != nil { // the timer, not the user, canceled it

@@ -5,6 +5,8 @@
 //	address   a register's number
 //	tag       the version of a register's value
 //	shard     a group of registers that have the same replicas
+//	epoch     a counter that increases when the set of nodes that store registers (the members) changes
+//	round     one exchange with a quorum of replicas; a read needs a second one if it must write the newest value back
 //	signed    of registers: values and replies carry signatures, so that lying replicas are tolerated and detected
 //
 // # Conventions
@@ -18,4 +20,7 @@
 //   - In a Result, Fields are for JSON, and Columns and Rows for tables and CSV. Right marks the right-aligned columns. In table
 //     output, Text replaces the rows. Note goes to standard error.
 //   - format.Escape(text, false) makes text safe for a terminal. With true, it keeps newlines and tabs.
+//
+// In JSON, a register's number appears twice: as the number "addr", and as the string "address" (repl.ExactField), because
+// JavaScript and jq round numbers above 2^53.
 package registers

@@ -17,7 +17,7 @@ import (
 
 // This file has the subcommands for signed registers. Their writers sign each value with a key, and their replicas sign each
 // answer. A liar is a replica whose signed answers prove that it has broken the protocol; those answers are the evidence against
-// it.
+// it. A writer's ID (PublicKey.Writer) is derived from its key, and appears in the tags of its values.
 
 // withLiars adds the replicas that were caught lying to the result of `reg who`.
 func withLiars(r repl.Result, liars []client.Liar) repl.Result {
@@ -86,7 +86,7 @@ func forgive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	missing, err := heap(s).Forgive(ctx, node)
+	missing, err := heap(s).Forgive(ctx, node) // missing: the nodes that could not be reached
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -106,7 +106,7 @@ func writerName(key message.PublicKey) string { return fmt.Sprintf("%.8s", key.W
 
 // writerRow is a row of `reg keys`.
 type writerRow struct {
-	InTags string `json:"writer"`
+	InTags string `json:"writer"` // the writer's whole ID
 	message.Writer
 }
 
@@ -124,7 +124,7 @@ func writers(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for _, w := range all {
 		whose := w.Name
 		state := "may write"
-		if w.Node != nil {
+		if w.Node != nil { // the key belongs to a node, not to a client
 			whose = "node " + w.Node.String()
 		}
 		if w.ShutOut {

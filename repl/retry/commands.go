@@ -25,7 +25,8 @@ func againVerbs() []repl.Verb {
 	}
 }
 
-// againSets reports that `again` should set `_` if the change that it retries is an allocation.
+// againSets tells the shell in advance that `again` will set `_`, if the change that it retries is an allocation. The shell then
+// unsets `_` if the command fails.
 func againSets(s *repl.Shell, _ *repl.Command) repl.Reference {
 	if s.AgainAllocates() {
 		return repl.LastAddress
@@ -35,7 +36,8 @@ func againSets(s *repl.Shell, _ *repl.Command) repl.Reference {
 
 // again retries the last request whose outcome is unknown, and prints the result of the original command.
 func again(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	// Some commands leave a function that retries them. The client itself remembers an allocation, an add or a cas.
+	// Some commands, such as a change of a document, leave a function that retries them. If the outcome is unknown once more,
+	// that function sets s.Retry again. The client itself remembers an allocation, an add or a cas.
 	if retry := s.Retry; retry != nil {
 		s.Retry = nil
 		return retry(c.Ctx, s)

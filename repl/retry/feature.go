@@ -17,7 +17,7 @@ func Feature() repl.Feature {
 
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
-	// Again resends the request that InDoubt identifies, so that it is applied once.
+	// Again resends the client's last request whose outcome is unknown, so that it is applied once.
 	Again(ctx context.Context) (client.Repeated, error)
 }
 

@@ -84,7 +84,8 @@ func mapVerbs() []repl.Verb {
 	}
 }
 
-// mapSets returns the reference that a `map` command sets: `_` for the forms that print an address.
+// mapSets tells the shell in advance which reference a `map` command will set: `_` for the forms that print an address. If the
+// command then fails, the shell unsets `_`.
 func mapSets(_ *repl.Shell, c *repl.Command) repl.Reference {
 	if isAccept(c.Args) {
 		return repl.NoReference
@@ -104,7 +105,7 @@ func mapMemory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	first := c.Args[0]
 	switch {
 	case len(c.Args) == 1: // map ADDRESS
-		if first.IsLastAddress() {
+		if first.IsLastAddress() { // the word is `_`
 			s.KeepReference() // `map _` would set `_` to the same address, so a failure need not unset it
 		}
 		m.Address, err = s.ParseAddress(c, first)
@@ -244,6 +245,7 @@ func sharedPage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Fields:  []repl.Field{{"page", p}},
 		Columns: []string{"page", "memory", "home", "state", "version", "faults", "changes_hands", "wait_p50"},
 		Right:   []bool{false, false, true, false, true, true, true, true},
+		// On a narrow terminal, move the first two columns below the table.
 		Narrow: []func(*format.Layout){func(l *format.Layout) {
 			page := l.Remove("page")[0]
 			memory := l.Remove("memory")[0]
@@ -256,7 +258,7 @@ func sharedPage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			state,
 			format.Plain(p.Version),
 			format.Plain(p.Faults),
-			format.Plain(p.Rate) + "/s",
+			format.Plain(p.Rate) + "/s", // how often the page moves between nodes
 			(time.Duration(p.WaitUS) * time.Microsecond).String(),
 		}},
 	}, nil
@@ -285,6 +287,7 @@ func hot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			}
 		}
 
+		// The default is for a single writer, whose page keeps moving because others read it.
 		advice := "one writer and polling readers: make the readers wait in dm_wait"
 		if len(words) > 1 {
 			advice = "false sharing: place the variables 4096 bytes apart"

@@ -2,6 +2,8 @@
 //
 // # Terms
 //
+//	region    an allocation that programs on several nodes map as shared memory; its pages move to the node that uses them
+//	lost      of a page: its latest contents may be on a machine that is down or unreachable
 //	home      the node that coordinates the pages of a region
 //	unlinked  of a region: a program has removed its name, and it is freed when its last program detaches
 //	`_`       the shell's reference to the last address that a command printed

@@ -19,6 +19,8 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// snapForms returns the subcommands of `snap`. Each has its form, its help text, its effect and its function. The effect tells
+// `receipt` whether the subcommand changes data; only a restore does, and it has no receipt.
 func snapForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"[NOTE...]", "take a snapshot of the heap, with an optional note", repl.NoChange, takeSnapshot},
@@ -115,16 +117,17 @@ func snapVerb() repl.Verb {
 
 // snap runs a subcommand of `snap`, or takes a snapshot.
 func snap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	c.Ctx = wait.WithProgress(c.Ctx, c.Progress.Set)
+	c.Ctx = wait.WithProgress(c.Ctx, c.Progress.Set) // lets the client report its progress to the user
 	if len(c.Args) > 0 && slices.Contains(snapSubcommands(), c.Args[0].Text) {
 		return s.RunSubcommand(c)
 	}
 	return takeSnapshot(s, c)
 }
 
-// snapSets returns the reference that a line should set. A restore sets `last` to the snapshot that undoes it.
+// snapSets tells the shell in advance which reference a line will set, so that the shell can unset it if the line fails. A
+// restore sets `last` to the snapshot that undoes it. `snap t` lists allocations, and so sets `_`.
 func snapSets(_ *repl.Shell, c *repl.Command) repl.Reference {
-	if len(c.Args) == 0 || !slices.Contains(snapSubcommands(), c.Args[0].Text) {
+	if len(c.Args) == 0 || !slices.Contains(snapSubcommands(), c.Args[0].Text) { // the line takes a snapshot
 		return repl.LastSnapshot
 	}
 	switch c.Args[0].Text {
@@ -138,7 +141,7 @@ func snapSets(_ *repl.Shell, c *repl.Command) repl.Reference {
 
 // findSnapshot resolves a SNAPSHOT argument.
 func findSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, error) {
-	if err := s.CheckSnapshotWord(w); err != nil {
+	if err := s.CheckSnapshotWord(w); err != nil { // fails for `last` if that is unset
 		return message.Snapshot{}, err
 	}
 
@@ -160,7 +163,7 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if !c.HasTail {
+	if !c.HasTail { // the words are the note, unless they look like a mistyped subcommand
 		if err := checkNote(s, c, c.Args); err != nil {
 			return repl.Result{}, err
 		}
@@ -177,7 +180,7 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	s.SetReference(repl.LastSnapshot)
 
-	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, x.Snapshot, x.TableCount)
+	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, x.Snapshot, x.TableCount) // with tables and registers; may be nil
 	waited := roundUpToMS(x.WaitedUS)
 	r := repl.Result{
 		Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n",
@@ -195,7 +198,7 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if x.Note != "" {
 		r.Fields = append(r.Fields, repl.Field{"note", x.Note})
 	}
-	if strings.HasSuffix(x.Note, snapshots.UnusedRegisters) {
+	if strings.HasSuffix(x.Note, snapshots.UnusedRegisters) { // the client adds this text to the note when it omits them
 		r.Note = "note: the registers were left out, because some have no quorum and none is known to have been written"
 	}
 	r.Fields = append(r.Fields, repl.Field{"registers", x.Registers})
@@ -293,7 +296,7 @@ func listFootnotes(all []client.KeptSnapshot, planned *message.Schedule) string 
 		notes = append(notes, plural.Count(all[0].Unanswered, "node")+" did not answer, so there may be more copies; see `nodes`")
 	}
 
-	// Alone is the space that only this snapshot uses.
+	// Without an answer from the nodes, the copies are unknown too. If only "alone" is unknown, they are still computing it.
 	stillComputing := func(x client.KeptSnapshot) bool {
 		return x.AloneUnknown && x.Copies != snapshots.UnknownCopies
 	}
@@ -319,7 +322,7 @@ func listRow(s *repl.Shell, x client.KeptSnapshot) []string {
 		taken = x.Taken
 		size = format.Plain(x.Size)
 	} else {
-		x.Copies = min(x.Copies, x.Wanted) // former owners keep spare copies
+		x.Copies = min(x.Copies, x.Wanted) // former owners keep spare copies, but "4 of 3" would confuse
 	}
 
 	alone := format.Plain(x.Alone)
@@ -364,12 +367,13 @@ func listNote(x message.Snapshot, t message.TableCount) string {
 
 // dropSnapshots is `snap rm`.
 func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	var gone []string
+	var gone []string              // the IDs to remove
 	for _, w := range c.Args[1:] { // resolve all of them before removing any
 		x, err := findSnapshot(s, c, w)
 		if err != nil {
 			return repl.Result{}, err
 		}
+		// This has no question of its own (""). It asks only if the word is `last`, and may not mean what the user thinks.
 		if err := s.ConfirmSnapshotWord(c, w, x.ID, ""); err != nil {
 			return repl.Result{}, err
 		}
@@ -399,7 +403,7 @@ func dropSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 type checked struct {
 	ID string `json:"id"`
 	client.SnapshotCheck
-	Wrong string `json:"wrong,omitempty"`
+	Wrong string `json:"wrong,omitempty"` // why the check has failed
 }
 
 // checkSnapshots is `snap check`.
@@ -469,6 +473,8 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, repl.NotInTransaction("restore a snapshot")
 	}
 
+	// The argument is a snapshot in the cluster or a file. Both functions ask for confirmation, and return a snapshot in the
+	// cluster.
 	word := c.Args[1].Text
 	looksLikeID := word == message.LastSnapshot || strings.Trim(word, "0123456789abcdefABCDEF") == ""
 	choose := confirmFile
@@ -501,7 +507,7 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			"because snapshot %s lacks the companies that had failed to start\n",
 			shortID(x.ID), shortID(r.Undo.ID))
 	}
-	if x.Undoes != "" {
+	if x.Undoes != "" { // x was saved by an earlier restore
 		result.Note = fmt.Sprintf("note: this undid the restore of %.8s, so the heap is as it was before that", x.Undoes)
 		result.Fields = append(result.Fields, repl.Field{"undid", x.Undoes})
 	}
@@ -517,7 +523,7 @@ func canRepeatRestoreOfLast(s *repl.Shell, c *repl.Call, id string, failure erro
 	}
 	code := message.CodeOf(failure)
 	interrupted := code == message.Timeout || code == message.Unavailable || code == message.Canceled
-	if interrupted && !multistep.HadNoEffect(failure) {
+	if interrupted && !multistep.HadNoEffect(failure) { // the outcome is unknown
 		return false
 	}
 
@@ -549,7 +555,8 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 		action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken)))
 	err = s.ConfirmSnapshotWord(c, w, x.ID, warning)
 	if err != nil && w.Text == message.LastSnapshot {
-		s.KeepReference() // the question advises `snap diff`, and `last` is still the snapshot that the user meant
+		// The user has declined. The question advises `snap diff`, for which `last` must remain set.
+		s.KeepReference()
 	}
 	return x, err
 }
@@ -634,7 +641,7 @@ func scheduleSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // narrowSnapshots are the steps that narrow the table of `snap ls`, in the order in which they are tried.
 var narrowSnapshots = []func(*format.Layout){
-	func(l *format.Layout) {
+	func(l *format.Layout) { // abbreviate a title and the units
 		l.Edit("allocations", "allocs", func(_ int, cell string) string { return cell })
 		for _, column := range []string{"size", "alone"} { // not Shorten, which would also change the notes
 			l.Edit(column, column, func(_ int, cell string) string { return format.ShortUnits.Replace(cell) })
@@ -650,6 +657,7 @@ var narrowSnapshots = []func(*format.Layout){
 			l.Footer = append(l.Footer, "each snapshot was taken on "+day)
 		}
 	},
+	// If all have the same number of copies, move that below the table.
 	func(l *format.Layout) {
 		if l.Uniform("copies") {
 			copies := l.Remove("copies")[0]

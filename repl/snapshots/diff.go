@@ -73,7 +73,8 @@ func dropTemporary(s *repl.Shell, c *repl.Call, id string) {
 	}
 }
 
-// printDiff streams the changes between two snapshots.
+// printDiff streams the changes between two snapshots. Diff yields the changed keys of a table directly after that table, and
+// likewise the documents of a namespace.
 func printDiff(s *repl.Shell, c *repl.Call, before, after *client.Past) (repl.Result, error) {
 	l := repl.Listing[client.PastChange]{
 		Name:    "change",
@@ -81,7 +82,7 @@ func printDiff(s *repl.Shell, c *repl.Call, before, after *client.Past) (repl.Re
 		Columns: []string{"kind", "address", "size", "pages", "differ", "name", "key", "added", "removed", "changed", "detail"},
 	}
 	if s.Output == "table" {
-		l.Columns = []string{"  what", "size", "change"}
+		l.Columns = []string{"  what", "size", "change"} // the spaces align the title with the text after diffRow's mark
 		l.Right = []bool{false, true}
 		l.Show = s.SizeColumn()
 		l.Row = diffRow
@@ -125,7 +126,7 @@ func diffRecord(x client.PastChange) []string {
 	if x.Address != 0 {
 		address = x.Address.String()
 	}
-	if x.Size > 0 {
+	if x.Size > 0 { // an allocation; Differ counts its pages that differ
 		size = format.Plain(x.Size)
 		pages = format.Plain(x.Pages)
 		differ = format.Plain(x.Differ)
@@ -155,11 +156,11 @@ func diffRow(x client.PastChange) []string {
 		mark = "- "
 	}
 
-	var facts []string
+	var facts []string // the parts of the last column
 	if action != "changed" {
 		facts = append(facts, action)
 	}
-	if x.Detail == "expired" {
+	if x.Detail == "expired" { // otherwise Detail names a property that has changed
 		facts = []string{action, "would expire at once if restored"}
 	} else if x.Detail != "" {
 		facts = append(facts, x.Detail+" changed")

@@ -6,6 +6,9 @@
 //	          a command that should set it and fails unsets it, unless the command calls Shell.KeepReference.
 //	past      a reader of the heap as it was in a snapshot (client.Past)
 //	note      the text that the user has attached to a snapshot
+//	copies    the number of nodes that store a snapshot completely, for its least replicated company
+//	alone     the disk space that only this snapshot uses, and that removing it would free
+//	undo      a restore first saves the current heap as a snapshot, whose field Undoes names the restored one
 //
 // # Conventions
 //

@@ -15,7 +15,7 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// excluded lists what is missing from a snapshot that contains the given number of registers.
+// excluded lists what is missing from a snapshot that contains the given number of registers. Job modules are never included.
 func excluded(registers uint64) []string {
 	if registers > 0 {
 		return []string{"job modules"}
@@ -45,11 +45,12 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 	name := c.Args[2].Text
 	say := func(text string) { c.Progress.Set("%s written", text) }
-	if name == repl.Stdio && !c.Args[2].Quoted {
+	if name == repl.Stdio && !c.Args[2].Quoted { // - means standard output, and "-" a file of that name
 		return pipeSnapshot(s, c, x.ID, since, say)
 	}
 
 	var f client.SnapFile
+	// The file has all of the cluster's data, so only its owner may read it. It is replaced atomically.
 	err = userfile.ReplacePrivate(name, func(file io.Writer) (err error) {
 		f, err = heap(s).SaveSnapshot(c.Ctx, file, x.ID, since, say)
 		return err
@@ -73,9 +74,9 @@ func saveSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// pipeSnapshot writes a snapshot to standard output, and nothing else.
+// pipeSnapshot writes a snapshot to standard output, and nothing else. Its report goes to standard error (Console.Say).
 func pipeSnapshot(s *repl.Shell, c *repl.Call, id, since string, say func(string)) (repl.Result, error) {
-	if err := repl.CheckSnapshotOutput(s.Options.Out, s.Options.Err); err != nil {
+	if err := repl.CheckSnapshotOutput(s.Options.Out, s.Options.Err); err != nil { // refuses a terminal, for example
 		return repl.Result{}, err
 	}
 	out, err := s.Console.Binary()
@@ -92,7 +93,7 @@ func pipeSnapshot(s *repl.Shell, c *repl.Call, id, since string, say func(string
 		return repl.Result{}, err
 	}
 	s.Console.Say("", fmt.Sprintf("saved %s: %s\n%s", shortID(f.ID), message.RoughSize(f.Bytes), SnapshotExcludes(f.Registers)))
-	return repl.Result{Printed: true, PrintedJSON: true}, nil
+	return repl.Result{Printed: true, PrintedJSON: true}, nil // the shell prints nothing more, in any format
 }
 
 // loadSnapshot is `snap load FILE`.
@@ -109,9 +110,9 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	s.SetReference(repl.LastSnapshot)
+	s.SetReference(repl.LastSnapshot) // `last` now means this snapshot
 
-	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, f.Snapshot, f.TableCount)
+	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, f.Snapshot, f.TableCount) // with tables and registers; may be nil
 	taken := time.UnixMilli(f.TakenMS).Format(time.DateTime)
 	r := repl.Result{
 		Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount, total), taken),

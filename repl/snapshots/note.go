@@ -49,19 +49,20 @@ var ordinaryWords = strings.Fields("safe same sale wave cave gave have ever very
 // linkingWords begin notes that mention another snapshot, as in "after 3f9a2c17" or "the last one".
 var linkingWords = strings.Fields("a after at before for from like my of our since the to until very was with")
 
-// checkNote refuses the words of a note if they were probably meant as a subcommand or a file name.
+// checkNote refuses the words of a note if they were probably meant as a subcommand or a file name. Each case of its switch is a
+// kind of mistake, and sets the advice for the error.
 func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 	if len(words) == 0 {
 		return nil
 	}
-	if words[0].Quoted {
+	if words[0].Quoted { // nobody quotes a subcommand
 		return checkNoFileName(words)
 	}
 
 	first := strings.ToLower(words[0].Text)
 	short := len(words) <= maxSnapWords
 	namesSnapshot := len(words) > 1 && isSnapshotID(s, c, words[1])
-	own, certain := meantSubcommand(first)
+	own, certain := meantSubcommand(first)                                    // own is the subcommand that the user may have meant, or ""
 	if short && len(words) > 1 && own == "" && isSnapshotID(s, c, words[0]) { // the words are swapped, as in `snap last restore`
 		own, _ = meantSubcommand(strings.ToLower(words[1].Text))
 	}
@@ -71,7 +72,7 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 	case own != "" && (certain || short || namesSnapshot): // as in `snap list` or `snap rollback to monday`
 		advice = "did you mean `snap " + own + "`?"
 	case short && namesSnapshot && !slices.Contains(linkingWords, first): // an unknown word before a snapshot's ID
-		if near := nearestOf(first, snapSubcommands(), 2); near != "" {
+		if near := nearestOf(first, snapSubcommands(), 2); near != "" { // up to two edits away
 			advice = "did you mean `snap " + near + "`?"
 		}
 	case len(words) == 1 && isSnapshotID(s, c, words[0]):
@@ -82,7 +83,7 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 		return checkNoFileName(words)
 	}
 
-	s.UnknownSubcommand(c)
+	s.UnknownSubcommand(c) // the shell then treats `_` and `last` as doubtful, as after an unknown command
 	return message.Errorf(message.InvalidArgument,
 		"%s is not a subcommand of `snap`; %s No snapshot was taken; to take one with this note, use `snap as TEXT`",
 		message.Quote(words[0].Text), advice)
@@ -136,7 +137,9 @@ func isDestination(words []repl.Word, i int) bool {
 // certain reports that w cannot begin a note, whatever follows it.
 func meantSubcommand(w string) (own string, certain bool) {
 	subcommands := snapSubcommands()
-	if slices.Contains(subcommands, w) && w != "as" { // w is in lower case, so the user has typed a subcommand with capitals
+	// The caller has converted w to lower case, so a match means that the user has typed a subcommand with capitals. A note may
+	// well begin with "As".
+	if slices.Contains(subcommands, w) && w != "as" {
 		return w, false
 	}
 	for i, row := range snapSynonyms {
@@ -174,7 +177,7 @@ func isTypo(w, command string) bool {
 // replaces the whole word.
 func nearestOf(w string, candidates []string, maxDistance int) (best string) {
 	for _, c := range candidates {
-		if len(w) > len(c)+maxDistance {
+		if len(w) > len(c)+maxDistance { // too long to match, so do not compute the distance
 			continue
 		}
 		d := format.Distance(w, c)

@@ -17,7 +17,9 @@ import (
 // `snap r`, `snap t`, `snap kv` and `snap doc` have no readers of their own. They run the ordinary commands `r`, `t`, `kv` and
 // `doc` in a copy of the shell whose heap is a snapshotHeap.
 
-// snapshotHeap is a repl.Heap that reads from a snapshot. The methods that it does not override use the live cluster.
+// snapshotHeap is a repl.Heap that reads from a snapshot. The methods that it does not override use the live cluster. Memory and
+// names are read directly from past. Keys and documents go through the live client, which decodes them, but client.WithPast
+// makes it read from past too.
 type snapshotHeap struct {
 	repl.Heap
 	id string
@@ -47,7 +49,8 @@ func (t *snapshotHeap) Lookup(_ context.Context, a message.Addr) (message.Alloca
 	return x, t.wrap(err)
 }
 
-// Table reports the current owners of each block's company, because they store the snapshot.
+// Table lists the snapshot's allocations. It reports the current owners of each block's company, because they store the
+// snapshot.
 func (t *snapshotHeap) Table(ctx context.Context, from message.Addr, limit int) (all []message.Allocation, err error) {
 	d, err := t.Heap.Directory(ctx)
 	if err != nil {
@@ -100,7 +103,7 @@ func (t *snapshotHeap) Named(_ context.Context, name string) (message.Addr, erro
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a, err := t.past.Named(name)
-	if a == 0 && err == nil {
+	if a == 0 && err == nil { // past reports an unknown name as address 0
 		err = message.Errorf(message.NotAllocated, "name %s did not exist", message.Quote(name))
 	}
 	return a, t.wrap(err)
@@ -160,7 +163,8 @@ func runInSnapshot(
 		if err != nil {
 			return repl.Result{}, err
 		}
-		return s.Delegate(c, verb, "snap "+verb+" "+c.Args[1].Text, args)
+		title := "snap " + verb + " " + c.Args[1].Text // the command's name in usage errors
+		return s.Delegate(c, verb, title, args)
 	})
 }
 
@@ -177,7 +181,7 @@ func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err := checkOffset(s, c, args[0]); err != nil {
 			return nil, err
 		}
-		if len(args) > 1 {
+		if len(args) > 1 { // a size or a file was given
 			return args, nil
 		}
 
@@ -200,7 +204,7 @@ func checkOffset(s *repl.Shell, c *repl.Call, w repl.Word) error {
 	if !hasOffset || !message.IsName(name) {
 		return nil
 	}
-	at, err := s.ParsePosition(c, w)
+	at, err := s.ParsePosition(c, w) // like ParseAddress, but does not limit the offset
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,8 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
+// kvForms returns the subcommands of `kv`. Each has its form, its help text, its effect and its function. The effect tells
+// `receipt` whether the subcommand makes a change, and whether the cluster can prove that change.
 func kvForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"tables", "list the tables", repl.NoChange, repl.Partial(listTables)},
@@ -188,7 +190,7 @@ func version(c *repl.Call) (uint64, error) {
 	if !ok {
 		return client.AnyVersion, nil
 	}
-	ifVersion, err := message.ParseIndex(strings.TrimPrefix(w.Text, "@"))
+	ifVersion, err := message.ParseIndex(strings.TrimPrefix(w.Text, "@")) // `kv put` prints it after an @
 	if err != nil {
 		return 0, c.Usage("invalid version %s: expected a version as `kv put` prints it, such as 812 or 1:17", message.Quote(w.Text))
 	}
@@ -203,7 +205,8 @@ func inKey(err error, name, key string) error {
 	return err
 }
 
-// rowFields returns the JSON fields that describe a key, without its value.
+// rowFields returns the JSON fields that describe a key, without its value. "type" is the number of the table's type that the
+// value was written with. LeftMS is the time until the key expires, or 0 if it does not.
 func rowFields(name string, row client.TableRow) []repl.Field {
 	fields := []repl.Field{{"table", name}, {"key", row.Key}, {"version", row.Version}, {"type", row.Type}, {"size", row.Size}}
 	if row.LeftMS != 0 {
@@ -256,9 +259,9 @@ func getKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Text = format.Escape(string(row.Value), false) + "\n"
 	case format.Printable(string(row.Bytes), true):
 		r.Text = strings.TrimSuffix(string(row.Bytes), "\n") + "\n"
-	default:
+	default: // binary data: print the dump directly, and tell the shell that the output is done
 		h := hexdump.NewOffsets(s.Console).Fit(s.Console.Width())
-		_, _ = h.Write(row.Bytes)
+		_, _ = h.Write(row.Bytes) // End returns the error
 		r.Printed = true
 		return r, h.End()
 	}
@@ -341,7 +344,7 @@ func inspectKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if x := d.Company(company); x != nil {
 		owners = x.OwnerNodes()
 	}
-	if t == nil || row.Type == 0 || int(row.Type) > len(t.Types) {
+	if t == nil || row.Type == 0 || int(row.Type) > len(t.Types) { // the directory was fetched after the row
 		return repl.Result{}, message.Errorf(message.Missing, "table %s was changed concurrently; try again", name)
 	}
 
@@ -368,14 +371,14 @@ func listTables(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	r := repl.Result{
-		Fields:  []repl.Field{{"tables", message.Placed(all)}},
+		Fields:  []repl.Field{{"tables", message.Placed(all)}}, // each table with the companies that store it
 		Columns: []string{"table", "keys", "type"},
 		Empty:   "no tables; create one with `kv table LABEL KEYS TYPE`",
 	}
 	for _, t := range all {
 		r.Rows = append(r.Rows, []string{t.Name, t.Key, string(t.Types[len(t.Types)-1])})
 	}
-	keyed.AddPlacement(s, c, &r, all)
+	keyed.AddPlacement(s, c, &r, all) // the same as columns, if it is unusual
 	return r, nil
 }
 
@@ -391,7 +394,7 @@ func dropTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Text: "removed table " + name + "\n", Fields: []repl.Field{{"table", name}}}, nil
 }
 
-// collectGarbage is `kv gc`.
+// collectGarbage is `kv gc`. A large file is stored in chunks, and a failed upload leaves some behind.
 func collectGarbage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	n, err := heap(s).TableTidy(c.Ctx, c.Args[1].Text)
 	if err != nil {
@@ -403,13 +406,14 @@ func collectGarbage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}, nil
 }
 
-// batchKey converts a `kv get` or a `kv put` into a request that can be batched with others. It returns false for any other
-// command, and for one that involves a file.
+// batchKey converts a `kv get` or a `kv put` into a request that a script can send together with those of its neighboring lines.
+// It returns false for any other command, and for one that involves a file. An Op without a table would mean an access to
+// memory.
 func batchKey(s *repl.Shell, c *repl.Command) (op group.Op, ok bool) {
 	name := c.FullName()
 	switch {
 	case name == "kv get" && len(c.Args) == 3: // get TABLE KEY
-		op = group.Op{Table: c.Args[1].Text, Key: c.Args[2].Text}
+		op = group.Op{Table: c.Args[1].Text, Key: c.Args[2].Text} // the zero Kind is group.Read
 		return op, op.Table != ""
 	case name == "kv put" && len(c.Args) == 4: // put TABLE KEY VALUE
 		// Whether a word names a file can depend on whether the table holds strings, which is not known here. So batch the put

@@ -5,6 +5,7 @@
 //	content key  a key that is the SHA-256 hash of its value
 //	type         a table keeps every value type that it has had; the last one is current
 //	pattern      a word with a wildcard, such as a*. The commands refuse it, and suggest --prefix.
+//	version      a number that increases with each change of a key; message.IndexText shows it as the user types it
 //
 // # Conventions
 //
@@ -20,4 +21,6 @@
 //   - repl.StateOf returns a map in which the package keeps state between the commands of one shell.
 //   - repl.Partial lets a listing return what it can get while some companies are down.
 //   - Shell.QuickDirectory and Shell.QuickTable fetch optional information. They return nil if the node is slow.
+//   - s.Tx is the transaction between `begin` and `commit`, or nil. s.Heap and heap(s) are both the cluster, as seen from that
+//     transaction. s.Heap has the methods that all commands share, and heap(s) those of this package.
 package tables

@@ -41,7 +41,7 @@ func Feature() repl.Feature {
 		Groups:     map[string][]string{"key-value tables": {"kv table put get ls rm"}},
 		Complete:   map[string]func(repl.Completion) []string{"TABLE": repl.OfferFromDirectory(tableNames)},
 		Files:      map[string]repl.FileUse{"kv put": repl.FileSafe, "kv export": repl.FileStdout, "kv import": repl.FileStdin},
-		Close:      func(s *repl.Shell) { stopKeyWatches(s, "") },
+		Close:      func(s *repl.Shell) { stopKeyWatches(s, "") }, // "": on all tables
 		OptionSets: map[string][]string{"CSV": format.Map(csvOptions, func(o csvOption) string { return o.form })},
 		Values: map[string]string{
 			"TABLE": "a table name, as listed by `kv tables`",
@@ -104,7 +104,8 @@ func heap(s *repl.Shell) Heap {
 	return h
 }
 
-// inTransaction is the heap between `begin` and `commit`. A method that it does not override bypasses the transaction.
+// inTransaction is the heap between `begin` and `commit`. A method that it does not override (in transaction.go) bypasses the
+// transaction.
 type inTransaction struct {
 	Heap
 	tx *repl.OpenTx

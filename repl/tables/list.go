@@ -30,7 +30,7 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	name := c.Args[1].Text
-	if len(c.Args) > 2 && c.Args[2].IsPattern() {
+	if len(c.Args) > 2 && c.Args[2].IsPattern() { // FromAndCount refuses it too, but cannot suggest --prefix
 		return repl.Result{}, c.NoPatterns(c.Args[2], "to list the keys that begin with some text, use --prefix and omit the *")
 	}
 	from, limit, err := keyed.FromAndCount(c)
@@ -78,8 +78,9 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// keyTable lays out the rows of a listing. Optional columns come last, so that existing scripts keep working. Table output adds the
-// time left if any key has a TTL. Other formats add it only with the values, so that a command always has the same columns.
+// keyTable lays out the rows of a listing. values says that --values was given. Optional columns come last, so that existing
+// scripts keep working. Table output has a column for the time left if any key has a TTL. In other formats, the columns must not
+// depend on the data, so that one appears exactly if --values was given.
 func keyTable(s *repl.Shell, rows []client.TableRow, values bool) repl.Result {
 	r := repl.Result{
 		Columns: []string{"key", "version", "size"},
@@ -132,7 +133,7 @@ func valuePreview(x client.TableRow) string {
 	switch {
 	case x.Value == nil: // a listing omits a value that is stored in chunks
 		return "(a large file)"
-	case x.Bytes != nil && !format.Printable(string(x.Bytes), true):
+	case x.Bytes != nil && !format.Printable(string(x.Bytes), true): // Bytes is set for a value of the type bytes
 		return "(binary)"
 	case x.Bytes != nil:
 		value = string(x.Bytes)
@@ -165,7 +166,8 @@ func removePrefix(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	// Count the keys only if the user will be asked. The heap refuses an empty prefix.
+	// Count the keys only if the user will be asked. With an empty prefix, skip the question: TableRemovePrefix refuses it
+	// below.
 	if s.Asks(c) && prefix != "" {
 		n, err := heap(s).TableCount(c.Ctx, name, prefix)
 		if err == nil && n > 0 {
@@ -173,7 +175,7 @@ func removePrefix(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 				plural.Count(n, "key"), message.Quote(prefix), name)
 			err = s.Confirm(c, warning)
 		}
-		if err != nil || n == 0 {
+		if err != nil || n == 0 { // the count has failed, the user has declined, or there is nothing to remove
 			return removedKeys(name, prefix, 0), err
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// putKey is `kv put`.
+// putKey is `kv put`. It stores a JSON value or the contents of a file, and prints the key with its new version.
 func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	value := c.Args[len(c.Args)-1]
@@ -29,7 +29,7 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	t := s.QuickTable(c, name)
+	t := s.QuickTable(c, name) // nil if it does not exist, or the node is slow to answer
 	key, err := putKeyArgument(c, t)
 	if err != nil {
 		return repl.Result{}, err
@@ -50,12 +50,12 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	default:
 		row, err = heap(s).TablePutTTL(ctx, name, key, []byte(value.JSON()), ifVersion, ttl)
 	}
-	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
+	if errors.Is(err, client.ErrNoTable) && message.IsName(name) { // suggest creating it only if the name is valid
 		hasKey, isFile := key != "", file != ""
 		return repl.Result{}, noTableError(name, hasKey, isFile)
 	}
 	if err != nil {
-		return repl.Result{}, inKey(err, name, key)
+		return repl.Result{}, inKey(err, name, key) // names the key in a conflict
 	}
 
 	line := name + "/" + row.Key
@@ -77,8 +77,9 @@ func putKeyArgument(c *repl.Call, t *message.Table) (string, error) {
 	hasContentKeys := t != nil && t.Key == "content"
 	switch {
 	case hasKey && hasContentKeys:
-		// The two arguments may be one invalid JSON value, which the parser split like a key and a value.
-		first := c.Args[2].Raw
+		// Such a table takes no key. But the two arguments may be one invalid JSON value, which the parser has split like a key
+		// and a value. The mistake in the JSON is then the more useful error.
+		first := c.Args[2].Raw // as typed, with any quotes
 		if first[0] == '{' || first[0] == '[' {
 			whole := first + " " + c.Args[len(c.Args)-1].Raw
 			if err := text.CheckJSON([]byte(whole)); err != nil {
@@ -88,7 +89,7 @@ func putKeyArgument(c *repl.Call, t *message.Table) (string, error) {
 		return "", c.Usage("table %s derives each key from its value, so `kv put` takes only the value", c.Args[1].Text)
 	case hasKey:
 		return c.Args[2].Text, nil
-	case t != nil && !hasContentKeys:
+	case t != nil && !hasContentKeys: // the table needs a key, so the only argument is taken for it
 		return "", c.Usage("kv put requires a value")
 	}
 	return "", nil // if the table is unknown, the cluster reports what is wrong
@@ -121,6 +122,7 @@ func holdsStrings(t *message.Table) bool {
 // double quotes could be either. If the user may have meant the other, note says which was chosen. stringsFit says that the
 // table accepts JSON strings as values.
 func valueSource(w repl.Word, stringsFit bool) (file, note string, err error) {
+	// The word has three spellings: w.Raw as it was typed, w.Path() as a file name, and w.JSON() as a value.
 	name := w.Path()
 	info, statErr := os.Stat(name)
 	exists := statErr == nil && !info.IsDir()
@@ -151,6 +153,7 @@ func valueSource(w repl.Word, stringsFit bool) (file, note string, err error) {
 		}
 	}
 
+	// No existing file was chosen. Decide what the user has most likely meant, so that any error is about that.
 	quotedPath := isString && isPath
 	switch {
 	case isJSON && !quotedPath: // JSON, unless it is a string that looks like a path

@@ -13,7 +13,7 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// ttlOption returns the value of --ttl, or 0 without it.
+// ttlOption returns the value of --ttl, or 0 without it. parse differs between commands, because only `kv put` accepts "keep".
 func ttlOption(c *repl.Call, parse func(string) (time.Duration, error)) (time.Duration, error) {
 	if w, ok := c.Option("--ttl"); ok {
 		return parse(w.Text)
@@ -43,7 +43,7 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	x, err := heap(s).TableIncrement(ctx, name, key, delta, ttl)
-	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
+	if errors.Is(err, client.ErrNoTable) && message.IsName(name) { // suggest creating it only if the name is valid
 		const hasKey, isFile = true, false
 		err = noTableError(name, hasKey, isFile)
 	}
@@ -54,7 +54,7 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	sum := strconv.FormatInt(x.Value, 10)
 	r := repl.Result{
 		Text:    sum + "\n",
-		Note:    expiresIn("", client.TableRow{LeftMS: x.LeftMS}),
+		Note:    expiresIn("", client.TableRow{LeftMS: x.LeftMS}), // "expires in 5m", or "" without a TTL
 		Fields:  []repl.Field{{"table", name}, {"key", key}, {"version", x.Version}, {"value", x.Value}},
 		Columns: []string{"key", "value", "version"},
 		Rows:    [][]string{{key, sum, format.Plain(x.Version)}},
@@ -69,7 +69,7 @@ func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 func expireKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	key := c.Args[2].Text
-	ifVersion, err := version(c)
+	ifVersion, err := version(c) // the condition of --if
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -85,7 +85,7 @@ func expireKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if ttl, err = message.ParseTTL(c.Args[3].Text); err != nil {
 			return repl.Result{}, err
 		}
-		row := client.TableRow{LeftMS: uint64(ttl.Milliseconds())}
+		row := client.TableRow{LeftMS: uint64(ttl.Milliseconds())} // only for formatting with expiresIn
 		r.Fields = append(r.Fields, repl.Field{"ms_left", row.LeftMS})
 		state = expiresIn("", row)
 		err = heap(s).TableExpire(ctx, name, key, ifVersion, ttl)

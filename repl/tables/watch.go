@@ -49,7 +49,7 @@ func watchKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		ctx, cancel := c.RequestContext()
 		defer cancel()
-		if p.options.Key, err = resolveKey(ctx, s, c); err != nil {
+		if p.options.Key, err = resolveKey(ctx, s, c); err != nil { // expands an abbreviated content key
 			return repl.Result{}, err
 		}
 		if p.options.Key == "" {
@@ -90,7 +90,7 @@ func watchKeysFor(s *repl.Shell, c *repl.Call, p *keyPrinter, length time.Durati
 	defer c.Progress.Resume()
 
 	for e, err := range heap(s).WatchTable(ctx, p.table, p.options) {
-		if errors.Is(err, context.DeadlineExceeded) && c.Ctx.Err() == nil {
+		if errors.Is(err, context.DeadlineExceeded) && c.Ctx.Err() == nil { // the time of --for is over
 			break
 		}
 		if err != nil {
@@ -105,10 +105,10 @@ func watchKeysFor(s *repl.Shell, c *repl.Call, p *keyPrinter, length time.Durati
 		}
 	}
 
-	if !p.complete {
+	if !p.complete { // p.line sets it once all initial keys have arrived
 		return repl.Result{}, incompleteWatchError(s, c, p)
 	}
-	return repl.Result{Printed: true, PrintedJSON: true}, nil
+	return repl.Result{Printed: true, PrintedJSON: true}, nil // the shell prints nothing more, in any format
 }
 
 // incompleteWatchError explains why a watch ended before it had read all initial keys.
@@ -168,7 +168,7 @@ func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 					s.Console.Say("", line)
 				}
 				if e.Kind == client.WatchReady {
-					tellCommand(nil)
+					tellCommand(nil) // after a later reset, the command has returned, and this does nothing
 				}
 			}
 			return nil
@@ -182,6 +182,7 @@ func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 		}
 	}()
 
+	// Wait for the outcome of the start.
 	request, cancelRequest := c.RequestContext()
 	defer cancelRequest()
 	select {
@@ -190,8 +191,8 @@ func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 			w.stop()
 			return err
 		}
-	case <-request.Done():
-		if c.Ctx.Err() != nil {
+	case <-request.Done(): // after a mere timeout, the watch continues
+		if c.Ctx.Err() != nil { // the user has interrupted the command
 			w.stop()
 			return c.Ctx.Err()
 		}
@@ -206,7 +207,7 @@ func dropEndedKeyWatches(s *repl.Shell) {
 	maps.DeleteFunc(repl.StateOf[keyWatches](s), func(_ string, w *keyWatch) bool {
 		select {
 		case <-w.done:
-			w.stop()
+			w.stop() // releases its context
 			return true
 		default:
 			return false
@@ -273,7 +274,8 @@ func (p *keyPrinter) name() string {
 	return p.table
 }
 
-// line formats an event without a final newline. It returns "" if the event is not shown.
+// line updates the printer's state with an event, and formats the event without a final newline. It returns "" if the event is
+// not shown.
 func (p *keyPrinter) line(e *client.TableEvent) string {
 	first := !p.begun
 	p.begun = true
@@ -301,7 +303,7 @@ func (p *keyPrinter) line(e *client.TableEvent) string {
 func (p *keyPrinter) jsonLine(e *client.TableEvent) string {
 	data, _ := e.MarshalJSON() // it cannot fail
 	line := fmt.Appendf(nil, `{"cmd":"kv","ok":true,"event":%s,"table":%s`, format.JSON(e.Kind), format.JSON(p.table))
-	if len(data) > len("{}") {
+	if len(data) > len("{}") { // the event has members
 		line = append(line, ',')
 	}
 	line = append(line, data[1:]...) // the event's members, without its opening brace
@@ -344,7 +346,7 @@ func (p *keyPrinter) describe(e *client.TableEvent, first bool) string {
 		case p.options.Key == "":
 			return fmt.Sprintf("%s has %s; changes follow", p.name(), plural.Count(p.keys, "key"))
 		}
-	case client.WatchState:
+	case client.WatchState: // a company has become unreachable, or reachable again
 		if e.Silence == 0 {
 			return "the owners of " + p.name() + " are reachable again"
 		}

@@ -10,7 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// signs are the symbols for owners, and their meanings. They are ASCII, so that they look the same on every terminal.
+// signs are the symbols for the states of a company's owners, and their meanings. They are ASCII, so that they look the same on
+// every terminal.
 var signs = []struct {
 	mark  picture.Mark
 	sign  string
@@ -41,24 +42,26 @@ func signOf(m picture.Mark) span {
 const (
 	barWidth    = 20  // width of the usage bar
 	spaceCells  = 512 // maximum width of an address space map
-	matrixShare = 3   // fifths of the screen's width, beyond which the node columns are packed closer
+	matrixShare = 3   // the fifths of the screen's width that the gaps and prefixes of the node columns may take
 )
 
 // companyTable draws one row per company, in at most room lines. A room of 0 means no limit. ownTab says that the table is on the
 // companies tab, where a row is selected and the address spaces are shown.
 func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
-	if room == 1 || len(all) == 0 {
+	if room == 1 || len(all) == 0 { // one line would show only the titles
 		return
 	}
+	// Choose the visible rows.
 	first, last := 0, len(all)
 	if room > 0 {
 		chosen := 0
 		if ownTab {
-			chosen = f.Row
+			chosen = f.Row // the selected company
 		}
 		first, last = window(len(all), chosen, room-1)
 	}
 
+	// Define the columns. The name column is shortened if the screen is narrow, or the owners need much of it.
 	owners, ownersTitle := f.matrix()
 	narrowScreen := f.width > 0 && f.width < narrow+20
 	compact := narrowScreen || len(ownersTitle) > 40
@@ -85,6 +88,7 @@ func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 		{title: "", dropOrder: 5}, // the note
 	}
 
+	// Build the rows.
 	var rows [][]cell
 	for i, c := range all[first:last] {
 		name := c.ID.String()
@@ -103,7 +107,7 @@ func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 		if c.Unknown { // no owner is reachable
 			term = word("?")
 			used = word("?")
-		} else if c.ID != 0 {
+		} else if c.ID != 0 { // the directory has no capacity
 			used = word(percent(c.Used, c.Capacity))
 			bar = word(usageBar(c.Used, c.Capacity, barWidth))
 		}
@@ -114,19 +118,20 @@ func (f *frame) companyTable(room int, all []picture.Company, ownTab bool) {
 		}
 		rows = append(rows, []cell{label, owners(c), term, used, bar, note})
 	}
+	// The callback draws the flexible column, the address space, once its width is known. It is not called on other tabs.
 	f.table(columns, rows, func(row, width int) cell { return word(f.space(all[first+row], width)) })
 
 	hint := "tab shows all"
 	if ownTab {
 		hint = ""
 	}
-	f.more(len(all), first, last, "companies", hint)
+	f.more(len(all), first, last, "companies", hint) // says in the title line if some rows are not shown
 }
 
 // matrix chooses how to show a company's owners: in one column per node, or as a list if there are too many nodes. It returns
-// the function that draws the owners of one company, and the title of their column.
+// the function that draws the owners of one company, and the title of their column, such as "n0 n1 n2".
 func (f *frame) matrix() (owners func(picture.Company) cell, title string) {
-	widest := 1
+	widest := 1 // the most digits of a node's ID
 	for _, n := range f.Nodes {
 		widest = max(widest, len(n.ID.String()))
 	}
@@ -186,7 +191,7 @@ func list(c picture.Company) (row cell) {
 func (f *frame) note(c picture.Company) cell {
 	if v := c.Votes; v != nil {
 		text := fmt.Sprintf("candidate n%s", v.Asks) // the node that asks for votes
-		if v.PreVote {
+		if v.PreVote {                               // Raft's trial round before a real election
 			text = "pre-" + text
 		}
 		if len(v.Yes) > 0 {
@@ -201,7 +206,7 @@ func (f *frame) note(c picture.Company) cell {
 	switch {
 	case c.Unknown:
 		return styled("no owner is reachable", bad)
-	case c.Leader == nil && c.LostMS > 0 && f.NowMS >= c.LostMS:
+	case c.Leader == nil && c.LostMS > 0 && f.NowMS >= c.LostMS: // LostMS is when it lost its leader
 		lost := f.NowMS - c.LostMS
 		if lost < 10_000 { // show tenths, because an election takes less than a second
 			return styled(fmt.Sprintf("no leader for %.1f s", float64(lost)/1000), bad)
@@ -223,6 +228,7 @@ func (f *frame) companies(room int) {
 		return
 	}
 
+	// The details of the selected company go below the table, but must leave it minTableLines.
 	f.Row = clampIndex(f.Row, len(all))
 	var details []string
 	for _, text := range f.about(all[f.Row]) {
@@ -262,7 +268,7 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	if c.Ops > 0 {
 		text += ", " + rate(c.Ops) + " changes/s"
 	}
-	if s := c.Space; s != nil {
+	if s := c.Space; s != nil { // the address space has been measured
 		holes := plural.Count(max(s.Holes, 0), "free range")
 		text += fmt.Sprintf("; largest free range %s, %s between allocations", message.RoughSize(s.Free), holes)
 		if f.NowMS-s.AtMS > staleAfter.Milliseconds() {
@@ -297,7 +303,7 @@ func (f *frame) space(c picture.Company, width int) string {
 		cellCount = max(cellCount, int(min(c.Capacity/c.Space.Cell, spaceCells)))
 	}
 
-	// Each character shows the average of the cells that it covers.
+	// Each character shows the average of the cells that it covers, scaled from the ten digits to the four shades.
 	shades := []rune("░▒▓█")
 	out := make([]rune, min(width, spaceCells))
 	for i := range out {

@@ -26,6 +26,12 @@
 //	rewound     of the view: it shows a recorded state instead of the live one
 //	trend       a node's recent operations per second, drawn as a sparkline
 //	fault keys  the keys that kill, pause or cut off a node; View.Break enables them
+//	tab         one of the four screens: overview, companies, events and faults
+//	dropOrder   of a table's column: a narrow screen drops the columns with the highest values first, and never those with 0
 //
 // A width or a height of 0 means no limit. `top --once` prints a frame of unlimited height.
+//
+// The methods that draw belong to the type frame, which embeds the picture.State, the View and the lines drawn so far. So
+// f.Nodes is from the state, f.Tab and f.Row are from the view, and f.add appends a line. word and styled make a cell from a
+// text, and cols measures a text in terminal columns.
 package top

@@ -32,7 +32,7 @@ type View struct {
 
 	Tab      Tab
 	Node     message.NodeID              // the selected node
-	Row      int                         // the chosen company or fault, or how many lines the events are scrolled back
+	Row      int                         // the selected company or fault, or how many lines the events are scrolled back
 	NowMS    int64                       // the time at which the state is shown, on the same clock as State.AtMS
 	PastMS   int64                       // age of the state if the view is rewound; 0: live
 	Break    bool                        // the fault keys are enabled
@@ -41,7 +41,7 @@ type View struct {
 	Failed   bool                        // Message is an error or a warning
 	Keys     bool                        // the list of keys is shown
 	Trends   map[message.NodeID][]uint64 // operations per second, oldest first
-	History  []picture.Event             // more events than the state has; nil: the state's
+	History  []picture.Event             // the events to show, which reach further back than those in the state; nil: use the state's
 }
 
 const (
@@ -65,11 +65,12 @@ func Frame(s picture.State, v View) string {
 		v.Zone = time.UTC
 	}
 	f := frame{State: s, View: v, lineBuffer: lineBuffer{width: v.Width, colour: v.Colour, utf8: v.UTF8}}
-	if v.Height == 0 {
+	if v.Height == 0 { // for `top --once`
 		f.everything()
 		return strings.Join(f.lines, "\n") + "\n"
 	}
 
+	// Draw the header, and the footer in a separate buffer, because the space for the body depends on both.
 	f.header()
 	footer := lineBuffer{width: v.Width, colour: v.Colour, utf8: v.UTF8}
 	f.footer(&footer)
@@ -95,7 +96,7 @@ func Frame(s picture.State, v View) string {
 		f.blank()
 	}
 	lines := append(f.lines, footer.lines...)
-	return strings.Join(lines[:v.Height], "\n")
+	return strings.Join(lines[:v.Height], "\n") // on a tiny screen, the header and the footer alone may be too many lines
 }
 
 // frame is a frame that is being drawn. Its methods append the sections of the screen to its lines.
@@ -124,7 +125,7 @@ func (f *frame) everything() {
 
 // overview shares the screen between nodes, companies and events.
 func (f *frame) overview(room int) {
-	// Each table needs a line for its titles.
+	// nodes and companies are the numbers of lines for the two tables. Each needs a line for its titles.
 	nodes := len(f.Nodes) + 1
 	companies := len(f.State.Companies) + 1
 	eventLines := min(overviewEventLines, len(f.eventHistory()), max(room/6, 1))
@@ -137,8 +138,8 @@ func (f *frame) overview(room int) {
 
 	before := len(f.lines)
 	f.nodes(nodes)
-	f.companyTable(companies, f.ordered(companies-1), notOwnTab)
-	f.events(room-(len(f.lines)-before), notScrolled)
+	f.companyTable(companies, f.ordered(companies-1), notOwnTab) // unhealthy companies come first if not all fit
+	f.events(room-(len(f.lines)-before), notScrolled)            // the events get all remaining lines
 }
 
 // banners has the style in which the header shows each health state.
@@ -152,9 +153,9 @@ func (f *frame) header() {
 		load += "  p99 " + latency(f.P99US)
 	}
 	prefix := []span{{" ", plain}, {state, banners[f.State.State]}, {"  ", plain}}
-	prefixWidth := len(state) + 3 // with the three spaces around the state
-	verdict := strings.TrimPrefix(f.Verdict, string(f.State.State)+": ")
-	if f.Partial != "" {
+	prefixWidth := len(state) + 3                                        // with the three spaces around the state
+	verdict := strings.TrimPrefix(f.Verdict, string(f.State.State)+": ") // the prefix already shows the state
+	if f.Partial != "" {                                                 // says whose view this is, if unreachable nodes may still be serving companies
 		verdict = f.Partial + "; " + verdict
 	}
 
@@ -190,6 +191,7 @@ func (f *frame) header() {
 		f.add(append(indent(prefix, prefixWidth, i), span{text, plain})...)
 	}
 
+	// Warn if the state is not current.
 	silent := time.Duration(f.NowMS-f.AtMS) * time.Millisecond
 	switch {
 	case f.PastMS > 0:
@@ -211,6 +213,7 @@ func indent(prefix []span, prefixWidth, line int) []span {
 // columns. If the text needs more than maxLines lines, fit shortens the explanation in the middle, so that the advice at
 // the end stays visible.
 func fit(verdict string, maxWidth, firstWidth, maxLines int) (lines []string) {
+	// wrapVerdict wraps text to maxWidth, but its first line to firstWidth.
 	wrapVerdict := func(text string) []string {
 		lines := wrapText(text, max(maxWidth, 1))
 		if len(lines) > 0 && cols(lines[0]) > firstWidth {
@@ -228,7 +231,7 @@ func fit(verdict string, maxWidth, firstWidth, maxLines int) (lines []string) {
 		return lines
 	}
 
-	// Leave out the injected faults.
+	// The verdict is too long. Try three ways to shorten it, in turn. First leave out the injected faults, which it lists last.
 	text, _, _ := strings.Cut(verdict, "; "+health.InjectedPrefix)
 	lines = wrapVerdict(text)
 	if len(lines) <= maxLines {
@@ -272,7 +275,7 @@ func (f *frame) nodes(room int) {
 		{title: "leads", minWidth: 6, maxWidth: 14, dropOrder: 3},
 		{title: "mem", minWidth: 4, right: true, dropOrder: 5},
 		{title: "ops/s", minWidth: 5, right: true, dropOrder: 2},
-		{
+		{ // the trend
 			title:     "",
 			minWidth:  4,
 			maxWidth:  maxTrend,
@@ -297,7 +300,7 @@ func (f *frame) nodes(room int) {
 	}
 
 	var rows [][]cell
-	peak := f.busiest()
+	peak := f.busiest() // the scale of all trends
 	selected := slices.IndexFunc(f.Nodes, func(n picture.Node) bool { return n.ID == f.Node })
 	first, last := window(len(f.Nodes), selected, room-1)
 	if room == 0 {
@@ -314,7 +317,7 @@ func (f *frame) nodes(room int) {
 			word(latency(n.P99US)),
 			f.links(n.ID),
 		}
-		switch n.State {
+		switch n.State { // a node that does not answer has no current figures
 		case "dead", "paused":
 			row[opsColumn] = word("-")
 			row[linksColumn] = word("-")
@@ -330,7 +333,7 @@ func (f *frame) nodes(room int) {
 		rows = append(rows, row)
 	}
 
-	f.table(columns, rows, func(row, width int) cell {
+	f.table(columns, rows, func(row, width int) cell { // draws the trend, which is the flexible column
 		id := f.Nodes[first+row].ID
 		return word(sparkline(f.Trends[id], peak, width, f.utf8))
 	})
@@ -374,7 +377,7 @@ func clampIndex(i, n int) int { return max(min(i, n-1), 0) }
 
 // name returns a node's ID, with a marker if the node is selected.
 func (f *frame) name(n picture.Node) cell {
-	if f.Height > 0 && n.ID == f.Node {
+	if f.Height > 0 && n.ID == f.Node { // `top --once` has no selection
 		return styled(">"+n.ID.String(), strong)
 	}
 	return word(" " + n.ID.String())
@@ -395,7 +398,7 @@ func (f *frame) condition(n picture.Node) cell {
 		return c.and(", ", plain).and("suspect", warn) // according to the failure detector
 	case n.State == "alive" && n.CatchingUp:
 		return c.and(", lagging", plain)
-	case n.State == "alive" && n.Master: // the column is too narrow to show the age as well
+	case n.State == "alive" && n.Master: // the preferred leader; the column is too narrow to show the age as well
 		return c.and(", master", plain)
 	case n.SinceMS > 0 && f.NowMS >= n.SinceMS:
 		return c.and(" "+age(f.NowMS-n.SinceMS), plain)
@@ -417,6 +420,7 @@ func (f *frame) impairedLinks() (all []picture.Link) {
 func (f *frame) links(id message.NodeID) cell {
 	peers := map[string][]string{} // by the kind of impairment
 	for _, l := range f.impairedLinks() {
+		// Skip the links that do not end at this node.
 		other := l.B
 		if l.B == id {
 			other = l.A
@@ -489,7 +493,7 @@ func (f *frame) events(room, back int) {
 		}
 		timestamp := " " + f.clock(e.AtMS) + "  "
 		text := []string{e.Text}
-		if f.width > 0 && (f.Tab == Events || room == 0) {
+		if f.width > 0 && (f.Tab == Events || room == 0) { // the overview clips an event to one line instead
 			text = wrapText(f.transliterate(e.Text), max(f.width-len(timestamp), 8))
 		}
 		for i, part := range slices.Backward(text) {
@@ -502,7 +506,7 @@ func (f *frame) events(room, back int) {
 	}
 
 	if room > 0 {
-		back = max(min(back, len(lines)-room), 0)
+		back = max(min(back, len(lines)-room), 0) // do not scroll beyond the oldest line
 		lines = lines[back:min(back+room, len(lines))]
 	}
 
@@ -517,7 +521,7 @@ func (f *frame) events(room, back int) {
 // clock formats a Unix time in milliseconds as a time of day.
 func (f *frame) clock(ms int64) string { return time.UnixMilli(ms).In(f.Zone).Format("15:04:05.000") }
 
-// ranks orders the unhealthy states, worst first.
+// ranks orders the unhealthy states, worst first. All other states have the rank 0.
 var ranks = map[health.State]int{health.Unavailable: -2, health.Degraded: -1}
 
 // byTrouble sorts unhealthy companies first.

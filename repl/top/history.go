@@ -15,18 +15,20 @@ const (
 	historyMS        = 10 * 60 * 1000 // milliseconds of history
 	maxHistoryBytes  = 32 << 20       // bytes of history
 	segmentLength    = 32             // deltas per full state, which bounds the cost of reconstructing one
-	minStateGapMS    = 50             // minimum milliseconds between states with the same fingerprint
+	minStateGapMS    = 50             // minimum milliseconds between two recorded states that differ only in metrics
 	sampleIntervalMS = 900            // milliseconds between throughput samples
 	maxEvents        = 1000           // events that are remembered
 )
 
-// history holds the displayed states, stored as deltas (TOP4).
+// history holds the states of the last ten minutes, so that the user can rewind the view. To save memory, it stores most of them
+// as deltas (TOP4). A state is identified by its index, which counts from the oldest one, and so shifts when old states are
+// evicted.
 type history struct {
-	segments []segment     // the oldest first; none is empty
-	last     picture.State // the newest recorded state
-	size     int           // bytes in all segments
-	samples  []sample
-	events   []picture.Event // the oldest first
+	segments []segment       // the oldest first; none is empty
+	last     picture.State   // the newest recorded state
+	size     int             // bytes in all segments
+	samples  []sample        // for the trends; the oldest first
+	events   []picture.Event // those of all states, without duplicates; the oldest first
 }
 
 // segment is a full state and the deltas that follow it.
@@ -67,7 +69,7 @@ func fingerprint(s picture.State) uint64 {
 
 // add records a state, and returns how many old ones it evicted. It skips a state that closely follows one with the same fingerprint.
 func (p *history) add(s picture.State) (forgotten int, err error) {
-	p.note(s)
+	p.note(s) // its throughput and events are recorded even if the state is skipped
 	now := moment{at: s.AtMS, fingerprint: fingerprint(s)}
 	clockWentBack := s.AtMS < p.last.AtMS
 
@@ -171,7 +173,7 @@ func (p *history) moments() (all []moment) {
 	return all
 }
 
-// state reconstructs the state with the given index.
+// state reconstructs the state with the given index. For an index beyond the end, it returns the newest state.
 func (p *history) state(at int) (picture.State, error) {
 	for _, x := range p.segments {
 		if at >= len(x.moments) {
@@ -195,7 +197,7 @@ func (p *history) state(at int) (picture.State, error) {
 	return p.last, nil
 }
 
-// trends returns each node's recent operations per second, up to a time.
+// trends returns each node's operations per second, from at most limit samples that end at the time until.
 func (p *history) trends(until int64, limit int) map[message.NodeID][]uint64 {
 	end := len(p.samples)
 	for end > 0 && p.samples[end-1].at > until {
@@ -217,5 +219,5 @@ func (p *history) eventsUntil(until int64) []picture.Event {
 	for end > 0 && p.events[end-1].AtMS > until {
 		end--
 	}
-	return p.events[:end:end]
+	return p.events[:end:end] // without spare capacity, so that an append cannot overwrite later events
 }

@@ -11,18 +11,22 @@ import (
 	"dmalloc/internal/core/observe/picture"
 )
 
+// The functions that label and disable keys mostly test three fields of the frame. f.PastMS is positive while the view is
+// rewound. f.Control says that there is a launcher, which injects faults. f.Break says that the user has enabled the fault keys.
+
 // key is a key binding. The footer, the help screen and key handling all use the same table of bindings.
 type key struct {
-	names    []string              // bubbletea's key names
-	sign     string                // the displayed name
-	rank     int                   // a narrow footer drops the highest ranks first; 0: never dropped
-	about    string                // description on the help screen
-	label    func(f *frame) string // short label for the footer; "" hides the key
-	disabled func(f *frame) string // why the key is disabled now, or ""; nil: always enabled
-	press    func(m *model, name string)
+	names    []string                    // bubbletea's key names
+	sign     string                      // the displayed name
+	rank     int                         // a narrow footer drops the highest ranks first; 0: never dropped
+	about    string                      // description on the help screen
+	label    func(f *frame) string       // short label for the footer; "" hides the key
+	disabled func(f *frame) string       // why the key is disabled now, or ""; nil: always enabled
+	press    func(m *model, name string) // the action; name is the element of names that was pressed
 }
 
-// keys returns the bindings. It is a function, not a variable, because code that the actions call reads the table too.
+// keys returns the bindings. It is a function, because the actions indirectly read the table, so a variable would have an
+// initialization cycle.
 func keys() []key {
 	return []key{
 		{
@@ -182,7 +186,7 @@ func moveLabel(f *frame) string {
 	return labels[f.Tab]
 }
 
-// breakLabel returns the label of the key that enables or disables the fault keys. f.Control reports that there is a launcher.
+// breakLabel returns the label of the key that enables or disables the fault keys.
 func breakLabel(f *frame) string {
 	switch {
 	case !f.Control || f.PastMS > 0:
@@ -209,7 +213,7 @@ func reviveLabel(f *frame) string {
 	canControl := f.Control && f.PastMS == 0
 	isDown := n != nil && n.State != "alive"
 	if canControl && isDown {
-		return strings.Fields(restoreCommand(n))[0]
+		return strings.Fields(restoreCommand(n))[0] // the command's first word
 	}
 	return ""
 }
@@ -260,7 +264,8 @@ func durationText(d time.Duration) string {
 	return "for " + age(d.Milliseconds())
 }
 
-// footer draws the footer: the result of the last key or details of the selected node, and then the keys that currently apply.
+// footer draws the footer into s: the result of the last key or details of the selected node, and then the keys that currently
+// apply.
 func (f *frame) footer(s *lineBuffer) {
 	f.statusLines(s)
 	f.keyLine(s)
@@ -273,7 +278,7 @@ func (f *frame) statusLines(s *lineBuffer) {
 	if f.Failed {
 		textStyle = bad
 	}
-	if statusText == "" && f.Tab == Overview && !f.Keys {
+	if statusText == "" && f.Tab == Overview && !f.Keys { // f.Keys: the help screen is shown
 		statusText = f.aboutNode()
 		textStyle = faint
 	}
@@ -368,7 +373,7 @@ func (f *frame) keyList() {
 	for _, k := range all {
 		about := k.about
 		textStyle := plain
-		if k.disabled != nil && !f.Control {
+		if k.disabled != nil && !f.Control { // every key that can be disabled needs a launcher
 			about = about + " (needs a launcher)"
 			textStyle = faint
 		}
@@ -381,7 +386,7 @@ func (f *frame) keyList() {
 	legend := " owners of a company:"
 	for _, s := range signs {
 		one := "  " + s.sign + " " + s.means
-		if cols(legend+one) > f.width {
+		if cols(legend+one) > f.width { // begin a new line
 			f.add(span{legend, plain})
 			legend = " "
 		}
@@ -394,9 +399,9 @@ func (f *frame) keyList() {
 func (f *frame) faults(room int) {
 	all := f.State.Faults
 	f.Row = clampIndex(f.Row, len(all))
-	first, last := window(len(all), f.Row, max(room-1, 0))
+	first, last := window(len(all), f.Row, max(room-1, 0)) // the visible rows around the selected one; the titles take a line
 	f.faultTable(all[first:last], f.Row-first)
-	f.more(len(all), first, last, "faults", "")
+	f.more(len(all), first, last, "faults", "") // says in the title line if some rows are not shown
 	f.linksAndWarnings()
 }
 
@@ -435,16 +440,16 @@ func (f *frame) faultTable(all []health.Fault, chosen int) {
 
 // healCommand returns the command that heals one fault.
 func healCommand(x health.Fault) string {
-	if x.ID != 0 { // a killed or paused node has no fault ID
+	if x.ID != 0 {
 		return fmt.Sprintf("heal %d", x.ID)
 	}
-	return x.Ends()
+	return x.Ends() // a killed or paused node has no fault ID, and needs `revive` or `resume`
 }
 
 // linksAndWarnings draws the impaired links and the warnings.
 func (f *frame) linksAndWarnings() {
 	if links := f.impairedLinks(); len(links) > 0 {
-		if f.Height > 0 {
+		if f.Height > 0 { // `top --once` has no blank lines here
 			f.blank()
 		}
 		f.linkTable(links)

@@ -13,7 +13,7 @@ import (
 
 const (
 	defaultFaultDuration = 30 * time.Second // default duration of a fault
-	present              = -1               // the history index of the live view
+	present              = -1               // the value of model.at while the view is live
 	page                 = 10               // rows that PgUp and PgDn move
 	maxCommands          = 8                // concurrent commands
 	maxTrend             = 60               // samples in a node's sparkline
@@ -22,18 +22,19 @@ const (
 // faultDurations are the selectable durations of a fault. 0 means until it is healed.
 var faultDurations = []time.Duration{10 * time.Second, defaultFaultDuration, 2 * time.Minute, 10 * time.Minute, 0}
 
-// model is the bubbletea model. Only bubbletea's event loop accesses it.
+// model is the bubbletea model. Bubbletea's event loop, which alone accesses it, passes each key, state and tick to Update, and
+// then draws what View returns.
 type model struct {
 	run   func(line string) // starts a shell command, which sends a message when it finishes
 	clock func() time.Time
 	jobs  bool // the parent shell has job control, so it can continue the program after Ctrl-Z
-	view  View
+	view  View // what the user has selected; see seen for the fields that change with time
 
 	history     history
 	now         picture.State // the newest state
 	received    time.Time     // when it arrived; zero before the first state
 	shown       picture.State // now, or a state of the past
-	at          int           // its index in the history, or present
+	at          int           // the index of shown in the history, or present
 	unconfirmed string        // the command that awaits confirmation
 	running     []string      // the commands that are running
 	quitting    bool
@@ -47,7 +48,7 @@ type (
 		line, output string
 		failed       bool
 	}
-	// tickMsg is the clock tick.
+	// tickMsg arrives every second, so that the ages on the screen advance even without a new state.
 	tickMsg struct{}
 	// watchEndedMsg reports that the watch has ended, so no more states will arrive.
 	watchEndedMsg struct{ err error }
@@ -101,10 +102,10 @@ func (m *model) View() tea.View {
 	return v
 }
 
-// frame renders the screen.
+// frame returns the text of the screen.
 func (m *model) frame() string {
 	v := m.view
-	if v.Width <= 0 || v.Height <= 0 {
+	if v.Width <= 0 || v.Height <= 0 { // the terminal has not reported its size yet
 		return ""
 	}
 	if m.received.IsZero() {
@@ -117,11 +118,14 @@ func (m *model) frame() string {
 	return Frame(f.State, f.View)
 }
 
-// seen returns the state and the view that are on the screen.
+// seen returns the state and the view that are on the screen. It completes m.view with the current time, the trends and the
+// events.
 func (m *model) seen() *frame {
 	v := m.view
+	// States have the cluster's time, which may differ from this machine's. So add the time since the newest one arrived to its
+	// own.
 	v.NowMS = m.now.AtMS + max(m.clock().Sub(m.received).Milliseconds(), 0)
-	if m.at != present {
+	if m.at != present { // a rewound view shows everything as of the time of its state
 		v.PastMS = max(v.NowMS-m.shown.AtMS, 1) // never 0, which would mean live
 		v.NowMS = m.shown.AtMS
 	}
@@ -166,7 +170,7 @@ func (m *model) say(failed bool, format string, args ...any) {
 
 // press handles a key press.
 func (m *model) press(name string) {
-	asked := m.unconfirmed
+	asked := m.unconfirmed // set by injectFault
 	m.unconfirmed = ""
 	m.view.Message = ""
 	m.view.Failed = false
@@ -225,7 +229,8 @@ func (m *model) durationOption() string {
 	return " --for " + m.view.Duration.String()
 }
 
-// injectFault runs a command that takes the selected node down. It asks for confirmation if a company would lose its majority.
+// injectFault runs a command that takes the selected node down. If a company would lose its majority, it only asks the user,
+// with verb as the question, and press runs the command after a "y".
 func (m *model) injectFault(verb, line string) {
 	line += m.durationOption()
 	if n := m.seen().selected(); n != nil && n.KillCosts != "" { // KillCosts describes the majorities that would be lost
@@ -348,7 +353,7 @@ func (m *model) stepTime(name string) {
 	if at == present {
 		at = len(all) - 1
 	}
-	if at < 0 {
+	if at < 0 { // the history is empty
 		return
 	}
 
@@ -368,12 +373,13 @@ func (m *model) stepTime(name string) {
 	m.show(at, len(all))
 }
 
-// jumpToChange jumps to the previous or next state in which more than metrics changed, such as a vote.
+// jumpToChange jumps to the previous or next state in which more than metrics changed, such as a vote. Such a state has another
+// fingerprint than its predecessor.
 func (m *model) jumpToChange(name string) {
 	all := m.history.moments()
 	at := m.at
 	if at == present {
-		at = len(all)
+		at = len(all) // one past the end, so that the first step back considers the newest state
 	}
 	step := 1
 	if name == "[" {

@@ -52,7 +52,7 @@ func Run(ctx context.Context, o Options) error {
 		})
 	}
 
-	var p *tea.Program
+	var p *tea.Program // set below, before any key can start a command
 	startCommand := func(line string) {
 		spawn(func() {
 			output, ok := o.Do(ctx, line)
@@ -61,7 +61,8 @@ func Run(ctx context.Context, o Options) error {
 	}
 	m := newModel(startCommand, time.Now, o.Colour, o.UTF8, time.Local)
 
-	// A shell with job control runs each program in a process group other than the session leader's.
+	// Ctrl-Z may suspend this program only if its parent shell has job control, and so can continue it. Such a shell runs each
+	// program in a process group other than the session leader's.
 	sessionLeader, err := unix.Getsid(0)
 	m.jobs = err == nil && sessionLeader != unix.Getpgrp()
 
@@ -73,7 +74,7 @@ func Run(ctx context.Context, o Options) error {
 		tea.WithContext(ctx),
 		tea.WithInput(o.In),
 		tea.WithOutput(o.Out),
-		tea.WithoutSignalHandler(),
+		tea.WithoutSignalHandler(), // the shell handles signals, and ends ctx
 		tea.WithFPS(maxFPS),
 		tea.WithColorProfile(profile))
 

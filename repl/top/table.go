@@ -14,7 +14,8 @@ type column struct {
 
 const gap = 2 // spaces between columns
 
-// widths returns the width of each column, or 0 for a column that does not fit. It modifies columns.
+// widths returns the width of each column in a table of the given total width (0: unlimited), or 0 for a column that does not
+// fit. It modifies columns.
 func widths(columns []column, rows [][]cell, width int) []int {
 	// Make each column as wide as its content.
 	out := make([]int, len(columns))
@@ -22,7 +23,7 @@ func widths(columns []column, rows [][]cell, width int) []int {
 	for i, c := range columns {
 		out[i] = max(c.minWidth, cols(c.title))
 		for _, row := range rows {
-			if !c.flexible {
+			if !c.flexible { // a flexible column has no content yet
 				out[i] = max(out[i], row[i].width())
 			}
 		}
@@ -40,12 +41,12 @@ func widths(columns []column, rows [][]cell, width int) []int {
 				drop = i
 			}
 		}
-		if columns[drop].dropOrder == 0 || out[drop] == 0 {
+		if columns[drop].dropOrder == 0 || out[drop] == 0 { // no remaining column may be dropped
 			break // what is left is clipped
 		}
 		total -= out[drop] + gap
 		out[drop] = 0
-		columns[drop].dropOrder = 0
+		columns[drop].dropOrder = 0 // the search above starts at column 0, so a dropped one must lose every comparison
 	}
 
 	// Give the remaining width to the flexible column.
@@ -92,7 +93,7 @@ func (s *lineBuffer) table(columns []column, rows [][]cell, fill func(row, width
 
 // place clips and pads a cell to a width.
 func (s *lineBuffer) place(c cell, width int, right bool) (line []span) {
-	left := width
+	left := width // the columns that remain
 	for _, x := range c {
 		x.text = s.clip(x.text, left)
 		left -= cols(x.text)

@@ -69,7 +69,7 @@ func (s *lineBuffer) blank() { s.lines = append(s.lines, "") }
 // draw renders spans as one line, without trailing spaces.
 func (s *lineBuffer) draw(spans []span) string {
 	var b strings.Builder
-	left := s.width
+	left := s.width // the columns that remain
 	if s.width == 0 {
 		left = 1 << 20 // no limit
 	}

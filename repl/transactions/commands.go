@@ -91,8 +91,9 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 
-	// Failed names the first command of the transaction that failed. Only a user who can be asked may commit the remaining
-	// changes. Crashed rules that out too: a command may have left partial changes, or a required lock is missing.
+	// The shell sets Failed to the name of the first command of the transaction that failed. An interactive user may still
+	// commit the remaining changes, after a question. A script may not. If Crashed is set, nobody may: a command may have left
+	// partial changes, or a required lock is missing.
 	failedInScript := open.Failed != "" && s.Ask == nil
 	if open.Crashed || failedInScript {
 		err := open.Transaction.Abort(c.Ctx)
@@ -112,11 +113,11 @@ func commit(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 
 	done, err := open.Transaction.Commit(c.Ctx)
-	if open.Transaction.Over() {
+	if open.Transaction.Over() { // it has committed, or has certainly failed
 		s.LeaveTransaction()
 	} else if err != nil {
-		// The transaction stays open. Tx refuses it if the commit may have been applied, and then no further changes are
-		// accepted.
+		// The transaction stays open for another `commit`. If this one may have been applied, the method Tx now fails. Sent
+		// records that, so that later commands cannot change what is committed.
 		_, closedErr := open.Transaction.Tx(c.Ctx)
 		open.Sent = closedErr != nil
 		err = &message.Error{

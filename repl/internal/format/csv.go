@@ -27,7 +27,8 @@ func (w CSVWriter) cells(cells []string) {
 	}
 }
 
-// SpooledRow writes a record that ends with a cell too large for memory: base64 in double quotes.
+// SpooledRow writes a record that consists of cells, and of one more cell that may be too large for memory. last holds that
+// cell, as base64 in double quotes.
 func (w CSVWriter) SpooledRow(cells []string, last *Spool) error {
 	w.cells(append(cells, "")) // the empty cell produces the comma before the last one
 	if err := last.CopyTo(&base64Cell{w: w.Writer}); err != nil {
@@ -36,8 +37,8 @@ func (w CSVWriter) SpooledRow(cells []string, last *Spool) error {
 	return w.WriteByte('\n')
 }
 
-// base64Cell writes base64 in double quotes. If the base64 begins with +, which a spreadsheet would take for a formula, it inserts an
-// apostrophe before it.
+// base64Cell passes on base64 that is already in double quotes. If the base64 begins with +, which a spreadsheet would take for
+// a formula, it inserts an apostrophe before it.
 type base64Cell struct {
 	w       *bufio.Writer
 	written int // bytes so far; counted only up to 2, the opening quote and the first digit

@@ -33,7 +33,7 @@ func Escape(s string, lines bool) string {
 	for i := 0; i < len(s); {
 		r, n := utf8.DecodeRuneInString(s[i:])
 		switch {
-		case r == utf8.RuneError && n == 1:
+		case r == utf8.RuneError && n == 1: // invalid UTF-8
 			b.WriteString(hexEscape(s[i : i+1]))
 		case isPrintable(r, lines):
 			b.WriteRune(r)
@@ -71,7 +71,7 @@ func isPrintable(r rune, lines bool) bool {
 // Printable reports whether Escape would leave s unchanged.
 func Printable(s string, lines bool) bool {
 	for i, r := range s {
-		if r == utf8.RuneError {
+		if r == utf8.RuneError { // either invalid UTF-8 (one byte), or the printable character U+FFFD
 			if _, n := utf8.DecodeRuneInString(s[i:]); n == 1 {
 				return false
 			}
@@ -107,7 +107,7 @@ func EscapeJSON(line []byte) []byte {
 		switch {
 		case isPrintable(r, false):
 			b.WriteRune(r)
-		case r > 0xffff:
+		case r > 0xffff: // JSON writes it as a surrogate pair
 			high, low := utf16.EncodeRune(r)
 			fmt.Fprintf(&b, `\u%04x\u%04x`, high, low)
 		default:

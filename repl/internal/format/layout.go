@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Layout is a table that is about to be printed. A command whose table may be too wide lists steps that make it narrower
-// without losing information. Pipes and files have no width, so scripts always get every column.
+// Layout is a table that is about to be printed. If the table is too wide for the terminal, a command can use these methods to
+// make it narrower without losing information. Pipes and files have no width, so scripts always get every column.
 type Layout struct {
 	Columns []string
 	Right   []bool // the columns that are right-aligned; may be shorter than Columns

@@ -11,8 +11,9 @@ import (
 // spoolMemory is how many bytes a Spool keeps in memory before it spills to a file.
 const spoolMemory = 8 << 20
 
-// Spool buffers output of unknown length, such as the JSON of all allocations, whose line must begin with the command's status.
-// Beyond spoolMemory, it uses an unlinked temporary file (REPL6).
+// Spool buffers output of unknown length that cannot be printed yet. For example, a line of JSON must begin with the command's
+// status, which is known only after all rows. Beyond spoolMemory, it uses an unlinked temporary file, so that memory stays
+// bounded.
 type Spool struct {
 	buf        bytes.Buffer
 	file       *os.File

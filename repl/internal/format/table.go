@@ -25,7 +25,7 @@ const (
 )
 
 // WriteTable prints a header and rows, in columns two spaces apart and within width (0 means unlimited). right marks the columns that
-// are right-aligned, and paint may add color to a cell.
+// are right-aligned. paint may add color to a cell; it gets the name of the cell's column, or "" for a cell of the header.
 //
 // If the table is too wide, it first wraps the text in the widest columns. If that is not enough, it stacks the table: each row
 // continues on indented lines.
@@ -48,7 +48,7 @@ func WriteTable(
 	}
 	paintRows(columns, safe, paint)
 
-	if Overhang(widths, width) > 0 && len(columns) > 1 {
+	if tooWide := Overhang(widths, width) > 0; tooWide && len(columns) > 1 {
 		return writeStacked(w, header, safe, widths, right, width)
 	}
 	if hasHugeCell := slices.Max(widths) > max(maxAligned, width); hasHugeCell {
@@ -263,10 +263,11 @@ func Wrap(s string, width int) string {
 	}
 
 	var lines []string
-	for s != "" { // only the next line is measured: measuring the rest each time would be quadratic
+	// Each pass cuts one line off s. It measures only that line, because measuring all of s each time would be quadratic.
+	for s != "" {
 		cut := 0  // the end of the last gap that fits, in bytes
 		end := 0  // the end of the last character that fits, in bytes
-		used := 0 // columns
+		used := 0 // terminal columns
 		for i, r := range s {
 			used += runewidth.RuneWidth(r)
 			if used > width {
@@ -278,10 +279,11 @@ func Wrap(s string, width int) string {
 			}
 		}
 
-		if used <= width {
+		if used <= width { // the rest fits
 			break
 		}
-		// Combined characters, such as some emoji, are narrower than the sum of their runes.
+		// Combined characters, such as some emoji, are narrower than the sum of their runes. So the whole text may fit after
+		// all.
 		if len(lines) == 0 && runewidth.StringWidth(s) <= width {
 			break
 		}
@@ -313,7 +315,7 @@ func WriteRow(w io.Writer, row []string, widths []int, right []bool) error {
 	return err
 }
 
-// ShowCells formats the cells of a row in place. A nil show leaves them unchanged.
+// ShowCells replaces each non-empty cell of a row with what show returns for it. A nil show leaves them unchanged.
 func ShowCells(row, columns []string, show func(column, cell string) string) {
 	for i := range row {
 		if show != nil && row[i] != "" {

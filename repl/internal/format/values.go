@@ -26,7 +26,7 @@ func Plain(v any) string {
 	case float64:
 		return strconv.FormatFloat(v, 'f', -1, 64)
 	case []message.Block:
-		return blocksWith(v, func(n uint64) string { return strconv.FormatUint(n, 10) })
+		return blocksWith(v, func(n uint64) string { return strconv.FormatUint(n, 10) }) // like BlocksText, with sizes in bytes
 	case fmt.Stringer:
 		return v.String()
 	}
@@ -73,7 +73,7 @@ func Map[T, S any](list []T, f func(T) S) []S {
 	return out
 }
 
-// Blocks returns a copy of an allocation's blocks without nil slices.
+// Blocks returns a copy of an allocation's blocks without nil slices, so that JSON has [] instead of null.
 func Blocks(a message.Allocation) []message.Block {
 	out := slices.Clone(NonNil(a.Blocks))
 	for i := range out {
@@ -114,7 +114,7 @@ func CompaniesText(all []message.CompanyID) string {
 		for end+1 < len(all) && all[end+1] == all[end]+1 { // end becomes the index of the last consecutive number
 			end++
 		}
-		if end < i+2 {
+		if consecutive := end - i + 1; consecutive < 3 {
 			parts = append(parts, all[i].String())
 			i++
 			continue

@@ -11,15 +11,16 @@ import (
 	"dmalloc/repl"
 )
 
-// AddPlacement adds columns for the slots and moves of tables to their listing, which has one row for each. The columns appear
-// only if some table has moved, or leaves out companies that are in use.
+// AddPlacement adds two columns to r, a listing with one row for each of tables: how many slots each company stores, and which
+// slots are moving. The columns appear only if slots of some table have moved, or a table leaves out companies that are in use.
 func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.Table) {
-	d := s.QuickDirectory(c)
+	d := s.QuickDirectory(c) // nil if the node is slow to answer
 	unusual := func(t message.Table) bool {
 		if t.Moves > 0 {
 			return true
 		}
-		// t.Companies counts the directory, so the table started on the companies 1 to t.Companies-1. Those in use are 1 to InUse.
+		// The table was created on the companies 1 to t.Companies-1, because that number includes company 0, the directory. The
+		// cluster now uses the companies 1 to InUse.
 		return d != nil && t.Companies <= balance.PolicyOf(d).InUse
 	}
 	if !slices.ContainsFunc(tables, unusual) {

@@ -23,7 +23,7 @@ import (
 // is left out.
 func transferNouns(s *repl.Shell, c *repl.Call) (container, row string, err error) {
 	name := c.Args[1].Text
-	t := s.QuickTable(c, name)
+	t := s.QuickTable(c, name) // nil if it does not exist, or the node is slow to answer
 	switch {
 	case c.Verb.Name == "kv" && t != nil && t.Pager != nil:
 		err = message.Errorf(message.InvalidArgument, "%s is a document namespace, not a table; use `doc %s`", name, c.Args[0].Text)
@@ -70,7 +70,7 @@ func exportFormat(c *repl.Call, file string) (string, error) {
 
 // withSnapshot returns a context that reads from the snapshot that w names.
 func withSnapshot(s *repl.Shell, c *repl.Call, w repl.Word) (context.Context, error) {
-	if err := s.CheckSnapshotWord(w); err != nil {
+	if err := s.CheckSnapshotWord(w); err != nil { // fails for `last` if that is unset
 		return nil, err
 	}
 	findCtx, cancel := c.RequestContext()
@@ -112,7 +112,7 @@ func ExportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		e, err = heap(s).ExportTable(ctx, name, w, o)
 		return err
 	}
-	piped := file == repl.Stdio && !c.Args[2].Quoted
+	piped := file == repl.Stdio && !c.Args[2].Quoted // - means standard output, and "-" a file of that name
 	if piped {
 		err = s.WriteOutput(write)
 	} else {
@@ -164,7 +164,7 @@ func importOptions(s *repl.Shell, c *repl.Call) client.ImportOptions {
 	if w, ok := c.Option("--null"); ok {
 		o.Null = strings.Split(w.Text, ",")
 	}
-	if s.Ask != nil && !s.Yes {
+	if s.Ask != nil && !s.Yes { // there is a user to ask if the file can be read in several ways
 		o.Ask = func(q *client.ImportQuestion) (string, error) { return askAboutFile(s, c, q) }
 	}
 	return o
@@ -180,7 +180,7 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	o := importOptions(s, c)
 
-	example := c.FullName() + " " + name + " -"
+	example := c.FullName() + " " + name + " -" // for error messages about standard input
 	in, closeInput, err := s.OpenStream(c, file, c.Args[2].Quoted, "the rows", example)
 	if err != nil {
 		return repl.Result{}, err
@@ -202,7 +202,7 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			{"converted", x.Converted},
 		},
 	}
-	if t := x.Created; t != nil {
+	if t := x.Created; t != nil { // --create has made the table
 		created := fmt.Sprintf("created table %s with key type %s and value type %s", name, t.Key, t.Types[0])
 		r.Text = format.Escape(created, false) + "\n" + r.Text
 		r.Fields = append(r.Fields, repl.Field{"created", t})
@@ -256,7 +256,7 @@ func askAboutFile(s *repl.Shell, c *repl.Call, q *client.ImportQuestion) (string
 		answer, err := s.Ask("Type a number, or press Enter to cancel: ")
 		answer = strings.TrimSpace(answer)
 		if err != nil || answer == "" {
-			s.Decline()
+			s.Decline() // discards the commands that the user had already entered after this one
 			return "", message.Errorf(message.Canceled, "canceled")
 		}
 		for i, choice := range q.Choices {

@@ -14,6 +14,8 @@ import (
 
 // The stub reports three nodes that own every company. Killing or pausing one changes only the word for its state.
 
+// Picture returns a fixed, healthy cluster, as `top` shows it. Its event contains an escape sequence, which the shell must
+// escape.
 func (f *Cluster) Picture(context.Context) (client.Picture, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -97,7 +99,7 @@ func (f *Cluster) Nodes(context.Context) ([]client.Node, error) {
 	return nodes, nil
 }
 
-// Companies have no leader while node 1 is paused.
+// Companies reports node 0 as the leader of every company, and no leader while node 1 is paused.
 func (f *Cluster) Companies(context.Context) ([]client.Company, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -116,7 +118,7 @@ func (f *Cluster) Failover(
 	return client.Failover{}, down(ctx)
 }
 
-// setState puts a node into the state to. It fails with code if the node is in the state unless.
+// setState changes a node's state to the value of to. If the node's state is the value of unless, it fails with code instead.
 func (f *Cluster) setState(id message.NodeID, to string, code message.Code, unless string) error {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()

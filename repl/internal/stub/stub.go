@@ -90,6 +90,7 @@ func (refusing) Forget(uint64)                   {}
 func (refusing) Heard(message.NodeID) time.Time  { return time.Now() }
 func (refusing) SetDirectory(*message.Directory) {}
 
+// refuse records a request in Requests, and returns the refusal.
 func (f *Cluster) refuse(m *message.Message) *message.Message {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
@@ -97,7 +98,7 @@ func (f *Cluster) refuse(m *message.Message) *message.Message {
 	return m.Answer(message.Forbidden, "the stub refuses "+m.Op.String())
 }
 
-// record appends a call to Calls, as its words joined by |.
+// record appends a call to Calls, as its words joined by |. A condition on the version is added as a last word.
 func (f *Cluster) record(ifVersion uint64, words ...string) {
 	if ifVersion != client.AnyVersion {
 		words = append(words, fmt.Sprintf("if %d", ifVersion))
@@ -210,7 +211,8 @@ func (f *Cluster) Keys(context.Context) ([]byte, error) {
 	return []byte("cluster 0123456789abcdef\n"), nil
 }
 
-// stubSnapshot returns the only snapshot of a stub. It has an allocation of 100 bytes.
+// stubSnapshot returns the only snapshot of a stub: its store of chunks, and the name of its root chunk. It has an allocation of
+// 100 bytes, which is made by applying a log entry to a real company.
 var stubSnapshot = sync.OnceValues(func() (*image.MemStore, image.Name) {
 	c := company.New(company.Config{ID: 1, Capacity: 1 << 20})
 	m := message.New(message.MALLOC)
@@ -242,7 +244,7 @@ func (f *Cluster) SaveSnapshot(_ context.Context, w io.Writer, _, _ string, _ fu
 	return client.SnapFile{}, errors.Join(image.Copy(file, store, name), file.End())
 }
 
-// Transaction records its writes and its commit.
+// Transaction is a fake transaction, which records its writes and its commit in Calls.
 type Transaction struct {
 	*client.Session
 	f    *Cluster

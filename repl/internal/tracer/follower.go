@@ -31,6 +31,7 @@ func (t *Tracer) poll(ctx context.Context, f *follower) {
 		return
 	}
 
+	// A reply has a limited number of events, and More says that further ones are waiting.
 	for range maxBatches {
 		sent := t.now()
 		b, err := t.fetch(ctx, f)
@@ -47,13 +48,13 @@ func (t *Tracer) poll(ctx context.Context, f *follower) {
 		// A node stops recording if it is not polled for a while. A new recording during the command therefore means that events are
 		// missing, unless the reason is that the node's process has just started.
 		commandBegun := t.beginUS != 0
-		newRecording := b.SinceUS != f.sinceUS
+		newRecording := b.SinceUS != f.sinceUS // the node has begun to record again since the last poll
 		restarted := len(b.Events) > 0 && b.Events[0].Kind == trace.Start
 		if commandBegun && newRecording && !restarted {
 			f.interrupted = true
 		}
 
-		f.clock.Observe(sent, b.NowUS, t.now())
+		f.clock.Observe(sent, b.NowUS, t.now()) // the node has read its clock between these two times of the shell
 		f.host = b.Host
 		f.sinceUS = b.SinceUS
 		f.answered = true
@@ -76,21 +77,23 @@ const maxBatches = 16
 func (t *Tracer) fetch(ctx context.Context, f *follower) (trace.Batch, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if f.closeDirect == nil && t.dial != nil && len(t.directory.Settings.Topology) > 0 {
+	directUntried := f.closeDirect == nil
+	if directUntried && t.dial != nil && len(t.directory.Settings.Topology) > 0 {
 		if a, closeDirect, err := t.dial(ctx, f.node); err == nil {
 			f.direct = a
 			f.closeDirect = closeDirect
 		}
 	}
 
+	const withHeartbeats = false
 	var a *message.Message
 	var err error
 	if f.direct != nil {
-		a, err = f.direct.Ask(ctx, f.node, f.cursor.Request(false))
+		a, err = f.direct.Ask(ctx, f.node, f.cursor.Request(withHeartbeats))
 	}
 	directFailed := err != nil && ctx.Err() == nil
 	if f.direct == nil || directFailed {
-		a, err = t.cluster.Ask(ctx, f.node, f.cursor.Request(false))
+		a, err = t.cluster.Ask(ctx, f.node, f.cursor.Request(withHeartbeats))
 	}
 	if err != nil {
 		return trace.Batch{}, err
@@ -98,21 +101,21 @@ func (t *Tracer) fetch(ctx context.Context, f *follower) (trace.Batch, error) {
 	return f.cursor.Read(a)
 }
 
-// lane returns the node's events since the command began, with times that count from that moment on the shell's clock. The clocks
-// are known only within an uncertainty, so it keeps the events that seem to be that much too early.
+// lane returns the node's part of the trace: its events since the command began, with times that count from that moment on the
+// shell's clock. The node's clock is known only within an uncertainty, so events that seem at most that much too early are kept.
 func (f *follower) lane(shellHost string, beginUS int64) trace.Lane {
 	sameHost := f.host != "" && f.host == shellHost
 	offset, uncertainty := f.clock.Offset(sameHost)
 	return trace.Lane{
 		Node:          f.node,
-		Events:        shifted(f.events, offset-beginUS, -uncertainty-1),
+		Events:        shifted(f.events, offset-beginUS, -uncertainty-1), // the last argument is the earliest time that is kept
 		UncertaintyUS: uncertainty,
 		Live:          f.live,
 		SinceUS:       f.sinceUS + offset - beginUS,
 	}
 }
 
-// gap says which of the node's events are missing, with %s for its name. It returns "" if none are.
+// gap returns a format string that says which of the node's events are missing, with %s for its name. It returns "" if none are.
 func (f *follower) gap() string {
 	switch {
 	case f.refusal == message.Forbidden:

@@ -49,7 +49,7 @@ type Tracer struct {
 	host      string      // the name of the shell's machine; nodes on the same one share its clock
 	epoch     time.Time   // the base from which now measures, on the monotonic clock
 	beginUS   int64       // when the command began, in Unix microseconds; 0 during the first round of polls
-	nodes     []*follower // only one goroutine at a time polls each of them
+	nodes     []*follower // the state of fetching from each node; only one goroutine at a time polls each of them
 	stop      func()      // ends the polling, and waits for it
 
 	mu      sync.Mutex                  // guards the fields below
@@ -65,8 +65,9 @@ type requestKey struct {
 	id      uint32
 }
 
-// Start makes all reachable nodes record, and follows them until Finish. dial may be nil. It is used if the cluster has a topology:
-// the shell's requests then pass through other nodes, and so cannot cross an injected partition.
+// Start makes all reachable nodes record, and polls them until Finish. dial may be nil. If the cluster has a topology, the
+// shell's requests pass through other nodes, and so cannot cross an injected partition. The tracer then uses dial to reach nodes
+// directly.
 func Start(ctx context.Context, c Cluster, dial Dialer) *Tracer {
 	t := &Tracer{cluster: c, dial: dial, epoch: time.Now(), pending: map[requestKey][]message.Op{}}
 	t.host, _ = os.Hostname()
@@ -135,7 +136,7 @@ func (t *Tracer) Observe(x client.Event) {
 	case m.Op == message.OK || m.Op == message.LEADEROK || m.Op == message.LEADERAGAIN: // a reply
 		key := requestKey{m.Source, m.Company, trace.RequestID(m)}
 		ops := t.pending[key]
-		if len(ops) == 0 {
+		if len(ops) == 0 { // its request was not remembered
 			return
 		}
 		t.pending[key] = ops[1:]
@@ -146,14 +147,14 @@ func (t *Tracer) Observe(x client.Event) {
 			return
 		}
 		e = trace.OfReply(trace.Received, m.Source, trace.Shell, ops[0], m)
-		e.Via = slices.Clone(m.Path)
+		e.Via = slices.Clone(m.Path) // the nodes that the request passed through
 	default: // a request
 		e = trace.OfRequest(trace.Sent, trace.Shell, m.Target, m)
 		routine := trace.Routine(m.Op)
 		// Replies without an ID are paired with requests by their order. A routine request without an ID must therefore be remembered
 		// too, or its reply would be taken for that of another request.
-		keepsPlace := !routine || e.ID == 0
-		if keepsPlace && t.total < maxEvents {
+		remember := !routine || e.ID == 0
+		if remember && t.total < maxEvents {
 			key := requestKey{m.Target, m.Company, e.ID}
 			t.pending[key] = append(t.pending[key], m.Op)
 		}
@@ -182,7 +183,8 @@ func (t *Tracer) admit(n int) int {
 // ElectionTimeout returns the shortest time after which a follower of this cluster suspects its leader.
 func (t *Tracer) ElectionTimeout() time.Duration { return t.directory.Settings.ElectionTimeout() }
 
-// settle polls until the command's effects have ended, or ctx does. quiet is how long the cluster may pause between two effects.
+// settle polls until the command's effects have ended, or ctx does, and returns the trace. quiet is how long the cluster may
+// pause between two effects.
 //
 // The effects of a fault begin only when a timer fires: a heartbeat, or an election timeout, which is randomized up to twice its
 // minimum. settle therefore waits three quiet periods for a first effect, and two after each new one. It gives up after three quiet
@@ -202,7 +204,7 @@ func (t *Tracer) settle(ctx context.Context, quiet time.Duration) trace.Trace {
 		result = t.build()
 		if len(result.Steps) != stepsBefore {
 			earliestEnd = time.Now().Add(2 * quiet)
-		} else if !result.Pending && !time.Now().Before(earliestEnd) {
+		} else if !result.Pending && !time.Now().Before(earliestEnd) { // Pending: the trace shows work that has not finished
 			break
 		}
 	}
@@ -232,7 +234,7 @@ func (t *Tracer) Finish(ctx context.Context, quiet time.Duration) trace.Trace {
 	for _, why := range slices.Sorted(maps.Keys(gaps)) {
 		result.Notes = append(result.Notes, fmt.Sprintf(why, strings.Join(gaps[why], ", ")))
 	}
-	if full := t.admit(1) == 0; full {
+	if full := t.admit(1) == 0; full { // tests whether one more event would fit
 		result.Notes = append(result.Notes, fmt.Sprintf("the trace ends early, at its limit of %d events; trace a shorter command, or a less busy cluster", maxEvents))
 	}
 	return result

@@ -14,7 +14,8 @@ import (
 // privateMode is the mode of a file that other Unix users must not read.
 const privateMode = 0o600
 
-// Error returns the error for a failed operation on a file.
+// Error returns the error for a failed operation on a file. doing is a verb, such as "read". The path in err is dropped, because
+// it may be that of a temporary file.
 func Error(doing, name string, err error) error {
 	if p, ok := errors.AsType[*os.PathError](err); ok {
 		err = p.Err
@@ -83,7 +84,7 @@ func checkRegular(doing, name string, info os.FileInfo) error {
 }
 
 // ReplaceWithMode replaces a file atomically (REPL5), by writing a temporary file in the same directory and renaming it. It follows
-// symbolic links. An existing file keeps its permissions, unless mode is privateMode.
+// symbolic links. mode applies to a new file. An existing file keeps its permissions, unless mode is privateMode.
 func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) error {
 	keepMode := false
 	if info, err := os.Stat(name); err == nil {
