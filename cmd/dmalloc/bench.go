@@ -18,13 +18,13 @@ import (
 
 // benchFlags are the flags of `dmalloc bench`.
 type benchFlags struct {
-	up       upFlags
+	up       upFlags // for the cluster that bench starts without --connect
 	address  string
 	mix      string
 	size     size
 	clients  []int
 	conns    int
-	length   time.Duration
+	length   time.Duration // --for
 	warmup   time.Duration
 	output   string
 	noRaw    bool
@@ -164,7 +164,7 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		Transfer: uint64(f.transfer),
 		Address:  f.address,
 		Options:  opts,
-		Inside:   startEmbeddedNode,
+		Inside:   startEmbeddedNode, // the leases benchmark also measures reads from inside a node
 		JSON:     f.output == "json",
 		Out:      os.Stdout,
 		Err:      os.Stderr,
@@ -173,7 +173,8 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		cfg.Sizes = []uint64{cfg.Size}
 	}
 
-	var started rig.Cluster // stays nil with --connect; otherwise the session stops it when it closes
+	// Without --connect, start the cluster. The session stops it when it closes.
+	var started rig.Cluster
 	if f.address == "" {
 		f.up.nodes = cmp.Or(f.up.nodes, 3)
 		c, err := f.up.config("") // without a topology file

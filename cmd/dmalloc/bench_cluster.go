@@ -27,7 +27,7 @@ func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
 		Spill:            s.Spill,
 		Data:             s.Data,
 	}
-	if s.Memory > 0 {
+	if s.Memory > 0 { // the memory that the benchmark needs; it can only raise the default
 		cfg.Memory = max(launcher.DefaultMemory, s.Memory)
 	}
 	const quiet = true

@@ -30,7 +30,7 @@ const maxMeasurement = 20 * time.Second // limit of --for; a lease lasts slightl
 // compareFlags are the flags of `bench compare`.
 type compareFlags struct {
 	rounds   int
-	length   time.Duration
+	length   time.Duration // --for
 	warmup   time.Duration
 	rows     []string
 	peers    []string
@@ -112,11 +112,11 @@ func (f *compareFlags) rowList() string {
 	var b strings.Builder
 	b.WriteString("Rows:\n")
 	for _, r := range f.allRows() {
-		asked := ""
-		if r.Asked {
-			asked = " (only on request)"
+		note := ""
+		if r.Asked { // the row is measured only if --rows or --peers asks for it
+			note = " (only on request)"
 		}
-		fmt.Fprintf(&b, "  %-22s  %s | %s%s\n", r.Name, r.Work, r.Against, asked)
+		fmt.Fprintf(&b, "  %-22s  %s | %s%s\n", r.Name, r.Work, r.Against, note)
 	}
 	return b.String()
 }
@@ -181,7 +181,7 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 		Length:   f.length,
 		Warmup:   f.warmup,
 	}
-	r.Machine, err = compare.Look(os.TempDir())
+	r.Machine, err = compare.Look(os.TempDir()) // describes this machine, for the report
 	if err != nil {
 		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
@@ -193,10 +193,11 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
 
+	// c starts dmalloc and the peers for the rows, and End stops them.
 	c, err := rig.Compare(rig.ComparisonConfig{
 		Replicas: f.replicas,
 		Size:     uint64(f.size),
-		Held:     uint64(f.snapSize),
+		Held:     uint64(f.snapSize), // the bytes in the heap for the snapshot rows
 		Warmup:   f.warmup,
 		Length:   f.length,
 		Version:  version(),
@@ -214,7 +215,7 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 
 	r.Outcomes, err = compare.Run(ctx, c, rows, f.rounds, f.printProgress)
 	if err != nil {
-		f.write = "" // only a complete run may replace the page
+		f.write = "" // print the partial report, but keep print from replacing the file of --write with it
 		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}
 	}
 

@@ -32,7 +32,7 @@ type scaleFlags struct {
 	keys     uint64
 	heap     uint64
 	rounds   int
-	length   time.Duration
+	length   time.Duration // --for
 	warmup   time.Duration
 	limit    time.Duration
 	write    string
@@ -150,11 +150,11 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 		Length:  f.length,
 		Warmup:  f.warmup,
 	}
-	r.Machine, err = compare.Look(os.TempDir())
+	r.Machine, err = compare.Look(os.TempDir()) // describes this machine, for the report
 	if err != nil {
 		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
-	if busy := r.Machine.Busy(); busy != "" && !f.quiet {
+	if busy := r.Machine.Busy(); busy != "" && !f.quiet { // a warning that other programs will distort the results
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
 
@@ -167,7 +167,7 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	plan := scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Progress: f.printProgress}
 	r.Results, err = scale.Run(ctx, s, sweeps, plan)
 	r.Took = time.Since(begin)
-	if err != nil {
+	if err != nil { // print what was measured, but do not replace the page with it
 		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}
 	}
 

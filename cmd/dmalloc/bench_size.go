@@ -44,7 +44,7 @@ func (f *scaleFlags) runSizes(ctx context.Context, out io.Writer) error {
 	}
 
 	r := scale.SizeReport{Date: time.Now(), Version: version(), Command: commandLine()}
-	r.Machine, err = compare.Look(os.TempDir())
+	r.Machine, err = compare.Look(os.TempDir()) // describes this machine, for the report
 	if err != nil {
 		return exit{exitFailed, fmt.Errorf("inspect the machine: %w", err)}
 	}
@@ -56,7 +56,7 @@ func (f *scaleFlags) runSizes(ctx context.Context, out io.Writer) error {
 	}
 	// Here --for is not the length of a measurement, but how long the nodes must be quiet before the next step begins.
 	s := rig.Sizing{Start: startBenchCluster, Quiet: f.length, Progress: printProgress}
-	s.Program, err = rig.This()
+	s.Program, err = rig.This() // this executable
 	if err != nil {
 		return exit{exitFailed, err}
 	}

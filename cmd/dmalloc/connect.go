@@ -70,7 +70,7 @@ func connectAny(ctx context.Context, list string, opts client.Options) (c *clien
 	return c, first.at, nil
 }
 
-// withDefaultPort adds the default port to an address that has none.
+// withDefaultPort adds the default port to an address that has none. An address that ends in a colon is returned unchanged.
 func withDefaultPort(address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
 		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(launcher.DefaultPort))
@@ -78,7 +78,8 @@ func withDefaultPort(address string) string {
 	return address
 }
 
-// connectOne connects to one node. It also accepts the node's HTTP address, and then asks the node for its message address.
+// connectOne connects to one node, and returns its message address in at. It also accepts the node's HTTP address, and then asks
+// the node for its message address.
 func connectOne(ctx context.Context, address string, opts client.Options) (c *client.Conn, at string, err error) {
 	if strings.Contains(address, "://") {
 		return connectByURL(ctx, address, opts)
@@ -98,7 +99,8 @@ func connectOne(ctx context.Context, address string, opts client.Options) (c *cl
 	at, err = messageAddressOf(ctx, scheme, address, opts)
 	switch {
 	case message.CodeOf(err) == message.InvalidArgument:
-		// It is an HTTP server, but did not reveal a message address.
+		// InvalidArgument means that an HTTP server has answered, but has not revealed a message address. If the server is a
+		// node's, it may have named the message port when it refused the first dial.
 		if port, ok := transport.MessagePortIn(dialErr); ok {
 			err = message.Errorf(message.InvalidArgument, "%v; this node's message port is %s", err, port)
 		}
@@ -136,7 +138,8 @@ const forwardHint = "behind a port forward or a load balancer, forward a node's 
 // may lead nowhere, or to a different cluster on the caller's own machine. dialAdvertised therefore checks that the HTTP server
 // and the node that answers belong to the same cluster.
 func dialAdvertised(ctx context.Context, scheme, host, at string, opts client.Options) (*client.Conn, error) {
-	// Ask the HTTP server for the ID of its cluster, while connecting.
+	// Ask the HTTP server for the ID of its cluster, while connecting. The reply of /v1/origins, which lists the nodes' URLs for
+	// web pages, includes that ID.
 	var wanted struct{ Cluster string }
 	lookedUp := make(chan error, 1)
 	go func() { lookedUp <- lookUp(ctx, scheme, host, "/v1/origins", opts, &wanted) }()
@@ -156,6 +159,7 @@ func dialAdvertised(ctx context.Context, scheme, host, at string, opts client.Op
 		return nil, err
 	}
 
+	// If the server has named no cluster, there is nothing to compare, and the connection is accepted.
 	d, _ := c.Directory(ctx) // on failure, d is the one from connecting
 	if wanted.Cluster != "" && d.Settings.Cluster != wanted.Cluster {
 		_ = c.Close()
@@ -166,7 +170,8 @@ func dialAdvertised(ctx context.Context, scheme, host, at string, opts client.Op
 	return c, nil
 }
 
-// messageAddressOf asks the HTTP server at host, which is a HOST:PORT, for the message address of its node.
+// messageAddressOf asks the HTTP server at host, which is a HOST:PORT, for the message address of its node. It fails with
+// InvalidArgument if an HTTP server answers but gives no such address, and with Unavailable if no HTTP server answers.
 //
 // The server lists all nodes, and the one whose HTTP address is host is the answer. If the user has written the host differently,
 // for example as a name, none matches exactly. Any node with the same HTTP port will then do, preferably a live one.
@@ -223,7 +228,7 @@ func lookUp(ctx context.Context, scheme, host, path string, opts client.Options,
 
 	tokenTooWeak := resp.StatusCode == http.StatusForbidden && opts.Token != ""
 	switch {
-	case resp.StatusCode == http.StatusMisdirectedRequest:
+	case resp.StatusCode == http.StatusMisdirectedRequest: // a message port answers every HTTP request with this status
 		return message.Errorf(message.Unavailable, "%s is a node's message address; write it without %s://", host, scheme)
 	case resp.StatusCode == http.StatusUnauthorized || tokenTooWeak:
 		return message.Errorf(message.InvalidArgument,

@@ -40,7 +40,8 @@ func (f *upFlags) checkDetach(cmd *cobra.Command) error {
 
 // detach starts the launcher as a background process, and waits until its cluster is ready.
 func detach(s *sessionFlags) error {
-	// The background process receives the argument as Child.Note, and uses it to choose between the default ports and free ones.
+	// The background process cannot see whether the user's process is on a terminal, so it gets that as Child.Note, and uses it
+	// to choose between the default ports and free ones. report is the JSON that presence.serve sends back.
 	report, err := background.Start(strconv.FormatBool(s.interactive()))
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.Exited() {
 		return exit{status: failed.ExitCode()} // it has printed its error
@@ -61,7 +62,8 @@ type presence struct {
 	log   *slog.Logger      // writes the launcher's log file; nil in the foreground
 }
 
-// open claims the data directory once the launcher has opened it (launcher.Config.Opened). In the background, it also opens the log.
+// open claims the data directory. The launcher calls it when it has locked that directory, before any node starts. In the
+// background, open also opens the log, and copies the launcher's notices to it.
 func (p *presence) open(ctx context.Context, dir string) (err error) {
 	p.claim, err = background.NewClaim(ctx, dir)
 	if err != nil || p.child == nil {
@@ -104,8 +106,10 @@ func (p *presence) publish(c *runningCluster, certs, tokenFile string) (withdraw
 		Certs:     reusablePath(certs),
 		TokenFile: reusablePath(tokenFile),
 	}
+	// The launcher calls this function whenever the nodes' addresses change. It has only one such callback, which so far was
+	// SetPeers, to give the addresses to this process's client. So the new callback must call SetPeers too.
 	c.launcher.OnPeers(func(nodes []message.Node) {
-		c.conn.SetPeers(nodes) // this callback replaces the one from runningCluster.launch, so it must do that one's work too
+		c.conn.SetPeers(nodes)
 		r := common
 		for _, n := range nodes {
 			if n.Address != "" {
@@ -137,7 +141,7 @@ func reusablePath(path string) string {
 
 // serve lets the caller of --detach return, and logs the cluster's events until ctx ends.
 func (p *presence) serve(ctx context.Context, c *runningCluster, f *upFlags) error {
-	entry := entryNode(c.launcher.Directory())
+	entry := entryNode(c.launcher.Directory()) // the node to which clients should connect
 	logPath := background.LogPath(f.data)
 	if !f.quiet {
 		tell("running in the background as process %d; the log is %s", os.Getpid(), logPath)
@@ -172,17 +176,17 @@ func (p *presence) logEvents(ctx context.Context, c *runningCluster) {
 			return
 		}
 
-		for _, h := range events {
-			last = h.Number
-			if h.What == message.ClusterUp || h.What == message.NodeDied {
+		for _, event := range events {
+			last = event.Number
+			if event.What == message.ClusterUp || event.What == message.NodeDied {
 				continue // serve has logged the start, and the launcher reports a node's death as a notice
 			}
-			details := []any{"what", h.What}
-			if h.Node != nil {
-				details = append(details, "node", *h.Node)
+			details := []any{"what", event.What}
+			if event.Node != nil {
+				details = append(details, "node", *event.Node)
 			}
-			if h.Text != "" {
-				details = append(details, "detail", h.Text)
+			if event.Text != "" {
+				details = append(details, "detail", event.Text)
 			}
 			p.log.Info("event", details...)
 		}

@@ -26,7 +26,7 @@ func docsCommand() *cobra.Command {
 				fmt.Print(message.ErrorsMarkdown())
 				return nil
 			}
-			if args[0] != "markdown" {
+			if args[0] != "markdown" { // `docs man` does not get here, because it is a subcommand (manCommand)
 				return usage("unknown kind of documentation %q: expected man, markdown, commands or errors", args[0])
 			}
 			if len(args) != 2 {

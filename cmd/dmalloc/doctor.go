@@ -113,7 +113,7 @@ func (f *doctorFlags) facts(ctx context.Context, nodesGiven bool) (facts doctor.
 			facts.HostErr = err.Error()
 		}
 		if here := slotsHere(all); !nodesGiven && here > 0 {
-			f.nodes = min(here, f.nodes)
+			f.nodes = min(here, f.nodes) // as `up` does: one node per slot, up to the default number
 		}
 		facts.Hosts = checkHosts(ctx, f.agent, all)
 	}
@@ -236,14 +236,14 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	defer cancel()
 
 	out := &doctor.Cluster{
-		Own:      version(),
+		Own:      version(), // of this program, to compare with those of the nodes
 		Versions: map[message.NodeID]string{},
 		Clocks:   map[message.NodeID]doctor.Offset{},
 	}
 	opts, err := clientOptions(dir, certs.Client)
 	if err != nil {
 		out.Err = err.Error()
-		out.Denied = true
+		out.Denied = true // the failure concerns credentials
 		return out
 	}
 	c, err := connect(connecting, address, opts)
@@ -260,6 +260,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 		return out
 	}
 
+	// Count the nodes on this machine, and copy what the doctor judges from the report.
 	for _, n := range currentDirectory(ctx, c.Heap).Present() {
 		host, _, err := net.SplitHostPort(n.Address)
 		if err == nil && (launcher.Host{Name: host}).Local() {
@@ -273,7 +274,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 		if n.Answers {
 			out.Versions[n.ID] = n.Version
 		}
-		if n.Clock != nil {
+		if n.Clock != nil { // how far the node's clock is ahead, and the error of that measurement
 			out.Clocks[n.ID] = doctor.Offset{
 				Ahead:  time.Duration(n.Clock.AheadMS) * time.Millisecond,
 				Within: time.Duration(n.Clock.WithinMS) * time.Millisecond,
@@ -287,7 +288,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	return out
 }
 
-// printFindings prints one line per finding, or a single JSON object.
+// printFindings prints one line per finding, followed by its advice (Do) if it has any. For JSON it prints a single object.
 func printFindings(all []doctor.Finding, output string) error {
 	worst := doctor.Worst(all)
 	if output == "json" {

@@ -61,6 +61,7 @@ func stopCluster(ctx context.Context, dir string) (outcome string, err error) {
 		return "", exit{exitFailed, err}
 	}
 
+	// No launcher has announced itself in the directory. Find out why.
 	if _, _, standalone := daemon.StoredCluster(dir); standalone {
 		return "", usage("%s belongs to a standalone node, which has no launcher; stop it with SIGTERM or through its service manager", dir)
 	}

@@ -41,6 +41,7 @@ func dialer(heap *client.Heap, opts client.Options) repl.Dialer {
 		if err != nil {
 			return nil, nil, err
 		}
+		// Give the new client the current addresses, in case those in the directory are outdated.
 		peers := make([]message.Node, len(nodes))
 		for i, n := range nodes {
 			peers[i] = message.Node{ID: n.ID, Address: n.Address, HTTP: n.HTTP}
@@ -111,6 +112,8 @@ func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 	if err := s.check(); err != nil {
 		return err
 	}
+
+	// Build the shell's command, and check it before the cluster is started.
 	line := f.shellLine()
 	if err := drills.CheckDrill(line); err != nil {
 		return exit{exitUsage, err}
@@ -120,7 +123,7 @@ func (f *drillFlags) run(cmd *cobra.Command, args []string) error {
 	f.up.given(cmd)
 	f.setClusterDefaults()
 	cfg, err := f.up.config(strings.Join(args, "")) // args is empty, or has only DOTFILE
-	if errors.As(err, new(topologyError)) {
+	if errors.As(err, new(topologyError)) {         // what was taken for DOTFILE may be a command that lacks its --
 		return exit{exitUsage, suggestDash(cmd, args, err)}
 	}
 	if err != nil {
@@ -163,7 +166,7 @@ func (f *drillFlags) setClusterDefaults() {
 	if up.replaceAfter == 0 && includesFault(faults, drill.Replace) {
 		up.replaceAfter = drillReplaceAfter
 	}
-	if up.registers == "" && includesFault(faults, drill.Lie) {
+	if up.registers == "" && includesFault(faults, drill.Lie) { // only signed registers tolerate replicas that lie
 		up.registers = "signed"
 	}
 }

@@ -86,6 +86,7 @@ func httpNodes(nodes []client.Node, scheme string) (out []drill.HTTPNode) {
 	return out
 }
 
+// isThisMachine reports whether a host name or an IP address belongs to this machine.
 func isThisMachine(host string) bool {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return localhost.Address(ip)
@@ -137,6 +138,7 @@ func checkProgram(argv []string) error {
 	return nil
 }
 
+// superviseCommand is the hidden command that supervisor.Start runs, with the user's program as its arguments.
 func superviseCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    supervisor.Verb,

@@ -32,15 +32,15 @@ func reportFailovers(ctx context.Context, launcher *launcher.Launcher, heap *cli
 			continue
 		}
 
-		for _, h := range events {
-			last = h.Number
-			if h.What != message.NodeDied || h.Node == nil {
+		for _, event := range events {
+			last = event.Number
+			if event.What != message.NodeDied || event.Node == nil {
 				continue
 			}
 
 			// Wait until the companies that the node led have new leaders.
 			short, cancel := context.WithTimeout(ctx, commandTimeout(heap))
-			failover := heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS))
+			failover := heap.TookOver(short, *event.Node, time.UnixMilli(event.AtMS))
 			text := describeFailover(failover)
 			cancel()
 			if text != "" && ctx.Err() == nil {

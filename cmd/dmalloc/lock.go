@@ -38,7 +38,7 @@ const (
 // lockFlags are the flags of `dmalloc lock`.
 type lockFlags struct {
 	client.LockOptions
-	where   target
+	where   target // --connect, --data and --certs
 	noWait  bool
 	timeout time.Duration
 }
@@ -204,6 +204,8 @@ func (f *lockFlags) acquire(
 
 // supervise runs the command, and keeps telling its watchdog how long the lock is safe.
 func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan os.Signal) error {
+	// deadline computes when the watchdog must send SIGTERM and SIGKILL, unless the lock is renewed before. The times are on the
+	// boot-time clock, which both processes share, and which keeps running while the machine is suspended.
 	deadline := func() watchdog.Deadline {
 		now := boottime.Exact() // first, so that a pause between the two readings shortens the deadline
 		expiry := now + lock.Left()
@@ -221,7 +223,7 @@ func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan o
 
 	tick := time.NewTicker(min(f.TTL/20, time.Second))
 	defer tick.Stop()
-	lost := lock.Context().Done()
+	lost := lock.Context().Done() // closed when the lock is lost
 	for {
 		select {
 		case s := <-signals:
@@ -251,7 +253,7 @@ func commandExit(p *watchdog.Process, lock *client.Lock, command string) error {
 		return exit{exitLockLost, fmt.Errorf("killed %s: %w", message.Quote(command), err)}
 	case out.StartError != "":
 		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %s", message.Quote(command), out.StartError)}
-	case out.Expired:
+	case out.Expired: // the watchdog has stopped the command at its deadline
 		why := cmp.Or(context.Cause(lock.Context()), fmt.Errorf("lock %s was not renewed in time", message.Quote(lock.Name())))
 		return exit{exitLockLost, fmt.Errorf("stopped %s: %w", message.Quote(command), why)}
 	case out.Status.Signaled():
@@ -262,6 +264,7 @@ func commandExit(p *watchdog.Process, lock *client.Lock, command string) error {
 	return nil
 }
 
+// watchdogCommand is the hidden command that watchdog.Start runs.
 func watchdogCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    watchdog.Verb,

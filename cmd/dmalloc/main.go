@@ -1,17 +1,3 @@
-// Command dmalloc runs, inspects and tests a heap that is replicated across a cluster. Each subcommand has its own file, which turns flags
-// into a configuration, calls other packages to do the work, and maps errors to an exit status.
-//
-// The subcommands share these conventions:
-//
-//   - A subcommand fails by returning an error of type exit, which has the exit status. The function usage makes one for a
-//     mistake on the command line.
-//   - tell prints a message for the user to standard error. Standard output is for results.
-//   - startCluster (up.go) starts a cluster, and makes this process its launcher. attach (shell.go) and the type target
-//     (target.go) connect to a cluster that is already running.
-//   - A node has two addresses. Its message address is for dmalloc's own protocol, which nodes and Go clients speak. Its HTTP
-//     address is for the web page and the HTTP API.
-//   - A persistent cluster has a data directory that the user named with --data. Any other cluster is temporary.
-//   - client.Heap is the client's API for the whole cluster. Its method Directory returns the cluster's metadata.
 package main
 
 import (
@@ -24,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/internal/sys/initguard"
-	_ "dmalloc/internal/sys/sysmon" // for the whole process
+	_ "dmalloc/internal/sys/sysmon" // saves CPU time by making the Go runtime's monitor thread wake up less often
 	"dmalloc/message"
 )
 
@@ -36,7 +22,7 @@ const (
 	exitNoCluster = 3 // no cluster could be started or reached
 
 	exitDegraded    = 1 // `dmalloc status`: all data is available, but something needs attention
-	exitUnavailable = 4 // `dmalloc status`: some data is not
+	exitUnavailable = 4 // `dmalloc status`: some data is unavailable
 )
 
 // exit is an error that carries an exit status through cobra. The function run prints err, and returns status. If err is nil,
@@ -109,7 +95,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 	cmd.Flags().BoolP("help", "h", false, "show this help")
 	cmd.Flags().BoolP("version", "v", false, "print the version")
 	cmd.SetFlagErrorFunc(suggestFlag)
-	wrapNumberFlags(cmd)
+	wrapNumberFlags(cmd) // so that numbers and durations are written as in the shell
 	return cmd
 }
 
@@ -135,8 +121,8 @@ func groups() []group {
 	}
 }
 
-// Package initguard may have left the working directory to protect the initialization of Dragonboat. Package main is
-// initialized after every library, so it is now safe to return there.
+// Package initguard may have changed to another working directory, to protect the initialization of Dragonboat (the Raft
+// library). Package main is initialized after every library, so it is now safe to change back.
 func init() { initguard.RestoreWorkingDirectory() }
 
 func main() { os.Exit(run(os.Args[1:])) }
@@ -157,7 +143,7 @@ func run(args []string) int {
 		return e.status
 	}
 
-	// Any other error comes from cobra, and is a usage error.
+	// Any other error comes from cobra, and is a usage error. Cobra spreads its suggestions over several lines, so join them.
 	text := strings.ReplaceAll(err.Error(), "\n\nDid you mean this?", "; did you mean")
 	oneLine := strings.Join(strings.Fields(text), " ")
 	fmt.Fprintf(os.Stderr, "dmalloc: %s; see %s --help\n", oneLine, executed.CommandPath())

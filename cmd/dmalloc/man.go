@@ -179,7 +179,7 @@ func commandManual(cmd *cobra.Command, date string) string {
 
 	cmd.InitDefaultHelpFlag()
 	r.section("OPTIONS")
-	if cmd.Name() == "up" {
+	if cmd.Name() == "up" { // it has so many flags that they are grouped, as in its help
 		for _, g := range upFlagGroups {
 			fmt.Fprintf(&r, ".SS %s\n", g.title)
 			g.flags(cmd).VisitAll(r.option)

@@ -51,8 +51,9 @@ func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]la
 		Kinds:     kinds,
 		Pace:      every,
 	}
-	// The plan must respect the registers too, which may have fewer replicas than a company. Minority is then the number of nodes
-	// that may be down at once.
+	// The plan must also respect the registers, which may have fewer replicas than a company. Tolerance returns the number of
+	// replicas to plan for, and how many replicas of a signed register may be faulty. Minority is then the number of nodes that
+	// may be down at once.
 	plan.Replicas, plan.Liars = drill.Tolerance(plan.Replicas, r.Cluster.RegisterReplicas, r.Cluster.Signed)
 	if plan.Minority() == 0 && slices.ContainsFunc(kinds, takesNodeAway) {
 		return nil, message.Errorf(message.InvalidArgument,
@@ -64,16 +65,17 @@ func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]la
 		return nil, err
 	}
 
-	// A drill has separate steps that end faults. The monkey gives each fault a duration instead.
+	// A drill has separate steps that end faults, whose commands have no Kind. The monkey gives each fault a duration instead.
+	// In steps and in faults alike, After is the delay since the previous one.
 	var all []launcher.PlannedFault
 	var at, previousFault time.Duration // since the start of the plan
 	for i, s := range steps {
 		at += s.After
 		if s.Command.Kind() == "" {
-			continue // not a fault
+			continue // this step starts no fault
 		}
 
-		p := plannedFault(s.Command, q.At, plan.Companies)
+		p := plannedFault(s.Command, q.At, plan.Companies) // q.At is not a time, but says whether to hit leaders or followers
 		p.After = at - previousFault
 		previousFault = at
 		half := faultDuration(steps[i:]) / 2
@@ -137,9 +139,9 @@ func checkFaultKinds(list string) error {
 	return nil
 }
 
-// plannedFault converts a drill command to a fault. The caller sets its start time and duration. at is the user's choice between
-// leaders and followers, or "" to follow the command. companies is their number, without the directory.
-func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFault {
+// plannedFault converts a drill command to a fault. The caller sets its start time and duration. role is the user's choice
+// between leaders and followers, or "" to follow the command. companies is the number of companies, without the directory.
+func plannedFault(c drill.Command, role string, companies int) launcher.PlannedFault {
 	// The target is the first node that the command names. A partition lists its nodes in groups, one for each side.
 	var target drill.NodeRef
 	if len(c.Groups) > 0 {
@@ -148,8 +150,8 @@ func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFau
 		target = c.Nodes[0]
 	}
 
-	// The victim's number serves as an arbitrary choice among equivalent nodes. c.Rest means that the fault separates the target
-	// from all other nodes.
+	// Pick chooses among equivalent nodes, and any number will do, so it is the victim's. Rest and All both mean that the fault
+	// separates the target from all other nodes. At is the role of the node to hit.
 	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
 	switch target.Role {
 	case drill.Leader:
@@ -157,8 +159,8 @@ func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFau
 	case drill.Backup: // a follower
 		p.At = message.MonkeyBackups
 	}
-	if at != "" {
-		p.At = at
+	if role != "" {
+		p.At = role
 	}
 	// If the command names no company, or the directory, choose one of the others by the victim's number.
 	if p.Company == 0 && companies > 0 {

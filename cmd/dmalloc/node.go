@@ -143,7 +143,7 @@ func (f *nodeFlags) run(cmd *cobra.Command) error {
 			return usage("--%s is empty; specify HOST:PORT addresses of the cluster's nodes (run `nodes` to list them)", name)
 		}
 	}
-	if !f.sources.launched {
+	if !f.sources.launched { // --config names a file of settings, and not a launcher's JSON
 		return usage("%s names no cluster; set DMALLOC_PEERS to the addresses of all its nodes, or DMALLOC_JOIN to join a running cluster", f.config)
 	}
 	for _, name := range standaloneOnly {
@@ -179,7 +179,7 @@ func (f *nodeFlags) process(level slog.Level) daemon.Process {
 // tokenFiles returns the files from which the node has read tokens, other than --token-file.
 func (f *nodeFlags) tokenFiles() []string {
 	files := pagerTokenFiles(f.pagers)
-	if f.sources.values[tokenVariable] != "" {
+	if f.sources.values[tokenVariable] != "" { // the configuration file contains a token
 		files = append(files, f.sources.file)
 	}
 	return files
@@ -214,7 +214,8 @@ func (f *nodeFlags) report(err error) error {
 	return e
 }
 
-// apply adds the flags that every node takes to its configuration, and returns the token that the node presents.
+// apply adds the flags that apply in both modes to a node's configuration. It returns the token that the node presents to other
+// nodes: the one with full access from --token-file, or else DMALLOC_TOKEN.
 func (f *nodeFlags) apply(cfg *launcher.NodeConfig) (token string, err error) {
 	origins, err := readOrigins("allow-origin", f.origins)
 	if err != nil {
@@ -252,7 +253,7 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 		Drills:    f.drills,
 		Node:      launcher.NodeConfig{Dir: f.data, Spill: f.spill, Zone: f.zone},
 		Connect:   connectAny,
-		Out:       os.Stdout,
+		Out:       os.Stdout, // gets a line when the node listens, is ready, and has left the cluster
 	}
 
 	switch {
@@ -283,7 +284,7 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 		return err
 	}
 	if f.tokens != "" {
-		cfg.ReadTokens = func() ([][]byte, error) { return web.ReadTokens(f.tokens) }
+		cfg.ReadTokens = func() ([][]byte, error) { return web.ReadTokens(f.tokens) } // for a reload after SIGHUP
 	}
 
 	reload := make(chan os.Signal, 1)
@@ -292,11 +293,11 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	if f.logFormat.value == "json" {
-		cfg.Out = io.Discard // supervisors merge the two streams
+		cfg.Out = io.Discard // a service manager merges standard output with the log, in which every line must be JSON
 	}
 
 	p := f.process(slog.LevelInfo)
-	f.sources.warn(p.Log)
+	f.sources.warn(p.Log) // about environment variables that look like misspelled settings
 	// Tell systemd about the node's state, if it runs the node. The shutdown is announced as soon as a signal arrives.
 	manager := daemon.NewNotifier(os.Getenv("NOTIFY_SOCKET"), p.Log)
 	cfg.Status = manager.Status
@@ -328,7 +329,7 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 
 	// The configuration is the file of --config, or else the first line of standard input. Further lines have the peers' addresses.
 	lines := bufio.NewReaderSize(os.Stdin, 1<<20)
-	first := f.sources.json
+	first := f.sources.json // the contents of the file, or nil
 	from := f.config
 	if first == nil {
 		var err error

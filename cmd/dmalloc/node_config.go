@@ -43,7 +43,7 @@ type nodeConfig struct {
 	launched bool              // a launcher's JSON configures the node
 	json     []byte            // that JSON if it is in a file; nil if it is on standard input
 	file     string            // the path of the configuration file
-	values   map[string]string // by variable: its value in the file, or in the environment, which load lets override it
+	values   map[string]string // by variable: its value in the file, until load overrides it with that in the environment
 	origins  map[string]string // by variable: where its value comes from, unless that is the command line
 }
 
@@ -87,7 +87,7 @@ func (c *nodeConfig) load() (err error) {
 	default:
 		err = c.readFile()
 	}
-	if c.launched {
+	if c.launched { // a launcher's node takes no settings from the environment
 		return err
 	}
 
@@ -102,7 +102,7 @@ func (c *nodeConfig) load() (err error) {
 		f := c.named[name]
 		value := c.values[name]
 		if f.Changed || value == "" {
-			delete(c.origins, name)
+			delete(c.origins, name) // the command line wins, or nothing sets the flag, so locate has no origin to report
 			continue
 		}
 		setErr := c.set(f, value)
@@ -185,13 +185,14 @@ func readAtMost(path string, limit int64) (b []byte, err error) {
 }
 
 // take records one line of the file, or returns a usage error for it. Lines that are meant only for systemd, which reads the same
-// file, are skipped. One of those is OPTIONS, which the systemd unit appends to the node's command line.
+// file, are skipped. One of those is OPTIONS, which the systemd unit appends to the node's command line. The two cases that do
+// not return are those of a valid setting.
 func (c *nodeConfig) take(e envfile.Entry) error {
 	name := e.Name
 	at := fmt.Sprintf("%s:%d", c.file, e.Line)
 	_, inherited := c.env[name] // the variable is in the environment too, as it is when systemd has loaded the file
 	switch {
-	case name == "JOIN": // the node.conf of earlier packages, in which the last line wins
+	case name == "JOIN": // for compatibility with the node.conf of earlier packages, which may repeat the line; the last one wins
 		name = variableOf("join")
 	case name == configVariable:
 		return usage("%s: %s cannot be set in a configuration file; remove the line", at, name)

@@ -20,6 +20,10 @@ type notices struct {
 // launcherNotices is global because a process has only one launcher.
 var launcherNotices notices
 
+// redirect sends all later messages to say.
+func (n *notices) redirect(say func(string)) { n.say.Store(&say) }
+
+// print prints a message through the function that redirect has set, or else to standard error.
 func (n *notices) print(text string) {
 	text = "dmalloc: " + text
 	if say := n.say.Load(); say != nil {
@@ -46,6 +50,3 @@ func columns(f *os.File) int {
 	}
 	return width
 }
-
-// redirect sends all later messages to say.
-func (n *notices) redirect(say func(string)) { n.say.Store(&say) }

@@ -27,7 +27,7 @@ func (f runFlags) runRanks(ctx context.Context, args []string) error {
 		return usage("invalid -n %d: a job has 1 to %d ranks", f.ranks, ranks.MaxRanks)
 	case len(strings.Fields(f.agent)) == 0:
 		return usage("--agent is empty; specify a remote shell, such as ssh")
-	case !platform.Native:
+	case !platform.Native: // not Linux
 		return exit{exitNoCluster, ctlsock.ErrPlatform}
 	}
 	id, nodes, err := f.liveNodes(ctx)
@@ -45,7 +45,7 @@ func (f runFlags) runRanks(ctx context.Context, args []string) error {
 		},
 		Ranks:          f.ranks,
 		Nodes:          nodes,
-		Chosen:         len(f.nodes) > 0,
+		Chosen:         len(f.nodes) > 0, // the user has listed the nodes with --node
 		SupervisorArgs: []string{"run", "--" + superviseFlag},
 		RemoteShell:    f.agent,
 		RemoteBinary:   f.binary,
@@ -119,7 +119,7 @@ func localCluster(ctx context.Context) (string, error) {
 
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
-	const startMapd, noPage = true, 0
+	const startMapd, noPage = true, 0 // start mapd if it is not running, and ask about no particular page
 	r, err := ctlsock.Report(ctx, socket, startMapd, noPage)
 	if err == nil && len(r.Nodes) == 0 {
 		err = errors.New("-n needs the address of a node, which an older node does not report; upgrade and restart the node")

@@ -51,7 +51,7 @@ type runFlags struct {
 	ranks         int
 	threads       bool
 	agent, binary string
-	supervise     bool
+	supervise     bool // this process is the supervisor of one rank (see ranks.go)
 }
 
 // runCommand runs a program whose heap is in cluster memory.
@@ -91,7 +91,7 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 				return usage("missing program to run; for example: dmalloc run -- redis-server")
 			case changed("keep") && f.keep < minKeep:
 				return usage("--keep %s is too small: the minimum is 1MiB", &f.keep)
-			case f.threads && f.options() != "":
+			case f.threads && f.options() != "": // options is empty without --keep and --shm
 				return usage("--keep and --shm cannot be combined with --threads, which keeps all of the program's memory in the cluster; omit them")
 			case changed("ranks"):
 				return f.runRanks(cmd.Context(), args)
@@ -142,7 +142,7 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 
 // resolve finds the program and its node, and builds its environment.
 func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, err error) {
-	if !platform.Native {
+	if !platform.Native { // not Linux
 		return p, exit{exitNoCluster, ctlsock.ErrPlatform}
 	}
 	program, err := exec.LookPath(args[0])
@@ -154,11 +154,11 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 	}
 
 	options := f.options()
-	ignores := preload.Ignores(program) // why the program would not load the library; nil if it would
+	whyIgnored := preload.Ignores(program) // why the program would ignore the library; nil if it would load it
 	// Refuse such a program. The exception is a Go program, which can use package mem instead, if no option needs the library.
 	needsLibrary := options != "" || f.threads
-	if ignores != nil && (ignores != preload.ErrGo || needsLibrary) {
-		return p, usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), ignores)
+	if whyIgnored != nil && (whyIgnored != preload.ErrGo || needsLibrary) {
+		return p, usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), whyIgnored)
 	}
 
 	socket, err := f.socket(ctx)
@@ -169,12 +169,13 @@ func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, 
 		return p, exit{exitNoCluster, err}
 	}
 
+	// Collect the variables to set. A Go program gets only the socket, and no library.
 	set := map[string]string{ctlsock.SocketEnv: socket, "DMALLOC": options}
 	if f.threads {
 		if err := addThreadsVariables(ctx, set); err != nil {
 			return p, exit{exitNoCluster, err}
 		}
-	} else if ignores == nil {
+	} else if whyIgnored == nil {
 		library, err := preload.Library(ctx)
 		if err != nil {
 			return p, exit{exitNoCluster, err}
@@ -269,7 +270,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 func (f runFlags) checkMapd(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
-	const startMapd, noPage = true, 0
+	const startMapd, noPage = true, 0 // start mapd if it is not running, and ask about no particular page
 	if _, err := ctlsock.Report(ctx, socket, startMapd, noPage); err != nil {
 		return fmt.Errorf("start the node's mapd: %w", err)
 	}
@@ -277,6 +278,7 @@ func (f runFlags) checkMapd(ctx context.Context, socket string) error {
 	if f.options() == "" && !f.threads {
 		return nil
 	}
+	// Open a userfaultfd only to see whether that works. mapd can supply the device if this user may not open it.
 	u, err := uffd.New(ctlsock.DeviceOf(ctx, socket))
 	if err != nil && f.threads {
 		return fmt.Errorf("--threads requires userfaultfd: %w", err)
@@ -305,7 +307,7 @@ func preloadCommand() *cobra.Command {
 				fmt.Print(preload.Header)
 				return nil
 			}
-			if !platform.Native {
+			if !platform.Native { // not Linux
 				return exit{exitFailed, ctlsock.ErrPlatform}
 			}
 			path, err := preload.Library(cmd.Context())

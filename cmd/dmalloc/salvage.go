@@ -92,6 +92,7 @@ func printSalvage(r *salvage.Report, file string) error {
 		fmt.Fprintln(w, "warning:", text)
 	}
 
+	// The worst state of any part (a company, or the registers) selects the verdict.
 	verdicts := [...]string{
 		salvage.Complete: "it has every replicated write that was acknowledged",
 		salvage.Stale:    "it lacks any writes that reached only the other nodes",

@@ -28,7 +28,7 @@ type sessionFlags struct {
 	script   string
 	output   string
 	timeout  time.Duration
-	stop     bool
+	stop     bool // --stop-on-error
 	yes      bool
 	color    string
 	graphs   graphFiles
@@ -106,7 +106,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	reportError := func(err error) { launcherNotices.print(err.Error()) }
 	for _, g := range f.graphs {
 		draw := heap.Graph
-		if f.output != "json" {
+		if f.output != "json" { // warn the user if the installed Graphviz cannot render the graph
 			draw = admin.WithLayoutCheck(draw, launcherNotices.print)
 		}
 		// The time limit applies only to the first drawing. KeepCurrent then redraws the file in the background.

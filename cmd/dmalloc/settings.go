@@ -84,7 +84,8 @@ func (f *settingsFlags) apply(cfg *launcher.Config) error {
 		if _, err := message.ParseAcks(f.acks); err != nil {
 			return usage("invalid --acks %s: expected majority or all", f.acks)
 		}
-		if message.AcksDefault.All(f.acks) && f.runs > 0 { // the first term is true for --acks all
+		acksAll := message.AcksDefault.All(f.acks)
+		if acksAll && f.runs > 0 {
 			return usage("--acks all cannot be combined with --runs %d: a node allocates preallocated blocks without waiting for the other owners", f.runs)
 		}
 	}

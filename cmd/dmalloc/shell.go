@@ -54,7 +54,8 @@ With --data, the shell uses the addresses, certificates and token file of the la
 	return cmd
 }
 
-// attach connects a command to a cluster, using the certificates in dir if it is set. The launcher is nil if the cluster has none.
+// attach connects a command to a cluster, using the certificates in dir if it is set. It returns the connection, the cluster's
+// launcher or nil if it has none, and the options for further connections.
 func attach(
 	ctx context.Context,
 	address, dir string,
@@ -82,7 +83,7 @@ func attachAs(
 	if err != nil {
 		return nil, nil, opts, connectExit(err, dir)
 	}
-	if c.Control == nil { // a nil pointer would make an interface that is not nil
+	if c.Control == nil { // the cluster has no launcher; returning the nil pointer would make an interface that is not nil
 		return c, nil, c.Options(), nil
 	}
 	return c, c.Control, c.Options(), nil

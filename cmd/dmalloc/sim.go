@@ -52,10 +52,10 @@ type simFlags struct {
 	from    uint64 // the first seed
 	count   uint64
 	workers int
-	without string
+	without string // the faults to disable; with --liars, a rule of the protocol
 	clients int
 	ops     int
-	salt    uint64
+	salt    uint64 // identifies a minimized history, together with the seed
 	story   bool
 	liars   bool
 	output  string

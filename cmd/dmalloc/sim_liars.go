@@ -15,8 +15,8 @@ import (
 // runLiars implements `sim --liars`, which simulates signed registers with replicas that lie (Byzantine faults). Here --without
 // names a rule of the protocol to turn off. With --story it prints one history, and otherwise a summary of --count histories.
 func (f *simFlags) runLiars(ctx context.Context) (err error) {
-	cfg := liars.Config{Seed: f.from, Tell: f.story}
-	replayOption := ""
+	cfg := liars.Config{Seed: f.from, Tell: f.story} // Tell records the story, which is the list of a history's events
+	replayOption := ""                               // for the command that reproduces a failure
 	if f.without != "" {
 		cfg.Without, err = signed.ParseRule(f.without)
 		if err != nil {

@@ -86,7 +86,7 @@ func programName() string {
 	return executable
 }
 
-// shellCommandLine returns the command line that opens a second shell on a cluster.
+// shellCommandLine returns the command line that opens a second shell on a cluster. dir has the certificates, or is "".
 func shellCommandLine(address, dir string) string {
 	line := programName() + " shell --connect " + address
 	if dir != "" {

@@ -78,13 +78,15 @@ func reportStatus(ctx context.Context, where *target, f *sessionFlags, waitLimit
 			return err
 		}
 
-		status := statusOf(report, waitLimit > 0)
+		settled := waitLimit > 0 // with --wait, no node may be catching up
+		status := statusOf(report, settled)
 		if status != exitOK && !timeIsUp() {
 			_ = c.Close()
 			continue
 		}
 
-		// Print the report by running the shell's own status command on it.
+		// Print the report by running the shell's own status command on it. The type examined keeps the shell from fetching
+		// another.
 		defer c.Close()
 		shellStatus := repl.Run(ctx, repl.Options{
 			Heap:     examined{c.Heap, report},

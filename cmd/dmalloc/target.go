@@ -30,7 +30,7 @@ var defaultAddress = "127.0.0.1:" + strconv.Itoa(launcher.DefaultPort)
 type target struct {
 	address, data, certs string
 
-	ownCerts   bool   // --certs was given, and not taken from the environment
+	ownCerts   bool   // --certs was given, and not taken from the environment; check sets it
 	tokenFile  string // of the cluster in data; attach sets it
 	discovered string // the ID of the cluster that discover has chosen
 }
@@ -64,6 +64,8 @@ func (t *target) discover(cmd *cobra.Command) error {
 		return nil
 	}
 
+	// Look for this user's nodes by their control sockets. The loop leaves the last cluster in t, which is used only if it is the
+	// only one.
 	clusters := ctlsock.Clusters()
 	var choices []string
 	for _, id := range slices.Sorted(maps.Keys(clusters)) {
@@ -95,7 +97,7 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 		return c, control, opts, err
 	}
 
-	r, standalone, err := lookUpCluster(t.data)
+	r, standalone, err := lookUpCluster(t.data) // r has the cluster's ID and addresses, and where its credentials are
 	if err != nil {
 		return nil, nil, client.Options{}, err
 	}

@@ -65,6 +65,8 @@ func exposedTokens(paths []string) (warnings []string) {
 }
 
 // ensureFullToken adds a random token if all tokens have a limited role or scopes, so that hosts can still authenticate each other.
+// cfg.Token is the token with full access, and cfg.Tokens has the keys, derived from tokens, with which nodes check their
+// callers.
 func ensureFullToken(cfg *launcher.Config) {
 	if cfg.Token == "" {
 		cfg.Token = rand.Text()

@@ -115,13 +115,13 @@ By default every node has a direct link to every other. DOTFILE defines a differ
 			}
 			f.given(cmd)
 
-			var p presence
+			var p presence // records the launcher in its data directory, so that other commands can find it
 			if f.detach {
 				if err := f.checkDetach(cmd); err != nil {
 					return err
 				}
 				// The command runs twice: in the user's process, and again in the background process that the first one starts.
-				p.child = background.Started()
+				p.child = background.Started() // nil in the user's process
 				if p.child == nil {
 					return detach(&s)
 				}
@@ -147,9 +147,9 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	if err != nil {
 		return err
 	}
-	cfg.Opened = p.open
-	cfg.Restart = f.detach
-	cfg.Restoring = f.restore != ""
+	cfg.Opened = p.open                // claims the data directory once the launcher has locked it
+	cfg.Restart = f.detach             // restart nodes that crash
+	cfg.Restoring = f.restore != ""    // the new cluster counts as unfinished until c.restore has succeeded
 	cfg.DefaultPorts = s.interactive() // scripts get free ports instead, because several may run at once
 	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
 	if f.detach {
@@ -179,6 +179,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 		}
 	}
 
+	// The cluster is ready. Record its addresses in the data directory, and then either stay in the background or run the shell.
 	withdraw := p.publish(c, f.certs, f.tokens)
 	defer withdraw()
 	if f.detach {
@@ -282,7 +283,7 @@ func (f *upFlags) config(dot string) (launcher.Config, error) {
 // readHosts reads --hostfile. For a temporary cluster, it also chooses the number of nodes, and checks that they fit on the hosts.
 func (f *upFlags) readHosts(cfg *launcher.Config) (err error) {
 	cfg.Hosts, err = launcher.ReadHostfile(f.hostfile)
-	if err != nil || f.data != "" {
+	if err != nil || f.data != "" { // the launcher does both for a persistent cluster, which may have a stored number of nodes
 		return err
 	}
 
@@ -409,6 +410,7 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 		return nil, err
 	}
 
+	// leaderless describes the companies that still have no leader, and is "" if there are none.
 	leaderless, err := waitForLeaders(ctx, c.heap, c.launcher, show)
 	if err != nil {
 		return nil, err
@@ -523,7 +525,7 @@ func (c *runningCluster) setCallbacks(cfg *launcher.Config) {
 
 // announce prints the warnings and the summary of a cluster whose start began at begin. existed is false for a new cluster.
 func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, existed bool, begin time.Time) {
-	d := c.launcher.Directory()
+	d := c.launcher.Directory() // the launcher's own copy, whereas currentDirectory asks the nodes
 	for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
 		cfg.Notice(text)
 	}
@@ -563,7 +565,7 @@ func (c *runningCluster) announce(ctx context.Context, cfg launcher.Config, exis
 	}
 
 	replicas := currentDirectory(ctx, c.heap).Registers.Replicas
-	if cfg.RegisterReplicas != 0 && replicas < launcher.DefaultRegisters {
+	if cfg.RegisterReplicas != 0 && replicas < launcher.DefaultRegisters { // the user has asked for fewer than 3
 		tell("%s", fewReplicas(replicas))
 	} else if d.Settings.Signed {
 		tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", replicas, signed.MaxFaulty(replicas))
@@ -578,8 +580,8 @@ func entryNode(d *message.Directory) message.Node {
 	return nodes[max(started, 0)]
 }
 
-// pageNode returns the node whose web page the launcher announces. A page has to reload when its node fails, and with --learn the
-// user is likely to kill the first leader, node 0.
+// pageNode returns the node whose web page the launcher announces. A page has to reload when its node fails. With --learn the
+// user is likely to kill the first leader, node 0, so pageNode then chooses the last node.
 func pageNode(d *message.Directory) message.Node {
 	if nodes := d.Present(); d.Settings.Learn && nodes[len(nodes)-1].HTTP != "" {
 		return nodes[len(nodes)-1]

@@ -40,7 +40,8 @@ func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.L
 			show.say(fmt.Sprintf("%d of %d companies have a leader", len(companies)-len(without), len(companies)))
 		}
 
-		// Slow answers mean busy nodes, which each query delays further.
+		// Slow answers mean that the nodes are busy, and each query delays them further. So pause for twice as long as this one
+		// took.
 		pause := max(20*time.Millisecond, 2*time.Since(asked))
 		select {
 		case <-time.After(pause):

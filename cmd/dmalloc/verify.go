@@ -31,7 +31,7 @@ type snapshotResult struct {
 	Cluster     string     `json:"cluster,omitempty"`
 	Allocations uint64     `json:"allocations"`
 	Size        uint64     `json:"size"`
-	TotalSize   *uint64    `json:"total_size,omitempty"` // as in snapshots.Status
+	TotalSize   *uint64    `json:"total_size,omitempty"` // Size plus the values of tables and registers; nil if unknown
 	Companies   int        `json:"companies"`
 	Registers   uint64     `json:"registers"`
 	Pieces      int        `json:"pieces"` // the number of chunks in the file
@@ -180,8 +180,8 @@ func openSnapshotFile(name string) (*os.File, error) {
 // verifySnapshot reads a whole snapshot file, which checks every chunk, and summarizes it.
 func verifySnapshot(r io.Reader, name string) (snapshotResult, error) {
 	v := snapshotResult{File: name}
-	var census past.Census // counts the keys of each table while the chunks pass by
-	f, err := past.ReadFile(r, nil, census.Take)
+	var census past.Census                       // counts the keys of each table while the chunks pass by
+	f, err := past.ReadFile(r, nil, census.Take) // f.Record is the snapshot's manifest
 	if err != nil {
 		v.Error = newJSONError(err)
 		return v, err
@@ -196,18 +196,18 @@ func verifySnapshot(r io.Reader, name string) (snapshotResult, error) {
 	v.Taken = time.UnixMilli(f.Record.TakenMS).UTC().Format(time.RFC3339)
 	v.Allocations, v.Size, v.Companies = f.Sum()
 	v.Registers = f.Record.RegisterCount()
-	if f.Base != nil {
+	if f.Base != nil { // the file is incremental
 		v.Since = f.Base.String()
 	}
 
-	// keys has the number of keys in each table, and values is their size in bytes. keys is nil if the file does not show them,
-	// because it is incremental or in an old format.
-	keys, values := census.Keys(f)
+	// keys has the number of keys in each table, and valueBytes is the size of their values. keys is nil if the file does not
+	// show them, because it is incremental or in an old format.
+	keys, valueBytes := census.Keys(f)
 	if f.Record.Registers != nil {
-		values += f.Record.Registers.Size
+		valueBytes += f.Record.Registers.Size
 	}
 	if keys != nil {
-		v.TotalSize = new(v.Size + values)
+		v.TotalSize = new(v.Size + valueBytes)
 	}
 
 	for _, t := range f.Record.Tables {

@@ -31,17 +31,17 @@ type receiptResult struct {
 	Result      uint64                 `json:"result"`
 	Client      string                 `json:"client,omitempty"`
 	Number      uint64                 `json:"number"` // the client's sequence number for the request
-	Entry       uint64                 `json:"entry"`
-	Leaf        int64                  `json:"leaf"`
-	Tree        int64                  `json:"tree"` // number of leaves in the signed tree
+	Entry       uint64                 `json:"entry"`  // the operation's entry in the Raft log
+	Leaf        int64                  `json:"leaf"`   // the index of the operation's leaf in the tree
+	Tree        int64                  `json:"tree"`   // number of leaves in the signed tree
 	Root        string                 `json:"root,omitempty"`
 	Company     uint32                 `json:"company"`
-	Origin      string                 `json:"origin,omitempty"`
+	Origin      string                 `json:"origin,omitempty"` // names the log: its cluster, company and generation
 	Cluster     string                 `json:"cluster,omitempty"`
 	Nodes       []message.NodeID       `json:"signed_by,omitempty"`
 	Needed      int                    `json:"majority,omitempty"`
-	Listed      int                    `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
-	Seen        []translog.Cosignature `json:"seen,omitempty"`
+	Listed      int                    `json:"listed_nodes,omitempty"`   // in the key file; any Needed of them can sign a receipt
+	Seen        []translog.Cosignature `json:"seen,omitempty"`           // the witnesses that have also signed the root
 	Data        string                 `json:"data,omitempty"`           // the file that the data was compared with
 	Unproved    int64                  `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
 	Error       *jsonError             `json:"error,omitempty"`

@@ -18,6 +18,10 @@ import (
 	"dmalloc/message"
 )
 
+// A witness remembers the last checkpoint of each company's receipt log, which is the log's size and root hash as signed by
+// nodes. It adds its own signature to (cosigns) a new checkpoint only if that extends the last one. A fork is a pair of
+// checkpoints that cannot both belong to one log.
+
 // receiptLogs is the part of client.Heap that a witness uses. Checkpoint returns the signed size and root hash of a company's log.
 // Leaf returns one entry of the log, with the proof that it is in the tree of the given size. Continues returns the proof that
 // the tree of the given size extends the one of size old.
@@ -87,7 +91,7 @@ func (w *witnessRunner) open(keys string) (unlock func(), err error) {
 		w.witness, err = translog.ParseWitness(b)
 	}
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist): // the first run; begin creates the witness
 		return unlock, nil
 	case err != nil:
 		unlock()
@@ -96,7 +100,7 @@ func (w *witnessRunner) open(keys string) (unlock func(), err error) {
 		unlock()
 		return nil, usage("%s contains the keys of cluster %s, but %s belongs to cluster %s; each cluster needs its own state file",
 			keys, w.keys.Cluster, w.file, w.witness.Keys.Cluster)
-	case w.keys != nil:
+	case w.keys != nil: // --keys replaces the stored keys, because nodes' keys can change
 		w.witness.Keys = w.keys
 	}
 	return unlock, nil
@@ -183,11 +187,11 @@ func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) b
 	if err := w.save(); err != nil {
 		return w.reportFailure(result, err)
 	}
-	now, text := w.witness.Last(c)
+	latest, text := w.witness.Last(c)
 	result.OK = true
-	result.Origin = now.Origin.String()
-	result.Size = now.Size
-	result.Root = now.Root.String()
+	result.Origin = latest.Origin.String()
+	result.Size = latest.Size
+	result.Root = latest.Root.String()
 	result.Signed = string(text)
 	w.print(result)
 	return true
@@ -202,7 +206,7 @@ func (w *witnessRunner) compare(ctx context.Context, file string) bool {
 	if err != nil {
 		return w.reportFailure(result, err)
 	}
-	signed, err := translog.SignedIn(b)
+	signed, err := translog.SignedIn(b) // the signed checkpoint that the file contains
 	if err != nil {
 		return w.reportFailure(result, err)
 	}
@@ -237,8 +241,8 @@ func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
 	var f *translog.Fork
 	if errors.As(err, &f) {
 		w.forks++
-		s.Seen = string(f.Seen)
-		s.Shown = string(f.Shown)
+		s.Seen = string(f.Seen)   // the checkpoint that the witness had signed
+		s.Shown = string(f.Shown) // the conflicting one
 	}
 	if w.output == "json" {
 		w.print(s)
