@@ -9,4 +9,8 @@
 // RunJob retries on another node only while that is safe. A job stops before its first write and waits for the client's
 // permission. If its node fails before that, the job has changed nothing and runs again elsewhere. If the node fails later,
 // RunJob reports that the outcome is unknown.
+//
+// In the code, idempotency.Decide and idempotency.Once run a change of the directory so that only one attempt under an
+// idempotency key commits it. scope.Refuse fails if the context carries a transaction or a snapshot, in which jobs cannot take
+// part.
 package jobs

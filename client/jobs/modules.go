@@ -75,7 +75,7 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 		Name:       name,
 		Size:       uint64(len(module)),
 		SHA256:     hex.EncodeToString(sum[:]),
-		Generation: rand.Uint64(),
+		Generation: rand.Uint64(), // gives this upload its own registers, even if the same module was added before
 	}
 	for i := range pieceCount(job.Size) {
 		piece := module[i*pieceSize : min((i+1)*pieceSize, len(module))]
@@ -88,16 +88,16 @@ func (jc JobClient) addJob(ctx context.Context, name string, module []byte) (mes
 	old := jc.cachedJob(name)
 	if err := rpc.Change(ctx, jc.b, message.JOBADD, job); err != nil {
 		switch message.CodeOf(err) {
-		case message.Aborted: // another attempt with the same key has stored its own copy
+		case message.Aborted: // another attempt with the same idempotency key has committed its own copy, so this one is not needed
 			jc.deletePieces(ctx, job)
-		case message.NoSuchJob:
+		case message.NoSuchJob: // the nodes took the pieces for leftovers
 			err = message.Errorf(message.NoSuchJob, "cannot add job %s: the nodes have removed part of the module, "+
 				"as they do if an upload pauses for minutes; nothing was changed; add it again", name)
 		}
 		return message.Job{}, err
 	}
 
-	jc.b.Refresh(ctx)
+	jc.b.Refresh(ctx) // so that the cached directory has the new entry
 	if old != nil {
 		jc.deletePieces(ctx, *old)
 	}
@@ -109,6 +109,7 @@ func (jc JobClient) DropJob(ctx context.Context, name string) error {
 	return idempotency.Once(ctx, jc.b, message.JOBDROP, func(b Backend) error { return New(b).dropJob(ctx, name) })
 }
 
+// dropJob removes the module's entry from the directory, and then deletes its pieces.
 func (jc JobClient) dropJob(ctx context.Context, name string) error {
 	rpc.CurrentDirectory(ctx, jc.b) // updates the cached directory
 	old := jc.cachedJob(name)
@@ -148,7 +149,7 @@ func Pieces(job message.Job) (all []message.RegisterID) {
 
 // Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum always exist and are not listed.
 func (jc JobClient) Jobs(ctx context.Context) ([]message.Job, error) {
-	d, err := rpc.ListDirectory(ctx, jc.b) // a node that was cut off may still list a job that has been removed
+	d, err := rpc.ListDirectory(ctx, jc.b) // reads the current directory, because a node's copy may still list a removed job
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,8 @@ import (
 
 const runTimeout = 40 * time.Second // longer than any job may run
 
-// referencesOf returns the name lookups, recorded in ctx, that produced the input addresses of a job.
+// referencesOf returns the name lookups, recorded in ctx, that produced the input addresses of a job. With them, the cluster can
+// check that each allocation still has its name.
 func referencesOf(ctx context.Context, inputs []message.JobAddress) (all []message.Reference) {
 	for _, a := range inputs {
 		r, ok := byname.From(ctx).Checkable(message.Addr(a.Number))
@@ -48,7 +49,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 
 	// Try one node after another, for as long as the job cannot have written anything.
 	d := jc.b.Directory()
-	order := d.From(jc.b.FirstNode()) // grows by the nodes that get a second try
+	order := d.From(jc.b.FirstNode()) // all nodes, starting with that one; those that get a second try are appended
 	firstTries := len(order)
 	lost := 0 // the nodes that stopped responding after they may have received the job
 	var lastErr error
@@ -62,8 +63,9 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 		}
 
 		reply, err := jc.callWithGrace(ctx, n, startMessage(ctx, q))
+		// A reply with the flag AskFirst means that the job has stopped before its first write, and waits for permission.
 		writes := err == nil && reply.Status == message.Done && reply.Flags&message.AskFirst != 0
-		if writes { // the job has stopped before its first write, and waits for permission
+		if writes {
 			n = reply.Final // the node that runs the job, which may not be the one that was asked
 			permission := message.New(message.JOB)
 			permission.Token = reply.Token // identifies the paused job
@@ -104,7 +106,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 		if maybeSent {
 			lost++
 		}
-		if lost == message.MaxJobLost {
+		if lost == message.MaxJobLost { // the job itself may be what stops the nodes, so do not send it to more of them
 			return out, message.Errorf(message.Unavailable,
 				"%d nodes stopped responding while running job %s (%v); nothing was changed", lost, q.Job, err)
 		}

@@ -15,7 +15,7 @@ type Held struct {
 	message.Lease
 	Node      message.NodeID // the holder
 	Until     time.Time      // by this client's clock, counted from before the request
-	SkipUntil time.Time      // set when the holder did not respond
+	SkipUntil time.Time      // until then, requests bypass the holder, because it did not respond
 }
 
 func (l Held) end() message.Addr { return l.Address + message.Addr(l.Size) }
@@ -32,6 +32,7 @@ type Cache struct {
 	all atomic.Pointer[[]Held]
 }
 
+// snapshot returns the current entries, which must not be modified.
 func (l *Cache) snapshot() []Held {
 	if all := l.all.Load(); all != nil {
 		return *all

@@ -72,7 +72,7 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 	if mode == "w" {
 		m.Flags |= message.Exclusive
 	}
-	var sentAt time.Time // of the last attempt
+	var sentAt time.Time // of the last attempt; the client counts the lease from then, so that it never overestimates its length
 	send := func(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 		sentAt = time.Now()
 		return lc.b.AskHolder(ctx, lc.b.Holder(), c, m)
@@ -115,12 +115,13 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	}
 
 	holder := lc.b.Holder()
-	lc.b.ForgetBlocks(a) // a holder cannot detect a stale block list
+	lc.b.ForgetBlocks(a) // a stale block list would send the request to the wrong place, and a holder cannot detect that
 	p, err := lc.b.Locate(ctx, a)
 	if err != nil {
 		return message.Lease{}, err
 	}
 
+	// A Fenced reply lists in Blocks the ranges whose buffered writes were lost, if there are any.
 	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
 		// The holder has no lease there, and reports no lost ranges. If a is in a block that another company stores, the lease
@@ -132,7 +133,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	switch {
 	case err != nil:
 		return message.Lease{}, err
-	case answer.Status == message.Fenced && answer.Token == 0: // the token would identify a lease that was released
+	case answer.Status == message.Fenced && answer.Token == 0: // no lease was released, or the reply would have its token
 		return message.Lease{}, errNoLease(lc.b.Holder(), a, answer)
 	case answer.Status != message.Done && answer.Status != message.Fenced:
 		return message.Lease{}, answer.Err()
@@ -150,6 +151,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	return l, nil
 }
 
+// release sends one RELEASE to the holder, for the page that is stored at p.
 func (lc LeaseClient) release(ctx context.Context, holder message.NodeID, p span.Place) (*message.Message, error) {
 	m := message.New(message.RELEASE)
 	m.Address = p.Backing
@@ -179,7 +181,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 	m := message.New(message.SYNC)
 	var company message.CompanyID
 	if a != 0 {
-		lc.b.ForgetBlocks(a) // a holder cannot detect a stale block list
+		lc.b.ForgetBlocks(a) // a stale block list would send the request to the wrong place, and a holder cannot detect that
 		p, err := lc.b.Locate(ctx, a)
 		if err != nil {
 			return 0, err
@@ -271,9 +273,9 @@ func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 		mu       sync.Mutex // guards all and firstErr
 		all      []message.Lease
 		firstErr error
-		slots    = make(chan struct{}, lc.b.TransferWindow())
+		slots    = make(chan struct{}, lc.b.TransferWindow()) // a semaphore for the requests in flight
 	)
-	for _, c := range d.Companies[1:] {
+	for _, c := range d.Companies[1:] { // without the directory
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
@@ -282,6 +284,7 @@ func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, leases...)
+			// If ctx carries a listing, the caller accepts a partial result, and only wants to know which companies are missing.
 			if l := listing.From(ctx); l != nil && message.CodeOf(err) == message.Unavailable {
 				l.Omit(c.ID)
 			} else if firstErr == nil {

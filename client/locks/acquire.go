@@ -18,7 +18,7 @@ import (
 
 const (
 	maxCleanups    = 1024             // abandoned acquisitions that are being undone; further ones are left to expire
-	cleanupTimeout = 10 * time.Second // outlasts an election
+	cleanupTimeout = 10 * time.Second // for undoing an acquisition, and for all of Close; it outlasts an election
 	// withdrawalCheck is the position of the check that fails in a withdrawal (see withdraw). An acquisition has only one check,
 	// so a refusal with this position can only be the stored reply to a withdrawal.
 	withdrawalCheck = 2
@@ -38,7 +38,7 @@ func (lc LockClient) AcquireLock(ctx context.Context, name string, o Options) (I
 		return Info{}, err
 	}
 
-	ctx, leave, err := lc.shared.enter(ctx)
+	ctx, leave, err := lc.shared.enter(ctx) // lets Close interrupt this call, and wait for it
 	if err != nil {
 		return Info{}, err
 	}
@@ -54,7 +54,7 @@ func (lc LockClient) AcquireLock(ctx context.Context, name string, o Options) (I
 		request: rand.Uint64(),
 		begin:   begin,
 	}
-	if lc.store.Key() != nil {
+	if lc.store.Key() != nil { // the request has an idempotency key
 		return a.runKeyed(ctx)
 	}
 	return a.run(ctx)
@@ -69,9 +69,11 @@ type acquisition struct {
 	request uint64        // stored with the lock, so that the acquisition can recognize its own lock if the reply is lost
 	keyed   bool          // other attempts at the same request may run, on any node
 	begin   time.Duration // on the clock of package boottime
-	since   uint64        // the log index of its first read; a reply from a later entry is not that of an earlier attempt
+	since   uint64        // the log index of its first read, set by mayBeReplay
 	heldBy  Info          // the last holder that it saw
-	sawFree bool          // the feed has reported a release, so it goes ahead of the leader's queue (LOCKQUEUE3)
+	// sawFree is set by wait when the change feed has reported a release. The next request then allows no delay, so that it goes
+	// ahead of the requests that the leader has queued.
+	sawFree bool
 }
 
 // run waits for the lock, unless the options say NoWait. If the wait is over, it makes a last attempt, whose error names the holder.
@@ -91,19 +93,21 @@ type outcome struct {
 	Refused bool
 }
 
-// runKeyed gives all attempts one outcome. The company's stored replies cannot do that alone, because the number of requests that an
-// attempt sends depends on when the lock is released.
+// runKeyed runs an acquisition that has an idempotency key, and gives all its attempts one outcome, which the directory stores.
+// The company's stored replies cannot do that alone, because the number of requests that an attempt sends depends on when the
+// lock is released.
 func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 	a.store = idempotency.Subkey(a.store, "lock")
 	a.keyed = true
-	a.request = binary.LittleEndian.Uint64(a.store.Key().ID[:])
+	a.request = binary.LittleEndian.Uint64(a.store.Key().ID[:]) // the same in all attempts, so each recognizes the others' lock
 
+	// first is the outcome that counts: the one that is already stored, or else the one that PinResult stores or finds.
 	first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
 	if !found && err == nil {
 		var won uint64 // the token that this attempt has got, if any
 		first, err = idempotency.PinResult(ctx, a.store, func() (outcome, error) {
 			got, err := a.run(ctx)
-			if message.CodeOf(err) == message.Taken {
+			if message.CodeOf(err) == message.Taken { // the lock is held, and the wait is over
 				got, err = a.withdraw(ctx)
 			}
 			if errors.Is(err, errWithdrawn) {
@@ -115,7 +119,7 @@ func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
 
 		// If another attempt has stored a different outcome first, no caller knows of this attempt's lock, so release it.
 		overruled := first.Refused || first.Token != won
-		if won != 0 && idempotency.IsCertain(err) && overruled {
+		if won != 0 && idempotency.IsCertain(err) && overruled { // after an uncertain error, this attempt's outcome may be the stored one
 			const release = true
 			a.abandon(release)
 		}
@@ -188,10 +192,10 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 		case err != nil:
 			return Info{}, err
 		case r.Token == 0: // it was released meanwhile, so try again
-		case r.request == a.request:
+		case r.request == a.request: // an earlier attempt at this request has taken it
 			return a.won(r.Token, a.begin), nil
 		case a.mayBeReplay(reply, r.index):
-			// The earlier attempt may have won with a later request number, so send the next one too.
+			// The refusal may be an earlier attempt's, which may have won with a later request number. So send the next one too.
 		default:
 			a.heldBy = r.Info
 			return Info{}, &HeldError{r.Info}
@@ -205,7 +209,7 @@ func (a *acquisition) handleFailure(ctx context.Context, reply *message.Message,
 	switch message.CodeOf(err) {
 	case message.OutOfMemory:
 		return Info{}, a.noSpace(ctx, err)
-	case message.TooOld: // the reply is gone, but the lock shows whether this request holds it
+	case message.TooOld: // the company no longer has its reply to this request, but the lock shows whether the request holds it
 		r, readErr := read(ctx, a.store, a.name)
 		if readErr == nil && a.holds(r) {
 			return a.won(r.Token, a.begin), nil
@@ -238,7 +242,7 @@ func (a *acquisition) allowedDelay(ctx context.Context, now time.Duration) time.
 	if a.Waiting != nil || a.sawFree { // the caller wants to hear of the holder at once, or the lock was just released
 		return 0
 	}
-	delay := a.TTL / marginShare
+	delay := a.TTL / marginShare // a tenth
 	if a.Wait != 0 {
 		waitLeft := a.Wait - (now - a.begin)
 		delay = min(delay, waitLeft/2)
@@ -281,10 +285,10 @@ func (a *acquisition) mayBeReplay(refusal *message.Message, readAt uint64) bool 
 	return a.keyed && refusal.Index <= a.since && refusal.Index < readAt
 }
 
-// won returns the result of a request that was sent at the given time.
+// won returns the result of an acquisition that has got the lock. sent is a time at or before which its request was sent.
 func (a *acquisition) won(token uint64, sent time.Duration) Info {
 	got := Info{Name: a.name, Token: token, Holder: a.Holder, Left: a.TTL}
-	if !a.keyed { // an earlier attempt may have sent the request, at any time after the caller's first try
+	if !a.keyed { // with a key, Waited stays 0, because an earlier attempt may have taken the lock before this call began
 		got.Waited = sent - a.begin
 	}
 	return got
@@ -316,7 +320,8 @@ func (a *acquisition) undo(ctx context.Context, release bool) {
 	store := a.shared.store
 	key := keyOf(a.name)
 
-	// A read could overtake the abandoned request. A logged check is ordered after it.
+	// Check whether the lock is free, with a CHANGE that changes nothing. A read could overtake the abandoned request, whereas
+	// this check goes through the log, and so is ordered after it.
 	_, free, err := change(ctx, store, key, kv.NoVersion)
 	if err != nil || free || !release {
 		return

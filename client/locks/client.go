@@ -51,21 +51,24 @@ func New(c Config) LockClient {
 
 // shared is the state that a client shares with the clients derived from it.
 type shared struct {
-	store     *kv.Store // without an idempotency key
-	watches   *keywatch.Hub
-	uptime    boottime.Source
+	store   *kv.Store // without an idempotency key
+	watches *keywatch.Hub
+	uptime  boottime.Source // a clock that keeps running while the machine is suspended
+
+	// Close works in two stages. It first calls interrupt, with mu held. That ends the context open, and with it the calls in
+	// progress. Cleanups then go on under ctx, until Close calls cancel.
+	open      context.Context //nolint:containedctx // it ends when Close begins
+	interrupt context.CancelFunc
 	ctx       context.Context //nolint:containedctx // it ends with the client
 	cancel    context.CancelFunc
-	open      context.Context //nolint:containedctx // it ends when Close begins, with mu held
-	interrupt context.CancelFunc
-	workers   sync.WaitGroup
+	workers   sync.WaitGroup // the calls, renewals and cleanups that Close waits for
 
 	mu       sync.Mutex           // guards what follows
 	queues   map[string]*queue    // by the lock's name
 	waiters  int                  // in all queues
 	handles  map[*Handle]struct{} // the locks that are being renewed
-	suspend  suspendDetector
-	cleanups int // abandoned acquisitions that are being undone
+	suspend  suspendDetector      // corrects the handles' timers after the machine was suspended
+	cleanups int                  // abandoned acquisitions that are being undone
 }
 
 var errClosed = message.Errorf(message.Canceled, "the connection was closed")
@@ -93,14 +96,15 @@ func (s *shared) within(ctx context.Context, limit time.Duration) (context.Conte
 	return rpc.WithTimeout(ctx, s.store.Host, limit)
 }
 
-// limitClose ends the cleanups after cleanupTimeout, or when the cluster stops answering. Slow disks must not look like an outage.
+// limitClose runs during Close, and limits how long that takes. It ends the cleanups after cleanupTimeout (10 s), or earlier if
+// the cluster stops answering. To tell an outage from slow disks, it keeps probing the cluster with reads.
 func (s *shared) limitClose() {
 	defer s.cancel()
 	ctx, cancel := s.within(s.ctx, cleanupTimeout)
 	defer cancel()
 
 	for wait.Sleep(ctx, maxRetryDelay) {
-		probe, stop := s.within(ctx, 2*rpc.CleanupTimeout) // a read may wait for several syncs
+		probe, stop := s.within(ctx, 2*rpc.CleanupTimeout) // 4 s, because a read may wait for several syncs
 		_, err := read(probe, s.store, "")                 // any name will do, because only the reply matters
 		stop()
 		if err != nil {
@@ -109,8 +113,8 @@ func (s *shared) limitClose() {
 	}
 }
 
-// Close releases the locks that the client renews, and undoes the acquisitions in progress. It gives up on a nearby cluster that is
-// silent for 4 seconds.
+// Close releases the locks that the client renews, and undoes the acquisitions in progress. It gives up if the cluster is silent
+// for 4 seconds, or for longer if the cluster is far away.
 func Close(lc LockClient) {
 	s := lc.shared
 	s.mu.Lock()
@@ -135,7 +139,7 @@ func Close(lc LockClient) {
 
 // supported refuses a cluster whose format has no locks.
 func (lc LockClient) supported(ctx context.Context) error {
-	return rpc.Supports(scope.Without(ctx), lc.store, directory.CanLock)
+	return rpc.Supports(scope.Without(ctx), lc.store, directory.CanLock) // RequireLock calls this inside a transaction
 }
 
 // change sends a CHANGE of one lock. ok is false if the lock's version is not the expected one, where 0 means that it is free. If
@@ -231,7 +235,7 @@ func (lc LockClient) GetLock(ctx context.Context, name string) (Info, error) {
 // Locks lists up to limit held locks in the order of their names, starting at the name from. The limit is at most MaxList, which
 // 0 also selects. next is the name at which the following page starts, or "" at the end.
 func (lc LockClient) Locks(ctx context.Context, from string, limit int) (all []Info, next string, err error) {
-	if err := scope.Refuse(ctx); err != nil {
+	if err := scope.Refuse(ctx); err != nil { // ListRange would otherwise read in the transaction or the snapshot of ctx
 		return nil, "", err
 	}
 	if limit < 0 || limit > MaxList || len(from) > MaxName {
@@ -242,7 +246,7 @@ func (lc LockClient) Locks(ctx context.Context, from string, limit int) (all []I
 		return nil, "", err
 	}
 
-	r := schema.SpaceRange(kv.SpaceKeys)
+	r := schema.SpaceRange(kv.SpaceKeys) // all keys of the lock table
 	r.From = keyOf(from)
 	page, err := lc.store.ListRange(ctx, schema, r, kv.ListOptions{Limit: cmp.Or(limit, MaxList), Values: true})
 	if err != nil {

@@ -23,6 +23,10 @@
 // may then run at once, in different processes, and all of them must have the same outcome (acquire.go). Times are measured as
 // uptime, on a clock that keeps running while the machine is suspended (package boottime).
 //
+// In the code, scope.Refuse fails if the context carries a transaction or a snapshot. Only RequireLock takes part in a
+// transaction. The other calls are refused in one: by the request layer when they send a message, or by their own call of
+// scope.Refuse.
+//
 // The package runs one goroutine for each renewal in progress, and one for each acquisition that was given up with an unknown
 // outcome. [Close] waits for them.
 package locks

@@ -30,7 +30,7 @@ type Handle struct {
 	ttl    time.Duration
 	ctx    context.Context //nolint:containedctx // it lasts as long as the lock
 	cancel context.CancelCauseFunc
-	renew  func(context.Context) error
+	renew  func(context.Context) error // sends one renewal
 
 	mu sync.Mutex // guards what follows; taken after shared.mu
 	// expiry is the uptime at which the last successful request was sent, plus the TTL. The cluster's deadline is no earlier.
@@ -44,7 +44,7 @@ type Handle struct {
 
 // Hold acquires a lock and keeps renewing it. See Heap.Lock.
 func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, error) {
-	ctx, leave, err := lc.shared.enter(ctx)
+	ctx, leave, err := lc.shared.enter(ctx) // lets Close interrupt this call, and wait for it
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, 
 	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left}
 
 	// If the reply was slow, as during an election, much of the TTL has passed. Renew the lock before it is used.
-	sent += got.Waited
+	sent += got.Waited // when the successful request was sent, after the wait for the lock
 	if h.now()-sent > h.ttl/renewalsPerTTL {
 		sent = h.now()
 		err = lc.RenewLock(ctx, name, h.token, h.ttl)
@@ -83,17 +83,17 @@ func (h *Handle) start(sent time.Duration, renew func(context.Context) error) er
 	s := h.client.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open.Err() != nil {
+	if s.open.Err() != nil { // Close has begun
 		return errClosed
 	}
 
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
-	s.add(h)
+	s.add(h) // registers the handle for Close, and for the detection of a suspend
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.renew = renew
 	h.expiry = sent + h.ttl
-	h.timer = time.AfterFunc(h.ttl, h.wake)
+	h.timer = time.AfterFunc(h.ttl, h.wake) // schedule sets the real time below
 
 	s.workers.Add(1) // until ctx ends, so that Close cannot miss a renewal that is about to start
 	context.AfterFunc(h.ctx, func() {
@@ -122,12 +122,14 @@ func (h *Handle) checkLocked() bool {
 	return h.ctx.Err() == nil
 }
 
+// check is checkLocked for a caller that does not hold h.mu.
 func (h *Handle) check() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.checkLocked()
 }
 
+// wake runs schedule. The timer calls it, and so does the client after the machine was suspended.
 func (h *Handle) wake() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -225,6 +227,7 @@ func (h *Handle) release(ctx context.Context) error {
 	if h.unlocked {
 		return nil
 	}
+	// End the lock's context before the lock is released. If that also ends ctx, or ctx had ended before, use a new one.
 	h.cancel(lostError("lock " + message.Quote(h.name) + " was released; acquire it again"))
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc

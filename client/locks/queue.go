@@ -19,6 +19,9 @@ const (
 	yieldTime     = 2 * time.Millisecond
 )
 
+// The waiters of one client for one lock form a queue, and only the first of them sends requests. When it finds the lock held, it
+// subscribes to the lock's changes, and tries again after each one.
+
 // errWaitOver means that Options.Wait has passed.
 var errWaitOver = errors.New("the wait is over")
 
@@ -47,7 +50,7 @@ type waiter struct {
 // In a node, the HTTP server admits waiters by its own limit, which it divides among its callers. MaxWaiters does not apply to
 // the waiters that it has admitted, because one caller could use that limit up.
 func (a *acquisition) join(ctx context.Context) (*queue, *waiter, error) {
-	admitted, err := caller.From(ctx).AdmitWaiter()
+	admitted, err := caller.From(ctx).AdmitWaiter() // true if the HTTP server has admitted this waiter
 	if err != nil {
 		return nil, nil, err
 	}
@@ -116,9 +119,9 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 		waitOver = t.C
 	}
 
-	turn := w.first             // nil once this waiter is the first
-	var changed <-chan struct{} // nil until then
-	holderChecked := false      // whether the present holder has been compared with the keyed waiters
+	turn := w.first             // closed when this waiter becomes the first, and then set to nil
+	var changed <-chan struct{} // reports changes of the lock; nil until this waiter is the first
+	holderChecked := false      // whether checkHolder has had its chance since the last refusal
 	for {
 		if turn != nil && isClosed(turn) {
 			turn = nil
@@ -135,6 +138,7 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 			a.announce(held.Info)
 			holderChecked = false
 		}
+		// Read the holder if the caller still wants to be told of it, or if a waiter may be a retry of the holder's own request.
 		if !holderChecked && (a.Waiting != nil || a.shared.hasKeyed(q)) {
 			a.checkHolder(ctx, q)
 		}
@@ -150,7 +154,7 @@ func (a *acquisition) wait(ctx context.Context) (Info, error) {
 			// it has to queue at the leader again.
 			a.sawFree = !q.changes.Held()
 			q.blocked = false
-		case token := <-w.granted:
+		case token := <-w.granted: // checkHolder has found that another attempt at this request holds the lock
 			return a.won(token, a.begin), nil
 		case <-waitOver:
 			return Info{}, errWaitOver
@@ -169,7 +173,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// compete is one attempt of the first waiter.
+// compete makes one attempt of the first waiter to take the lock, and records in q.blocked whether the lock was held.
 func (a *acquisition) compete(ctx context.Context, q *queue) (Info, error) {
 	q.streak++
 	if q.streak > longestStreak {
@@ -177,6 +181,7 @@ func (a *acquisition) compete(ctx context.Context, q *queue) (Info, error) {
 		wait.Sleep(ctx, yieldTime)
 	}
 
+	// Subscribe before try reads the holder, so that no release after that read is missed.
 	onRefusal := func() {
 		q.streak = 0
 		if q.changes == nil {
@@ -184,7 +189,9 @@ func (a *acquisition) compete(ctx context.Context, q *queue) (Info, error) {
 		}
 	}
 	got, err := a.try(ctx, onRefusal)
-	q.blocked = message.CodeOf(err) == message.Taken // after a success, the next waiter queues at the leader
+	// After a success, blocked is false although the lock is held. The next waiter then sends its request at once, and the leader
+	// queues it.
+	q.blocked = message.CodeOf(err) == message.Taken
 	return got, err
 }
 
@@ -196,14 +203,15 @@ func (a *acquisition) announce(held Info) {
 	}
 }
 
+// hasKeyed reports whether some waiter of q has an idempotency key.
 func (s *shared) hasKeyed(q *queue) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return q.keyed > 0
 }
 
-// checkHolder reads who holds the lock, and wakes the waiters that are retries of the request that got it. They would otherwise
-// wait for their own lock to expire.
+// checkHolder reads who holds the lock, and reports that through Options.Waiting. It also wakes the waiters that are retries of
+// the request that got the lock. They would otherwise wait for their own lock to expire.
 func (a *acquisition) checkHolder(ctx context.Context, q *queue) {
 	r, err := read(ctx, a.store, a.name)
 	if err != nil || r.Token == 0 { // an error shows again in the next attempt

@@ -14,13 +14,13 @@ import (
 func (lc LockClient) RequireLock(ctx context.Context, name string, token uint64) error {
 	tx := lc.store.Tx(ctx)
 	if tx == nil {
-		if err := scope.Refuse(ctx); err != nil {
+		if err := scope.Refuse(ctx); err != nil { // ctx carries a snapshot
 			return err
 		}
 		return message.Errorf(message.InvalidArgument, "RequireLock needs a transaction: pass the *client.Tx as its context")
 	}
 
-	if err := lc.store.JoinTx(ctx); err != nil {
+	if err := lc.store.JoinTx(ctx); err != nil { // the transaction has ended, or belongs to another client
 		return err
 	}
 	if err := lc.checkToken(ctx, name, token); err != nil {

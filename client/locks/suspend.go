@@ -5,7 +5,8 @@ import "time"
 const (
 	// clockCheck is how often a client that holds locks looks for a suspend of the machine.
 	clockCheck = 250 * time.Millisecond
-	// maxLag is how far the handles' timers may fall behind the uptime. It is half the margin of the shortest TTL.
+	// maxLag is how far the handles' timers may fall behind the uptime. A handle's context ends a tenth of its TTL early, and
+	// maxLag is half of that margin for the shortest TTL.
 	maxLag = MinTTL / marginShare / 2
 )
 
@@ -57,7 +58,7 @@ func (s *shared) checkSuspend() {
 		d.was = uptime
 		d.since = now
 		for h := range s.handles {
-			h.wake()
+			h.wake() // checks the lock's expiry by the uptime, and sets the handle's timer again
 		}
 	}
 

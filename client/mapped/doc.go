@@ -15,4 +15,7 @@
 //     last stored it.
 //   - A mapping is attended while some member is present. The unsaved units of an unattended mapping are lost.
 //   - A scratch mapping is the heap of a parallel program, which snapshots omit.
+//   - A private heap is the memory of one program that `dmalloc run` pages to the cluster. Only its node's daemon knows it.
+//   - A listing (package listing) in the context means that the caller accepts a partial result. Its methods Skip and OmitNode
+//     record the companies and nodes that are left out, and Skip reports whether that is allowed.
 package mapped

@@ -69,7 +69,7 @@ func MapWith(ctx context.Context, mc MapClient, name string, size uint64, exclus
 	m, err = mc.MapAt(ctx, x.Address)
 	code := message.CodeOf(err)
 	refused := code == message.InvalidArgument || code == message.Unsupported || code == message.OutOfMemory
-	if created && refused {
+	if created && refused { // do not leave behind an allocation that this call has made and that was certainly not mapped
 		_ = mc.b.Free(ctx, x.Address) // the refusal matters more to the caller than this error
 	}
 	return m, err
@@ -158,11 +158,12 @@ func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step ui
 	return err
 }
 
-// MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units.
+// MapStep logs one transition of a mapping. step selects it, such as message.MapOpen, and s has its arguments. Of x, only the
+// address, the token and the epoch are sent. The mapping that MapStep returns has neither members nor units.
 //
-// Closing and resizing first save the modified pages, and the company replies Leased until that is done. It may take longer than
-// the step timeout of ctx, so MapStep tries again for as long as the number of unsaved units decreases. It does not if ctx has a
-// deadline.
+// Closing (MapClose) and resizing (MapChange) first save the modified pages, and the company replies Leased until that is done.
+// It may take longer than one request may wait, so MapStep tries again for as long as the number of unsaved units decreases. If
+// ctx has a deadline, it makes only one attempt.
 func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
 	savesPages := step == message.MapClose || step == message.MapChange
 	unsavedBefore := message.MaxUnits + 1 // more than any real count
@@ -251,7 +252,7 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 			return false
 		}
 
-		for _, x := range slices.DeleteFunc(all, (*message.Mapping).Scratch) {
+		for _, x := range slices.DeleteFunc(all, (*message.Mapping).Scratch) { // snapshots omit scratch mappings
 			for _, unit := range coherence.Unsaved(x) {
 				if err := mc.saveUnit(ctx, x, unit); err != nil {
 					return false
@@ -295,14 +296,14 @@ func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []messa
 	all := make([]message.MapdReport, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
-		if n.Gone {
+		if n.Gone { // it has left the cluster
 			continue
 		}
 		wg.Go(func() {
 			var err error
 			const start = false
 			all[i], err = Mapd(ctx, mc, n.ID, start, page)
-			if err != nil && message.CodeOf(err) != message.Unsupported {
+			if err != nil && message.CodeOf(err) != message.Unsupported { // a node that cannot run mapd has nothing to report
 				listing.From(ctx).OmitNode(n.ID)
 			}
 		})
@@ -350,7 +351,7 @@ func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 				all = append(all, x)
 			} else if i, known := indexOf[x.Address]; known {
 				m := &all[i]
-				m.Here += x.Here
+				m.Here += x.Here // the bytes that are at the home
 				m.Elsewhere += x.Elsewhere
 				m.Lost = max(m.Lost, x.Lost)
 				m.Programs = append(m.Programs, x.Programs...)

@@ -25,7 +25,7 @@ type SharedPage struct {
 	Uses    []message.PageUse `json:"nodes"`
 }
 
-// describePage combines the nodes' reports on the page at a, which belongs to the mapping x.
+// describePage combines the nodes' reports (uses) on the page at a, which belongs to the mapping x.
 func describePage(x *message.Mapping, name string, uses []message.PageUse, a message.Addr) SharedPage {
 	p := SharedPage{
 		Address: a,
@@ -35,7 +35,7 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 		Holders: []message.NodeID{},
 		Uses:    append([]message.PageUse{}, uses...),
 	}
-	unit, _ := x.UnitsOf(a, 1)
+	unit, _ := x.UnitsOf(a, 1)                                      // the unit that contains the page
 	if x.Units[unit].Loan == message.LentToWrite && !x.Attended() { // programs may have changed it, and no member is left
 		p.State = "lost"
 	}
@@ -72,6 +72,7 @@ func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]m
 	names := map[message.CompanyID]map[message.Addr]string{}
 	rpc.CurrentDirectory(ctx, mc.b) // in format 5, names come from the cached directory
 
+	// Find the mapping of each page. Each company's mappings are listed only once.
 	for a, u := range uses {
 		c, err := mc.b.CompanyOf(ctx, a)
 		if err == nil && mappings[c] == nil {

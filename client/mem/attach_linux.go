@@ -16,7 +16,7 @@ import (
 // region is private memory, which Acquire and Release fill and store (MEM2).
 func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 	kind := unix.MAP_SHARED
-	r.faults, err = uffd.New(ctlsock.DeviceOf(ctx, r.socket))
+	r.faults, err = uffd.New(ctlsock.DeviceOf(ctx, r.socket)) // gets the device from mapd if this program lacks the privilege
 	if err != nil {
 		r.explicit = message.Errorf(message.Unsupported,
 			"shared memory cannot be paged in on demand: %v; access it between Acquire and Release", err)
@@ -29,7 +29,7 @@ func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 		return err
 	}
 	r.bytes = unsafe.Slice((*byte)(p), size)
-	if r.explicit != nil {
+	if r.explicit != nil { // the pages stay inaccessible until an Acquire
 		return ctx.Err()
 	}
 
@@ -46,7 +46,7 @@ func (r *Region) attach(ctx context.Context, size uint64) (err error) {
 		return err
 	}
 
-	// The memory becomes accessible only after mapd has the userfaultfd.
+	// Pass the userfaultfd to mapd, and only then make the memory accessible, so that every fault is served.
 	q := r.request(ctlsock.Watch, 0, size, uint64(r.address))
 	q.FDs = []int{int(r.faults)}
 	if err := r.call(ctx, q); err != nil {

@@ -44,12 +44,12 @@ type Region struct {
 	opens    int     // the calls of Open that have not been closed; guarded by regions
 
 	acquireSlot chan struct{}    // allows one Acquire at a time (MEM2)
-	copied      chan copiedRange // passes that Acquire's range to Release
+	copied      chan copiedRange // passes that Acquire's range to Release; both are used only if the region is explicit
 }
 
 // copiedRange is a range that an explicit Acquire has copied into this process.
 type copiedRange struct {
-	conn         *ctlsock.Conn
+	conn         *ctlsock.Conn // the node holds the pages for this process until Release uses and closes this connection
 	offset, size uint64
 	mode         Mode
 }
@@ -76,7 +76,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	socket, err := ctlsock.Find("", message.NoNode)
+	socket, err := ctlsock.Find("", message.NoNode) // the control socket of a node on this machine
 	if err != nil {
 		return nil, err
 	}
@@ -126,9 +126,10 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 // pointer converts an address of shared memory, which the garbage collector neither moves nor frees.
 func pointer(a message.Addr) unsafe.Pointer { return *(*unsafe.Pointer)(unsafe.Pointer(&a)) }
 
+// detach unmaps the region, and closes its descriptors.
 func (r *Region) detach() {
 	if r.bytes != nil {
-		_ = unix.MunmapPtr(pointer(r.address), uintptr(len(r.bytes))) // it is mapped
+		_ = unix.MunmapPtr(pointer(r.address), uintptr(len(r.bytes))) // it cannot fail, because the range is mapped
 	}
 	r.faults.Close()
 	_ = unix.Close(r.file)
@@ -164,6 +165,7 @@ func (r *Region) request(op uint32, offset, size, value uint64) ctlsock.Message 
 	return ctlsock.Message{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
 }
 
+// call sends a request to the node, and waits for the reply. It refuses a context that carries a transaction or a snapshot.
 func (r *Region) call(ctx context.Context, q ctlsock.Message) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -217,6 +219,7 @@ func (r *Region) copyIn(ctx context.Context, h copiedRange) error {
 		return ctx.Err()
 	}
 
+	// Have the node hold the pages and send their bytes. The connection stays open until Release.
 	q := r.request(ctlsock.Pin, h.offset, h.size, uint64(h.mode)|ctlsock.Copy)
 	conn, reply, err := ctlsock.Begin(ctx, r.socket, q)
 	if err == nil {
@@ -244,7 +247,7 @@ func (r *Region) Release(ctx context.Context) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	if r.explicit == nil {
+	if r.explicit == nil { // with page faults, Acquire holds nothing
 		return nil
 	}
 
@@ -259,6 +262,7 @@ func (r *Region) Release(ctx context.Context) error {
 		<-r.acquireSlot
 	}()
 
+	// Put ends the hold, and stores the bytes if they were acquired for writing.
 	q := ctlsock.Message{Op: ctlsock.Put}
 	pages := r.pages(h.offset, h.size)
 	if h.mode == Write {
@@ -285,7 +289,7 @@ func (r *Region) Sync(ctx context.Context, offset, size uint64) error {
 // Fence returns nil if no other node has taken over the pages that this machine holds. Call it before you make your writes known
 // outside the cluster.
 func (r *Region) Fence(ctx context.Context) error {
-	return r.call(ctx, r.request(ctlsock.Fence, 0, 1, 0))
+	return r.call(ctx, r.request(ctlsock.Fence, 0, 1, 0)) // the range, here the first byte, only identifies the region
 }
 
 // Accept makes lost pages accessible again, with the older content that remains of them.

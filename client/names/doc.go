@@ -22,4 +22,7 @@
 //   - The home of an entry is the company that contains its address.
 //   - The directory is reindexing after a restore or a recovery, until it has loaded the names from the companies again.
 //   - A request is keyed if it has an idempotency key.
+//   - A command is one operation of the user, which may send several requests. Its context records the names that it has looked
+//     up (package byname), so that its later requests can have them checked.
+//   - A company's generation grows when it is restored or recovered. Tags are comparable only within one generation.
 package names

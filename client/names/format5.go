@@ -19,12 +19,13 @@ const rollbackTimeout = 2 * time.Second
 // nameAfterwards gives a new allocation its name, or frees it if the directory refuses.
 func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, name string) (message.Allocation, error) {
 	setName := func() error {
+		// The directory of format 5 does not deduplicate, so this request is sent without the idempotency key.
 		const remove = false
 		return Set(ctx, New(idempotency.Unkeyed(nc.b)), message.Name{Name: name, Address: x.Address}, remove)
 	}
 
 	var refusal error
-	if nc.b.Repeatable() {
+	if nc.b.Repeatable() { // the request is keyed, so all its attempts must agree on whether the name was given
 		code, err := nc.firstOutcome(ctx, x.Blocks[0].Company, setName)
 		if err != nil {
 			return message.Allocation{}, err // the allocation stays for the next attempt with this key
@@ -40,6 +41,7 @@ func (nc NameClient) nameAfterwards(ctx context.Context, x message.Allocation, n
 		return x, nil
 	}
 
+	// The directory has refused the name, so free the allocation, even if ctx has ended.
 	ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), nc.b, rollbackTimeout)
 	defer cancel()
 	if err := nc.b.Free(ctx, x.Address); err != nil { // with a key, this is deduplicated like the MALLOC
@@ -72,7 +74,7 @@ func (nc NameClient) firstOutcome(ctx context.Context, c message.CompanyID, f fu
 		if err != nil {
 			return 0, err
 		}
-		slot := reply.Txn
+		slot := reply.Txn // what the first attempt to use this sequence number has written
 		if slot.Seq >= firstCode {
 			return message.Code(slot.Seq - firstCode), nil
 		}
@@ -80,6 +82,7 @@ func (nc NameClient) firstOutcome(ctx context.Context, c message.CompanyID, f fu
 			continue // another attempt's announcement
 		}
 
+		// This attempt's announcement is in the slot. Run f, and offer its outcome for the next slot if that is final.
 		err = f()
 		if !idempotency.IsFinal(err) {
 			return 0, err
@@ -89,7 +92,8 @@ func (nc NameClient) firstOutcome(ctx context.Context, c message.CompanyID, f fu
 }
 
 // RemovedLate reports whether a transaction frees an allocation in a cluster of format 5. There, a participant removes the name
-// only when it learns of the commit, so the client must wait for all participants before it returns.
+// only when it learns of the commit, so the client must wait for all participants before it returns. parts has the transaction's
+// encoded items for each company.
 func RemovedLate(d *message.Directory, parts map[message.CompanyID][]byte) bool {
 	if directory.HasTags(d) {
 		return false

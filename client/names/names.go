@@ -34,7 +34,7 @@ type NameClient struct {
 
 // New returns a NameClient that sends through b.
 func New(b Backend) NameClient {
-	if parent := b.ParentNames(); parent.hints != nil {
+	if parent := b.ParentNames(); parent.hints != nil { // a derived client shares its parent's hints
 		return NameClient{b, parent.hints}
 	}
 	return NameClient{b, new(hints)}
@@ -47,7 +47,7 @@ func (nc NameClient) Name(ctx context.Context, name string, a message.Addr) erro
 		return err
 	}
 	if named, ok := byname.From(ctx).Checkable(a); ok { // this command got a by looking up another name
-		return rename(named, name, a)
+		return rename(named, name, a) // answers without a request
 	}
 
 	// In a format with tags, the company checks the address when it issues the tag. Without them, the client has to.

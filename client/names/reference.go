@@ -27,13 +27,14 @@ func (nc NameClient) askTag(
 	}
 
 	r := uncheckable(n)
-	if reply.Size != 0 { // the company reports the allocation's size only from message.AccessByNameFormat on
+	// From message.AccessByNameFormat on, the company reports the allocation's size, and can check the name in later requests.
+	if reply.Size != 0 {
 		r.Tag = n.Tag
-		r.Seen = reply.Index
+		r.Seen = reply.Index // the log index at which the company has answered
 		r.Size = reply.Size
 		r.Txn = reply.Txn
 	}
-	return r, message.TagState(reply.Data[0]), nil
+	return r, message.TagState(reply.Data[0]), nil // the reply has one byte for each name
 }
 
 // confirm returns the reference to an entry of the index, or false if its tag has ended. It waits while the tag is undecided.

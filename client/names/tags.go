@@ -67,7 +67,9 @@ func byCompany(d *message.Directory, names []message.Name) map[message.CompanyID
 	return groups
 }
 
-// askTags sends one TAGS, and returns the reply. Stale means that the company's generation differs from the one in d.
+// askTags sends one TAGS, and returns the reply. The question is message.TagsState, for the state of each entry's tag, or
+// message.TagsNames, for the names at the entries' addresses. Stale means that the company's generation differs from the one in
+// d.
 func (nc NameClient) askTags(
 	ctx context.Context, d *message.Directory, c message.CompanyID, question uint64, names ...message.Name,
 ) (*message.Message, error) {
@@ -85,7 +87,7 @@ func (nc NameClient) askTags(
 		return reply, nil
 	}
 
-	if message.GenerationOf(reply.Index) != d.Company(c).Generation {
+	if message.GenerationOf(reply.Index) != d.Company(c).Generation { // a log index includes the generation
 		return nil, message.Errorf(message.Stale, "company %s was restored or recovered during a name lookup; try again", c)
 	}
 	if len(reply.Data) != len(names) { // one byte for each name
@@ -129,6 +131,7 @@ func (nc NameClient) tagStates(
 func InSnapshot(
 	ctx context.Context, nc NameClient, d *message.Directory, companies []message.Company,
 ) (all []message.Name, err error) {
+	// Ask only the frozen companies. The names in other companies, and those without a tag, are listed unchecked.
 	held := slices.DeleteFunc(slices.Clone(d.Names), func(n message.Name) bool {
 		id, _ := n.Address.Company()
 		return !slices.ContainsFunc(companies, func(c message.Company) bool { return c.ID == id })

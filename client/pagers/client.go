@@ -141,7 +141,7 @@ func (pc PagerClient) complete(
 		Document: c.Document,
 		Deadline: time.Now().Add(c.Left),
 	}
-	if c.Partial {
+	if c.Partial { // the reply had no room for the cached document
 		r, err := pc.ask(ctx, message.PagerCached, paging.Request{Namespace: namespace, Token: token, Handle: c.Handle})
 		if err != nil {
 			return nil, err
@@ -157,7 +157,8 @@ func (pc PagerClient) complete(
 	return call, err
 }
 
-// AnswerPager answers a call with the results of a [Handler]. It may be repeated, and the first answer counts. TooOld means that
+// AnswerPager answers a call with the results of a [Handler], which are d and refusal. If both are nil, the answer accepts the
+// write or keeps what is cached. It may be repeated, and the first answer counts. TooOld means that
 // the call ended without an answer. After InvalidArgument, the call is still open.
 func (pc PagerClient) AnswerPager(
 	ctx context.Context,
@@ -231,7 +232,7 @@ func (pc PagerClient) PushDocument(
 	return idempotency.PinResult(ctx, pc.store, func() (documents.Edited, error) {
 		done, err := pc.push(ctx, namespace, id, token, body)
 		if message.CodeOf(err) == message.Missing { // the namespace may have been removed and created again
-			_, err = pc.store.Decided(ctx)
+			_, err = pc.store.Decided(ctx) // updates the cached directory, which push reads
 			if err == nil {
 				done, err = pc.push(ctx, namespace, id, token, body)
 			}
@@ -247,7 +248,7 @@ func (pc PagerClient) push(
 	token uint64,
 	body []byte,
 ) (documents.Edited, error) {
-	target, err := documents.OpenCached(pc.store, pc.store.Directory(), namespace, id)
+	target, err := documents.OpenCached(pc.store, pc.store.Directory(), namespace, id) // the cluster's copy, without the pager
 	if err != nil {
 		return documents.Edited{}, userError(err)
 	}

@@ -54,7 +54,9 @@ func (pc PagerClient) PagerInstances(ctx context.Context) (map[string]Instances,
 
 // announceStandby lists this instance as a standby until ctx ends. A failure affects only the listing.
 func (p *Pager) announceStandby(ctx context.Context) {
-	name := message.PagerLock(p.namespace) + standbyInfix + documents.NewDocumentID()
+	name := message.PagerLock(p.namespace) + standbyInfix + documents.NewDocumentID() // any random ID will do
+
+	// Hold the lock, and acquire it again if it is lost.
 	for {
 		options := locks.Options{TTL: p.cfg.TTL, Holder: p.cfg.Holder, Wait: locks.NoWait}
 		lock, err := locks.Hold(ctx, p.client.locks, name, options)

@@ -133,6 +133,7 @@ func (p *Pager) serveTerm(ctx context.Context) error {
 		return err
 	}
 
+	// Wait for the lock. If another instance has it, Waiting is called, and this one lists itself as a standby meanwhile.
 	var announcer sync.WaitGroup
 	defer announcer.Wait()
 	standby, endStandby := context.WithCancel(ctx)
@@ -155,12 +156,13 @@ func (p *Pager) serveTerm(ctx context.Context) error {
 	t := &term{
 		Pager:      p,
 		lock:       lock,
-		slots:      make(chan struct{}, paging.MaxOpenCalls+paging.MaxCalls),
+		slots:      make(chan struct{}, paging.MaxOpenCalls+paging.MaxCalls), // more than the calls that can be open at once
 		stopActive: func() {},
 		watched:    map[string]bool{},
 	}
 	defer t.end(context.WithoutCancel(ctx))
 
+	// Serve until ctx ends or the lock is lost.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stopWatchingLock := context.AfterFunc(lock.Context(), cancel)
@@ -195,7 +197,7 @@ func (t *term) poll(ctx context.Context) error {
 		next.Watched = unreported[:min(len(unreported), paging.MaxIDs)]
 		b, err := t.client.PollPager(ctx, t.namespace, t.lock.Token(), next)
 		if err != nil {
-			if idempotency.IsCertain(err) || message.CodeOf(err) == message.Fenced {
+			if idempotency.IsCertain(err) || message.CodeOf(err) == message.Fenced { // a final refusal, or the lock is lost
 				return err
 			}
 			wait.Sleep(ctx, retryDelay)
@@ -207,7 +209,7 @@ func (t *term) poll(ctx context.Context) error {
 			unreported = slices.Collect(maps.Keys(t.watched))
 		}
 		next.Cursor = b.Cursor
-		next.Wait = paging.MaxWait
+		next.Wait = paging.MaxWait // the first poll does not wait, so that Config.Active gets its options at once
 
 		if !bytes.Equal(b.Options, t.options) {
 			t.options = b.Options

@@ -85,7 +85,8 @@ func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]by
 	return signed, err
 }
 
-// checkpoint returns a signed tree head that covers the company's log up to entry index. It retries while too few owners answer.
+// checkpoint returns a signed tree head that covers the company's log up to entry index, both as text and parsed. It retries
+// while too few owners answer.
 func (pc ProofClient) checkpoint(
 	ctx context.Context,
 	id message.CompanyID,
@@ -130,6 +131,7 @@ func (pc ProofClient) cosignCheckpoint(
 		return nil, nil, err
 	}
 
+	// Keep the signatures of the newest tree, and find the owners that have not signed that one.
 	newest := slices.MaxFunc(all, func(a, b signature) int {
 		return cmp.Or(cmp.Compare(a.Origin.Generation, b.Origin.Generation), cmp.Compare(a.Size, b.Size))
 	})
@@ -142,6 +144,7 @@ func (pc ProofClient) cosignCheckpoint(
 		m = message.New(message.SIGN)
 		m.Company = c.ID
 		m.Index = newest.index
+		// Index makes an owner catch up first, and the TreeRequest names the tree to sign, in case it has a larger one by then.
 		message.Set(m, message.TreeRequest{Generation: newest.Origin.Generation, Size: uint64(newest.Size)})
 		more, err := pc.collectSignatures(ctx, lagging, m, keys, need-len(all))
 		if err != nil {
@@ -194,7 +197,7 @@ func (pc ProofClient) collectSignatures(
 	// Each reply has only its own signature, so it is checked against a majority of one.
 	single := *keys
 	single.Majority = 1
-	single.Of = nil
+	single.Of = nil                           // the companies that need another number of signatures
 	answers := make(chan answer, len(owners)) // buffered, so that late replies do not block
 	for _, n := range owners {
 		go func() {

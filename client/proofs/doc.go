@@ -7,4 +7,7 @@
 //
 // A checkpoint is returned only with valid signatures of a majority of the owners over the same tree, and a receipt only
 // after it has been verified. docs/design/receipts.md has the design, and package internal/core/snapshots/translog the formats.
+//
+// A checkpoint, or tree head, is the size and root hash of a company's tree. A restore or a recovery starts a new generation of
+// the company, which has a tree of its own. scope.Refuse fails if the context carries a transaction or a snapshot.
 package proofs

@@ -46,7 +46,8 @@ func (pc ProofClient) Continues(
 	return path, err
 }
 
-// fetchProof tries each owner in turn, because one that joined later may lack the old leaves.
+// fetchProof sends a PROVE, and returns the proof's hashes and the text of the leaf, if one was asked for. It tries each owner in
+// turn, because one that joined later may lack the old leaves. It repeats that until ctx ends, unless no owner has the leaves.
 func (pc ProofClient) fetchProof(ctx context.Context, m *message.Message) (path []tlog.Hash, text []byte, err error) {
 	for {
 		pc.caller.Refresh(ctx)

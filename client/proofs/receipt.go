@@ -169,6 +169,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		return Receipt{}, err
 	}
 
+	// Fetch the leaf and its inclusion proof in that tree, and verify the whole receipt as its reader will.
 	text, path, err := pc.Leaf(ctx, of.Company, of.Generation, int64(of.Number+1), int64(of.Number))
 	if err != nil {
 		return Receipt{}, err

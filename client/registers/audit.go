@@ -33,7 +33,7 @@ func (rc RegisterClient) Liars(ctx context.Context) ([]health.Liar, error) {
 		return nil, errUnsigned
 	}
 	rc.backend.Refresh(ctx)
-	lastUsed := rc.shared.signer.lastUsed.Load()
+	lastUsed := rc.shared.signer.lastUsed.Load() // the register that this client has last read or written, or nil
 	return rc.collectLiars(ctx, lastUsed), ctx.Err()
 }
 
@@ -51,12 +51,15 @@ func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterI
 		if err := json.Unmarshal(a.Data, &some); err != nil {
 			return
 		}
-		if len(some) <= len(rc.backend.Directory().Nodes)*2 { // a liar must not flood the client with evidence to verify
+		// A liar must not flood the client with evidence to verify, so ignore a list that is longer than twice the number of
+		// nodes.
+		if len(some) <= len(rc.backend.Directory().Nodes)*2 {
 			stored = append(stored, some...)
 		}
 	})
 	wg.Wait()
 
+	// Keep one valid piece of evidence against each present member. Convicts verifies the signatures, and describes the lie.
 	t := rc.trust()
 	for _, e := range append(stored, found...) {
 		if slices.ContainsFunc(all, func(l health.Liar) bool { return l.Node == e.Member.Node }) {
@@ -87,7 +90,7 @@ func (rc RegisterClient) audit(ctx context.Context, id message.RegisterID) (foun
 	_ = rc.runSigned(limited, read, writes) // if the read fails, there is no value, and so nothing to test
 	found = read.Evidence()
 
-	if r, _ := read.Result(); !r.Tag.IsZero() {
+	if r, _ := read.Result(); !r.Tag.IsZero() { // the register has a value
 		var mu sync.Mutex // guards found
 		t := rc.trust()
 		_ = wait.Each(t.Groups(id).Members(), func(m message.Member) error {
@@ -134,7 +137,8 @@ func (rc RegisterClient) accuse(ctx context.Context, all []signed.Evidence) {
 			m.Value = message.LiarsAccuse
 			m.Data = message.JSON(e)
 			if to != e.Member {
-				wg.Go(func() { _, _ = rc.backend.Call(ctx, to.Node, m, auditTimeout) }) // a replica that keeps lying is accused again
+				// An error is ignored, because a replica that keeps lying will be accused again.
+				wg.Go(func() { _, _ = rc.backend.Call(ctx, to.Node, m, auditTimeout) })
 			}
 		}
 	}

@@ -59,7 +59,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, 
 		err       error
 	}
 	config := d.Registers
-	need := registers.IntersectionSize
+	need := registers.IntersectionSize // of n replicas, how many must answer so that one of them has seen each write
 	if d.Settings.Signed {
 		need = signed.Quorum // includes an honest replica of every write
 	}
@@ -72,13 +72,15 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, 
 		}()
 	}
 
+	// Collect the lists until enough replicas of every shard have answered.
 	var all []uint64
 	var shard []message.Member // the replicas of a shard that lacks a quorum so far
 	listed := map[message.Member]bool{}
 	hasListed := func(m message.Member) bool { return listed[m] }
 	for range config.Members {
 		l := <-lists
-		if message.CodeOf(l.err) == message.Stale && !d.Settings.Signed { // a Byzantine replica could reply Stale forever
+		// One Stale reply restarts the listing, unless the registers are signed: a Byzantine replica could reply Stale forever.
+		if message.CodeOf(l.err) == message.Stale && !d.Settings.Signed {
 			return nil, l.err
 		}
 		listed[l.member] = l.err == nil
@@ -94,6 +96,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, 
 		}
 	}
 
+	// All members have answered or failed, and some shard still lacks a quorum. Find out why.
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
@@ -162,6 +165,7 @@ func ReadQuorum(ctx context.Context, rc RegisterClient, address uint64) (Registe
 	return rc.readQuorum(ctx, message.RegisterID{Address: address})
 }
 
+// readQuorum is ReadQuorum for a register in any space.
 func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID) (Register, error) {
 	if rc.backend.Directory().Settings.Signed {
 		return rc.readSigned(ctx, id)
@@ -169,7 +173,7 @@ func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID) 
 
 	run := rc.newCoordinator(id)
 	defer run.close()
-	run.writeAll = false
+	run.writeAll = false // a majority suffices for writing the value back
 	c := run.call()
 	c.Values = run.order.nearest(nil) // only the nearest replica returns a value that is larger than inlineBytes
 	c.Inline = inlineBytes
@@ -188,6 +192,7 @@ func Overwrite(ctx context.Context, rc RegisterClient, address uint64, tag messa
 	return rc.overwrite(ctx, message.RegisterID{Address: address}, tag, value)
 }
 
+// overwrite is Overwrite for a register in any space.
 func (rc RegisterClient) overwrite(ctx context.Context, id message.RegisterID, tag message.Tag, value []byte) error {
 	if rc.backend.Directory().Settings.Signed {
 		_, err := rc.writeSigned(ctx, id, value)
@@ -196,6 +201,6 @@ func (rc RegisterClient) overwrite(ctx context.Context, id message.RegisterID, t
 
 	run := rc.newCoordinator(id)
 	defer run.close()
-	run.writeAll = false
+	run.writeAll = false // a majority suffices, even under `--acks all`
 	return run.run(ctx, registers.NewWriteWithTag(run.call(), tag, value))
 }

@@ -75,7 +75,8 @@ func KnownLiars(ctx context.Context, rc RegisterClient) []health.Liar {
 	return rc.collectLiars(ctx, rc.shared.signer.lastUsed.Load())
 }
 
-// TakeReadCounts returns and resets the counts of the reads that have not been reported to a node yet.
+// TakeReadCounts returns and resets the counts of the reads that have not been reported to a node yet. Only the client knows how
+// many rounds a read took, so it sends these counts with a later request, for the node's statistics.
 func TakeReadCounts(rc RegisterClient) (oneRound, twoRounds uint64) {
 	return rc.shared.oneRoundReads.Swap(0), rc.shared.twoRoundReads.Swap(0)
 }

@@ -33,15 +33,15 @@ type coordinator struct {
 	id       message.RegisterID
 	number   uint64 // the operation's number: part of a write's tag, and the rotation of the replica order
 	op       *registers.Operation
-	place    *ring.Placement
-	writeAll bool // a put needs all replicas, not a majority
+	place    *ring.Placement // the replicas of each shard, in the configuration that op uses
+	writeAll bool            // a put needs all replicas, not a majority
 	begin    time.Time
 	trace    func(rpc.Event)
 
-	mailbox
-	requests []*request
-	m        message.Message // reused for every request; the Transport does not retain it
-	order    ranking
+	mailbox                      // has the field wake, which signals that replies are waiting
+	requests []*request          // all that this coordinator has allocated, for reuse
+	m        message.Message     // reused for every request; the Transport does not retain it
+	order    ranking             // the replicas in the order of asking, and the expected time of a round (quorumRTT)
 	values   []message.Member    // replicas that a read asks for a value of any size
 	deferred []registers.Request // requests of the current round that wait for the hedge
 
@@ -51,7 +51,9 @@ type coordinator struct {
 	resendAt   time.Time // when unanswered requests are sent again
 
 	// These are rarely needed, and nil until they are.
-	busy         map[message.Member]int   // consecutive Busy replies per replica; negated while no backoff timer runs
+	// busy counts each replica's consecutive Busy replies. The count is positive while a backoff timer runs for that replica, and
+	// negated once the timer has fired.
+	busy         map[message.Member]int
 	configSent   map[message.NodeID]bool  // nodes that were sent this client's configuration since the last resend
 	failed       map[message.NodeID]error // nodes that have failed since the last resend
 	permanentErr error                    // a refusal that retrying cannot fix
@@ -72,7 +74,7 @@ func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 	r.begin = time.Now()
 	r.trace = rc.backend.Tracer()
 	r.writeAll = rc.backend.Directory().Settings.Acks == "all"
-	r.rank(r.begin)
+	r.rank(r.begin) // fills in r.order
 	return r
 }
 
@@ -87,6 +89,7 @@ func (r *coordinator) call() registers.Call {
 	}
 }
 
+// groups returns the replicas of the register: one group, or two during a move.
 func (r *coordinator) groups() registers.Groups { return r.place.Groups(ring.Shard(r.id)) }
 
 // run runs op until it is done or ctx ends.
@@ -105,12 +108,13 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 	r.send(op.Start(), r.begin)
 
 	for !op.Done() {
-		if !stall.CallerWaiting(ctx) {
+		if !stall.CallerWaiting(ctx) { // the caller has given up, so send nothing more
 			return r.contextError(ctx)
 		}
 		if got, ok := r.nextReply(); ok {
 			if got.err == nil {
-				final := got.a.Status == message.Forbidden || got.a.Status == message.Conflict // see Read for Conflict
+				// Conflict means that a read-only client's write-back was refused. Read then starts a new operation.
+				final := got.a.Status == message.Forbidden || got.a.Status == message.Conflict
 				if final {
 					return got.a.Err() // resending cannot help
 				}
@@ -130,6 +134,8 @@ func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 				r.sendDeferred(now)
 			}
 			if !now.Before(r.resendAt) {
+				// Give failed nodes another chance, restart in a newer configuration if there is one, and repeat the open
+				// requests.
 				interval = min(2*interval, max(maxResendInterval, r.order.quorumRTT))
 				r.resendAt = now.Add(interval)
 				clear(r.failed)
@@ -180,7 +186,8 @@ func (r *coordinator) handleReply(got reply) {
 	}
 }
 
-// step passes a reply to the operation. newRound reports that a new round has begun.
+// step passes a reply to the operation, unless it is a failure or a refusal, which step handles itself. next has the requests to
+// send now, and newRound reports that a new round has begun.
 func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) {
 	q := got.q
 	node := q.To.Node
@@ -188,7 +195,7 @@ func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) 
 		if refusals, ok := r.busy[q.To]; ok {
 			r.busy[q.To] = -refusals // its backoff timer no longer runs
 		}
-		if round, _ := r.op.Phase(); q.ID == round { // the request still belongs to the current round
+		if round, _ := r.op.Phase(); q.ID == round { // a request's ID is that of its round, so this one is still current
 			r.sendRequest(q, got.at)
 		}
 		return nil, false
@@ -251,7 +258,8 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 			return nil, false
 		}
 		Learn(r.rc, c)
-		next = r.followConfig(context.Background(), false)
+		const refresh = false // so the context is not used
+		next = r.followConfig(context.Background(), refresh)
 		if len(next) > 0 {
 			clear(r.failed)
 		}
@@ -265,6 +273,7 @@ func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound
 		return nil, false
 	}
 
+	// Send the configuration. When the replica has accepted it, nextReply reports errRetry, and step sends the request again.
 	if r.configSent == nil {
 		r.configSent = map[message.NodeID]bool{}
 	}
@@ -311,6 +320,7 @@ func (r *coordinator) backOff(q registers.Request) {
 	r.busy[q.To] = refusals
 	interval := busyBackoff.Delay(refusals - 1)
 	req := r.allocRequest(q)
+	// When the timer fires, it puts errRetry into the mailbox as if that were the reply to req.
 	req.backoff = time.AfterFunc(interval/2+rand.N(interval), func() { req.Done(0, nil, errRetry) })
 }
 
@@ -373,9 +383,9 @@ func (r *coordinator) suspectSilent() {
 func (r *coordinator) contextError(ctx context.Context) error {
 	outcome := "nothing was read"
 	_, kind := r.op.Phase()
-	if r.op.Chosen() {
+	if r.op.Chosen() { // a write has chosen its tag, and may have reached a replica
 		outcome = "the outcome is unknown: the write may still take effect"
-	} else if kind == registers.GetTag {
+	} else if kind == registers.GetTag { // a write that is still in its first round
 		outcome = "nothing was changed"
 	}
 
@@ -386,6 +396,7 @@ func (r *coordinator) contextError(ctx context.Context) error {
 		return message.Errorf(message.CodeOf(r.permanentErr), "%s: %v; %s", registerName(r.id), r.permanentErr, outcome)
 	}
 
+	// Blame only the replicas that have failed or are overdue. op.Missing is the number of replies that the round still needs.
 	var silent []message.NodeID
 	waiting := r.op.Waiting()
 	for _, m := range waiting {

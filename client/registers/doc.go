@@ -30,6 +30,14 @@
 //   - A liar is a replica of signed registers that breaks the protocol. Evidence is signed statements that prove it, and an audit
 //     tests the replicas in order to obtain evidence. The trust (signed.Trust) has the members and keys by which signatures are
 //     verified.
+//   - A read-only client may not supply a value to a replica. Under `--acks all`, a write needs all replicas instead of a
+//     majority.
+//   - Labels such as REGISTER1 and SIGNED6 name the invariants of the two protocol packages.
+//
+// In the code, m is a request and a is its reply. Backend.Directory returns the cached directory, Decided reads the current one,
+// and Refresh takes it from any node. scope.Refuse fails if the context carries a transaction or a snapshot, in which registers
+// cannot take part. A request's Length is set to message.KnowsLayouts to declare that the client knows how replicas are spread
+// over zones and hosts. Without that, a node would take it for an older client's request (see [Coordinate]).
 //
 // # Invariants
 //

@@ -13,10 +13,10 @@ import (
 // abandoned request is not reused, because its reply may be arriving.
 type request struct {
 	r           *coordinator
-	q           registers.Request
+	q           registers.Request // what the operation has asked to send
 	begin       time.Time
-	sendsConfig bool // it is a REGCONF, after which q is sent again
-	inUse       bool
+	sendsConfig bool        // it is a REGCONF, after which q is sent again
+	inUse       bool        // from allocRequest until nextReply has taken its reply
 	abandoned   bool        // its reply is no longer awaited
 	id          uint64      // for Transport.Forget
 	backoff     *time.Timer // the timer after which q is sent again; nil if there is none
@@ -60,7 +60,8 @@ func (req *request) cancel() {
 // Alive implements transport.Sink. Registers do not request signs of life.
 func (*request) Alive(uint64) {}
 
-// Done implements transport.Sink. Any goroutine may call it.
+// Done receives the reply to req, and puts it into the mailbox. It implements transport.Sink, and any goroutine may call it. The
+// first parameter is the tag that was passed to Transport.Ask, which is not needed here.
 func (req *request) Done(_ uint64, a *message.Message, err error) {
 	box := &req.r.mailbox
 	box.mu.Lock()
@@ -82,7 +83,7 @@ func (r *coordinator) nextReply() (reply, bool) {
 		clear(r.queue)
 		r.queue = r.queue[:0]
 		r.read = 0
-		r.want = r.op.Missing()
+		r.want = r.op.Missing() // the number of replies that the round still needs
 		if r.trace != nil {
 			r.want = 1 // so that the trace shows when each reply arrived
 		}
@@ -99,7 +100,7 @@ func (r *coordinator) nextReply() (reply, bool) {
 		ok := got.a.Status == message.Done
 		r.rc.shared.observeReply(req.q.To.Node, got.at.Sub(req.begin), got.at, ok)
 		if req.sendsConfig && ok {
-			out.err = errRetry // the replica now has the configuration
+			out.err = errRetry // the replica now has the configuration, so make the coordinator send q again
 		}
 	}
 	req.inUse = false
@@ -110,7 +111,7 @@ func (r *coordinator) nextReply() (reply, bool) {
 // counted or abandoned, because nothing else resends to that replica while it runs.
 const maxInFlight = 4
 
-// allocRequest returns an unused request for q.
+// allocRequest returns an unused request for q. If too many requests to the same replica are outstanding, it abandons the oldest.
 func (r *coordinator) allocRequest(q registers.Request) *request {
 	var free, oldest *request
 	inFlight := 0 // to the same replica
@@ -167,7 +168,7 @@ func (r *coordinator) sendRequest(q registers.Request, now time.Time) {
 func (r *coordinator) transmit(req *request, m *message.Message, now time.Time) {
 	to := req.q.To.Node
 	m.Target = to
-	m.Final = to
+	m.Final = to // the node for which the message is meant, even if others relay it
 	if r.trace != nil {
 		m.Flags |= message.Traced
 		r.traceMessage(m)
@@ -196,7 +197,7 @@ func (r *coordinator) close() {
 		req.q = registers.Request{}
 	}
 	if inFlight {
-		return // a reply may be arriving
+		return // a reply may be arriving, which must not reach the mailbox of another operation
 	}
 
 	// Leave no pending wake-up and no references for the next operation.

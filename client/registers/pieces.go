@@ -22,6 +22,7 @@ const maxPiecePages = 256
 func StoredPieces(ctx context.Context, rc RegisterClient) map[message.RegisterID]bool {
 	var mu sync.Mutex // guards stored
 	stored := map[message.RegisterID]bool{}
+	// Errors are ignored, because the result is only a hint.
 	_ = wait.Each(rc.backend.Directory().Registers.Members, func(member message.Member) error {
 		pieces, err := rc.listPieces(ctx, member.Node)
 		mu.Lock()

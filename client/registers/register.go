@@ -93,8 +93,8 @@ func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Regist
 		return rc.readSigned(ctx, id)
 	}
 	for {
-		// Conflict means that a read-only client has seen an unfinished write, and that the replica which had it has failed since.
-		// The value cannot be written back, so the read starts again.
+		// A read that sees an unfinished write must write the value back. A read-only client may not supply a value, so it
+		// depends on the replica that has it. Conflict means that this replica has failed since, and the read then starts again.
 		got, err := rc.readOnce(ctx, id)
 		if message.CodeOf(err) != message.Conflict {
 			return got, err
@@ -102,6 +102,7 @@ func Read(ctx context.Context, rc RegisterClient, id message.RegisterID) (Regist
 	}
 }
 
+// readOnce is one attempt to read an unsigned register.
 func (rc RegisterClient) readOnce(ctx context.Context, id message.RegisterID) (Register, error) {
 	run := rc.newCoordinator(id)
 	defer run.close()
@@ -140,15 +141,17 @@ func (rc RegisterClient) WriteRegister(ctx context.Context, address uint64, valu
 	id := message.RegisterID{Address: address}
 	// A signed tag is certified for one writer, so a retry by another process could not reuse it.
 	idempotent := rc.backend.Key() != nil && len(value) <= message.MaxData && !rc.backend.Directory().Settings.Signed
-	if idempotent && rpc.Supports(ctx, rc.backend, directory.CanDeduplicate) == nil {
+	if idempotent && rpc.Supports(ctx, rc.backend, directory.CanDeduplicate) == nil { // older data formats cannot pin the tag
 		return rc.writeIdempotent(ctx, id, value)
 	}
 	return Write(ctx, rc, id, value)
 }
 
-// writeIdempotent is WriteRegister under an idempotency key. Replicas keep no log, so the directory pins the write's tag.
-// Storing the same tag again has no effect, however late it arrives.
+// writeIdempotent is WriteRegister under an idempotency key. Replicas keep no log in which they could recognize a retry. So the
+// first attempt chooses the write's tag and pins (stores) it in the directory, and every attempt writes under that tag. Storing
+// the same tag again has no effect, however late it arrives.
 func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.RegisterID, value []byte) (message.Tag, error) {
+	// Use a key that is derived from the caller's. The label ties the pinned tag to this register and this value.
 	rc.backend = idempotency.Subkey(rc.backend, "register")
 	label := fmt.Sprintf("tag %d %x", id.Address, sha256.Sum256(value))
 	tag, err := idempotency.Pin(ctx, rc.backend, label, func() (message.Tag, error) {
@@ -190,7 +193,7 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 // for older clients, which do not know how replicas are spread over zones and hosts, and so would ask the wrong ones.
 func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*message.Message, error) {
 	a := m.Answer(message.Done, "")
-	a.SetReplica(m.RegisterEpoch(), m.Incarnation())
+	a.SetReplica(m.RegisterEpoch(), m.Incarnation()) // echo them, so that the client accepts the reply as that replica's
 	if m.Op == message.REGLIST {
 		all, err := rc.addresses(ctx, m.Register().Address, listPage)
 		rows := make([]Entry, len(all))
@@ -208,6 +211,7 @@ func Coordinate(ctx context.Context, rc RegisterClient, m *message.Message) (*me
 		return a, run.run(ctx, registers.NewWriteWithTag(run.call(), m.Tag(), m.Data))
 	}
 
+	// REGTAG and REGGET both become a read.
 	got, err := Read(ctx, rc, m.Register())
 	if err != nil && message.CodeOf(err) != message.NotWritten {
 		return nil, err

@@ -76,10 +76,11 @@ func (rc RegisterClient) trust() *signed.Trust {
 	}
 }
 
+// readSigned reads a signed register.
 func (rc RegisterClient) readSigned(ctx context.Context, id message.RegisterID) (Register, error) {
 	rc.shared.signer.lastUsed.Store(&id)
 	op := signed.NewRead(rc.trust(), id, newNonce())
-	const writes = false
+	const writes = false // a read needs no writer key
 	r, err := rc.runAndAccuse(ctx, op, writes)
 	if err != nil {
 		return Register{}, withOutcome(err, "nothing was read")
@@ -95,6 +96,7 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 	s := rc.shared.signer
 	s.lastUsed.Store(&id)
 
+	// Make sure that the directory lists this client's key, and that abandoned writes do not pile up.
 	err := ListKey(ctx, rc)
 	other, tooMany := s.tooManyUnfinished()
 	if tooMany && err == nil {
@@ -103,7 +105,7 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 
 	var op *signed.Operation // nil if the write has not begun
 	var r signed.Record
-	var writeErr error
+	var writeErr error // of the write itself, whereas err is from the steps before it
 	if err == nil {
 		err = rc.withWriteLock(ctx, id, func() {
 			op = signed.NewWrite(rc.trust(), id, newNonce(), s.key(), slices.Clone(value)) // op may outlive this call
@@ -114,7 +116,7 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 	switch {
 	case err == nil && writeErr == nil:
 		return r.Tag, nil
-	case op != nil && op.Chosen():
+	case op != nil && op.Chosen(): // the write has chosen its tag, so a replica may have its value
 		return message.Tag{}, withOutcome(writeErr, "the outcome is unknown: the write may still take effect")
 	case op != nil:
 		err = writeErr
@@ -125,7 +127,7 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 // runSignedWrite runs a write while the register's writeLock is held. If the write is abandoned after it chose its tag, it
 // is recorded, and the next write finishes it.
 func (rc RegisterClient) runSignedWrite(ctx context.Context, id message.RegisterID, op *signed.Operation) (signed.Record, error) {
-	const writes = true
+	const writes = true // the directory must list this client's key
 	r, err := rc.runAndAccuse(ctx, op, writes)
 
 	s := rc.shared.signer
@@ -152,6 +154,7 @@ func (s *signer) tooManyUnfinished() (id message.RegisterID, many bool) {
 // itself.
 func (rc RegisterClient) withWriteLock(ctx context.Context, id message.RegisterID, do func()) error {
 	s := rc.shared.signer
+	// Find or create the register's lock. The last user deletes it.
 	s.mu.Lock()
 	lock := s.locks[id]
 	if lock == nil {
@@ -208,7 +211,7 @@ func CopyRegister(ctx context.Context, rc RegisterClient, id message.RegisterID,
 		return message.Tag{}, err
 	}
 	if rc.trust().Registers.Epoch < epoch {
-		rpc.CurrentDirectory(ctx, rc.backend)
+		rpc.CurrentDirectory(ctx, rc.backend) // updates the cached directory, and so the trust
 	}
 	t := rc.trust()
 	if t.Registers.Epoch != epoch {

@@ -31,10 +31,10 @@ type signedCoordinator struct {
 	replies    chan signedReply // a reply that does not fit is dropped, and its request resent
 	cancels    []func()         // of the requests that have been sent, oldest first
 	timer      *time.Timer
-	backoff    time.Duration                       // wait before the round is resent
-	earlyRetry bool                                // a refusal has shortened the wait
-	refused    map[message.NodeID]message.Code     // refusals since the round was last sent
-	refusals   map[message.NodeID]*message.Message // each node's last refusal in this round, for the error text
+	backoff    time.Duration                       // the wait before a resend; at least minResendInterval unless refused
+	earlyRetry bool                                // a refusal has shortened the timer to backoff; handleReply sets it, and send clears it
+	refused    map[message.NodeID]message.Code     // refusals since the round was last sent, which resend counts
+	refusals   map[message.NodeID]*message.Message // each node's last refusal in the whole round, for the error text
 }
 
 type signedReply struct {
@@ -75,7 +75,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 	defer r.cancelOldest(0) // cancels all requests
 	defer r.timer.Stop()
 
-	// Replies can be verified only with the keys of their replicas.
+	// Replies can be verified only with the keys of their replicas. If one of those is unknown, look for a newer directory.
 	t := rc.trust()
 	if slices.ContainsFunc(op.Waiting(), func(m message.Member) bool { return !t.Knows(m) }) {
 		rc.backend.Refresh(ctx)
@@ -83,7 +83,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 	op.Follow(rc.trust()) // adopts a newer configuration, if there is one
 
 	r.newRound()
-	for !op.Done() && stall.CallerWaiting(ctx) {
+	for !op.Done() && stall.CallerWaiting(ctx) { // stop sending once the caller has given up
 		select {
 		case got := <-r.replies:
 			r.handleReply(got)
@@ -109,6 +109,7 @@ func (r *signedCoordinator) cancelOldest(keep int) {
 	}
 }
 
+// newRound resets the backoff, and sends the request of the operation's current round.
 func (r *signedCoordinator) newRound() {
 	r.backoff = refusalBackoff.First
 	r.roundStart = time.Now()
@@ -126,16 +127,16 @@ func (r *signedCoordinator) send() {
 	clear(r.refused)
 	r.earlyRetry = false
 	r.timer.Reset(max(r.backoff, minResendInterval))
-	r.cancelOldest(maxInFlight * signed.MaxReplicas)
+	r.cancelOldest(maxInFlight * signed.MaxReplicas) // bounds the requests that silent replicas leave open
 
 	template := r.op.Request().Message()
-	round := r.op.Rounds()
+	round := r.op.Rounds()                  // the number of rounds so far identifies the current one
 	template.Epoch = r.rc.trust().Directory // the epoch of the client's directory
 	for _, to := range waiting {
 		m := *template
 		m.Target = to.Node
 		m.Final = to.Node
-		if m.Op == message.REGSHOW {
+		if m.Op == message.REGSHOW { // the query of a signed register
 			oneRound, twoRounds := TakeReadCounts(r.rc) // for the node's statistics
 			m.SetReadCounts(oneRound, twoRounds)
 		}
@@ -157,6 +158,7 @@ func (r *signedCoordinator) send() {
 	}
 }
 
+// handleReply passes a reply of the current round to the operation. A refusal only shortens the wait before the next resend.
 func (r *signedCoordinator) handleReply(got signedReply) {
 	r.traceMessage(got.a)
 	if got.round != r.op.Rounds() {
@@ -175,7 +177,7 @@ func (r *signedCoordinator) handleReply(got signedReply) {
 
 	a, err := signed.ParseReply(got.a.Data)
 	if err != nil {
-		return
+		return // a malformed reply counts as none
 	}
 	if roundEnded := r.op.Step(a); roundEnded {
 		r.newRound()
@@ -193,7 +195,8 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 		}
 	}
 
-	// The longer the round has taken, the harder the client looks for a newer configuration.
+	// The longer the round has taken, the harder the client looks for a newer configuration: Refresh asks one node, and
+	// LearnNewestDirectory asks all. If no refusal has shortened the wait, it has lasted at least minResendInterval.
 	if !r.earlyRetry {
 		r.backoff = max(r.backoff, minResendInterval)
 	}
@@ -211,7 +214,7 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 		}
 	}
 
-	if r.op.Follow(rc.trust()) {
+	if r.op.Follow(rc.trust()) { // the operation has restarted in a newer configuration
 		r.newRound()
 	} else if len(r.replies) == 0 {
 		r.send()

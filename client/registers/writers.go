@@ -33,7 +33,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	if !rc.backend.Directory().Settings.Signed {
 		return nil
 	}
-	if rc.trust().MayWrite(rc.Writer()) == nil {
+	if rc.trust().MayWrite(rc.Writer()) == nil { // the key is already listed
 		return nil
 	}
 
@@ -52,14 +52,15 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	if rc.shared.cfg.InNode {
 		w.Node = &rc.shared.cfg.Home
 	}
-	s.listed.Store(true)
+	s.listed.Store(true) // for Close; set it first, because the change may commit even if it returns an error
 	if err := rc.changeWriter(ctx, message.KeyRegister, w); err != nil {
 		return fmt.Errorf("register this client's key in the directory: %w", err)
 	}
-	return rc.trust().MayWrite(w.Key)
+	return rc.trust().MayWrite(w.Key) // nil if the directory now lets the key write
 }
 
-// changeWriter commits one step of REGKEY and, unless the writer is leaving, reads the resulting directory.
+// changeWriter changes the directory's list of writers. step says whether to add, remove, ban or unban w. Except after a removal,
+// changeWriter then reads the resulting directory, so that the cached one shows the change.
 func (rc RegisterClient) changeWriter(ctx context.Context, step uint64, w message.Writer) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err

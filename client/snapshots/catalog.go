@@ -31,7 +31,7 @@ func (sc SnapshotClient) FindSnapshot(ctx context.Context, prefix string) (messa
 	return message.FindSnapshot(all, prefix)
 }
 
-// listTimeout is half the time for which the nodes keep a snapshot that the directory does not list (SNAPSHOTS5).
+// listTimeout is half the time for which the nodes keep a snapshot that the directory does not list.
 const listTimeout = time.Minute
 
 // addToList commits a change of the directory that lists a snapshot which was just stored. It gives up after
@@ -53,7 +53,7 @@ func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change an
 
 // DropSnapshot removes a snapshot. The nodes then delete the chunks that no other snapshot needs.
 func (sc SnapshotClient) DropSnapshot(ctx context.Context, id string) error {
-	m := message.New(message.FORGET)
+	m := message.New(message.FORGET) // removes the snapshot from the directory's list
 	m.Data = []byte(id)
 	return idempotency.Once(ctx, sc.backend, message.FORGET, func(b Backend) error { return b.Commit(ctx, m) })
 }

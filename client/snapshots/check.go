@@ -14,10 +14,10 @@ import (
 
 // CheckResult is the result of CheckSnapshot.
 type CheckResult struct {
-	Bytes  uint64            `json:"bytes"` // bytes of the heap that were read
-	Nodes  []message.Checked `json:"nodes"` // each node's report on its own copy
-	Silent []message.NodeID  `json:"silent,omitempty"`
-	Loss   past.Loss         `json:"loss"` // data of which no node has an intact copy
+	Bytes  uint64            `json:"bytes"`            // bytes of the heap that were read
+	Nodes  []message.Checked `json:"nodes"`            // each node's report on its own copy
+	Silent []message.NodeID  `json:"silent,omitempty"` // the nodes that gave no report
+	Loss   past.Loss         `json:"loss"`             // data of which no node has an intact copy
 }
 
 // Repaired returns the number of damaged chunks that were repaired.
@@ -40,7 +40,7 @@ func (c CheckResult) Finding() string {
 		}
 
 		switch {
-		case n.Anew:
+		case n.Anew: // the metadata of the node's store was damaged
 			words = append(words, fmt.Sprintf("node %s had a corrupt copy and is fetching it again", n.Node))
 		case n.Mended == 1:
 			words = append(words, fmt.Sprintf("node %s had 1 corrupt chunk, repaired from %s", n.Node, source))
@@ -71,14 +71,15 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 	if err != nil {
 		return c, err
 	}
-	c.Bytes, err = p.Verify()
-	code := message.CodeOf(err)
+	var verifyErr error
+	c.Bytes, verifyErr = p.Verify()
+	code := message.CodeOf(verifyErr)
 	if code != message.Missing && code != message.Corrupt {
-		return c, err
+		return c, verifyErr
 	}
 
 	// Some data is unreadable. That is no loss if the snapshot has been removed meanwhile, so check that it is still listed.
-	loss, lossErr := p.Lost()
+	loss, lossErr := p.Lost() // finds out what is affected
 	if _, err := sc.FindSnapshot(ctx, id); err != nil {
 		return c, err
 	}
@@ -97,11 +98,11 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 	case loss.Registers:
 		return c, message.Errorf(message.Corrupt, "no reachable node has an intact copy of the registers")
 	}
-	return c, err
+	return c, verifyErr // Lost has found nothing, so report what Verify met
 }
 
-// checkCopies has every node verify and repair its copy of a snapshot. It returns their reports and the nodes that gave none, even
-// with an error.
+// checkCopies has every node verify and repair its copy of a snapshot. It returns their reports, and the nodes that gave none.
+// Both lists are returned with an error too.
 func (sc SnapshotClient) checkCopies(
 	ctx context.Context,
 	d *message.Directory,
@@ -110,6 +111,7 @@ func (sc SnapshotClient) checkCopies(
 	var mu sync.Mutex // guards reports, silent and failed
 	var failed error
 	var wg sync.WaitGroup
+	// The polls only follow the nodes' work counters, so they name no snapshot.
 	mon := sc.monitor(ctx, d.Present(), task{doing: "checking the copies", id: noSnapshot})
 	for _, n := range d.Present() {
 		wg.Go(func() {
@@ -127,6 +129,7 @@ func (sc SnapshotClient) checkCopies(
 			case err == nil:
 				reports = append(reports, report)
 			case code == message.Corrupt || code == message.Busy || code == message.Forbidden:
+				// The node has answered, but has found damage or has refused the check. Any other error counts as silence.
 				failed = err
 			default:
 				silent = append(silent, n.ID)

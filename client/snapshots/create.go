@@ -67,7 +67,8 @@ func (sc SnapshotClient) SnapWithout(ctx context.Context, note string, without .
 	return idempotency.Decide(ctx, sc.backend, message.KEEP, run, resume)
 }
 
-// create takes a snapshot, in the steps that the package comment lists. row is the start of its entry in the directory's list.
+// create takes a snapshot, in the steps that the package comment lists. row is its entry for the directory's list, with the
+// fields that the caller knows. persist fills in the others.
 func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, without ...message.CompanyID) (CreateResult, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return CreateResult{}, err
@@ -95,7 +96,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	}
 
 	// The cut is tried even if the registers are unavailable, so that the error names all that has to be left out.
-	omitted := slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })
+	omitted := slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers }) // companies only
 	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular, omitted...)
 	s.registers = registers
 	if len(s.unreachable) > 0 {
@@ -125,7 +126,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 type consistentCut struct {
 	dir          *message.Directory
 	companies    []message.Company
-	names        []message.Name               // those that the directory lists; the companies store all of them
+	names        []message.Name               // the names of allocations that the manifest lists; set by readMetadata
 	token        uint64                       // identifies the cut in all requests about it
 	at           time.Time                    // the instant
 	waited       time.Duration                // how long writes may have been blocked
@@ -153,7 +154,7 @@ func (sc SnapshotClient) cut(
 			return s, nil
 		}
 
-		// Dirty pages of mapped allocations may be what prevents the freeze.
+		// A program that maps an allocation may have dirty pages, whose lease prevents the freeze. Save those, and try again.
 		code := message.CodeOf(err)
 		freezeRefused := len(s.unreachable) > 0 || code == message.Leased
 		if try == 1 && freezeRefused && sc.backend.SaveMapped(ctx, s.companies) {
@@ -190,6 +191,7 @@ func (sc SnapshotClient) tryCut(
 			return s, message.Errorf(message.InvalidArgument, "cannot leave out company %s: the heap has companies 1 to %d", id, len(s.dir.Companies)-1)
 		}
 	}
+	// The directory, which comes first, is never frozen.
 	s.companies = slices.DeleteFunc(slices.Clone(s.dir.Companies[1:]), func(c message.Company) bool {
 		return slices.Contains(without, c.ID)
 	})
@@ -199,8 +201,8 @@ func (sc SnapshotClient) tryCut(
 		return s, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	s.receiptTrees = map[message.CompanyID]string{}
-	// The token's lowest bit is message.SnapIrregular. The next bit is always set, so that the token is neither 0 nor a
-	// directory.PauseToken.
+	// The token's lowest bit tells the nodes whether the freeze is irregular. The next bit is always set, so that the token is
+	// neither 0 nor one of those with which a restore pauses the directory (directory.PauseToken).
 	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular
 	s.stopPolls = func() {}
 
@@ -223,7 +225,7 @@ func (sc SnapshotClient) tryCut(
 	}
 	s.at = time.Now()
 	if err == nil {
-		err = sc.broadcastStep(freeze, &s, cutStep, 0)
+		err = sc.broadcastStep(freeze, &s, cutStep, 0) // only SnapHold has a length
 	}
 
 	s.waited = time.Since(begin)
@@ -296,7 +298,7 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 			m.Length = length
 			a, err := sc.backend.Do(ctx, companies[i].ID, m)
 			if err == nil {
-				prepared[i] = a.SnapReply().Prepared
+				prepared[i] = a.SnapReply().Prepared // the number of the company's prepared transactions
 				err = a.Err()
 			}
 			errs[i] = err
@@ -344,7 +346,7 @@ func (sc SnapshotClient) settlePrepared(ctx context.Context, s consistentCut) er
 			return err
 		}
 
-		doubts, err := message.ParseDoubts(a.Data)
+		doubts, err := message.ParseDoubts(a.Data) // each has a prepared transaction, and the home company that decides it
 		settle := func(d message.Doubt) error { return sc.backend.Settle(ctx, c, d.Home, d.Txn) }
 		for batch := range slices.Chunk(doubts, settleBatchSize) {
 			err = cmp.Or(err, wait.Each(batch, settle))
@@ -358,9 +360,9 @@ const settleBatchSize = 32
 
 // companyImage is the image (chunk tree) of one company, and the owners that report having it.
 type companyImage struct {
-	message.Kept
-	name  image.Name
-	nodes []message.NodeID
+	message.Kept // an owner's reply to KEPT: the image's name as text, its receipt tree, and its sizes
+	name         image.Name
+	nodes        []message.NodeID
 }
 
 // awaitImages waits for the image of every company of a cut. doing describes the wait to the user.
@@ -387,6 +389,7 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// Ask each voting owner for its image.
 	replies := make(chan reply, len(c.Owners))
 	voters := 0
 	for _, o := range c.Owners {
@@ -408,6 +411,7 @@ func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Co
 		}()
 	}
 
+	// Group the replies by image, until one image has a majority.
 	byImage := map[string]*companyImage{}
 	var failed error
 	for received := 0; received < voters; received++ {
@@ -464,12 +468,14 @@ func (sc SnapshotClient) persist(
 	if directory.HasTags(s.dir) { // from data format 6 on
 		record.Format = s.dir.Format()
 		record.Incomplete = row.Incomplete
+		// MoreNames says that the companies store names which record.Names lacks, so a restore must rebuild the directory's
+		// index.
 		record.MoreNames = s.dir.MoreNames || s.dir.Reindexing()
 	}
 	record.Registers = s.registers.set
 	if record.Registers != nil {
 		row.Registers = record.Registers.Count
-		row.Added = s.registers.upload.added
+		row.Added = s.registers.upload.added // Added counts the bytes that no earlier snapshot had stored
 	}
 
 	doing := "writing the snapshot"
@@ -481,7 +487,7 @@ func (sc SnapshotClient) persist(
 		return row, err
 	}
 
-	names := make([]image.Name, len(images))
+	names := make([]image.Name, len(images)) // the hashes of the images, not the names of allocations
 	for i, img := range images {
 		record.Companies = append(record.Companies, s.companies[i].ID)
 		names[i] = img.name
@@ -490,7 +496,7 @@ func (sc SnapshotClient) persist(
 		row.Size += img.Size
 		row.Added += img.Added
 	}
-	s.tables = sc.wholeTables(ctx, s.dir, record.Companies, names)
+	s.tables = sc.wholeTables(ctx, s.dir, record.Companies, names) // without those that were being dropped
 	record.Tables = s.tables
 
 	manifest := past.Piece(record, names)

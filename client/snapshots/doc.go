@@ -38,6 +38,14 @@
 //   - A freeze is irregular (message.SnapIrregular) if its client does not promise to poll the nodes once a second. The nodes
 //     then do not take its silence for its death.
 //   - A step of a context is one period of waiting with its own timeout (wait.Step).
+//   - The work counter of a node is the number of bytes that it has processed for snapshots. A monitor polls it, and a request
+//     through the monitor (monitor.call) waits for as long as it grows.
+//   - A joining owner is a learner, which does not count toward a majority.
+//   - A company's receipt tree is the Merkle tree of its receipts. A restore passes it on to the next generation.
+//
+// In the code, Backend.Directory returns the cached directory, and Backend.Decided reads the current one. wait.Report tells the
+// user of progress. idempotency.Decide(ctx, b, op, run, resume) calls run, unless an earlier attempt under the same idempotency
+// key has already committed op in the directory. It then calls resume with the data of that commit.
 //
 // # Invariants
 //

@@ -38,7 +38,7 @@ func (sc SnapshotClient) wholeTables(
 	}
 	record := message.SnapshotRecord{Companies: companies, Tables: suspects}
 	captured := past.OpenImages(NewChunkReader(ctx, sc, nodes), record, images)
-	whole = append(whole, captured.Tables()...)
+	whole = append(whole, captured.Tables()...) // Tables returns the suspects that have no marker in the images
 	return slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return !hasTable(whole, t) })
 }
 

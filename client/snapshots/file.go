@@ -28,7 +28,7 @@ type File struct {
 	message.Snapshot
 	Since  string `json:"since,omitempty"` // the base snapshot of an incremental file
 	Bytes  uint64 `json:"bytes"`           // size of the file
-	Pieces int    `json:"pieces"`
+	Pieces int    `json:"pieces"`          // the number of chunks in the file
 	Known  bool   `json:"known,omitempty"` // the cluster already had the snapshot
 	// TableCount is set only by an import.
 	message.TableCount
@@ -73,6 +73,7 @@ func (sc SnapshotClient) SaveSnapshot(
 		}
 	}
 
+	// Copy the chunks of each part from the nodes that should have it.
 	out := image.NewFileWriter(&progressCounter{Writer: w, report: progress}, base, known)
 	p, err := past.Open(NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), name)
 	if err != nil {
@@ -125,7 +126,7 @@ func (sc SnapshotClient) chunkNames(
 // the manifest.
 func (sc SnapshotClient) sourceNodes(d *message.Directory, id message.CompanyID) []message.NodeID {
 	all := ring.SnapshotNodes(d, id)
-	for _, n := range d.From(sc.backend.Home()) {
+	for _, n := range d.From(sc.backend.Home()) { // all nodes, starting with the user's
 		if !slices.Contains(all, n.ID) {
 			all = append(all, n.ID)
 		}
@@ -176,10 +177,13 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	if err := directory.CanSnap(d); err != nil {
 		return f, err
 	}
-	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil { // a retry may find its own snapshot on the full list
+	// Refuse a full list before the upload. A request with an idempotency key goes on, because it may be a retry whose own
+	// snapshot has filled the list.
+	if len(d.Snapshots) >= message.MaxSnapshots && sc.backend.Key() == nil {
 		return f, message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots; remove one with `snap rm ID`", len(d.Snapshots))
 	}
 
+	// Upload the file's chunks to one node, preferably the user's. The other nodes fetch them once the snapshot is listed.
 	var nodes []message.NodeID
 	for _, n := range d.From(sc.backend.Home()) {
 		nodes = append(nodes, n.ID)
@@ -259,6 +263,8 @@ func (sc SnapshotClient) commitImport(
 		return f, err
 	}
 
+	// Complete the snapshot's entry for the list. file.Images has the name of each company's image, and file.Parts has the root
+	// chunks that were in the file.
 	f.TakenMS = file.Record.TakenMS
 	f.Note = file.Record.Note
 	f.Companies = len(file.Images)
@@ -309,7 +315,7 @@ type uploader struct {
 	sc    SnapshotClient
 	ctx   context.Context //nolint:containedctx // it lives for one call
 	node  message.NodeID
-	token uint64
+	token uint64   // identifies the upload in all its requests
 	mon   *monitor // a request may take long, because the node fetches the chunks that the file omits
 
 	batch    []byte     // encoded chunks that have not been sent
@@ -333,7 +339,7 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 
 	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
 	for _, u.node = range nodes {
-		_, err := sc.backend.Call(ctx, u.node, message.New(message.TEST), rpc.StatusTimeout)
+		_, err := sc.backend.Call(ctx, u.node, message.New(message.TEST), rpc.StatusTimeout) // a ping, to skip a dead node quickly
 		if err == nil {
 			// An empty batch with no chunks before it opens the upload. That may take long if the node has to create its store.
 			err = u.notify(ctx, message.StoreChunks, 0, stallTimeout)
@@ -411,7 +417,7 @@ func (u *uploader) send() error {
 	go func() { // ends with ctx
 		a, err := u.mon.call(u.ctx, u.node, u.request(message.StoreChunks, data, before))
 		if err == nil {
-			u.added = a.Value // published by the send on result
+			u.added = a.Value // no lock is needed, because it is read only after wait has received the result
 		}
 		result <- err
 	}()
@@ -462,7 +468,7 @@ func (u *uploader) close() {
 }
 
 // pendingPart describes the first part of a snapshot that no majority of its nodes stores, or returns "". blocked means that too
-// few of those nodes have answered.
+// few of those nodes have answered. copies is indexed by node, and has nil for a node that has not answered.
 func pendingPart(d *message.Directory, parts []message.CompanyID, copies []*message.Copy) (text string, blocked bool) {
 	for _, c := range parts {
 		all := ring.SnapshotNodes(d, c)
@@ -491,7 +497,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 	parts, _ := past.Parts(file.Record, file.Images)
 	mon := sc.monitor(ctx, sc.backend.Directory().Present(), task{id: id})
 	defer mon.stop()
-	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode)
+	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode) // ends when no node has made progress for stallTimeout
 	defer cancel()
 
 	// The step timeout limits only the time in which too few owners answer, so it restarts whenever enough of them do.

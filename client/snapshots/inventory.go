@@ -20,7 +20,8 @@ func (sc SnapshotClient) copiesOf(ctx context.Context, d *message.Directory, id 
 	return askKept[*message.Copy](ctx, sc.backend, d, []byte(id), rpc.StatusTimeout)
 }
 
-// askKept sends KEPT to every node. The result is indexed by node, and nil for nodes that do not answer within timeout.
+// askKept asks every node for its copy of the snapshot id, or for all its copies if id is nil. The result is indexed by node, and
+// nil for nodes that do not answer within timeout.
 func askKept[T []message.Copy | *message.Copy](
 	ctx context.Context,
 	b Backend,

@@ -14,8 +14,8 @@ import (
 // STORE fetches the snapshot when it finds it in the directory.
 const storeGrace = time.Second
 
-// broadcastManifest sends a snapshot's manifest to all nodes. It returns the companies in which no majority of the owners has
-// stored it.
+// broadcastManifest sends a snapshot's manifest, whose encoding is record, to all nodes. It returns the companies in which no
+// majority of the owners has stored it.
 func (sc SnapshotClient) broadcastManifest(
 	ctx context.Context,
 	s consistentCut,
@@ -35,7 +35,9 @@ func (sc SnapshotClient) broadcastManifest(
 
 	parts := s.companies
 	q := message.StoreRequest{Step: message.StoreManifest, Token: s.token}
-	if s.registers.set != nil { // the directory's owners must store the registers, and fetch them from Source before they reply
+	// The registers count as one more part, which the directory's owners must store. They fetch them from Source before they
+	// reply.
+	if s.registers.set != nil {
 		parts = append([]message.Company{*s.dir.Company(message.RegisterPart)}, parts...)
 		q.HasSource = true
 		q.Source = s.registers.upload.node
@@ -55,6 +57,8 @@ func (sc SnapshotClient) broadcastManifest(
 		}()
 	}
 
+	// Collect the replies. Each one lists the parts that its node now stores. Once every part has a majority, the grace timer
+	// cancels the requests that are still open, so the loop always gets a reply for each node.
 	copies := make([]message.Copy, len(s.dir.Nodes))
 	var grace *time.Timer
 	for range nodes {

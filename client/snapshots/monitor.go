@@ -25,14 +25,14 @@ const (
 var errStalled = message.Errorf(message.Unavailable, "no progress for %v; run `status` to check the node and its disk", stallTimeout)
 
 // monitor polls nodes whose work on a snapshot grows with the data. It lets requests wait for as long as their node makes progress,
-// reports that progress, and keeps the nodes from abandoning the snapshot (SNAPSHOTS6).
+// reports that progress, and keeps the nodes from abandoning the snapshot, which they do if its client falls silent.
 type monitor struct {
 	backend Backend
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
 	mu      sync.Mutex                     // guards what follows
-	waiting map[*time.Timer]message.NodeID // each timer fails a request to that node
+	waiting map[*time.Timer]message.NodeID // the timers of whileAdvancing, each with the node whose progress resets it
 	most    uint64                         // the most work that any node has done since its first reply
 }
 
@@ -97,7 +97,8 @@ func (m *monitor) poll(ctx context.Context, node message.NodeID, t task) {
 	}
 }
 
-// advance gives the requests to a node more time.
+// advance records that a node has made progress, and gives the requests to it more time. work is what the node has done since its
+// first reply, in bytes.
 func (m *monitor) advance(ctx context.Context, node message.NodeID, t task, work uint64) {
 	m.mu.Lock()
 	for timer, n := range m.waiting {

@@ -39,10 +39,10 @@ const (
 
 // capturedRegisters are the registers of a snapshot that is being taken. The zero value has none.
 type capturedRegisters struct {
-	set    *message.RegisterSet
-	upload *uploader // keeps the chunks on one node until that node has the manifest
-	maxTS  uint64    // the greatest timestamp of their tags
-	unused bool      // they have no quorum, but neither the directory nor a reachable node knows of any written register
+	set    *message.RegisterSet // their description for the manifest; nil if there are none
+	upload *uploader            // keeps the chunks on one node until that node has the manifest
+	maxTS  uint64               // the greatest timestamp of their tags
+	unused bool                 // they have no quorum, but neither the directory nor a reachable node knows of any written register
 }
 
 func (c capturedRegisters) close() {
@@ -54,10 +54,10 @@ func (c capturedRegisters) close() {
 // captureRegisters reads every register and uploads the values to one node, from which the other owners of the directory
 // fetch them. The caller must close the result. In a format whose snapshots have no registers, it reads nothing.
 func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegisters, err error) {
-	deciding, cancel := sc.freezeContext(ctx)
+	deciding, cancel := sc.freezeContext(ctx) // nothing is frozen yet, but this read has the same time limit as a freeze
 	defer cancel()
 	d, err := sc.backend.Decided(deciding)
-	if err != nil || directory.CanSnapRegisters(d) != nil {
+	if err != nil || directory.CanSnapRegisters(d) != nil { // for an older format, err is nil, and so is the error returned
 		return c, explainFreezeTimeout(ctx, err, sc.freezeSlack())
 	}
 
@@ -72,6 +72,7 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 		nodes[0], nodes[i] = nodes[i], nodes[0]
 	}
 
+	// Try each node in turn. If all have failed and one of them was only busy, pause and try them again.
 	for try := 1; ; try++ {
 		busy := false
 		for _, n := range nodes { // one may be down, or have a full disk
@@ -121,7 +122,7 @@ func (sc SnapshotClient) uploadRegisters(
 	}()
 
 	c.upload = u
-	out := past.NewRegisterWriter(u)
+	out := past.NewRegisterWriter(u) // packs the registers into chunks, and passes those to the uploader
 	for batch := range slices.Chunk(addresses, registersInFlight) {
 		values := make([][]byte, len(batch))
 		tags := make([]message.Tag, len(batch))
@@ -136,7 +137,7 @@ func (sc SnapshotClient) uploadRegisters(
 			return c, unreadable(err)
 		}
 		for i, tag := range tags {
-			if tag.IsZero() {
+			if tag.IsZero() { // the register has no value
 				continue
 			}
 			c.maxTS = max(c.maxTS, tag.TS)
@@ -247,7 +248,9 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 		return err
 	}
 
-	writer := message.ClientID(undo[:len(message.ClientID{})]) // unique to this restore
+	// Every attempt computes the same tags: the plan's timestamp, a writer ID that is taken from the hash of the undo snapshot
+	// and so is unique to this restore, and the register's position in the snapshot.
+	writer := message.ClientID(undo[:len(message.ClientID{})])
 	var batch []past.Register
 	written := uint64(0)
 	flush := func() error {
@@ -274,7 +277,7 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 			}
 		}
 	}
-	return cmp.Or(flush(), sc.checkLatest(ctx, plan))
+	return cmp.Or(flush(), sc.checkLatest(ctx, plan)) // flush checks before its writes, so check again after the last ones
 }
 
 // checkLatest fails if the registers are signed and another restore has followed this one. Signed writes cannot choose their tags,
@@ -287,6 +290,7 @@ func (sc SnapshotClient) checkLatest(ctx context.Context, plan message.Restore) 
 	if err != nil {
 		return err
 	}
+	// Each restore appends its undo snapshot to the list, so look for one after this restore's own.
 	own := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == plan.Undo.ID })
 	isUndo := func(s message.Snapshot) bool { return s.Undoes != "" }
 	if own >= 0 && slices.ContainsFunc(d.Snapshots[own+1:], isUndo) {

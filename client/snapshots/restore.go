@@ -113,7 +113,7 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 // contentionAdvice explains why a restore has used up its attempts or its time.
 func contentionAdvice(d *message.Directory, attempts int) string {
 	advice := "run `status` to see whether nodes are restarting or companies are moving"
-	if !directory.YieldsToRestore(d, message.NAME) {
+	if !directory.YieldsToRestore(d, message.NAME) { // in this data format, a restore cannot pause changes of names
 		advice += ", and stop the programs that change names, or run `upgrade`"
 	}
 	return fmt.Sprintf("gave up after %d attempts, because the directory kept changing; %s", attempts, advice)
@@ -122,6 +122,7 @@ func contentionAdvice(d *message.Directory, attempts int) string {
 // pauseDirectory has the nodes delay changes to tables, names and jobs, until a restore commits or shortly after the monitor stops.
 func (sc SnapshotClient) pauseDirectory(ctx context.Context, d *message.Directory) *monitor {
 	t := task{id: noSnapshot, token: directory.PauseToken(d)}
+	// A poll with this token starts the pause. Send one now, because the monitor's first poll comes only after a delay.
 	rpc.BroadcastMessage(ctx, sc.backend, t.request(), func(message.NodeID, *message.Message) {})
 	return sc.monitor(ctx, d.Present(), t)
 }
@@ -156,7 +157,8 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, err
 	}
 
-	// Companies that fail to start cannot be frozen, and have no writes to save.
+	// Companies that fail to start after an earlier restore cannot be frozen, and have no writes to save. For the others,
+	// preflush writes most of the undo snapshot now, which shortens the freeze below.
 	failed, _ := failedToStart(d, sc.nodeStatuses(ctx, d))
 	if err := sc.preflush(ctx, failed); err != nil {
 		return r, err
@@ -167,7 +169,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	defer pause.stop()
 	wait.Sleep(ctx, time.Duration(try-1)*retryBackoff) // a change from just before the pause may be slow to commit
 	d, err = sc.backend.Decided(ctx)
-	if err == nil && d.Epoch != plan.Epoch {
+	if err == nil && d.Epoch != plan.Epoch { // the directory has changed since the plan was made, so plan again
 		err = checkRestorable(d, id)
 		if err == nil {
 			*plan, err = sc.planRestore(ctx, d, heap)
@@ -181,7 +183,8 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	}
 
 	if heap.Record.Registers != nil {
-		// The fence is added so that the timestamp exceeds that of an earlier restore which has not written any register yet.
+		// Choose the timestamp of the restored registers, well ahead of the greatest present one. The fence is added so that the
+		// timestamp also exceeds that of an earlier restore which has not written any register yet.
 		plan.RegisterTS = registers.maxTS + restoreLead + fence - 1
 	}
 
@@ -191,7 +194,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if try > regularAttempts {
 		irregular = message.SnapIrregular
 	}
-	s, err := sc.cut(ctx, restoreCut, irregular, failed...)
+	s, err := sc.cut(ctx, restoreCut, irregular, failed...) // with restoreCut, the companies stay frozen after the cut
 	if err != nil {
 		return r, err
 	}
@@ -216,7 +219,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	}
 	plan.Undo = &r.Undo
 	if err == nil {
-		err = sc.recordStart(ctx, d, *plan)
+		err = sc.recordStart(ctx, d, *plan) // in older formats, notes that the registers are still to be written
 	}
 	if err != nil {
 		sc.releaseFreeze(ctx, s)
@@ -256,8 +259,8 @@ func checkRestorable(d *message.Directory, id string) error {
 	return nil
 }
 
-// finishRestore completes a restore whose companies are serving: it writes the registers, and waits until the directory has loaded
-// the names.
+// finishRestore completes a restore whose companies are serving. It writes the registers. If the manifest did not list all names
+// of allocations (MoreNames), it then waits until the directory has loaded them from the companies.
 func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore) error {
 	if err := RestoreRegisters(ctx, sc, plan); err != nil || !plan.MoreNames {
 		return err
@@ -314,7 +317,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 }
 
 // awaitServing waits until every company has a leader in the new generation and no majority of the old generation is left.
-// Every later read sees the restored data.
+// Every later read sees the restored data. before is a directory from before the restore.
 //
 // Loading the data may take any time. The caller's step timeout limits only the time in which too few owners of a company answer.
 // The directory, which can lose its leader during a large load, is also awaited for as long as a majority of its owners answers.
@@ -339,6 +342,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 			lastHealthy = time.Now()
 		}
 
+		// err is that of reading the directory. cause is "" unless some company fails to start.
 		switch {
 		case cause != "" && (ctx.Err() != nil || time.Since(lastHealthy) >= startFailureGrace):
 			return message.Errorf(message.Unavailable, "the snapshot was restored, but %s", cause)
@@ -354,7 +358,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 
 		wait.Report(ctx, "loading the data, %d of %d companies ready", len(d.Companies)-1-len(pending), len(d.Companies)-1)
 		wait.Sleep(ctx, min(servingPoll+time.Since(begin)/50, foundersPoll)) // poll less often as the load goes on
-		if !blocked {
+		if !blocked {                                                        // enough owners have answered, so restart the step timeout
 			cancel()
 			step, cancel = wait.Step(ctx)
 		}
@@ -380,7 +384,7 @@ func (sc SnapshotClient) nodeStatuses(ctx context.Context, d *message.Directory)
 func failedToStart(d *message.Directory, statuses []message.NodeStatus) (failed []message.CompanyID, why string) {
 	founders := map[message.CompanyID]int{} // how many founders of each company fail to start
 	for n, s := range statuses {
-		for _, r := range s.Unstarted {
+		for _, r := range s.Unstarted { // the replicas that the node should run, but has failed to start
 			c := d.Company(r.Company)
 			isFounder := c != nil && c.Image != "" && c.Owner(r.Replica) != nil // only a restored company has an Image
 			if !isFounder {
@@ -436,7 +440,7 @@ func majorityAnswered(c *message.Company, statuses []message.NodeStatus) bool {
 }
 
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably
-// its current owners. A node lists a part only after it has read it (SNAPSHOTS8).
+// its current owners. A node lists a part only after it has verified it by reading it.
 func (sc SnapshotClient) planRestore(
 	ctx context.Context,
 	d *message.Directory,
@@ -468,7 +472,7 @@ func (sc SnapshotClient) planRestore(
 		var awaited []message.NodeID
 		r.Companies, awaited, err = chooseFounders(d, heap, inventory)
 		for n, c := range inventory {
-			if c != nil && c.Verifying { // it may be the best founder of a new company
+			if c != nil && c.Verifying { // it does not list its parts yet, and may be the best founder of a new company
 				awaited = append(awaited, message.NodeID(n))
 			}
 		}
@@ -478,7 +482,7 @@ func (sc SnapshotClient) planRestore(
 
 		// Give up if no awaited node can find its part anywhere. Their work counters could keep growing because of other
 		// snapshots.
-		stillTrying := func(n message.NodeID) bool { return !inventory[n].Lost }
+		stillTrying := func(n message.NodeID) bool { return !inventory[n].Lost } // Lost: the node has searched in vain
 		if err != nil && len(awaited) > 0 && !slices.ContainsFunc(awaited, stillTrying) {
 			return r, err
 		}
@@ -514,6 +518,7 @@ func chooseFounders(
 	heap *past.Heap,
 	inventory []*message.Copy,
 ) (all []message.Restored, awaited []message.NodeID, err error) {
+	// Every company of the cluster or of the snapshot is restored. One that the snapshot lacks starts empty.
 	images := map[message.CompanyID]image.Name{}
 	last := message.CompanyID(len(d.Companies) - 1)
 	for id, name := range heap.Images() {
@@ -540,7 +545,7 @@ func chooseFounders(
 		}
 
 		for _, n := range candidates {
-			if inventory[n] == nil || d.Node(n).Leaving {
+			if inventory[n] == nil || d.Node(n).Leaving { // the node has not answered, or is being removed
 				continue
 			}
 			if d.Company(id) != nil && len(x.Founders) == ring.Wanted(d, id) { // an existing company has enough founders
@@ -561,7 +566,8 @@ func chooseFounders(
 			return nil, awaited, message.Errorf(message.Missing, "no reachable node has an intact copy of company %s of the snapshot; nothing was changed; "+
 				"revive a node that has one, or load the snapshot's file again; `snap check` lists what is lost", id)
 		}
-		x.Founders = ring.Spread(x.Founders, ring.Wanted(d, id), d.Site) // a new company may have too many
+		// A new company has taken every candidate, so choose the wanted number, in different zones and hosts if possible.
+		x.Founders = ring.Spread(x.Founders, ring.Wanted(d, id), d.Site)
 		all = append(all, x)
 	}
 	return all, awaited, nil
@@ -592,7 +598,8 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 
 	needs := ring.Usage{}
 	exceeds := func(x message.Restored) bool { return needs[x.Company] > next.Company(x.Company).Capacity }
-	// Try the former capacities first. They are upper bounds of the needs, and much faster to read.
+	// Check whether equal shares suffice. Measure each company first by its capacity in the snapshot, which is an upper bound of
+	// its need and much faster to read, and only then by its actual need.
 	for _, measure := range []func(message.CompanyID) (uint64, error){heap.Capacity, heap.Need} {
 		for _, x := range all {
 			if x.Image == "" { // the company is not in the snapshot, and starts empty
@@ -608,6 +615,7 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 		}
 	}
 
+	// Equal shares are too small. Newer formats can divide the memory according to the needs.
 	advice := "run `upgrade`, so that companies can get unequal shares, or give the nodes a larger --memory"
 	if d.Format() >= message.NeedsFormat {
 		for i, x := range all {
@@ -628,7 +636,8 @@ func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored)
 }
 
 // AbortRestore aborts an abandoned restore and releases its freeze on a company. The directory refuses that restore from then
-// on. If it has already committed, the freeze stays, because the company continues in a new generation.
+// on. If it has already committed, the freeze stays, because the company continues in a new generation. generation is that of the
+// frozen company, and token is that of the freeze.
 func AbortRestore(ctx context.Context, sc SnapshotClient, company message.CompanyID, generation, token uint64) error {
 	if err := sc.fenceRestores(ctx, ""); err != nil {
 		return err

@@ -43,13 +43,13 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 	if err != nil {
 		return err
 	}
-	restoring, err := UnfinishedRestore(ctx, sc, d)
+	restoring, err := UnfinishedRestore(ctx, sc, d) // a restore that has yet to write its registers, or nil
 	if err != nil {
 		return err
 	}
 	for _, id := range beyondRetention(d.Snapshots, s.Keep) {
 		if restoring != nil && restoring.Undo.Undoes == id {
-			continue // the restore still needs its registers
+			continue // this is the snapshot that is being restored, and its registers are still needed
 		}
 		dropErr := sc.DropSnapshot(ctx, id)
 		if dropErr != nil && message.CodeOf(dropErr) != message.Missing { // Missing: another client removed it first

@@ -51,8 +51,8 @@ func (sc SnapshotClient) KeptSnapshots(ctx context.Context) ([]Status, error) {
 	return sc.listWithCopies(ctx, message.NoNode, rpc.StatusTimeout)
 }
 
-// TotalSize is for the shell. It returns [Status.TotalSize] for a new snapshot that holds more than allocations,
-// and otherwise nil. list is KeptSnapshots.
+// TotalSize returns [Status.TotalSize] for the new snapshot s, if it has tables or registers, and otherwise nil. t counts its
+// tables, and list is the method KeptSnapshots of the caller's client. The function is for the shell.
 func TotalSize(
 	ctx context.Context,
 	list func(context.Context) ([]Status, error),
@@ -72,7 +72,8 @@ func TotalSize(
 	return nil
 }
 
-// StatusExcept is like KeptSnapshots, but ignores the copies on one node, and waits much longer for the others.
+// StatusExcept is like KeptSnapshots, but ignores the copies on one node, and waits much longer for the others. It is for
+// repairs.
 func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID) ([]Status, error) {
 	return sc.listWithCopies(ctx, except, repairTimeout)
 }
@@ -94,7 +95,7 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 	defer cancel()
 	inventory := sc.inventory(limited, d, timeout)
 	if except != message.NoNode {
-		inventory[except] = []message.Copy{}
+		inventory[except] = []message.Copy{} // empty, because nil would mean that the node has not answered
 	}
 	return summarizeCopies(d, inventory), ctx.Err()
 }
@@ -120,8 +121,8 @@ func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.C
 
 	// A part is one company of the snapshot, or its registers.
 	copiesOfPart := map[message.CompanyID]int{}
-	valueSizes := map[message.CompanyID]uint64{}
-	measuring := false // some node is still computing Alone
+	valueSizes := map[message.CompanyID]uint64{} // for each part that a node has measured: the bytes outside allocations
+	measuring := false                           // some node is still computing Alone
 	for _, copies := range inventory {
 		at := slices.IndexFunc(copies, func(c message.Copy) bool { return c.ID == s.ID })
 		if at < 0 {

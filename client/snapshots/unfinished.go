@@ -13,6 +13,9 @@ import (
 // A restore commits in the directory, and writes the registers afterwards. From message.RestoringFormat on, the directory records
 // that they are still to be written. In older formats, the client stores the same record in a note (a hidden register) before it
 // commits. The note counts only while the directory lists the undo snapshot, which shows that the restore has committed.
+//
+// The record is a message.Restore. Its Undo is the undo snapshot, Undo.Undoes is the ID of the snapshot that is being restored,
+// and RegisterTS is the timestamp of the restored registers, or 0 if there are none.
 
 // noteBackend is a Backend that stores notes, as the functions of package registers with the same names do.
 type noteBackend interface {
@@ -66,7 +69,8 @@ func notedRestores(ctx context.Context, notes noteBackend, listed []message.Snap
 	return slices.DeleteFunc(found, func(r message.Restore) bool { return r.Undo == nil }), err
 }
 
-// recordStart records a restore that is about to commit, unless its commit does that.
+// recordStart writes the note of a restore that is about to commit. It does nothing if the snapshot has no registers, or if the
+// directory records restores by itself.
 func (sc SnapshotClient) recordStart(ctx context.Context, d *message.Directory, plan message.Restore) error {
 	notes := sc.notes(d)
 	if notes == nil || plan.RegisterTS == 0 {
@@ -85,7 +89,7 @@ func (sc SnapshotClient) recordStart(ctx context.Context, d *message.Directory, 
 func (sc SnapshotClient) recordEnd(ctx context.Context, plan message.Restore) error {
 	d := sc.backend.Directory()
 	if d.Format() >= message.RestoringFormat {
-		return sc.fenceRestores(ctx, plan.Undo.ID) // this also clears Directory.Restoring
+		return sc.fenceRestores(ctx, plan.Undo.ID) // given the undo snapshot, the directory also clears its record (Restoring)
 	}
 	notes := sc.notes(d)
 	if notes == nil {

@@ -20,13 +20,13 @@ func VerifyCopies(ctx context.Context, sc SnapshotClient, id string) error {
 	}
 	mon := sc.monitor(ctx, d.Present(), task{doing: "verifying the copies of the snapshots", id: noSnapshot})
 	defer mon.stop()
-	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode)
+	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode) // ends when no node has made progress for stallTimeout
 	defer cancel()
 
 	verifying := map[message.NodeID]bool{} // kept across polls, so that a node that misses one does not count as finished
 	for {
 		for n, c := range sc.copiesOf(ctx, d, id) {
-			if c != nil {
+			if c != nil { // the node has answered
 				verifying[message.NodeID(n)] = c.Verifying
 			}
 		}

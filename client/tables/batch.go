@@ -65,7 +65,7 @@ func (t *Table[K, V]) PutBatch(ctx context.Context, keys []K, values []V) error 
 func beginBatch(
 	ctx context.Context, st *kv.Store, name string, n int, check func(*kv.Schema) error,
 ) (_ *kv.Store, schema *kv.Schema, err error) {
-	st, err = batch.Begin(ctx, st, n)
+	st, err = batch.Begin(ctx, st, n) // the batch must send its requests through the Store that this returns
 	if err != nil {
 		return nil, nil, err
 	}
@@ -118,7 +118,7 @@ func putBatch(
 			x.Key = c.stored
 			x.Data = c.value
 			x.Type = c.kind
-			x.Route = st.RouteOf(to.Company, c.stored)
+			x.Route = st.RouteOf(to.Company, c.stored) // tells the company where the key was at first, if it has moved
 			x.Conditional = c.ifVersion != kv.AnyVersion
 			x.Version = c.ifVersion
 			return to, nil
@@ -285,6 +285,7 @@ func getBatch(
 			}
 			return to, nil
 		},
+		// Do sends one request for the elements of a company.
 		Do: func(
 			ctx context.Context, st *kv.Store, company message.CompanyID, m *message.Message,
 		) (*message.Message, error) {
@@ -293,6 +294,7 @@ func getBatch(
 			}
 			return st.Do(ctx, company, m)
 		},
+		// Gathered reports whether the element is finished. If not, Single reads it again.
 		Gathered: func(i int, g *message.Gathered) bool {
 			value := kv.Value{
 				Data:    g.Data,
@@ -326,6 +328,6 @@ func getBatch(
 		},
 	}
 
-	failed := plan.Run(ctx, st, nil)
+	failed := plan.Run(ctx, st, nil) // gets need not keep an order, so they are not grouped
 	return explainDropped(ctx, st, name, failed)
 }

@@ -72,6 +72,7 @@ func chunkKey(s *kv.Schema, m *manifest, i int) []byte {
 	return binary.BigEndian.AppendUint32(key, uint32(i))
 }
 
+// chunkSize returns the size of a chunk, which tests can lower.
 func chunkSize(st *kv.Store) int { return cmp.Or(st.Thresholds().FileChunkBytes, message.MaxValue) }
 
 // maxChunks is the number of chunk hashes that fit into a manifest.
@@ -127,8 +128,8 @@ func (tc *TableClient) load(
 
 	st := tc.store
 	if st.Key() != nil && !st.InTx(ctx) {
-		// An aside for retries: the caller has not read the stream, so its idempotency key cannot tell two values apart. Derive
-		// a key that also depends on what was read.
+		// The caller has not read the stream, so it may use one idempotency key for two different values. Derive a key that also
+		// depends on what was read.
 		sum := sha256.Sum256(first)
 		st = idempotency.Subkey(st, string(sum[:]))
 	}
@@ -150,7 +151,7 @@ func (tc *TableClient) load(
 			return message.Errorf(message.InvalidArgument,
 				"the value is larger than the limit of %d bytes; "+
 					"only a table with content keys and values of type bytes accepts larger values", message.MaxValue)
-		case !t.IsBytes():
+		case !t.IsBytes(): // the stream has JSON, in any supported text encoding
 			plain, err := text.Decode(first)
 			if err != nil {
 				return message.Errorf(message.InvalidArgument, "the value is not valid text: %v", err)
@@ -161,7 +162,7 @@ func (tc *TableClient) load(
 			}
 			row, err = putValue(ctx, st, s, key, v, kind, ifVersion, ttl)
 			return err
-		case len(first) > chunkSize(st) && s.KeyCodec.Content:
+		case len(first) > chunkSize(st) && s.KeyCodec.Content: // bytes that need more than one chunk
 			if begun {
 				return message.Errorf(message.Conflict,
 					"the definition of table %s changed during the upload; send the value again", name)
@@ -181,7 +182,8 @@ func (tc *TableClient) load(
 //
 // Two side concerns surround those steps:
 //
-//   - Chunks can be lost during the upload. probes detects that (see tidy.go).
+//   - Chunks can be lost during the upload, for example to a restore. To detect that, probes records the version of the first
+//     chunk in each company, and checks those versions before and after the manifest is stored (see tidy.go).
 //   - Under an idempotency key, every attempt uploads its own chunks, without that key. Only the outcome of storing the manifest
 //     is recorded, under a key derived from the value's hash, and a retry returns that outcome.
 func putChunked(
@@ -235,7 +237,7 @@ func putChunked(
 
 		valueHash.Write(chunk[:n])
 		m.size += uint64(n)
-		if chunkErr != nil { // keep reading: only the value's hash tells whether this is a retry
+		if chunkErr != nil { // store no more chunks, but keep reading, because the refusal is recorded under the value's hash
 			continue
 		}
 
@@ -269,7 +271,7 @@ func putChunked(
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
 
-	// A retry returns the recorded result of the earlier attempt.
+	// A retry returns the recorded result of the earlier attempt. CanPin is false without an idempotency key.
 	keyed := idempotency.Subkey(st, row.Key)
 	if idempotency.CanPin(keyed) {
 		var found bool
@@ -302,7 +304,7 @@ func putChunked(
 			return version, err
 		}
 
-		err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m)
+		err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m) // removes the manifest again if chunks were lost
 		return version, multistep.Interrupted(err, multistep.OutcomeUnknown)
 	})
 	return row, err
@@ -330,6 +332,7 @@ func replaceIncomplete(
 		return version, nil
 	}
 
+	// Count the chunks of the existing manifest.
 	old, err := parseManifest(k.Data)
 	if err != nil {
 		return version, err

@@ -24,7 +24,7 @@ func New(store *kv.Store, watches *keywatch.Hub) TableClient {
 // MakeTable creates a table, or adds a newer value type to an existing one. t needs Name, Key and one element of Types. It fails
 // with Taken if a table of that name has other keys or incompatible values.
 func (tc *TableClient) MakeTable(ctx context.Context, t message.Table) (message.Table, error) {
-	// In a packed cluster, which fills its companies one after another, a new table starts in a single company.
+	// A packed cluster fills its companies one after another, so there a new table starts in only the companies that are in use.
 	return tc.store.MakeTable(ctx, t, tc.store.Directory().Settings.Packed)
 }
 

@@ -26,10 +26,16 @@
 //   - A stored key is the table's ID (s.Prefix), one byte for the key space (the user's keys, or chunks), and the encoded key.
 //   - A kind is the number of a value's type in the table's list of types.
 //   - k is the state of a key. Version 0 means that the key does not exist, unless the caller's transaction has set it (Pending).
-//     Putting a nil value deletes a key.
+//     A put of a nil value, with the kind 0, deletes a key.
+//   - A condition (ifVersion) is a version that the key must have, or one of kv.AnyVersion (none), kv.ExistingVersion (the key
+//     must exist) and kv.NoVersion (it must not).
+//   - s.KeyCodec converts keys, and its field Content is true in a content-addressed table. s.RefuseNamespace fails if the table
+//     is a namespace of documents, which these methods may only read.
 //   - Under an idempotency key, a request may be attempted several times. Package idempotency can record ("pin") a decision of
-//     one attempt in the directory, so that all attempts act alike.
+//     one attempt in the directory, so that all attempts act alike. Store.Key returns that key or nil, and Store.MayRepeat
+//     reports whether an earlier attempt may already have made the change.
 //   - multistep.Begin makes the later requests of a call fail with TooOld if a restore or a recovery happens in between.
+//     multistep.Interrupted rewords the error of a later step, which must not claim that nothing was changed.
 //
 // This package encodes keys and values. Package client/internal/kv routes them, and handles conditions, transactions and retries.
 package tables

@@ -90,7 +90,7 @@ func bareRow(s *kv.Schema, key string, k kv.Value) (row TableRow, err error) {
 		Size:    uint64(len(k.Data)),
 		LeftMS:  uint64(k.TTL.Milliseconds()),
 	}
-	if k.Kind&chunkedFlag != 0 {
+	if k.Kind&chunkedFlag != 0 { // the value is stored in chunks, and k.Data is their manifest
 		m, err := parseManifest(k.Data)
 		if err != nil {
 			return row, err
@@ -102,7 +102,8 @@ func bareRow(s *kv.Schema, key string, k kv.Value) (row TableRow, err error) {
 	return row, nil
 }
 
-// getRow reads a key, and returns its stored value and a row that has everything but the value.
+// getRow reads a key, and returns its stored value and a row that has everything but the value. For a chunked value, k.Data is
+// the manifest, and k.Kind is the type number without chunkedFlag.
 func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.Value, row TableRow, err error) {
 	stored, err := parseKey(s, key)
 	if err != nil {
@@ -243,9 +244,9 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 		switch {
 		case message.CodeOf(err) != message.Conflict:
 			return version, err
-		case st.InTx(ctx):
+		case st.InTx(ctx): // the key exists, and the commit checks that it still does
 			return version, nil
-		case version == 0 && !idempotency.CanPin(st):
+		case version == 0 && !idempotency.CanPin(st): // the conflict has not shown an existing value, and nothing can be recorded
 			return 0, err
 		}
 
@@ -263,7 +264,7 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 // The chunks of a large value are deleted after its key. If that fails, the error says that the value was removed, and
 // [TableClient.TableTidy] deletes the rest.
 func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVersion uint64) error {
-	if ifVersion == kv.ExistingVersion { // a removal always requires that
+	if ifVersion == kv.ExistingVersion { // a removal always requires that the key exists
 		ifVersion = kv.AnyVersion
 	}
 	return tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
@@ -289,7 +290,7 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 			if !k.Meets(ifVersion) {
 				return kv.VersionConflict(k, ifVersion)
 			}
-			if k.Pending { // the caller's transaction has set the key
+			if k.Pending { // the caller's transaction has set the key, so it has no version to compare
 				_, err = tc.store.Put(ctx, s, stored, nil, 0, kv.AnyVersion)
 				return err
 			}
@@ -344,6 +345,8 @@ func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key st
 		return nil
 	}
 
+	// The reply may be that of an earlier attempt, and the value may have been stored again since. So delete only chunks that the
+	// key does not refer to now.
 	m, err := parseManifest(k.Data)
 	if err == nil {
 		err = deleteUnreferencedChunks(ctx, st, s, stored, &m)

@@ -169,7 +169,8 @@ func iterate[T any](
 // listRange is Store.ListRange, but fails for a dropped table instead of returning an empty page.
 func listRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, o kv.ListOptions) (kv.Page, error) {
 	page, err := st.ListRange(ctx, s, r, o)
-	// A partial listing may be empty just because it has skipped a company that is down. Its Err is then not nil.
+	// A listing that tolerates outages may be empty just because it has skipped a company that is down. The Listing in ctx then
+	// has an error, and the empty page says nothing about the table.
 	if err == nil && len(page.Rows) == 0 && listing.From(ctx).Err() == nil {
 		err = st.CheckExists(ctx, s)
 	}
@@ -190,6 +191,7 @@ func scanPage(
 
 again:
 	for {
+		// With Partial, a listing that tolerates outages skips the companies that are down.
 		options := kv.ListOptions{Limit: cmp.Or(q.Limit, MaxTableList), Values: q.Values, Partial: true}
 		page, err := listRange(ctx, st, s, r, options)
 		if err != nil {

@@ -61,6 +61,7 @@ func (c *Content[V]) Put(ctx context.Context, v *V) (r Ref[V], err error) {
 			return err
 		}
 
+		// With the empty key, the put derives the key from the value.
 		if t.IsBytes() && len(b) > message.MaxValue {
 			_, err = putChunked(ctx, c.tc.store, s, "", bytes.NewReader(b), kind, kv.AnyVersion)
 		} else {
@@ -160,7 +161,7 @@ func (r Ref[V]) load(ctx context.Context, shard *cacheShard[V], e *cacheEntry[V]
 	if err := t.Decode(stored, &object.value); err != nil {
 		return nil, err
 	}
-	r.content.tc.bindRefs(reflect.ValueOf(&object.value).Elem())
+	r.content.tc.bindRefs(reflect.ValueOf(&object.value).Elem()) // so that Get works on the references inside the object
 	loaded = object
 	return &loaded.value, nil
 }
@@ -246,7 +247,7 @@ func (s *cacheShard[V]) finishLoad(key tables.Digest, e *cacheEntry[V], object *
 	e.ready.Store(true)
 	// Once the garbage collector has freed the object, remove its entry.
 	runtime.AddCleanup(object, func(key tables.Digest) { s.removeCollected(key, e) }, key)
-	s.retain(clockSlot[V]{object: object, entry: e}, limit)
+	s.retain(clockSlot[V]{object: object, entry: e}, limit) // keeps the object alive for a while after its last use
 }
 
 // removeCollected removes the entry of a garbage-collected object, unless a newer entry has replaced it.

@@ -68,6 +68,7 @@ func (r *Ref[V]) UnmarshalCBOR(b []byte) error {
 // refBinder is implemented by *Ref of every type.
 type refBinder interface{ bindTo(tc *TableClient) }
 
+// bindTo gives a decoded reference, which has only a key, the Content through which Get loads its object.
 func (r *Ref[V]) bindTo(tc *TableClient) {
 	if c, ok := tc.contents.Load(reflect.TypeFor[V]()); ok {
 		r.content = c.(*Content[V])

@@ -64,7 +64,7 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 			}
 			n, err = kv.RemoveRange(ctx, st, s, r, hook)
 		}
-		removed += n
+		removed += n // WithTable may run this function twice
 		return err
 	})
 

@@ -65,8 +65,9 @@ func (p probes) check(ctx context.Context, st *kv.Store, s *kv.Schema) error {
 	return nil
 }
 
-// confirm repeats the check after the manifest was stored. If chunks are lost, it removes that manifest. If the key no longer has
-// the manifest, the upload counts as a success, because a later removal of the value also deletes its chunks.
+// confirm repeats the check after the manifest m was stored under the key stored. If chunks are lost, it removes that manifest
+// and fails. But if the key no longer has m, the upload counts as a success: somebody may have removed the value since, which
+// deletes its chunks too.
 func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
 	lost := p.check(ctx, st, s)
 	if lost == nil {

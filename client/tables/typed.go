@@ -53,7 +53,7 @@ func (t *Table[K, V]) decode(s *kv.Schema, k kv.Value, v *V) error {
 	if err := valueType.Decode(k.Data, v); err != nil {
 		return err
 	}
-	t.tc.bindRefs(reflect.ValueOf(v).Elem())
+	t.tc.bindRefs(reflect.ValueOf(v).Elem()) // gives each Ref the table from which it loads its object
 	return nil
 }
 

@@ -36,6 +36,7 @@ type WatchOptions struct {
 	Resume string
 }
 
+// keyRange returns the stored keys that the options select.
 func (o WatchOptions) keyRange(s *kv.Schema) (kv.Range, error) {
 	if o.Key == "" {
 		return s.PrefixRange(o.Prefix)
@@ -67,7 +68,7 @@ type TableEvent struct {
 	// Position, unless it is empty, replaces the last one as the value for [WatchOptions].Resume.
 	Position string
 
-	encoded []byte // Row as JSON, without the time left
+	encoded []byte // Row as JSON, without ms_left, which changes with time; shared by all watchers of the client
 }
 
 // restartPosition is the Position of a WatchReset. It is not a valid position, so a watch that resumes at it begins with WatchReset
@@ -112,7 +113,8 @@ func (tc *TableClient) WatchTable(ctx context.Context, name string, o WatchOptio
 	return follow(ctx, open, func(w *TableWatch) (TableEvent, bool, error) { return w.Next(ctx) })
 }
 
-// follow yields the events that next takes from a watch, until one of them fails or ctx ends.
+// follow opens a watch, and yields the events that next takes from it, until one of the two functions fails or ctx ends. next
+// returns false if there is no event yet.
 func follow[E any](
 	ctx context.Context,
 	open func() (*TableWatch, error),
@@ -151,8 +153,8 @@ func follow[E any](
 // TableWatch is the pull form of WatchTable: the caller fetches events with Next. Only one goroutine may use it at a time.
 type TableWatch struct {
 	store  *kv.Store
-	schema *kv.Schema
-	keys   *keywatch.Watch
+	schema *kv.Schema      // next replaces it when a value has a newer type
+	keys   *keywatch.Watch // delivers the events with stored keys and encoded values
 }
 
 // OpenTableWatch starts a watch. ctx limits only the call itself. The caller must call Close.
@@ -198,7 +200,7 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 	case WatchReset:
 		e.Position = restartPosition
 	case WatchRemove, WatchExpire:
-		e.Row.Version = c.Before
+		e.Row.Version = c.Before // the version before the removal
 		e.Row.Key, err = w.schema.KeyText([]byte(c.Key))
 	case WatchPut:
 		// The first watcher that takes a change converts it, and the others reuse the result.
@@ -210,7 +212,8 @@ func (w *TableWatch) Next(ctx context.Context) (TableEvent, bool, error) {
 				Size:    uint64(len(c.Value)),
 				Value:   c.Value,
 			}
-			row, err := listedRow(w.schema, stored, true)
+			const withValue = true
+			row, err := listedRow(w.schema, stored, withValue)
 			x.Shared.Decoded = &sharedRow{row: row, encoded: message.JSON(row), err: err}
 		})
 		shared := x.Shared.Decoded.(*sharedRow)
@@ -232,7 +235,7 @@ func (w *TableWatch) next(ctx context.Context) (keywatch.Event, bool, error) {
 		return e, ok, err
 	}
 
-	kind := e.Change.Kind &^ chunkedFlag
+	kind := e.Change.Kind &^ chunkedFlag // the number of the value's type, not the kind of the event
 	_, err = w.schema.TypeOf(kind)
 	for err != nil { // the value's type is newer than w.schema, so reload the schema until it has that type
 		err = w.store.WithTable(ctx, w.schema.Name, func(s *kv.Schema) error {
@@ -262,7 +265,7 @@ func kindOf(e keywatch.Event) string {
 		return WatchReset
 	case e.Kind == keywatch.Ready:
 		return WatchReady
-	case e.Kind == keywatch.Reach:
+	case e.Kind == keywatch.Reach: // a company has become unreachable, or all are reachable again
 		return WatchState
 	case e.Change.Version != 0:
 		return WatchPut
@@ -309,6 +312,7 @@ func (t *Table[K, V]) watch(ctx context.Context, keys selector) iter.Seq2[EntryE
 	return follow(ctx, open, func(w *TableWatch) (EntryEvent[K, V], bool, error) { return t.nextEvent(ctx, w) })
 }
 
+// nextEvent is TableWatch.Next for a typed watch.
 func (t *Table[K, V]) nextEvent(ctx context.Context, w *TableWatch) (e EntryEvent[K, V], ok bool, err error) {
 	x, ok, err := w.next(ctx)
 	if !ok {
@@ -331,7 +335,7 @@ func (t *Table[K, V]) nextEvent(ctx context.Context, w *TableWatch) (e EntryEven
 		}
 		err = t.decodeEntry(w.schema, row, &e.TableEntry)
 	} else {
-		e.Version = c.Before
+		e.Version = c.Before // the version before the removal
 		e.Key, err = decodeKey[K](w.schema, []byte(c.Key))
 	}
 	return e, err == nil, err

@@ -40,7 +40,7 @@ type bulkWriter struct {
 	maxKeys      int // of a batch
 	maxBytes     int // of a batch
 	senders      sync.WaitGroup
-	*outcome
+	*outcome     // counts the keys that were written and replaced, and has the first error
 }
 
 // batch collects the next keys of a company while the previous ones are being sent.
@@ -82,7 +82,7 @@ func (w *bulkWriter) Put(r tablefile.Row) error {
 
 	// Update the slot map after a redirect. Otherwise every further batch would first go to the wrong company, and so
 	// through two logs.
-	if w.redirected.Load() && w.redirected.Swap(false) {
+	if w.redirected.Load() && w.redirected.Swap(false) { // the Load spares most rows an atomic write
 		w.routes = withCurrentSlots(w.st, w.routes)
 	}
 	c := w.routes.CompanyOf(item.Key)
@@ -174,7 +174,7 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 	// The first check makes the batch fail if the table has been dropped or made read-only.
 	items := slices.Concat([]message.Item{w.schema.MarkerCheck()}, checks, sets)
 	a, failed, err := w.st.ChangeChecked(ctx, c, w.schema, items)
-	if a != nil && (a.Company != c || a.Status == message.Elsewhere) {
+	if a != nil && (a.Company != c || a.Status == message.Elsewhere) { // keys have moved, so make Put update its slot map
 		w.redirected.Store(true)
 	}
 
@@ -190,8 +190,8 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 			sets := slices.DeleteFunc(p.Items, func(x message.Item) bool { return !x.Changes() })
 			return w.send(ctx, p.Company, sets)
 		})
-		// If a.Final names a node, that node's disk is full, which err already explains.
 	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
+		// The company is full. Otherwise a.Final would name a node whose disk is full, which err already explains.
 		return message.Errorf(message.OutOfMemory,
 			"company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())
 	}

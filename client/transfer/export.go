@@ -46,7 +46,7 @@ func (tc TransferClient) ExportTable(
 			"cannot export inside a transaction; export before it begins or after it ends")
 	}
 
-	st := idempotency.Unkeyed(tc.store)
+	st := idempotency.Unkeyed(tc.store) // an export changes no data, so it needs no idempotency key
 	timeout := cmp.Or(o.Timeout, defaultTimeout)
 	d, err := tc.catalog(ctx, timeout)
 	if err != nil {
@@ -72,7 +72,7 @@ func (tc TransferClient) ExportTable(
 		sorter:   spool.Sorter{Account: spool.NewAccount(ctx)},
 	}
 	defer rows.Reset()
-	s, err = st.ReadAll(ctx, s, timeout, rows)
+	s, err = st.ReadAll(ctx, s, timeout, rows) // the schema that it returns may be newer, and describes the rows
 	if err == nil {
 		err = rows.sorter.Flush() // now, so that a disk error is reported before the output begins
 	}
@@ -117,7 +117,7 @@ func (c *collector) Add(rows []message.Row) error {
 				"cannot export table %s: the value of key %x is larger than the limit of %d bytes for a row; "+
 					"save large values with `kv get`, or the whole heap with `snap save`", c.name, key, message.MaxValue)
 		}
-		head = appendHead(head[:0], tablefile.Row{Deadline: int64(r.Deadline)})
+		head = appendHead(head[:0], tablefile.Row{Deadline: int64(r.Deadline)}) // the sorter stores it in front of the value
 		if err := c.sorter.Add(key, head, r.Value); err != nil {
 			return err
 		}

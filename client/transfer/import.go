@@ -111,11 +111,13 @@ func (tc TransferClient) ImportTable(
 			Comment:   o.Comment,
 		},
 	}
+	// The sorter and the copy of the input share one limit of temporary disk space.
 	im.sorter.Account = spool.NewAccount(ctx)
 	im.source.copy.Account = im.sorter.Account
 	defer im.source.copy.Close()
 	defer im.sorter.Close()
 
+	// An empty list counts as an option that was not given, so leave it nil.
 	if len(o.Key) > 0 {
 		im.file.Key = o.Key
 	}
@@ -126,7 +128,7 @@ func (tc TransferClient) ImportTable(
 		return Imported{}, err
 	}
 
-	if idempotency.CanPin(tc.store) {
+	if idempotency.CanPin(tc.store) { // the import has an idempotency key, and the directory can store its result
 		return im.runIdempotent(r)
 	}
 	if err := im.findTable(); err != nil { // fail before a long upload
@@ -145,7 +147,7 @@ type importer struct {
 	name    string
 	options ImportOptions
 	file    tablefile.Options // with the answers to questions
-	source  source
+	source  source            // the input, which its method pass reads from the beginning as often as needed
 
 	schema     *kv.Schema         // nil until the table exists
 	definition message.Table      // of the table to create
@@ -166,6 +168,7 @@ type recorded struct {
 	Counted     bool   `json:"counted"`     // Replaced is known; older versions did not record it
 }
 
+// imported returns the result for the caller.
 func (r recorded) imported() Imported {
 	if !r.Counted && r.Keys > 0 {
 		r.Replaced = -1
@@ -364,7 +367,7 @@ func (im *importer) check() error {
 
 		im.stored += company.StoredSize(r.Key, uint64(len(r.Value))) + message.TableID
 		im.deadlines = im.deadlines || r.Deadline > now
-		head = appendHead(head[:0], r)
+		head = appendHead(head[:0], r) // the deadline and the position in the file, which sortedRow decodes again
 		return im.sorter.Add(r.Key, head, r.Value)
 	})
 	if err != nil {
@@ -452,6 +455,7 @@ func (im *importer) prepare() error {
 		}
 	}
 
+	// If the rows are too large for one company, spread an existing table over all companies first, and do not pack a new one.
 	if im.schema != nil {
 		if im.outgrows() {
 			im.spread()
@@ -459,8 +463,8 @@ func (im *importer) prepare() error {
 		return nil
 	}
 
-	// The last argument asks for a packed table, which starts in a single company.
-	t, err := im.store.MakeTable(ctx, im.definition, !im.outgrows())
+	pack := !im.outgrows()
+	t, err := im.store.MakeTable(ctx, im.definition, pack)
 	if err != nil {
 		return fmt.Errorf("cannot create table %s: %w", im.name, err)
 	}

@@ -14,8 +14,8 @@ import (
 type source struct {
 	ctx      context.Context
 	progress func(string)
-	data     *io.SectionReader
-	copy     spool.File
+	data     *io.SectionReader // the whole input; open sets it
+	copy     spool.File        // holds the input if it cannot be read in place
 }
 
 // seekableReader is an input that can be read several times without a copy.

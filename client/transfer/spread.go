@@ -26,6 +26,7 @@ func (im *importer) spread() {
 
 	im.options.Progress("spreading the table over all companies")
 	ctx := wait.WithStepTimeout(im.ctx, im.options.Timeout)
+	// Give each company an equal share of the slots.
 	slots := im.schema.SlotsOf(shares[0].Company)
 	for c := range companies {
 		begin := c * len(slots) / companies
@@ -44,6 +45,7 @@ func withCurrentSlots(st *kv.Store, s *kv.Schema) *kv.Schema {
 		return s
 	}
 	next := *s
+	// These four fields say where the table's slots are.
 	next.Span = now.Span
 	next.Slots = now.Slots
 	next.Move = now.Move

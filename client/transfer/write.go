@@ -59,7 +59,7 @@ func (im *importer) write() error {
 		w = newBulkWriter(im.ctx, im.store, im.schema, im.options.Timeout, &out)
 	}
 
-	var p pacer
+	var p pacer // counts the rows, and says when a report of progress is due
 	var previous []byte
 	stored := append([]byte(im.schema.Prefix), kv.SpaceKeys)
 	now := time.Now().UnixMilli()
@@ -80,8 +80,8 @@ func (im *importer) write() error {
 		// Put the table's ID and the key space in front of the key.
 		stored = append(stored[:message.TableID+1], key...)
 		r := sortedRow(stored, value)
-		// Without im.deadlines, check found every deadline in the past, and prepare has not asked whether the cluster supports
-		// expiry. Such rows stay expired even if the clock has been set back since.
+		// Skip the rows that have expired. If im.deadlines is false, every deadline was in the past when the file was checked, so
+		// nobody has asked whether the cluster supports expiry. Such rows stay expired even if the clock has been set back since.
 		expired := r.Deadline != 0 && (r.Deadline <= now || !im.deadlines)
 		if expired {
 			im.result.Expired++
@@ -95,7 +95,7 @@ func (im *importer) write() error {
 
 	im.result.Keys = out.written.Load()
 	im.result.Replaced = out.replaced.Load()
-	if im.result.Replaced > 0 && slices.Contains(im.file.Key, RowNumber) {
+	if im.result.Replaced > 0 && slices.Contains(im.file.Key, RowNumber) { // the rows' numbers serve as their keys
 		warning := fmt.Sprintf(`warning: row numbers begin at 1 in every file, so this import overwrote %d of the table's rows; `+
 			`to keep the rows of several files, join the files, `+
 			`or import them into a new table and set the option "key" to unique columns`, im.result.Replaced)
@@ -164,7 +164,7 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 
 // put stores a document, and counts it if it replaces another.
 func (w *documentWriter) put(ctx context.Context, key []byte, d *document.Document) error {
-	old, err := w.im.store.ReadKey(ctx, w.im.schema.CompanyOf(key), key)
+	old, err := w.im.store.ReadKey(ctx, w.im.schema.CompanyOf(key), key) // only to see whether the document exists
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,8 @@ import (
 // conflictBackoff is the longest pause before a change is retried after it has met the lock of a prepared transaction.
 const conflictBackoff = 10 * time.Millisecond
 
-// Meets reports whether a key satisfies the condition of a change.
+// Meets reports whether a key satisfies the condition of a change. A key that is Pending has been set by the caller's
+// transaction, so it exists, but has no version that a condition could name.
 func (k Value) Meets(ifVersion uint64) bool {
 	switch ifVersion {
 	case AnyVersion:
@@ -63,8 +64,9 @@ const (
 	existenceCheckFailed = 3 // the key does not exist
 )
 
-// SwapExisting changes a key if it exists and still has the version read, which may be ExistingVersion. It fails with
-// ErrConcurrentChange if the key has another version, and with ErrAbsent if it does not exist.
+// SwapExisting changes a key if it exists and still has the version readVersion, which may be ExistingVersion. It fails with
+// ErrConcurrentChange if the key has another version, and with ErrAbsent if it does not exist. Its results are those of
+// ChangeKey.
 //
 // The error depends only on the position of the check that failed, and not on a new read. A retry under an idempotency key gets
 // the stored refusal with the same position, and therefore takes the same path as the first attempt.
@@ -72,19 +74,21 @@ func (st *Store) SwapExisting(
 	ctx context.Context,
 	c message.CompanyID,
 	s *Schema,
-	read uint64,
+	readVersion uint64,
 	change message.Item,
 ) (version uint64, report []byte, err error) {
 	marker := s.MarkerCheck()
-	versionCheck := message.Item{Kind: message.CheckKey, Key: change.Key, Value: read}
+	versionCheck := message.Item{Kind: message.CheckKey, Key: change.Key, Value: readVersion}
 	items := []message.Item{marker, versionCheck}
-	switch read {
+	switch readVersion {
 	case NoVersion:
-		// The key was absent when it was read. If it still is, this third check fails.
+		// The key was absent when it was read. If it still is, the second check holds, and this third one, which never holds,
+		// fails.
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: impossibleVersion})
 	case ExistingVersion:
-		// The second marker check only moves the version check to the third position. An absent key must fail that position in
-		// both cases, because the first attempt may have run before an upgrade of the format, and its retry after it.
+		// Here the version check tests existence, and the second marker check only moves it to the third position. An absent key
+		// must fail at the same position as in the case above, because a first attempt may have taken that case under an older
+		// format, and its retry this one after an upgrade.
 		items = []message.Item{marker, marker, versionCheck}
 	}
 
@@ -120,7 +124,7 @@ func (st *Store) ChangeKey(
 		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: ifVersion})
 	}
 	items = append(items, change)
-	if st.MayRepeat(ctx) {
+	if st.MayRepeat(ctx) { // an earlier attempt under the same idempotency key may have applied the change
 		return st.changeKeyIdempotent(ctx, c, s, ifVersion, items)
 	}
 
@@ -167,7 +171,7 @@ func (st *Store) ExplainOutOfMemory(s *Schema, err error, a *message.Message, ke
 	if message.CodeOf(err) != message.OutOfMemory || a == nil {
 		return err
 	}
-	if a.Final != message.NoNode { // the refusal names a node whose disk is full, which err already explains
+	if a.Final != message.NoNode { // in this refusal, Final names a node whose disk is full, which err already explains
 		return err
 	}
 	return message.Errorf(message.OutOfMemory,

@@ -20,6 +20,8 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 		return 0, nil
 	}
 
+	// Outside a transaction or a snapshot, add up the counts that the companies keep. Covering repeats the call if the table has
+	// grown into more companies.
 	if !scope.Active(ctx) {
 		err = st.Covering(ctx, s, func(s *Schema) (err error) {
 			n, err = st.total(ctx, s, r)
@@ -30,7 +32,7 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 		}
 	}
 
-	return st.countInParts(multistep.Begin(ctx), s, r)
+	return st.countInParts(multistep.Begin(ctx), s, r) // with multistep, a restore between two parts fails the count
 }
 
 // companyTotal is a company's reply to message.ScanTotal. If two are equal, no key was added or removed between them.
@@ -52,6 +54,7 @@ func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err e
 	}
 
 	totals := make([]companyTotal, len(companies))
+	// read fills totals. It has the signature that readLocked needs, but has no checks to return.
 	read := func() (rangeChecks, error) {
 		return nil, each(ctx, companies, func(c message.CompanyID) error {
 			a, err := st.sendScan(ctx, c, q)
@@ -69,7 +72,7 @@ func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err e
 		_, err = read()
 		consistent = err == nil && slices.Equal(firstRound, totals)
 	}
-	for !consistent && (err == nil || message.CodeOf(err) == message.Conflict) {
+	for !consistent && (err == nil || message.CodeOf(err) == message.Conflict) { // repeats if a lock was lost during the read
 		consistent, err = st.readLocked(ctx, s, r, read)
 	}
 	if err != nil {
@@ -135,7 +138,8 @@ func (st *Store) TallyFirst(ctx context.Context, s *Schema, r Range, limit int) 
 	return t, err
 }
 
-// tally counts the keys from the start of a range up to the same key in all companies.
+// tally counts the keys from the start of a range up to the same key in all companies. checks holds while the result is still
+// true. Unlike sum.Checks, it also covers the companies that have none of the keys.
 func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum Tally, checks rangeChecks, err error) {
 	companies := s.CompanyIDs()
 	tallies := make([]message.Tally, len(companies))

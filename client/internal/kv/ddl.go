@@ -34,8 +34,8 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 			return t, err
 		}
 	}
-	if st.Key() != nil {
-		// DefineOnce passes a Store without the idempotency key, so the inner call continues below.
+	if st.Key() != nil { // the request has an idempotency key
+		// DefineOnce passes a Store without that key, so the inner call skips this branch.
 		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t, pack) })
 	}
 
@@ -57,7 +57,8 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 
 	req := t
 	req.Companies = 0 // the directory chooses the number
-	// A packed table grows by moving its keys. An old client pauses those moves, so the table would be limited to one company.
+	// A packed table grows by moving its keys. The nodes pause those moves while a client is connected that is too old to follow
+	// them, so the table would be limited to one company.
 	if pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) {
 		req.Companies = message.PackTable
 	}
@@ -65,6 +66,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 		return t, err
 	}
 
+	// Read the definition back, as the directory has completed it. Interrupted rewords an error, and returns nil for nil.
 	d, err := st.Decided(ctx)
 	if err != nil || d.Table(t.Name) == nil { // another client may have dropped it already
 		return t, multistep.Interrupted(err, t.Name+" was created all the same")
@@ -81,7 +83,8 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	return s.Table, nil
 }
 
-// ServesOldClient reports whether some node has a client that could not follow a move, which pauses the automatic moves.
+// ServesOldClient reports whether some node has a client that could not follow a move, which pauses the automatic moves. A
+// status that cannot be parsed counts as such a client.
 func (st *Store) ServesOldClient(ctx context.Context) (old bool) {
 	rpc.Broadcast(ctx, st, message.STATUS, func(_ message.NodeID, a *message.Message) {
 		var s message.NodeStatus
@@ -118,6 +121,7 @@ func (st *Store) Drop(ctx context.Context, name string, find schemaFinder) error
 		return err
 	}
 
+	// Under an idempotency key, Once lets only one attempt commit the TABLEDROP, and gives the others its outcome.
 	err = idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
 		if t := d.Table(name); t == nil || t.ID != id {
 			// The table is gone, or a concurrent attempt has pinned a table that is newer than d.
@@ -137,7 +141,7 @@ func (st *Store) Drop(ctx context.Context, name string, find schemaFinder) error
 // FinishDrop drops the table that has a name and an ID. fence is the directory's fence when the drop began: if a restore has
 // changed it, FinishDrop fails. It succeeds if another client finishes the drop first.
 func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id string, fence uint64) error {
-	const state = "some of the data may be gone, so repeat the request"
+	const state = "some of the data may be gone, so repeat the request" // replaces "nothing was changed" in errors
 	for d.Fence() == fence {
 		s, err := st.findSchema(d, name)
 		if err == nil && s.ID == id {
@@ -148,6 +152,7 @@ func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id 
 		if err == nil || code == message.Missing {
 			return nil
 		}
+		// Generations grows when a company is restored or recovered. That may have brought deleted keys back, so start again.
 		retryable := code == message.Stale || st.Directory().Generations() != d.Generations()
 		if !retryable {
 			return multistep.Interrupted(err, state)
@@ -162,7 +167,8 @@ func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id 
 	return multistep.ErrReplaced
 }
 
-// Catalog is Host.Catalog without the tables that are being dropped.
+// Catalog returns a directory that lists the tables of the snapshot in ctx, or else the current tables without those that are
+// being dropped.
 func (st *Store) Catalog(ctx context.Context) (*message.Directory, error) {
 	d, err := st.Host.Catalog(ctx)
 	if err != nil {
@@ -188,11 +194,12 @@ func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []mes
 	var widest Schema // only for CompanyIDs: the companies that may have keys of any of the tables
 	for _, t := range all {
 		checks = message.AppendItem(checks, &message.Item{Kind: message.CheckKey, Key: slots.MarkerOf(&t)})
-		widest.Span = max(widest.Span, t.Reach())
+		widest.Span = max(widest.Span, t.Reach()) // Span sets the reach
 	}
 
 	// One REFRESH checks the markers of all tables in a company. It returns the keys whose version is not 0, which are the
-	// markers that exist. Only those are then read, to tell a drop from a read-only namespace.
+	// markers that exist. Only those are then read, to tell a drop from a read-only namespace. Errors are ignored: a company that
+	// does not answer counts as having no markers.
 	var dropped sync.Map // a set of table IDs
 	_ = wait.Each(widest.CompanyIDs(), func(c message.CompanyID) error {
 		m := message.New(message.REFRESH)
@@ -203,7 +210,7 @@ func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []mes
 		}
 		marked, err := message.ParseRefreshRows(a.Data, uint64(len(all)))
 		for _, x := range marked {
-			t := &all[x.Item]
+			t := &all[x.Item] // Item is the index of the check
 			marker, _ := st.ReadKey(ctx, c, slots.MarkerOf(t))
 			if marker.Version != 0 && marker.Kind == markerDropped {
 				dropped.Store(t.ID, true)
@@ -228,7 +235,7 @@ func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) er
 		})
 	})
 	if err == nil && s.Pager != nil && s.Moves > 0 { // a namespace whose documents have moved
-		err = st.restoreVersionOrder(ctx, s)
+		err = st.restoreVersionOrder(ctx, s) // so that versions keep growing if the namespace is created again
 	}
 	if err != nil {
 		return err
@@ -253,6 +260,7 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 		return err
 	}
 
+	// The range has all key spaces of the table except the first, which holds the marker.
 	allKeys := Range{From: append([]byte(s.Prefix), SpaceKeys), Before: append([]byte(s.Prefix), math.MaxUint8)}
 	if st.Directory().Format() >= message.DropKeysFormat {
 		return st.deleteRange(ctx, c, s, allKeys, p)
@@ -286,6 +294,7 @@ func (st *Store) deleteRange(ctx context.Context, c message.CompanyID, s *Schema
 		step.Value = message.DropQuietly
 	}
 
+	// Count the keys first, for the progress reports.
 	a, err := st.sendScan(ctx, c, scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()})
 	if err != nil {
 		return err
@@ -316,7 +325,8 @@ func (st *Store) changeWithRetry(ctx context.Context, c message.CompanyID, items
 	})
 }
 
-// DefineOnce is [idempotency.Decide] for a change that creates or redefines a table or a namespace.
+// DefineOnce calls run, which creates or redefines a table or a namespace, so that only one attempt of a keyed request commits
+// the definition. See [idempotency.Decide].
 func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table, error)) (message.Table, error) {
 	// resume finishes a definition that another attempt has committed.
 	resume := func(st *Store, data []byte) (t message.Table, err error) {
@@ -332,7 +342,7 @@ func (st *Store) DefineOnce(ctx context.Context, run func(*Store) (message.Table
 		if err != nil {
 			return t, err
 		}
-		if slots.HasMarkers(s.Pager) {
+		if slots.HasMarkers(s.Pager) { // a read-only or custom pager; the other attempt may have died before it set the markers
 			err = st.SetReadOnly(ctx, s)
 		}
 		return s.Table, err

@@ -6,7 +6,7 @@
 // group). A [Store] sends the requests of one client.
 //
 // Each table has a marker: a special key that is normally absent. Dropping the table, or making a namespace read-only, sets the
-// marker in each of the table's companies.
+// marker in each of the table's companies. The marker's type number (Value.Kind) says which of the two has happened.
 //
 // # Terms
 //
@@ -23,6 +23,18 @@
 //     assumes.
 //   - The placement record is an internal key that says which company owns each slot of a table.
 //   - A step of a context is one period of waiting with its own timeout (wait.Step).
+//   - To pin a value is to store it under a request's idempotency key, so that every retry uses the first attempt's value.
+//   - The fence is a number in the directory that each restore of a snapshot increases.
+//   - A format is a version of the cluster's data format. Older formats lack some operations, so several functions have a
+//     fallback.
+//   - A scope is the transaction or snapshot that a context carries (package scope).
+//
+// # Names in the code
+//
+// m is a request, a is its reply, c is a company, d is a directory, and s is a Schema. Store.Directory returns the cached
+// directory, whereas Store.Decided reads the current one. wait.Each calls a function for all elements in parallel, and
+// wait.Report tells the user of progress. The meaning of Item.Value depends on the item's kind: in a CheckKey it is the expected
+// version, where 0 means that the key must be absent, and in a SetKey it is the number of the value's type.
 //
 // # Following a put
 //

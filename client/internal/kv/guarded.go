@@ -11,7 +11,8 @@ import (
 // change that the pager has approved is guarded instead: it requires that the marker still has the version that ExpectMarker has
 // read.
 
-// ExpectMarker returns a check that holds until the marker of a namespace changes in company c.
+// ExpectMarker returns a check that holds until the marker of a namespace changes in company c. It fails if the namespace is
+// being removed.
 func (st *Store) ExpectMarker(ctx context.Context, s *Schema, c message.CompanyID) (message.Item, error) {
 	marker, err := st.ReadKey(ctx, c, s.MarkerKey())
 	if marker.Version != 0 && marker.Kind == markerDropped {
@@ -28,6 +29,7 @@ func (st *Store) ChangeGuarded(
 	items ...message.Item,
 ) (a *message.Message, failed uint64, err error) {
 	if st.MayRepeat(ctx) {
+		// Every attempt under an idempotency key must start at the same company, so ignore the slot map, which can change.
 		s = s.withoutHints()
 	}
 	a, failed, err = st.changeUnblocked(ctx, s.CompanyOf(key), items)

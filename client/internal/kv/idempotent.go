@@ -12,7 +12,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the changes that run under an idempotency key. Package idempotency states the rules that they follow.
+// This file has the changes that run under an idempotency key. A request consists of numbered messages, and a company stores its
+// reply to each number. A retry that sends the same numbers to the same companies therefore gets the first attempt's replies, and
+// changes nothing. Package idempotency states the rules in full.
 
 // impossibleVersion is a version that no key has. A check for it always fails, so a request with that check succeeds only if the
 // company answers it with the stored reply to an earlier attempt.
@@ -21,12 +23,13 @@ const impossibleVersion = math.MaxUint64 - 1
 // pinnedSchema returns the table as it was at the request's first attempt. A table that is dropped and created again places its
 // keys in other companies, which would not recognise a repetition.
 func (st *Store) pinnedSchema(ctx context.Context, name string) (*Schema, error) {
-	if d, ok := st.Key().Tables.Load(name); ok {
+	if d, ok := st.Key().Tables.Load(name); ok { // this process has already pinned the table
 		return st.findSchema(d.(*message.Directory), name)
 	}
 
 	d := new(message.Directory) // has only this table, or none if it did not exist
-	if message.IsName(name) {
+	if message.IsName(name) {   // no table can have an invalid name
+		// The directory records the table's present definition under the key, or returns the one that it has recorded before.
 		a, err := idempotency.Record(scope.Without(ctx), st, "table "+name, message.RecordTable, []byte(name), nil)
 		if err == nil {
 			err = a.Err()
@@ -54,8 +57,8 @@ type droppingError struct{ error }
 
 func (e droppingError) Unwrap() error { return e.error }
 
-// withSchemaIdempotent is withSchema for a keyed request whose table is not pinned. A namespace needs no pin, because a
-// document's first company follows from its name, and every attempt starts there.
+// withSchemaIdempotent calls f with the schema of a table or a namespace, for a keyed request that does not pin the schema. A
+// namespace needs no pin, because a document's first company follows from its name, and every attempt starts there.
 //
 // Each message that f sends uses up a request number, and a retry must use the same numbers. So f runs again only if it has sent
 // nothing, or after a refusal that the company has stored and will repeat.
@@ -64,10 +67,10 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 	fresh := false // d was read during this call
 	markerRefusals := 0
 	for {
-		issued := st.RequestsIssued()
+		issued := st.RequestsIssued() // to see below whether f has sent anything
 		s, err := find(d, name)
 		if err == nil {
-			err = f(s.withoutHints())
+			err = f(s.withoutHints()) // without the slot map, each key goes to its base company first
 		}
 
 		// The namespace may have been removed since the first attempt. Its former company still has that attempt's reply, so run
@@ -77,6 +80,7 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 		dropped := st.droppedNamespace(d, name, dropping)
 		if fresh && dropped != nil && st.RequestsIssued() == issued {
 			replayErr := f(dropped)
+			// A Missing that does not come from the marker says no more than err does, so err stays then.
 			if message.CodeOf(replayErr) != message.Missing || errors.As(replayErr, new(markerError)) {
 				err = replayErr
 			}
@@ -104,6 +108,7 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find sch
 
 // droppedNamespace returns a placeholder schema for a namespace that was or is being removed, or nil. The placeholder routes a
 // retry to the company that has the reply to the first attempt. Its marker check always fails, so it cannot make a new change.
+// dropping says that a read has found the namespace's marker, although d still lists the namespace.
 func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bool) *Schema {
 	former := d.Former // the namespaces that have been removed
 	if t := d.Table(name); t != nil && t.Pager != nil && dropping {
@@ -147,6 +152,7 @@ func (st *Store) ChangeChecked(
 		return a, failed, err
 	}
 
+	// The marker check has failed. Read the marker to learn why.
 	marker, readErr := st.ReadKey(ctx, a.Company, s.MarkerKey())
 	if readErr == nil && marker.Version != 0 && marker.Kind == markerReadOnly {
 		return a, 0, markerError{s.readOnlyError()}
@@ -154,7 +160,8 @@ func (st *Store) ChangeChecked(
 	return a, 0, markerError{s.DroppedError()}
 }
 
-// changeUnblocked is ChangeChecked without a special meaning for the first check.
+// changeUnblocked sends a CHANGE, and sends it again after each prepared transaction that locks its keys has ended. If a check
+// does not hold, failed is its position, counting from 1.
 func (st *Store) changeUnblocked(
 	ctx context.Context,
 	c message.CompanyID,
@@ -163,7 +170,7 @@ func (st *Store) changeUnblocked(
 	for {
 		a, err = st.ChangeKeys(ctx, c, items...)
 		if a != nil {
-			c = a.Company
+			c = a.Company // ChangeKeys may have followed a redirect
 		}
 		if message.CodeOf(err) != message.Conflict {
 			return a, 0, err
@@ -194,6 +201,7 @@ func (st *Store) changeKeyIdempotent(
 		return 0, nil, st.ExplainOutOfMemory(s, err, a, key)
 	}
 
+	// The version check has failed. Read the key, to tell the caller which version it has.
 	k, err := st.ReadKey(ctx, c, key)
 	switch {
 	case err != nil:
@@ -235,7 +243,7 @@ func (st *Store) RemoveIdempotent(
 
 		_, failed, err := st.ChangeChecked(ctx, c, s, items)
 		switch {
-		case failed == 0:
+		case failed == 0: // success, or an error other than a failed check
 			return k, err
 		case failed == existenceCheckFailed:
 			return k, absent

@@ -45,7 +45,7 @@ func WithKey(ctx context.Context, st *Store, table, key string, f func(Key) erro
 // CheckExpirable refuses a TTL in a content-addressed table. All writers of a value share its key, and readers cache it, so one
 // writer must not make it disappear.
 func CheckExpirable(s *Schema, ttl time.Duration) error {
-	if ttl != 0 && s.KeyCodec.Content {
+	if ttl != 0 && s.KeyCodec.Content { // each key is the hash of its value
 		return message.Errorf(message.InvalidArgument, "table %s is content-addressed, so its keys cannot expire: other writers may share a value; omit the TTL, or use a table with other keys", s.Name)
 	}
 	return nil
@@ -62,7 +62,7 @@ func (k Key) complete(ctx context.Context, x *message.Item, ttl time.Duration) (
 
 	removesDeadline := x.Kind == message.ExtendKey && ttl == 0
 	switch {
-	case x.IsUpdate() || removesDeadline:
+	case x.IsUpdate() || removesDeadline: // an update depends on the key's present state, as an increment does
 		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanUpdateKeys)
 	case ttl != 0:
 		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanExpire)
@@ -78,7 +78,8 @@ func (k Key) change(ctx context.Context, x message.Item, ifVersion uint64, ttl t
 	return k.Store.PutItem(ctx, k.Schema, x, ifVersion)
 }
 
-// Set stores an encoded value, like [kv.Store.Put]. ttl may be message.KeepTTL.
+// Set stores an encoded value, like [kv.Store.Put]. kind is the number of the value's type. ttl may be message.KeepTTL, which
+// leaves the key's deadline unchanged.
 func (k Key) Set(ctx context.Context, value []byte, kind, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
 	if err := CheckExpirable(k.Schema, ttl); err != nil {
 		return 0, err
@@ -100,7 +101,7 @@ func (k Key) Expire(ctx context.Context, ifVersion uint64, ttl time.Duration) er
 	return err
 }
 
-// counterForms has the value types that can hold a counter.
+// counterForms has the value types that can hold a counter, and how each one encodes the number.
 var counterForms = map[string]message.CounterForm{
 	"int":   message.CounterInt,
 	"any":   message.CounterInt,
@@ -173,7 +174,8 @@ func (k Key) incrementInTx(ctx context.Context, x message.Item, delta int64) (r 
 		return r, k.explain(err)
 	}
 
-	// Turn the increment into a plain put. An existing key keeps its deadline.
+	// x.Data is now the encoded sum. Turn the increment into a plain put, by clearing its counter form. An existing key keeps its
+	// deadline, and r.LeftMS reports the time that the key has left.
 	x.Counter = 0
 	x.KeepDeadline = exists
 	r.LeftMS = x.TTL

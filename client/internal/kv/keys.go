@@ -62,7 +62,7 @@ const usualItemOverhead = 12
 // ChangeKeys sends a CHANGE, whose checks and changes one company applies atomically. The reply's ChangeReply has the new
 // version, and its Company is the one that answered. Elsewhere means that the keys belong to several companies: see [Regroup].
 func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...message.Item) (*message.Message, error) {
-	var trail Trail
+	var trail Trail // the redirects so far, so that follow notices a circle
 	for {
 		m := message.New(message.CHANGE)
 		m.Data = st.encodeItems(c, items)
@@ -75,7 +75,8 @@ func (st *Store) ChangeKeys(ctx context.Context, c message.CompanyID, items ...m
 			return a, a.Err()
 		}
 
-		// Keys have moved. The change can follow them only if they are all in one company now.
+		// Keys have moved. Regroup divides the items by their new companies, and the change can follow them only if there is just
+		// one. follow runs even if there are several, because it also refreshes the slot map for the caller's next attempt.
 		parts := Regroup(a, items)
 		if len(parts) == 0 {
 			return a, a.Err()

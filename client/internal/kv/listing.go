@@ -31,7 +31,7 @@ const (
 	MaxPageBytes = 4 << 20
 )
 
-// Thresholds returns the cluster's thresholds, which the caller must not change.
+// Thresholds returns the limits that tests can lower, such as the size of a page. The caller must not change them.
 func (st *Store) Thresholds() *message.Thresholds { return &st.Directory().Settings.Thresholds }
 
 // PageKeys returns the number of keys for one step through a range: usual, unless a test has lowered it.
@@ -55,9 +55,11 @@ type Page struct {
 
 // ListRange returns the first page of a range in the view of ctx. To get the next page, set r.From to the page's Next.
 func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, err error) {
+	// Covering repeats the call if the table has grown into companies that s does not list.
 	err = st.Covering(ctx, s, func(s *Schema) (err error) {
 		page, err = st.listCovered(ctx, s, r, o)
 		if o.Partial && message.CodeOf(err) == message.Unavailable && !scope.Active(ctx) {
+			// Read again without the companies that the listing knows to be down.
 			up := slices.DeleteFunc(s.CompanyIDs(), listing.From(ctx).Skip)
 			if len(up) < len(s.CompanyIDs()) {
 				page, _, err = st.merge(ctx, s, up, r, o)
@@ -81,7 +83,7 @@ func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOpti
 	}
 
 	err = st.readAtomically(ctx, s, r, func() (checks rangeChecks, err error) {
-		var cursors []*cursor
+		var cursors []*cursor // the rows that each company has returned
 		page, cursors, err = st.merge(ctx, s, s.CompanyIDs(), r, o)
 		return page.checks(s, r, cursors), err
 	})
@@ -103,6 +105,7 @@ func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListO
 		return page, err
 	}
 
+	// The page has changed between the replies. Read a single reply into a new cursor.
 	cur := &cursor{company: cursors[0].company, resume: r.From}
 	if err := st.advance(ctx, s, cur, o.request(r, 1)); err != nil {
 		return Page{}, err
@@ -138,7 +141,8 @@ func (p Page) checks(s *Schema, r Range, cursors []*cursor) rangeChecks {
 	return all
 }
 
-// readAtomically calls read, which reads from the start of r in all companies, until its result has existed at one instant.
+// readAtomically calls read, which reads from the start of r in all companies, until its result has existed at one instant. read
+// returns the checks that hold while its result is unchanged. If those fail, readAtomically reads again under locks.
 func (st *Store) readAtomically(ctx context.Context, s *Schema, r Range, read func() (rangeChecks, error)) error {
 	checks, err := read()
 	if err != nil {
@@ -163,7 +167,7 @@ func (st *Store) validate(ctx context.Context, s *Schema, checks rangeChecks) (b
 // readLocked locks the range in every company, reads it, and releases the locks. ok is false if a lock was lost meanwhile:
 // it expires like any prepared transaction, and a snapshot or a restore ends it.
 func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func() (rangeChecks, error)) (ok bool, err error) {
-	st = idempotency.Unkeyed(st)
+	st = idempotency.Unkeyed(st)      // the number of messages varies, so they must not use the numbers of a keyed request
 	ctx = proofs.WithoutReceipts(ctx) // the caller did not ask for receipts of locks
 	companies := s.CompanyIDs()
 	locks := map[message.CompanyID]message.Txn{}
@@ -179,6 +183,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	err = wait.Each(companies, func(c message.CompanyID) error {
 		return awaitPrepared(ctx, func() error {
 			lock := message.New(message.PREPARE)
+			// The lock is the first phase of a transaction that changes nothing.
 			lock.Txn = locks[c]
 			lock.Value = uint64(homes[c]) // the transaction's home
 			lock.Data = message.AppendItem(nil, &emptyCheck)

@@ -15,8 +15,9 @@ import (
 	"dmalloc/message"
 )
 
-// MoveSlots carries out s.Move in the companies, or its cancellation, and leaves the directory alone. It can be repeated after any
-// failure, and may run in several clients at once. progress, which may be nil, gets the totals so far after each batch.
+// MoveSlots transfers the keys of the move that the directory has recorded for a table (s.Move), or moves them back if it was
+// cancelled. It does not change the directory. It can be repeated after any failure, and may run in several clients at once.
+// progress, which may be nil, gets the totals so far after each batch.
 //
 // OutOfMemory means that the receiving company is full, Missing that the table is being dropped, and Stale that the directory has
 // another move by now.
@@ -35,11 +36,12 @@ func (st *Store) RepairPlacement(ctx context.Context, s *Schema) error {
 	return st.RepairIn(ctx, &s.Table, 0) // 0 selects all companies
 }
 
-// RepairIn is [slots.Mover.RepairIn].
+// RepairIn is RepairPlacement for company c alone, or for all companies if c is 0. See [slots.Mover.RepairIn].
 func (st *Store) RepairIn(ctx context.Context, t *message.Table, c message.CompanyID) error {
 	return idempotency.Unkeyed(st).mover(ctx, t).RepairIn(c)
 }
 
+// mover returns the Mover of a table, which has the protocol of a move, and sends its messages through st.
 func (st *Store) mover(ctx context.Context, t *message.Table) *slots.Mover {
 	return &slots.Mover{
 		Cluster:   moverClient{st, proofs.WithoutReceipts(ctx)},
@@ -76,6 +78,7 @@ func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
 		return rpc.Ask(ctx, mc.st, c, m)
 	}
 
+	// Ask the home for its decision, and apply it in c. After a commit, FINISH lets the home forget the decision.
 	a, err := step(home, message.OUTCOME)
 	if err != nil {
 		return
@@ -113,6 +116,7 @@ const versionMargin = 1 << 20
 func (st *Store) restoreVersionOrder(ctx context.Context, s *Schema) error {
 	var floor uint64
 	for _, c := range s.CompanyIDs() {
+		// The REFRESH is sent only for its reply, which has the company's log index and its newest version.
 		m := message.New(message.REFRESH)
 		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: s.MarkerKey()})
 		a, err := rpc.Ask(ctx, st, c, m)

@@ -49,7 +49,8 @@ func (s *Schema) PrefixRange(prefix string) (Range, error) {
 	return s.SpanRange(span)
 }
 
-// SpanRange returns the rows whose encoded keys are in a span.
+// SpanRange returns the rows whose encoded keys are in a span. A span lacks the prefix of stored keys, and has no end if its
+// Before is nil.
 func (s *Schema) SpanRange(span tables.Span) (r Range, err error) {
 	r = s.SpaceRange(SpaceKeys)
 	r.From, err = s.StoredKey(SpaceKeys, span.From)
@@ -61,7 +62,7 @@ func (s *Schema) SpanRange(span tables.Span) (r Range, err error) {
 
 // KeyText returns the text of a stored key, as users write it.
 func (s *Schema) KeyText(stored []byte) (string, error) {
-	return s.KeyCodec.Text(stored[len(s.Prefix)+1:])
+	return s.KeyCodec.Text(stored[len(s.Prefix)+1:]) // without the table's ID and the key space
 }
 
 // check returns the item that holds while the first limit keys of the range have this digest.

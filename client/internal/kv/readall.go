@@ -15,8 +15,9 @@ import (
 )
 
 // To read a whole table as of one instant, a client locks the table in all companies, has each leader open a copy-on-write view
-// (PIN), and unlocks. Writers wait only for these round trips, however large the table is. A move of slots consists of
-// transactions, so the views hold each key exactly once. The client then reads the views page by page, and closes them.
+// (with a PIN message), and unlocks. Writers wait only for these round trips, however large the table is. A move of slots
+// consists of transactions, so the views hold each key exactly once. The client then reads the views page by page, and closes
+// them.
 //
 // In this file, a view is such a frozen copy of one company's keys. It is unrelated to the interface view in view.go.
 
@@ -57,8 +58,8 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 	for restarts := 0; ; restarts++ {
 		sink.Reset()
 		v := &tableViews{st: st, schema: s, nodes: map[message.CompanyID]message.NodeID{}}
-		fence := st.Directory().Fence()
-		err := v.open(multistep.Begin(ctx), patience)
+		fence := st.Directory().Fence()               // changes with each restore
+		err := v.open(multistep.Begin(ctx), patience) // with multistep, confirm notices a restore during open
 		if err == nil {
 			err = v.read(ctx, patience, sink)
 		}
@@ -110,7 +111,7 @@ type tableViews struct {
 	nodes map[message.CompanyID]message.NodeID // the node that has each company's view
 }
 
-// request returns a PIN message for one step.
+// request returns a PIN message. step is message.PinOpen, PinRead or PinClose.
 func (v *tableViews) request(c message.CompanyID, step uint64, data []byte) *message.Message {
 	m := message.New(message.PIN)
 	m.Company = c
@@ -124,8 +125,10 @@ func (v *tableViews) request(c message.CompanyID, step uint64, data []byte) *mes
 func (v *tableViews) open(caller context.Context, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(caller, patience)
 	defer cancel()
+	// limit bounds one attempt, and so how long the table stays locked. The slack allows for slow links.
 	for limit := firstLockLimit + 3*rpc.Slack(v.st); ; limit = min(2*limit, patience) {
-		// These scans find an unavailable company before anything is locked, and make leaders write live documents to the log.
+		// Scan one key in each company. That finds an unavailable company before anything is locked. It also makes each leader
+		// write the document edits that it has only in memory to the log, so that the views include them.
 		r := v.schema.SpaceRange(SpaceKeys)
 		err := wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
 			_, err := v.st.ScanCompany(ctx, v.schema, c, r.From, r.Before, 1)
@@ -145,7 +148,7 @@ func (v *tableViews) open(caller context.Context, patience time.Duration) error 
 		}
 
 		switch message.CodeOf(err) {
-		case message.Done, message.Timeout, message.Unavailable:
+		case message.Done, message.Timeout, message.Unavailable: // Done is no error: a lock was lost, or the table has changed
 			// Try again.
 		case message.Elsewhere: // the table has grown, and confirm reads its new schema
 			if _, err = v.confirm(ctx); err != nil {
@@ -200,7 +203,8 @@ func (v *tableViews) openAll(ctx context.Context, r Range, limit time.Duration) 
 	return v.st.readLocked(ctx, v.schema, r, openViews)
 }
 
-// confirm checks that the table was not being dropped when the views were opened, and that it had no other companies.
+// confirm checks that the table was not being dropped when the views were opened, and that it had no other companies. It also
+// replaces v.schema with the current one, so that the next attempt uses that if ok is false.
 func (v *tableViews) confirm(ctx context.Context) (ok bool, err error) {
 	s := v.schema
 	err = wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
@@ -237,8 +241,9 @@ func (v *tableViews) read(ctx context.Context, patience time.Duration, sink RowS
 
 	turns := make(chan struct{}, parallelReads) // a semaphore
 	var firstErr error                          // guarded by v.mu
+	// Read each company in a goroutine. After the first error, the canceled context makes page fail, which ends the other loops.
 	_ = wait.Each(v.schema.CompanyIDs(), func(c message.CompanyID) error {
-		for from := []byte{}; from != nil; {
+		for from := []byte{}; from != nil; { // empty is the start of the view, and nil its end
 			turns <- struct{}{}
 			rows, next, err := v.page(ctx, c, from, patience)
 			from = next

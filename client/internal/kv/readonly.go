@@ -18,6 +18,8 @@ import (
 // The directory decides which pager a namespace has. If a client dies between its change of the directory and that of the markers,
 // the leader of each company makes its marker agree with the directory again.
 
+// In this file, a switch is a change of a namespace's pager. slots.HasMarkers reports whether a pager needs the markers.
+
 // readOnlyError refuses a change, and says how to make the namespace writable.
 func (s *Schema) readOnlyError() error {
 	if s.Pager.IsCustom() {
@@ -49,7 +51,8 @@ func (st *Store) SetReadOnly(ctx context.Context, s *Schema) error {
 	return st.inRounds(ctx, s, func(s *Schema, c message.CompanyID) (bool, error) {
 		const marked = true
 		_, alreadyWritten := written.Load(c)
-		changed, err := st.updateMarker(ctx, s, c, marked, !alreadyWritten)
+		rewrite := !alreadyWritten // only once per company, or the rounds would never end
+		changed, err := st.updateMarker(ctx, s, c, marked, rewrite)
 		if changed {
 			written.Store(c, true)
 		}
@@ -84,8 +87,8 @@ func (st *Store) FinishSwitchIn(ctx context.Context, d *message.Directory, name 
 	})
 }
 
-// inRounds calls update for each company of a namespace. A move copies the marker to its target, so the work is done only when a
-// whole round has changed nothing.
+// inRounds calls update for each company of a namespace, and repeats that until a whole round has changed nothing. One round is
+// not enough, because a concurrent move of slots may copy an outdated marker to a company that has already been updated.
 func (st *Store) inRounds(
 	ctx context.Context,
 	s *Schema,
@@ -108,7 +111,8 @@ func (st *Store) inRounds(
 	})
 }
 
-// updateMarker sets or removes the marker in one company. With rewrite, it sets the marker even if it exists.
+// updateMarker sets the marker in one company if marked is true, and removes it otherwise. With rewrite, it sets the marker even
+// if it exists, which gives it a new version.
 func (st *Store) updateMarker(
 	ctx context.Context,
 	s *Schema,
@@ -131,7 +135,8 @@ func (st *Store) updateMarker(
 	}
 }
 
-// alignMarker makes the marker in one company agree with the namespace's current pager, if it disagrees with that of s.
+// alignMarker makes the marker in one company agree with the namespace's current pager. It does nothing if the marker already
+// agrees with the pager of s.
 //
 // Another client may switch the pager meanwhile. Two rules protect its work:
 //
@@ -145,10 +150,10 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 		return false, err
 	}
 
-	// written is whether this call has last set the marker (true) or removed it (false). It never writes the same state twice in
-	// a row. If the marker has been changed back, a client is about to switch the pager, and the two could undo each other
-	// forever.
-	var written bool
+	// Once changed is true, lastWritten says whether this call has last set the marker (true) or removed it (false). The call
+	// never writes the same state twice in a row. If the marker has been changed back, a client is about to switch the pager, and
+	// the two could undo each other forever.
+	var lastWritten bool
 	for {
 		d, err := st.Decided(ctx)
 		if err != nil {
@@ -160,7 +165,7 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 		}
 		marked := slots.HasMarkers(t.Pager)
 		exists := version != NoVersion
-		alreadyWritten := changed && written == marked
+		alreadyWritten := changed && lastWritten == marked
 		if exists == marked || alreadyWritten {
 			return changed, nil
 		}
@@ -171,7 +176,7 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 		}
 		if swapped {
 			changed = true
-			written = marked
+			lastWritten = marked
 		}
 		version, err = st.readOnlyVersion(ctx, s, c)
 		if err != nil {
@@ -204,9 +209,10 @@ func (st *Store) swapMarker(
 	}
 
 	_, err = st.ChangeKeys(ctx, c, check, change)
-	if message.CodeOf(err) != message.Conflict { // a conflict can also mean that a transaction depends on the marker
+	if message.CodeOf(err) != message.Conflict {
 		return err == nil, err
 	}
+	// The version has changed, or a prepared transaction has checked the marker and so locks it.
 	if !wait.Sleep(ctx, rand.N(conflictBackoff)) {
 		return false, err
 	}

@@ -29,6 +29,7 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 
 	var begun message.Table // the table when this call last began a move
 	var moving []int        // the slots of that move
+	// Each round finishes the move in progress, and then begins one for some of the slots that are not in the target yet.
 	for {
 		if err := FinishMove(ctx, st, name); err != nil {
 			return err
@@ -46,7 +47,8 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 			continue // another move has begun, and must finish first
 		}
 
-		// If other moves have followed ours, a node may be moving our slots back. Leave those, or the two would alternate forever.
+		// Moves counts the table's moves, so ours made it begun.Moves+1. If others have followed, a node may be moving our slots
+		// back. Leave those slots where they are, or the node and this call would move them back and forth forever.
 		if s.ID == begun.ID && s.Moves > begun.Moves+1 {
 			slots = slices.DeleteFunc(slots, func(slot int) bool { return slices.Contains(moving, slot) })
 		}
@@ -63,7 +65,7 @@ func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to mess
 		if err == nil {
 			begun = s.Table
 			moving = batch
-		} else if message.CodeOf(err) != message.Stale {
+		} else if message.CodeOf(err) != message.Stale { // after Stale, another move has begun first, so try again
 			return err
 		}
 	}
@@ -111,11 +113,11 @@ func FinishMove(ctx context.Context, st *Store, name string) error {
 			return full
 		}
 
-		// The directory refuses to end the move if one of the two companies has been restored or recovered, which raises this
-		// sum.
+		// A restore or a recovery raises a company's generation, and may undo part of the transfer. So the directory refuses to
+		// end the move if the sum of the two generations has changed since now.
 		generations := d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation
 		tableMove := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: generations}
-		err = st.MoveSlots(ctx, s, nil)
+		err = st.MoveSlots(ctx, s, nil) // this method only transfers the keys
 		switch {
 		case err == nil:
 			err = logMoveStep(ctx, st, message.MoveEnd, tableMove)
@@ -126,6 +128,7 @@ func FinishMove(ctx context.Context, st *Store, name string) error {
 			}
 			err = logMoveStep(ctx, st, message.MoveCancel, tableMove)
 		}
+		// Go round again: to see that the move has ended, to move the keys back after a cancellation, or to retry after Stale.
 		if err != nil && message.CodeOf(err) != message.Stale {
 			return err
 		}

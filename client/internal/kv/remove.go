@@ -13,13 +13,14 @@ func (tx *Tx) RemoveRange(ctx context.Context, s *Schema, r Range, check func(me
 	var keys [][]byte
 	items := map[message.CompanyID]int{} // the size of the transaction in each company, including the removals
 	counted := 0                         // the log's items that are included in items
+	// List all keys first, and buffer their removal only once it is clear that they fit into the transaction.
 	for r.From != nil {
 		page, err := tx.store.ListRange(ctx, s, r, ListOptions{Limit: tx.store.PageKeys(MaxPage)})
 		if err != nil {
 			return 0, err
 		}
 
-		for ; counted < tx.log.Len(); counted++ { // each page adds checks
+		for ; counted < tx.log.Len(); counted++ { // reading a page has added checks to the transaction's log
 			c, _ := tx.log.At(counted)
 			items[c]++
 		}

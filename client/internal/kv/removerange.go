@@ -51,15 +51,15 @@ type removal struct {
 // carry a transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
 func RemoveRange(ctx context.Context, st *Store, s *Schema, r Range, hook RemovalHook) (uint64, error) {
 	x := &removal{st: idempotency.Unkeyed(st), schema: s, hook: hook}
-	if idempotency.CanPin(st) {
+	if idempotency.CanPin(st) { // the request has an idempotency key, and the directory can store its result
 		x.keyed = st
 	}
 	return idempotency.PinResult(ctx, st, func() (uint64, error) {
-		err := x.checkAnswered(ctx) // before listing, so that a repetition does not depend on the table's companies
+		err := x.checkAnswered(ctx) // before listing, so that a retry gets the stored result even if a company is down
 		if err == nil {
 			err = multistep.Interrupted(x.run(ctx, r), "some of the keys may have been removed")
 		}
-		if errors.Is(err, errAnswered) { // Pin returns the stored result
+		if errors.Is(err, errAnswered) { // PinResult returns the stored result instead of this attempt's count
 			err = nil
 		}
 		return x.removed.Load(), err
@@ -75,11 +75,12 @@ func (x *removal) run(ctx context.Context, r Range) error {
 	}
 
 	for r.From != nil {
+		// The next part is a tally: the count and the digests of the first keys of r. It ends at t.Next.
 		t, err := x.st.TallyFirst(ctx, x.schema, r, x.st.PageKeys(message.MaxItems))
 		if err != nil {
 			return err
 		}
-		if t.Count == 0 {
+		if t.Count == 0 { // the range is empty, unless that is because the table has been dropped
 			return x.st.CheckExists(ctx, x.schema)
 		}
 		if err := x.checkAnswered(ctx); err != nil {
@@ -87,7 +88,7 @@ func (x *removal) run(ctx context.Context, r Range) error {
 		}
 
 		changed, left, err := x.removeTallied(ctx, t)
-		if err == nil && changed {
+		if err == nil && changed { // a digest no longer holds, so remove this part key by key
 			part := r
 			if t.Next != nil {
 				part.Before = t.Next
@@ -140,7 +141,7 @@ func (x *removal) removeListed(ctx context.Context, r Range) error {
 		if err != nil {
 			return err
 		}
-		if len(page.Rows) == 0 {
+		if len(page.Rows) == 0 { // the range is empty, unless that is because the table has been dropped
 			return x.st.CheckExists(ctx, x.schema)
 		}
 		if err := x.checkAnswered(ctx); err != nil {
@@ -233,12 +234,13 @@ func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []
 	case err == nil:
 		x.count(ctx, uint64(len(items)/2)) // two items for each key
 		return true, nil
-	case failed > 0 && failed <= uint64(len(items)):
+	case failed > 0 && failed <= uint64(len(items)): // the check of one key has failed
 		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key) // failed counts from 1
 	case a == nil || !slots.IsRedirect(a):
 		return false, err
 	}
 
+	// The keys are in several companies now. Send each one its part.
 	for _, part := range Regroup(a, items) {
 		complete, err = x.removeBatch(ctx, part.Company, part.Items)
 		if err != nil || !complete {
@@ -312,7 +314,7 @@ func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, k
 	switch code := message.CodeOf(err); {
 	case code == message.Conflict && a != nil && a.Txn.IsZero(): // no transaction is in the way, so the marker check has failed
 		return false, x.schema.DroppedError()
-	case code == message.Conflict || code == message.Elsewhere:
+	case code == message.Conflict || code == message.Elsewhere: // a transaction is in the way, or the key has moved; the caller retries
 		return false, nil
 	case err == nil:
 		err = x.checkAnswered(ctx)
@@ -327,7 +329,7 @@ func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, k
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
 	defer cancel()
 	_ = x.st.AbortTx(cleanup, c, txn) // otherwise it expires
-	if isLockLost(err) {
+	if isLockLost(err) {              // nothing was removed, and the caller retries
 		err = nil
 	}
 	return false, err

@@ -55,11 +55,11 @@ func CommitError(errs []error) error {
 }
 
 // Reroute assigns the keys of a transaction to the companies that the redirects name. sent has the encoded items that each
-// company got.
+// company got. trail has the redirects that the transaction has followed so far, so that follow notices a circle.
 func (st *Store) Reroute(log TxLog, trail *Trail, sent map[message.CompanyID][]byte, replies Redirects) error {
 	for _, a := range replies {
 		items, _ := message.ParseItems(sent[a.Company]) // the client has just encoded them
-		owners := newOwners(a, items)
+		owners := newOwners(a, items)                   // by key; 0 for a key that has not moved
 		first := slices.IndexFunc(items, func(x message.Item) bool { return owners[string(x.Key)] != 0 })
 		if first < 0 {
 			return message.Errorf(message.Internal, "company %s redirected a transaction without naming a key", a.Company)
@@ -109,7 +109,7 @@ func (st *Store) reassign(log TxLog, from message.CompanyID, owners map[string]m
 	// Each company that has received keys needs the check of the marker too.
 	for _, p := range arrivals {
 		if t := tableOf(st.Directory(), []byte(p.table)); t != nil {
-			st.noteMoved(p.table, t)
+			st.noteMoved(p.table, t) // from now on, requests for the table's keys state their base company
 		}
 
 		source := tablePart{company: from, table: p.table}

@@ -29,7 +29,8 @@ const (
 	loopBackoff = 20 * time.Millisecond
 )
 
-// routes is what a client and the clients derived from it know about tables that have moved.
+// routes is what a client and the clients derived from it know about the tables whose slots have moved. A table's layout maps a
+// key to its slot and to its base company. A Store on which InitRoutes was not called has nil, and remembers nothing.
 type routes struct {
 	layouts atomic.Pointer[map[string]slots.Layout] // by table ID; replaced, never changed
 
@@ -102,7 +103,8 @@ func (st *Store) RouteOf(c message.CompanyID, key []byte) uint8 {
 	return 0
 }
 
-// AppendRouted encodes an item of a request to company c.
+// AppendRouted encodes an item of a request to company c. It sets the Route of an item for one key. A range has its own Route,
+// which is the table's reach (see Coverage).
 func (st *Store) AppendRouted(b []byte, c message.CompanyID, x *message.Item) []byte {
 	if route := st.RouteOf(c, x.Key); route != 0 && !x.IsRange() {
 		routed := *x
@@ -113,7 +115,7 @@ func (st *Store) AppendRouted(b []byte, c message.CompanyID, x *message.Item) []
 }
 
 // Trail is the redirects that one request has followed. The zero value is a request that has followed none.
-type Trail struct{ left map[departure]bool }
+type Trail struct{ left map[departure]bool } // the companies that each key has left
 
 // departure says that a company has redirected a key.
 type departure struct {
@@ -143,7 +145,8 @@ func (st *Store) follow(ctx context.Context, t *Trail, from message.CompanyID, k
 		return nil
 	}
 
-	// The same company has redirected this key before, so the redirects form a circle.
+	// The same company has redirected this key before, so the redirects form a circle. Start a new trail, repair the placement
+	// unless another request is doing that, and pause.
 	clear(t.left)
 	if table != nil && st.routes != nil && st.routes.repairing.TryLock() {
 		_ = idempotency.Unkeyed(st).mover(ctx, table).Repair() // if it fails, a node does it
@@ -154,7 +157,7 @@ func (st *Store) follow(ctx context.Context, t *Trail, from message.CompanyID, k
 		return nil
 	}
 	err := rpc.Expired(ctx, "looking for the company that stores a key", "nothing was changed")
-	if st.Repeatable() { // an earlier attempt may have got further
+	if st.Repeatable() { // an earlier attempt under the idempotency key may have made the change, so the outcome is unknown
 		return StillBlocked(err)
 	}
 	return err
@@ -177,7 +180,7 @@ func (st *Store) refreshSoon(ctx context.Context) {
 func (st *Store) DoKey(ctx context.Context, c message.CompanyID, key []byte, m *message.Message) (*message.Message, error) {
 	var trail Trail
 	for {
-		m.Value = uint64(st.RouteOf(c, key))
+		m.Value = uint64(st.RouteOf(c, key)) // a GET has no items, so it has the route in Value
 		a, err := st.Do(ctx, c, m)
 		if err != nil {
 			return nil, err
@@ -252,7 +255,7 @@ func (st *Store) Covering(ctx context.Context, s *Schema, f func(s *Schema) erro
 			return cmp.Or(refreshErr, err)
 		}
 		wider := *s
-		wider.Span = len(d.Companies)
+		wider.Span = len(d.Companies) // Span sets the reach
 		s = &wider
 	}
 }
@@ -261,7 +264,7 @@ func (st *Store) Covering(ctx context.Context, s *Schema, f func(s *Schema) erro
 // company how many companies the client is asking, so that it can refuse if those are too few. 0 stands for the table's original
 // companies.
 func (s *Schema) Coverage() uint8 {
-	if s.Reach() == s.Companies {
+	if s.Reach() == s.Companies { // Companies is the reach with which the table was created
 		return 0
 	}
 	return uint8(s.Reach())

@@ -20,8 +20,8 @@ type scanRequest struct {
 	Range
 	mode     message.ScanMode
 	limit    int
-	budget   uint64 // for the values, in bytes
-	coverage uint8  // of the schema: see [Schema.Coverage]
+	budget   uint64 // the most bytes of values that the reply should have
+	coverage uint8  // how many companies the client is asking, so that one can refuse if the table has more: see [Schema.Coverage]
 }
 
 // sendScan sends one SCAN, to the snapshot in ctx if there is one. ctx must not carry a transaction.
@@ -88,7 +88,7 @@ type cursor struct {
 	replies int           // the number of replies so far
 }
 
-// advance reads the next rows in the view of ctx. q.From is ignored.
+// advance reads the next rows of a company into its cursor, in the view of ctx. q.From is ignored.
 func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequest) (err error) {
 	q.From = cur.resume
 	q.coverage = s.Coverage()
@@ -109,6 +109,7 @@ func (st *Store) advance(ctx context.Context, s *Schema, cur *cursor, q scanRequ
 		return err
 	}
 
+	// A reply whose budget runs out ends with a row that has the size of its value, but not the value.
 	cur.lacking = q.mode == message.ScanValues && len(rows) > 0 && !rows[len(rows)-1].Complete()
 	if cur.lacking {
 		cur.resume = rows[len(rows)-1].Key
@@ -172,7 +173,7 @@ func (st *Store) merge(
 				behind = append(behind, cur)
 			}
 		}
-		q.limit = min(2*q.limit, o.Limit+1)
+		q.limit = min(2*q.limit, o.Limit+1) // the companies that are behind have more than their share, so ask for more
 	}
 	return page, cursors, nil
 }

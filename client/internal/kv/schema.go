@@ -20,9 +20,9 @@ type Schema struct {
 	message.Table
 	// Prefix is the table's ID in binary. Every stored key begins with it.
 	Prefix        string
-	KeyCodec      tables.Key // converts keys between text, columns and bytes
-	types         []*tables.Type
-	markerVersion uint64 // the version that a change expects of the marker: 0, except in droppedNamespace
+	KeyCodec      tables.Key     // converts keys between text, columns and bytes
+	types         []*tables.Type // the value types that the table has had, oldest first; type number n is types[n-1]
+	markerVersion uint64         // the version that a change expects of the marker: 0 (absent), except in a placeholder schema
 }
 
 // Key spaces. A stored key is the table's ID, one of these bytes, and the encoded key.
@@ -44,7 +44,7 @@ func (k Value) marksDrop() bool { return k.Version != 0 && k.Kind != markerReadO
 
 // DroppedError reports that the table has been dropped. It may have been created again with another ID.
 func (s *Schema) DroppedError() error {
-	if s.markerVersion != 0 {
+	if s.markerVersion != 0 { // s is the placeholder for a namespace that has been removed (see droppedNamespace)
 		return message.Errorf(message.Missing, "namespace %s does not exist; run `ns ls` to list the namespaces, or `ns add` to create one", message.Quote(s.Name))
 	}
 	if s.Pager != nil {
@@ -106,7 +106,7 @@ func (s *Schema) MarkerKey() []byte {
 
 // DescribeKey formats a stored key as TABLE/KEY for an error message.
 func (s *Schema) DescribeKey(stored []byte) string {
-	key, err := s.KeyCodec.Text(stored[len(s.Prefix)+1:])
+	key, err := s.KeyCodec.Text(stored[len(s.Prefix)+1:]) // without the table's ID and the key space
 	if err != nil {
 		return s.Name
 	}

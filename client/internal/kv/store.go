@@ -19,7 +19,8 @@ import (
 	"dmalloc/message"
 )
 
-// Host is the client that a Store works for.
+// Host is the client that a Store works for. Package client implements it, and its method Do sends a message to a company. A
+// derived client is one that the long-lived client has made for one request, for example to work under an idempotency key.
 type Host interface {
 	idempotency.Caller
 	Transactor
@@ -61,10 +62,10 @@ type Transactor interface {
 type Store struct {
 	Host
 	schemas sync.Map // *Schema by table name, so that definitions are parsed once
-	routes  *routes
+	routes  *routes  // the tables whose slots have moved
 }
 
-// Slack returns the extra time that timeouts should allow for slow links: see [rpc.Slack].
+// Slack returns the extra time that timeouts should allow for slow links: see [rpc.Slack]. It is the same for all nodes.
 func (st *Store) Slack(message.NodeID) time.Duration { return rpc.Slack(st.Host) }
 
 // WithoutKey returns the Store of the long-lived client. This method and the next two override those of the embedded Host, so
@@ -109,7 +110,7 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 		return nil, message.Errorf(message.Corrupt, "table %s has the invalid ID %s", name, message.Quote(t.ID))
 	}
 	s.Prefix = string(id)
-	if t.Moves > 0 {
+	if t.Moves > 0 { // slots have moved, so requests for the table's keys must state their base company
 		st.noteMoved(s.Prefix, t)
 	}
 	s.KeyCodec, err = tables.ParseKey(t.Key)
@@ -140,7 +141,7 @@ func (s *Schema) describes(t *message.Table) bool {
 // would explain, and the current directory has another definition, it calls f again. Under an idempotency key it uses the schema
 // that the first attempt saw.
 func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
-	canPin, err := idempotency.ConfirmCanPin(ctx, st)
+	canPin, err := idempotency.ConfirmCanPin(ctx, st) // the request is keyed, and the directory can store values for it
 	if err != nil {
 		return err
 	}
@@ -148,6 +149,7 @@ func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) e
 		return st.withSchema(ctx, name, st.findSchema, f)
 	}
 
+	// A pinned schema never changes, so f runs only once.
 	if st.InTx(ctx) {
 		if err := st.JoinTx(ctx); err != nil {
 			return err
@@ -170,7 +172,7 @@ func (st *Store) withSchema(ctx context.Context, name string, find schemaFinder,
 	if p := SnapshotOf(ctx); p != nil {
 		return withSnapshotSchema(p, name, find, f)
 	}
-	if st.MayRepeat(ctx) {
+	if st.MayRepeat(ctx) { // the request is keyed, which restricts when f may run again
 		return st.withSchemaIdempotent(ctx, name, find, f)
 	}
 

@@ -54,20 +54,22 @@ func (st *Store) CheckTxSize(ctx context.Context, items int, size uint64) error 
 	case items > message.MaxTxItems || size > message.MaxTxBytes:
 		return message.Errorf(message.InvalidArgument, "the transaction is too large: the guaranteed size is %d checks and changes "+
 			"(including one for each table) and %s; nothing was changed; split it into smaller transactions", message.MaxTxItems, message.SizeText(message.MaxTxBytes))
-	case items > message.MaxItems || size > message.MaxData:
+	case items > message.MaxItems || size > message.MaxData: // more than fits into one message, which needs a newer format
 		return rpc.Supports(ctx, st, directory.CanCommitLarge)
 	}
 	return nil
 }
 
+// get reads a key, and makes the commit check both the key and the table's marker.
 func (tx *Tx) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 	c := s.CompanyOf(key)
 	tx.checkMarker(c, s)
 	return tx.ReadKey(c, key)
 }
 
+// put buffers a change of a key that meets the condition ifVersion. It returns version 0, because only the commit assigns one.
 func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64) (uint64, error) {
-	if err := s.CheckDirectWrite(); err != nil {
+	if err := s.CheckDirectWrite(); err != nil { // refuses a namespace that is read-only or has a custom pager
 		return 0, err
 	}
 
@@ -85,7 +87,8 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64
 
 	last := tx.lastWrite(c, x.Key)
 	if x.Kind == message.ExtendKey && last != nil && last.Kind == message.SetKey {
-		// An ExtendKey needs a key that existed before the transaction, so give the TTL to the buffered put instead.
+		// An ExtendKey, which replaces a key's deadline, needs a key that existed before the transaction. So give the TTL to the
+		// buffered put instead.
 		last.TTL = x.TTL
 		last.KeepDeadline = false
 	} else {
@@ -115,7 +118,7 @@ func (tx *Tx) lastWrite(c message.CompanyID, key []byte) *message.Item {
 
 // ReadKey reads a stored key. It sees the transaction's own changes; any other read is validated at commit.
 func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (k Value, err error) {
-	// The stored state matters unless the transaction has replaced all of it.
+	// Read the stored key, unless the transaction has replaced both its value and its deadline.
 	if last := tx.lastWrite(c, key); last == nil || last.KeepDeadline {
 		k, err = tx.store.ReadKey(tx.log.Context(), c, key)
 		if err != nil {
@@ -183,7 +186,7 @@ func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 	k, err := tx.ReadKey(c, marker)
 	dropped := k.Version != 0 && k.Kind == markerDropped
 	if err != nil || dropped {
-		tx.CheckKey(c, marker, NoVersion) // fails at the commit if there is a marker
+		tx.CheckKey(c, marker, NoVersion) // this function returns no error, so make the commit fail if there is a marker
 	}
 }
 
@@ -229,6 +232,7 @@ func (st *Store) ExplainConflict(ctx context.Context, c message.CompanyID, x mes
 			return s.readOnlyError()
 		}
 
+		// The check was of a row, or of a range of rows (CheckKeys).
 		key, textErr := s.KeyCodec.Text(x.Key[len(s.Prefix)+1:])
 		if x.Kind == message.CheckKeys || textErr != nil {
 			return message.Errorf(message.Conflict, "table %s was modified after the transaction read it; nothing was changed", t.Name)

@@ -8,8 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// scanRows is Store.scanStored with the transaction's own changes applied. The row of a key that it has set has version 0. The
-// range is validated at commit, which prevents phantoms.
+// scanRows returns the first rows of a range in company c, with the transaction's own changes applied. resume is where the rest
+// of the range begins, or nil. The row of a key that the transaction has set has version 0. The range is validated at commit,
+// which prevents phantoms.
 func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []message.Row, resume []byte, err error) {
 	tx.checkMarker(c, s)
 	rows, resume, err = tx.store.scanStored(tx.log.Context(), c, q)
@@ -35,19 +36,19 @@ func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []me
 			return bytes.Compare(r.Key, key)
 		})
 
-		// The key may have moved, so its stored row may come from another company than the one that its change is assigned to.
-		// The scan of that other company omits the row, and the scan of the assigned company shows the new one.
+		// If a key has moved, its stored row may be in one company while its change is assigned to another. So that the key
+		// appears only once, the scan of the assigned company shows the new row, and every other scan hides the key.
 		hidden := x.Kind == message.DropKey || company != c
 		switch {
-		case x.Kind == message.ExtendKey && found:
+		case x.Kind == message.ExtendKey && found: // the change only replaces the deadline
 			rows[at].TTL = ttlAfter(x, found, rows[at].TTL)
 		case hidden && found:
 			rows = slices.Delete(rows, at, at+1)
 		case hidden, x.Kind == message.ExtendKey:
 			// There is no row to remove or to renew.
-		case found:
+		case found: // a put replaces the stored row
 			rows[at] = pendingRow(x, q.mode, ttlAfter(x, found, rows[at].TTL))
-		default:
+		default: // a put of a key that has no stored row here
 			own := Value{TTL: ttlAfter(x, found, 0)}
 			if x.KeepDeadline { // the row whose deadline it keeps may be in another company
 				own, err = tx.ReadKey(c, x.Key)

@@ -16,7 +16,8 @@ type view interface {
 	put(ctx context.Context, s *Schema, x message.Item, ifVersion uint64) (version uint64, err error)
 }
 
-// viewOf returns the view that ctx selects (SCOPE1).
+// viewOf returns the view that ctx selects. A call must not ignore a transaction or a snapshot in its context (see package
+// scope).
 func (st *Store) viewOf(ctx context.Context) view {
 	if tx := st.Tx(ctx); tx != nil {
 		return tx
@@ -33,7 +34,8 @@ func (st *Store) Get(ctx context.Context, s *Schema, key []byte) (Value, error) 
 }
 
 // Put sets a stored key in the view of ctx, or deletes it if value is nil, provided that the key meets the condition ifVersion. It
-// returns the new version, which is 0 in a transaction. With Conflict it returns the version that it found.
+// returns the new version, which is 0 in a transaction. With Conflict it returns the version that it found. kind is the number of
+// the value's type.
 func (st *Store) Put(ctx context.Context, s *Schema, key, value []byte, kind, ifVersion uint64) (uint64, error) {
 	x := message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value}
 	if value == nil {
@@ -61,6 +63,8 @@ func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	if err == nil && marker.marksDrop() {
 		err = s.DroppedError()
 		if v.st.MayRepeat(ctx) {
+			// The first attempt of this keyed request may have succeeded. The wrapper tells withSchemaIdempotent to look for its
+			// reply.
 			err = droppingError{err}
 		}
 	}
@@ -88,7 +92,8 @@ func (v snapshotView) get(_ context.Context, s *Schema, key []byte) (Value, erro
 	c := s.CompanyOf(key)
 	data, kind, version, err := v.snapshot.Get(c, key)
 	absent := err == nil && version == 0
-	if absent && s.Move != nil && s.Move.Has(slots.LayoutOf(&s.Table).Slot(key)) { // the key may have moved already
+	// If the snapshot was taken during a move of the key's slot, the key may already be in the move's target.
+	if absent && s.Move != nil && s.Move.Has(slots.LayoutOf(&s.Table).Slot(key)) {
 		c = s.Move.To
 		data, kind, version, err = v.snapshot.Get(c, key)
 	}

@@ -20,6 +20,7 @@ func NoteName(ctx context.Context, d *message.Directory, home *message.Company) 
 		return
 	}
 	fence := d.Fence()
+	// Restored is the generation that the company got in its last restore, and home.Generation is the one at the lookup.
 	if now := d.Company(home.ID); now != nil && now.Restored > home.Generation {
 		fence-- // d is from after a restore that followed the lookup, so record the lookup as outdated
 	}
@@ -35,8 +36,8 @@ func Fenced(m *message.Message, lookups *byname.Lookups, command *multistep.Fenc
 		message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
 		return len(m.Data) > 0 // the data may have keys, which were encoded with cached table definitions
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
-		return lookups.Fence() != 0 || command != nil // the address may come from a name, or from an earlier step
-	case message.MALLOC, message.RESERVE:
+		return lookups.Fence() != 0 || command != nil // the address may come from a name (0 means none was looked up) or an earlier step
+	case message.MALLOC, message.RESERVE: // these use no address or key, but a command must not continue after a restore
 		return command != nil
 	}
 	return false

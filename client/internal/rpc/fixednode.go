@@ -101,7 +101,7 @@ func AskFixedNode(
 			if !wait.Sleep(ctx, fixedNodeRetryDelay) {
 				return nil, false, message.Errorf(message.Timeout, "node %s could not serve the request in time (%s); %s", n, a.Status, outcome)
 			}
-		case a.Status == message.Retry && m.Op.Logged():
+		case a.Status == message.Retry && m.Op.Logged(): // the change may be in the node's log, but is not committed
 			replica := raftState(ctx, c, n, m.Company)
 			return nil, true, message.Errorf(message.Unavailable, "%s", uncommittedText(replica, m.Company, a))
 		case a.Status == message.Retry, a.Status == message.NotLeader:
@@ -159,7 +159,7 @@ func notLeaderText(r raftlog.Replica, company message.CompanyID, a *message.Mess
 // uncommittedText explains why the replica r could not commit a change. It names no index, because the reply has none, and other
 // requests may have been appended since.
 func uncommittedText(r raftlog.Replica, company message.CompanyID, a *message.Message) string {
-	if r.Last <= r.Commit {
+	if r.Last <= r.Commit { // the replica's log has no uncommitted entries, or its state is unknown
 		return fmt.Sprintf("node %s could not finish the change: %s; the outcome is unknown", r.Node, a.Text)
 	}
 	return fmt.Sprintf("node %s could not commit the change: no majority has acknowledged the end of its log; the outcome is unknown until a leader commits or overwrites those entries; run `raft %s` to see them",

@@ -17,7 +17,7 @@ func Slack(c Caller) time.Duration {
 		Slack(message.NodeID) time.Duration
 	}
 	if far, ok := c.(withSlack); ok {
-		return far.Slack(message.NoNode)
+		return far.Slack(message.NoNode) // for no particular node
 	}
 	return 0
 }
@@ -40,7 +40,8 @@ func CallTwice(ctx context.Context, c Caller, n message.NodeID, ask func() *mess
 	return a, err
 }
 
-// FetchDirectory returns the directory of one node. It returns nil if the node does not answer, or has the cached epoch.
+// FetchDirectory returns the directory of one node. It returns nil if the node does not answer, or has the same epoch as the
+// cached directory, in which case its reply has no data.
 func FetchDirectory(ctx context.Context, c Caller, n message.NodeID) *message.Directory {
 	a, err := CallTwice(ctx, c, n, func() *message.Message {
 		m := message.New(message.DIRECTORY)

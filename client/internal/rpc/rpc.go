@@ -85,7 +85,7 @@ func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message
 func Change(ctx context.Context, c Caller, op message.Op, v any) error {
 	m := message.New(op)
 	m.Data = message.JSON(v)
-	if op == message.KEEP || op == message.RESTORE {
+	if op == message.KEEP || op == message.RESTORE { // these record or restore a snapshot, with its table definitions
 		m.Size = message.KnowsSlots // declares that this client has preserved the tables' slot maps, which older clients drop
 	}
 	return c.Commit(ctx, m)
@@ -156,7 +156,7 @@ func updateDirectory(ctx context.Context, c Caller) (answered bool) {
 // ListDirectory is [Caller.Decided], but a listing gets the newest reachable copy while the directory is down.
 func ListDirectory(ctx context.Context, c Caller) (*message.Directory, error) {
 	d, err := c.Decided(ctx)
-	if l := listing.From(ctx); err != nil && l.Skip(0) { // company 0 is the directory
+	if l := listing.From(ctx); err != nil && l.Skip(0) { // the listing may go on without company 0, the directory
 		l.MarkStale(0)
 		return c.Directory(), nil
 	}
@@ -186,7 +186,7 @@ func PublishDirectory(ctx context.Context, c Caller) {
 	defer cancel()
 	d := c.Directory()
 	_ = wait.Each(d.Nodes, func(n message.Node) error { // a node that does not answer learns of the directory later
-		for !n.Gone {
+		for !n.Gone { // skip a node that has left the cluster; ask any other until it is no longer behind
 			m := message.New(message.DIRECTORY)
 			m.Epoch = d.Epoch
 			a, err := c.Call(ctx, n.ID, m, StatusWait)

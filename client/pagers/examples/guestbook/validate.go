@@ -31,6 +31,7 @@ func validate(c *client.PagerCall, now time.Time) (*client.Document, error) {
 		return nil, client.Reject("a guestbook cannot be replaced or deleted")
 	}
 
+	// Check each new message, and replace it in the proposed document with a copy that has the time.
 	d := c.Proposed
 	for _, change := range c.Changes() {
 		var n note
