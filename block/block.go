@@ -165,7 +165,7 @@ func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
 		return 0, false
 	}
 
-	skip := min(maxSkip, e.Size/8) &^ (message.PageSize - 1)
+	skip := min(maxSkip, e.Size/8) &^ (message.PageSize - 1) // rounded down to whole pages
 	a := e.Addr + message.Addr(skip)
 	err := s.TakeAt(Extent{a, message.PageSize})
 	return a, err == nil
@@ -189,7 +189,7 @@ func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (m
 	// If the free extent begins before a, the allocation does not directly follow another one, and may stay where it was.
 	outer, _ := s.Contains(a)
 	if p := outer.Pages(); p.Size > 0 && outer.Addr == a {
-		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1)
+		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1) // the last page boundary at which it still fits
 	}
 	s.high = high
 	s.carve(outer, Extent{a, footprint})
@@ -207,10 +207,10 @@ func (s *Space) Resize(x Extent, size uint64) bool {
 	return true
 }
 
-// bestFit returns the smallest extent in bySize that has at least size bytes. Among equally small ones, it returns the one with
-// the lowest address. The result is false if no extent is large enough.
-func bestFit(bySize *set, size uint64) (Extent, bool) {
-	_, next := bySize.around(pair{size, 0})
+// bestFit returns the smallest extent that has at least size bytes, from an index that is keyed by sizeKey. Among equally small
+// ones, it returns the one with the lowest address. The result is false if no extent is large enough.
+func bestFit(index *set, size uint64) (Extent, bool) {
+	_, next := index.around(pair{size, 0}) // the first element that is not less, or the zero pair
 	return fromSizeKey(next), next != pair{}
 }
 
@@ -221,7 +221,7 @@ func (s *Space) neighbors(a message.Addr) (before, after Extent) {
 	return fromAddrKey(p), fromAddrKey(q)
 }
 
-// carve removes x from the free extent outer.
+// carve removes x from the free extent outer, which contains it. What remains of outer on either side stays free.
 func (s *Space) carve(outer, x Extent) {
 	s.remove(outer)
 	s.insert(Extent{outer.Addr, uint64(x.Addr - outer.Addr)})
@@ -320,7 +320,7 @@ func (s *Space) Largest() uint64 {
 	if e := s.LargestPages(); e.Size > 0 {
 		return e.Size
 	}
-	return s.Between()
+	return s.Between() // no page is entirely free, so only the gaps in partly used pages remain
 }
 
 // LargestPages returns the longest run of entirely free pages, or an empty extent.

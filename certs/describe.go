@@ -40,6 +40,7 @@ func describeAt(dir string, now time.Time) ([]string, error) {
 		fmt.Fprintf(w, "%s\t%s\t%s\n", authorityCertificate, a.Subject.CommonName, remark)
 	}
 
+	// Add a line for each role whose certificate is present, and then for the subdirectories that MakeClient wrote.
 	for _, r := range roles(int(message.MaxNodes)) {
 		if exists(filepath.Join(dir, r.certificate())) {
 			fmt.Fprintf(w, "%s\t%s\t%s\n", r.certificate(), holderIn(dir, r), describeRole(dir, r, pool, now))

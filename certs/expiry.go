@@ -12,9 +12,9 @@ import (
 func (c *Config) AuthorityExpires() time.Time { return c.current().authorityEnd }
 
 // authorityEnd returns when the CA that signed a chain of certificates expires, or the zero time if none of authorities signed
-// it. There are several authorities in ca.crt while one CA replaces another.
+// it. There are several authorities in ca.crt while one CA replaces another. If several of them match, the latest expiry counts.
 func authorityEnd(chain, authorities []*x509.Certificate) (end time.Time) {
-	last := chain[len(chain)-1]
+	last := chain[len(chain)-1] // signed by the CA, or the CA's own certificate
 	for _, a := range authorities {
 		if a.NotAfter.After(end) && (last.Equal(a) || last.CheckSignatureFrom(a) == nil) {
 			end = a.NotAfter

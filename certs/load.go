@@ -45,6 +45,7 @@ func loadAt(dir string, role Role, now func() time.Time) (*Config, error) {
 	if err := role.check(); err != nil {
 		return nil, withOp("certs.Load", err)
 	}
+	// As in current, the files' metadata is taken before they are read, so that a concurrent change is noticed later.
 	c := &Config{dir: dir, role: role, now: now, seen: statFiles(dir, role)}
 	m, err := loadMaterial(dir, role, now())
 	if err != nil {
@@ -81,7 +82,7 @@ func (c *Config) Client() *tls.Config {
 
 // Problem returns an error if the current files could not be loaded, or if the certificate in use has expired.
 func (c *Config) Problem() error {
-	m := c.current()
+	m := c.current() // this also reloads changed files, and sets c.problem
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.problem != nil {

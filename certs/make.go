@@ -48,6 +48,7 @@ func withOp(op string, err error) error {
 	return &own
 }
 
+// makeAll implements Make.
 func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	names, err := parseHosts(hosts)
 	if err != nil {
@@ -87,6 +88,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 		}
 	}()
 
+	// Write the CA's key, then each role's key and certificate, and the CA's certificate last.
 	a, err := newAuthority(now)
 	if err != nil {
 		return err
@@ -96,7 +98,7 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	}
 	for _, r := range all {
 		written = append(written, r.key(), r.certificate())
-		if err := a.issue(dir, r, message.Admin, names, now); err != nil {
+		if err := a.issue(dir, r, message.Admin, names, now); err != nil { // Admin: without a limit on access
 			return err
 		}
 	}
@@ -120,6 +122,7 @@ func RenewAt(dir string, hosts []string, nodes int, now time.Time) error {
 	return withOp("certs.Renew", renewAll(dir, hosts, nodes, now))
 }
 
+// renewAll implements Renew.
 func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 	if nodes < 0 || nodes > int(message.MaxNodes) {
 		return message.Errorf(message.InvalidArgument, "cannot create certificates for %d nodes: a cluster has 1 to %d", nodes, message.MaxNodes)
@@ -141,6 +144,7 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 		}
 	}
 
+	// Each certificate keeps its access level, and also its hosts unless new ones were given.
 	for _, r := range all {
 		roleNames := names
 		if len(hosts) == 0 {
@@ -154,6 +158,7 @@ func renewAll(dir string, hosts []string, nodes int, now time.Time) error {
 		}
 	}
 
+	// Renew the client certificates that MakeClient wrote to subdirectories.
 	for _, access := range issuedAccesses(dir) {
 		if err := a.issueClient(dir, access, now); err != nil {
 			return err
@@ -208,7 +213,7 @@ func newAuthority(now time.Time) (*authority, error) {
 		MaxPathLenZero:        true, // it may not sign further CAs
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
-	a := &authority{cert: c, key: key}
+	a := &authority{cert: c, key: key} // the template is its own issuer, which makes the certificate self-signed
 	der, err := a.sign(c, key.Public())
 	if err != nil {
 		return nil, err

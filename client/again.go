@@ -11,6 +11,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file lets a program retry a change whose outcome is unknown. The Heap stores the last such message in h.inDoubt, and
+// h.seqs keeps its sequence number reserved for a while. A retry is safe only as long as h.seqs.Keeps reports that number.
+
 // inDoubtRequest is a change whose outcome is unknown and that must not be applied twice. It keeps its sequence number, so that the
 // company can deduplicate a retry.
 type inDoubtRequest struct {
@@ -60,6 +63,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 		return Repeated{}, got.err
 	}
 
+	// Build the result that the original call would have returned.
 	reply := got.m
 	r := Repeated{Op: m.Op, Value: reply.WordReply().Old, Swapped: reply.WordReply().Changed}
 	switch {
@@ -75,6 +79,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 			Blocks:  h.withNodes(reply.Blocks),
 		}
 		name := string(m.Data) // empty if the allocation has none
+		// names.Finish registers the name, unless the company has already done so.
 		allocation, err := names.Finish(ctx, h.NameClient, allocation, name, reply)
 		return Repeated{Op: message.MALLOC, Allocation: allocation}, err
 	}
@@ -83,11 +88,11 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 
 // resume sends a message that already has a sequence number. mayBeApplied is what is known about the earlier attempts.
 func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message.Message, mayBeApplied bool) result {
-	receipts := proofs.Request(ctx, m)
+	receipts := proofs.Request(ctx, m) // nil unless ctx asks for a receipt
 	r := h.request(ctx, company, m)
 	defer r.close()
 	if mayBeApplied {
-		r.outcome.record(endUnfinished)
+		r.outcome.record(endUnfinished) // the new request inherits the doubt about the earlier attempts
 	}
 
 	end := r.run(ctx)
@@ -97,7 +102,8 @@ func (h *Heap) resume(ctx context.Context, company message.CompanyID, m *message
 
 // releaseSeq releases the sequence number of m. If the outcome is unknown and Again can retry m, it keeps m as in doubt instead.
 func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown bool) {
-	retriable := unknown && m.Op.Spec().InDoubt && !h.seqs.Keyed // a keyed request is retried with its key instead
+	// Spec().InDoubt marks the operations that Again supports. A keyed request is retried with its key instead.
+	retriable := unknown && m.Op.Spec().InDoubt && !h.seqs.Keyed
 	if !retriable {
 		h.seqs.End(m.Seq)
 		return
@@ -110,7 +116,7 @@ func (h *Heap) releaseSeq(company message.CompanyID, m *message.Message, unknown
 // home company applied it. If ctx asks for a receipt, m is sent again, because only the stored reply to m identifies the receipt
 // (RECEIPT1). That request has its own timeout, so it is made even if ctx has ended.
 func (h *Heap) resolveInDoubt(ctx context.Context, home message.CompanyID, m *message.Message) error {
-	if proofs.Request(ctx, m) != nil {
+	if wantsReceipt := proofs.Request(ctx, m) != nil; wantsReceipt {
 		ctx, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), caller{h}, abortTimeout)
 		defer cancel()
 		send := h.doNumbered

@@ -80,6 +80,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		}
 	}
 
+	// A large allocation may be spread over several companies even if it fits in one, so that it does not fill that one.
 	if h.spreadsForHeadroom(ctx, size) {
 		a, again, err := h.mallocSpanning(ctx, size, o)
 		if !again && message.CodeOf(err) != message.Busy { // otherwise the free space has changed, so take the usual way
@@ -87,14 +88,17 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		}
 	}
 
-	ctx = fenceIfKeyed(ctx, h)
+	ctx = fenceIfKeyed(ctx, h) // a keyed allocation must fail if the heap is restored meanwhile
+
+	// The inner loop asks each company that seems to have the space. The outer loop starts over with corrected estimates.
 	// Only a definite refusal moves the request to another company. One that may have been applied is retried in the same company.
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
 		var alarm error // the first refusal that a nearly full disk has caused
 		for {
 			c, ok := h.chooseCompany(size, tried)
-			// Shared memory regions go to the emptiest company, because each company allows only a limited number of them.
+			// A shared memory region, whose context has unspreadKey, goes to the emptiest company instead, because each company
+			// allows only a limited number of regions.
 			if ctx.Value(unspreadKey{}) != nil {
 				c, ok = h.emptiestCompany(size, tried)
 			}
@@ -120,7 +124,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			return a, err
 		}
 
-		if h.seqs.Keyed {
+		if h.seqs.Keyed { // a keyed allocation cannot span companies: see keyedTooLarge
 			return message.Allocation{}, cmp.Or(alarm, h.keyedTooLarge(size))
 		}
 
@@ -153,7 +157,7 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 			message.SizeText(size), message.SizeText(sum))
 	}
 
-	all := h.spaces()
+	all := h.spaces() // the estimated free space of each company, largest first
 	var free uint64
 	for _, s := range all {
 		free += s.Bytes
@@ -189,7 +193,7 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 		companyFailed := code == message.Unavailable || (code == message.Timeout && ctx.Err() == nil)
 		if companyFailed {
 			h.releaseSeq(c, m, false) // the outcome is not in doubt
-			h.avoid(c, 0)
+			h.avoid(c, 0)             // only for the usual few seconds
 			return nil, rpc.Definite(got.err)
 		}
 	}
@@ -233,13 +237,14 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		return message.Allocation{}, names.Refusal{Err: answer.Err()}
 	}
 	if answer.Status == message.OutOfMemory {
-		h.setFreeSpace(c, answer.AllocReply().Largest)
+		h.setFreeSpace(c, answer.AllocReply().Largest) // the company's largest free range
 		return message.Allocation{}, answer.Err()
 	}
 	if err := answer.Err(); err != nil {
 		return message.Allocation{}, err
 	}
 
+	// Update the estimate of the company's free space: first by the size, and then from the reply if that reports it.
 	h.noteAllocated(c, size)
 	h.noteReply(ctx, c, answer, 0)
 	x := message.Allocation{
@@ -249,18 +254,19 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		Blocks:  h.withNodes(answer.Blocks),
 		Acks:    o.Acks,
 	}
-	return names.Finish(ctx, h.NameClient, x, o.Name, answer)
+	return names.Finish(ctx, h.NameClient, x, o.Name, answer) // registers the name, unless the company has already done so
 }
 
-// mallocSpanning runs a two-phase commit with RESERVE, COMMIT and CONFIRM (package message, section 5). again reports that
-// the client's estimate of free space was wrong, so a retry may succeed.
+// mallocSpanning allocates size bytes in several companies, with a two-phase commit (package message, section 5). The
+// participants get RESERVE, the home company decides with COMMIT, and then the participants get CONFIRM. again reports that a
+// retry may succeed, because the client's estimate of free space was wrong or the heap was restored.
 func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions) (a message.Allocation, again bool, err error) {
 	blocks, err := h.planBlocks(size)
 	if err != nil {
 		return a, false, err
 	}
 
-	seq, _ := h.seqs.Begin()
+	seq, _ := h.seqs.Begin() // this number only identifies the transaction; each message gets its own
 	defer h.seqs.End(seq)
 	txn := message.Txn{Client: h.id, Seq: seq}
 	home := blocks[0].Company
@@ -306,7 +312,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	var receiptErr error
 	if err != nil {
 		again = again || message.CodeOf(err) == message.Aborted // the heap was restored in the meantime
-		answer = h.abort(ctx, txn, home, blocks[1:])
+		answer = h.abort(ctx, txn, home, blocks[1:])            // nil unless the home has committed after all
 		if answer == nil {
 			return a, again, err
 		}
@@ -321,6 +327,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 		Blocks:  answer.Blocks,
 		Acks:    o.Acks,
 	}
+	// Cache the block list, so that reads and writes go straight to the right companies.
 	h.updateSpans(func(l *span.Lists) { l.Learn(slices.Clone(answer.Blocks), txn) })
 
 	// The allocation now exists. A participant whose CONFIRM is lost asks the home company for the outcome.
@@ -388,25 +395,27 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	m.Epoch = h.directory().Epoch // this directory may have a name that the company's leader does not know yet
 
 	// If the address came from a name, the company must check that the allocation is still the one that had the name.
-	named, ok := byname.From(ctx).At(a)
-	if ok && named.Address == a {
+	// It identifies the allocation by its name or, if a is not its start, by the name's tag.
+	named, fromName := byname.From(ctx).At(a)
+	if fromName && named.Address == a {
 		m.Data = []byte(named.Name)
 	} else if named.Tag != 0 { // a is inside the named allocation, where a new one may start by now
 		m.NameChecks = []message.NameCheck{named.NameCheck}
 	}
+
 	if h.preallocates() {
-		h.prepareRunFree(ctx, m)
+		h.prepareRunFree(ctx, m) // the company may not know yet that a node has handed out this block
 	}
 	answer, err := rpc.Ask(ctx, caller{h}, c, m)
 	if err != nil {
 		return err
 	}
 
-	h.forgetSpan(a)
+	h.forgetSpan(a) // the cached block list, if there is one
 	if len(answer.Blocks) > 1 {
 		// A spanning allocation also has parts in other companies. After a restore they may be in use again, so the fence stops
 		// their release, with TooOld. If the restored heap is still freeing the allocation, the home's leader finishes that.
-		ctx := multistep.Since(ctx, c, message.GenerationOf(answer.Index))
+		ctx := multistep.Since(ctx, c, message.GenerationOf(answer.Index)) // sets the fence to the generation of the FREE
 		err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:])
 		if err != nil && message.CodeOf(err) != message.TooOld {
 			return multistep.Interrupted(err, "the allocation was freed, but not all of its space is available yet")

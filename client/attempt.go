@@ -20,7 +20,7 @@ import (
 // have the same sequence number, so a late reply is as good as any other.
 type attempt struct {
 	to         message.NodeID
-	at         time.Time
+	at         time.Time    // when it was sent
 	askedAlive bool         // it asks the node for an immediate ALIVE
 	alive      bool         // the ALIVE has arrived
 	lease      *leases.Held // set if it goes to the holder of this lease, which need not be the leader
@@ -31,10 +31,10 @@ type attempt struct {
 // attemptEvent is a sign of life, a reply or an error for the attempt with the given tag.
 type attemptEvent struct {
 	tag   uint64
-	at    time.Time
-	alive bool
-	m     *message.Message
-	err   error
+	at    time.Time        // when it arrived
+	alive bool             // it is an ALIVE; otherwise it ends the attempt, with m or err
+	m     *message.Message // the reply
+	err   error            // the transport's error
 }
 
 // eventQueue is a request's transport.Sink. It is the only part of a request that other goroutines use.
@@ -75,7 +75,7 @@ type attemptSet struct {
 
 	// These fields are kept when the request is reused for another message.
 	events  eventQueue
-	lastTag uint64
+	lastTag uint64      // keeps growing, so that a late event of an earlier use matches no attempt
 	timer   *time.Timer // only this request waits for it, so it need not be stopped
 }
 
@@ -152,6 +152,9 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 		return nil, message.NoNode
 	}
 	sent := r.send(to, false) // ask for an ALIVE only if the node seems unresponsive
+
+	// w has the state of the wait for this node. beginWait, afterAlive and afterTimer (retry.go) update it, and each returns how
+	// long the timer should run next.
 	var w nodeWait
 	delay := r.beginWait(&w, sent)
 	timer := r.attempts.resetTimer(delay)
@@ -168,7 +171,7 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 			case t.to == to && event.alive:
 				delay := r.afterAlive(&w)
 				timer = r.attempts.resetTimer(delay)
-			case t == w.attempt: // it was refused, or has failed
+			case t == w.attempt: // the newest attempt at this node was refused, or has failed
 				return nil, redirect
 			}
 
@@ -180,8 +183,8 @@ func (r *request) ask(ctx context.Context, to message.NodeID) (*message.Message,
 			timer = r.attempts.resetTimer(delay)
 
 		case <-ctx.Done(): // the caller's deadline is no evidence against the node
-			reply := r.drainEvents(ctx)
-			r.stopWaiting()
+			reply := r.drainEvents(ctx) // a final reply may already be queued
+			r.stopWaiting()             // the attempts in flight may still be applied
 			return reply, message.NoNode
 		}
 	}
@@ -201,14 +204,14 @@ func (r *request) send(to message.NodeID, askAlive bool) *attempt {
 	h, m := r.h, r.m
 	t := r.attempts.next(r.begin)
 	t.to = to
-	t.lease = r.route.lease
+	t.lease = r.route.lease // nil unless the request is asking a lease holder
 
 	// Modify the message in place and restore it afterwards. This is safe because the carrier does not retain it.
 	original := envelopeOf(m)
 	m.Attempt = r.currentAge()
 	m.Target = to
-	// Final is normally the node that is asked. A LEASE uses it for the future holder, and a FREE of a preallocated block has
-	// already set it to the node that has the block's run.
+	// Target is the node that gets the message, and Final is normally the same. But in a LEASE, Final is the future holder, and a
+	// FREE of a preallocated block has already set it to the node that has the block's run.
 	if m.Op != message.LEASE && m.Final == message.NoNode {
 		m.Final = to
 	}
@@ -224,7 +227,8 @@ func (r *request) send(to message.NodeID, askAlive bool) *attempt {
 	}
 	r.attempts.inFlight = append(r.attempts.inFlight, t)
 	t.id = h.cfg.Carrier.Ask(to, m, r.attempts.events, t.tag)
-	if m.Op == message.COMMITPREPARED && r.attempts.started == 1 { // concludeAsync waits for this
+
+	if m.Op == message.COMMITPREPARED && r.attempts.started == 1 { // concludeAsync waits until each participant's commit is sent
 		h.background.unsent.MarkSent(m.Txn, 1)
 	}
 

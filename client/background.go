@@ -14,9 +14,9 @@ import (
 type background struct {
 	ctx    context.Context //nolint:containedctx // canceled when the client stops
 	cancel context.CancelFunc
-	slots  chan struct{}
+	slots  chan struct{} // a semaphore, with one element for each running goroutine
 	tasks  sync.WaitGroup
-	unsent rpc.UnsentCommits
+	unsent rpc.UnsentCommits // counts the commit messages that concludeAsync waits for; request.send marks each as sent
 }
 
 // maxBackgroundTasks limits the tasks that run in the background. Beyond it, a task runs in its caller's goroutine.
@@ -52,15 +52,15 @@ func (h *Heap) concludeAsync(home message.CompanyID, txn message.Txn, others []m
 	b := h.background
 	allSent := b.unsent.Expect(txn, len(others))
 	b.run(func(ctx context.Context) {
-		_ = h.Conclude(ctx, home, txn, others)
-		b.unsent.MarkSent(txn, len(others)) // including those that could not be sent
+		_ = h.Conclude(ctx, home, txn, others) // after an error, the cluster completes the transaction
+		b.unsent.MarkSent(txn, len(others))    // stops the wait for the messages that could not be sent
 	})
 	<-allSent
 }
 
 // StopBackground stops the client's background work. No commit is lost, because the cluster completes unfinished transactions.
 func (f ForNodes) StopBackground() {
-	locks.Close(f.h.LockClient)
+	locks.Close(f.h.LockClient) // releases the locks that renew themselves
 	f.h.background.cancel()
 	f.h.background.tasks.Wait()
 }

@@ -22,7 +22,8 @@ func Fits(x message.Allocation, action string, a message.Addr, n uint64) error {
 	return nil
 }
 
-// checkBounds looks up the allocation that contains a, and checks that a transfer of n bytes stays within it.
+// checkBounds looks up the allocation that contains a, and checks that a transfer of n bytes stays within it. It records the
+// transfer, so that checkBoundsCached can skip the lookup for a call that continues it.
 func (h *Heap) checkBounds(ctx context.Context, action string, n int, a message.Addr) error {
 	x, err := h.Lookup(ctx, a)
 	if err == nil {
@@ -76,7 +77,7 @@ func (r *recentTransfers) continues(a message.Addr, n uint64, now time.Time) boo
 	for i := range r.all {
 		t := &r.all[i]
 		follows := t.end == a && now.Sub(t.at) < maxTransferGap
-		if follows && Fits(t.x, "", a, n) == nil {
+		if follows && Fits(t.x, "", a, n) == nil { // the error is not shown, so it needs no action
 			t.end = a + message.Addr(n)
 			t.at = now
 			return true

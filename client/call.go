@@ -48,8 +48,8 @@ func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.M
 }
 
 // call sends a request to one node, leader or not, and returns rpc.ErrSilent if there is no reply within limit. It adds the
-// slack to limit, and waits at least for nodeTimeout, so a limit of 0 selects the usual wait. A link can lose the request or the
-// reply without any error, so call sends copies of a request that is safe to repeat.
+// slack (the delay of a slow network) to limit, and waits at least for nodeTimeout, so a limit of 0 selects the usual wait. A
+// link can lose the request or the reply without any error, so call sends copies of a request that is safe to repeat.
 func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, limit time.Duration) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
@@ -60,6 +60,8 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 
 	begin := time.Now()
 	trace := h.tracer()
+
+	// Decide whether to send copies. If not, resend stays nil and never fires.
 	timeout := h.nodeTimeout(to)
 	interval := max(firstResendInterval, 2*timeout)
 	inNode := h.cfg.Runs != nil
@@ -73,13 +75,14 @@ func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, 
 
 	m.Target = to
 	m.Final = to
-	h.stateCaller(ctx, m)
+	h.identifyUser(ctx, m)
 	if trace != nil {
 		m.Flags |= message.Traced
 		c := *m
 		trace(Event{After: 0, Message: &c})
 	}
 
+	// Send the original, and wait for the first reply to it or to a copy.
 	done := make(chan callResult, 1)
 	deliver := func(a *message.Message, err error) {
 		select {

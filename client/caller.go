@@ -14,6 +14,7 @@ import (
 // pointer so that converting it to an interface does not allocate.
 type caller struct{ h *Heap }
 
+// Do is also the method that internal/kv calls Host.Do.
 func (c caller) Do(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	return c.h.do(ctx, company, m)
 }
@@ -26,6 +27,7 @@ func (c caller) DoNumbered(ctx context.Context, m *message.Message) (*message.Me
 	return c.h.doNumbered(ctx, directoryCompany, m)
 }
 
+// Commit sends a change to the directory. It has nothing to do with transactions.
 func (c caller) Commit(ctx context.Context, m *message.Message) error {
 	return c.h.changeDirectory(ctx, m)
 }
@@ -33,6 +35,7 @@ func (c caller) Commit(ctx context.Context, m *message.Message) error {
 func (c caller) Directory() *message.Directory     { return c.h.directory() }
 func (c caller) SetDirectory(d *message.Directory) { c.h.setDirectory(d) }
 
+// Decided returns the current directory, with a linearizable read.
 func (c caller) Decided(ctx context.Context) (*message.Directory, error) {
 	return c.h.readDirectory(ctx)
 }
@@ -70,6 +73,7 @@ func (c caller) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 func (c caller) Slack(n message.NodeID) time.Duration {
 	switch carrier := c.h.cfg.Carrier.(type) {
 	case *connCarrier:
+		// The larger of the network's delay and the delay of writes that the cluster has reported.
 		return max(carrier.slack(n), time.Duration(c.h.latency.slack.Load()))
 	case interface{ Slack() time.Duration }: // the carrier inside a node, which measures the slack itself
 		return carrier.Slack()

@@ -69,6 +69,7 @@ func DialWith(ctx context.Context, address string, o Options) (*Conn, error) {
 		return nil, err
 	}
 
+	// The seeker dials the given addresses again when the nodes' addresses may be out of date.
 	c.carrier.seeker = newSeeker(c)
 	if c.nodeStarting {
 		c.carrier.seeker.start()
@@ -96,13 +97,14 @@ func dialOne(ctx context.Context, address string, o Options) (*Conn, error) {
 // dial asks the node at address for the directory and for its status, and builds a Conn from them.
 func dial(ctx context.Context, t *transport.Transport, address string, o Options) (*Conn, error) {
 	begin := time.Now()
-	identity, err := t.Enter(ctx, address)
+	identity, err := t.Enter(ctx, address) // connects, and learns the IDs of the node and its cluster
 	if err != nil {
 		return nil, err
 	}
 	entered := time.Now()
 	home := identity.Node
 
+	// Fetch the directory and the node's status in parallel.
 	var d message.Directory
 	var s message.NodeStatus
 	into := map[message.Op]any{message.DIRECTORY: &d, message.STATUS: &s}
@@ -127,19 +129,21 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	// Two exchanges with the home node have been timed. Use the shorter, because a pause may have lengthened the other.
 	toHome := min(entered.Sub(begin), time.Since(entered))
 	o.roundTrip = toHome
-	for _, peer := range s.Detector {
+	for _, peer := range s.Detector { // the home node's failure detector has an entry for each peer
 		o.roundTrip = max(o.roundTrip, toHome+time.Duration(peer.RoundTripUS)*time.Microsecond)
 	}
 
-	o.seeds = seeds.Prefer(o.seeds, address)
-	port := ""                                    // the launcher's address, if it can be reached from here
+	// Complete the options, and make the client of the launcher.
+	o.seeds = seeds.Prefer(o.seeds, address)      // the address that has worked comes first
+	launcherAddress := ""                         // empty unless the launcher can be reached from here
 	if o.Dial == nil && isLocalAddress(address) { // the launcher listens only on loopback
-		port = s.Control
+		launcherAddress = s.Control
 	}
-	o.learned = t.Keys()
-	given := o // what Conn.Options returns
-	control := newControl(port, identity.Cluster, o)
+	o.learned = t.Keys() // the credentials that the node has given this client
+	given := o           // what Conn.Options returns
+	control := newControl(launcherAddress, identity.Cluster, o)
 	o.Chronicle = control.Chronicle
+
 	c, err := connect(t, &d, home, control, control.States, control.Faults, o)
 	if err != nil {
 		return nil, err
@@ -148,8 +152,8 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	c.options = given
 	c.nodeStarting = !s.CaughtUp
 	electionTimeout := time.Duration(s.ElectionMS) * time.Millisecond
-	c.latency.slack.Store(int64(timing.Slack(electionTimeout)))
-	control.SetNodes(c.Heap)
+	c.latency.slack.Store(int64(timing.Slack(electionTimeout))) // a long election timeout shows that the cluster is slow
+	control.SetNodes(c.Heap)                                    // nodes can relay requests to the launcher
 	return c, nil
 }
 
@@ -199,7 +203,7 @@ func connect(
 	faults func(context.Context) ([]Fault, error),
 	o Options,
 ) (*Conn, error) {
-	t.SetSeeds(o.seeds)
+	t.SetSeeds(o.seeds) // the addresses that were given to Dial
 	w := &connCarrier{Transport: t, home: home, roundTrip: o.roundTrip}
 	h, err := New(Config{
 		Carrier:   w,
@@ -261,6 +265,7 @@ func (w *connCarrier) SetDirectory(d *message.Directory) {
 	w.updatePeers()
 }
 
+// updatePeers gives the transport the addresses that it may connect to: those of all nodes or, with a topology, the entry node's.
 func (w *connCarrier) updatePeers() {
 	d := w.dir.Load()
 	if len(d.Settings.Topology) == 0 {
@@ -273,7 +278,7 @@ func (w *connCarrier) updatePeers() {
 
 // entryNode returns the entry node after the given number of moves.
 func (w *connCarrier) entryNode(d *message.Directory, moves int64) message.Node {
-	around := d.From(w.home)
+	around := d.From(w.home) // all nodes in ring order, starting at home
 	return around[int(moves)%len(around)]
 }
 
@@ -305,10 +310,10 @@ func (w *connCarrier) checkEntryNode(d *message.Directory) {
 		return
 	}
 
-	awaitingProbe := probedAt != 0 && heard.UnixNano() <= probedAt
+	awaitingProbe := probedAt != 0 && heard.UnixNano() <= probedAt // a probe was sent, and the node has been silent since
 	if !awaitingProbe {
 		if w.probedAt.CompareAndSwap(probedAt, now.UnixNano()) { // one of the concurrent callers sends the probe
-			ignoreReply := transport.Funcs(nil, func(*message.Message, error) {})
+			ignoreReply := transport.Funcs(nil, func(*message.Message, error) {}) // any reply updates w.Heard
 			w.Transport.Ask(entry, message.New(message.TEST), ignoreReply, 0)
 		}
 		return
@@ -325,7 +330,7 @@ func (w *connCarrier) checkEntryNode(d *message.Directory) {
 type entrySink struct {
 	transport.Sink
 	w     *connCarrier
-	moves int64
+	moves int64 // w.entryMoves when the request was sent
 	entry message.NodeID
 	begin time.Time
 }

@@ -21,14 +21,14 @@ func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 	if err == nil && d.Epoch < known.Epoch {
 		// A linearizable read returns an older directory only if the cluster was restarted from old copies of its data
 		// directories. setDirectory would ignore d, so replace the cached directory here.
-		for x := h; x != nil; x = x.parent {
+		for x := h; x != nil; x = x.parent { // h, and the Heap that it is derived from
 			x.dir.CompareAndSwap(known, d)
 		}
 		for c := range h.leaders { // the cached leaders have terms that would outrank the current ones
 			h.leaders[c].Store(nil)
 		}
 	}
-	h.setDirectory(d)
+	h.setDirectory(d) // ignores nil
 	return d, err
 }
 
@@ -42,7 +42,7 @@ func (h *Heap) refresh(ctx context.Context) {
 	known := h.directory()
 	for _, n := range h.refreshOrder(known) {
 		m := message.New(message.DIRECTORY)
-		m.Epoch = known.Epoch
+		m.Epoch = known.Epoch              // the reply is empty if the node has this version
 		reply, err := h.call(ctx, n, m, 0) // wait only for the node's usual timeout
 		if err != nil || reply.Status != message.Done {
 			continue
@@ -57,7 +57,8 @@ func (h *Heap) refresh(ctx context.Context) {
 
 		h.setDirectory(got)
 		if got.Epoch < known.Epoch && h.confirming.CompareAndSwap(false, true) {
-			// Either that node is behind, or the cluster has been rolled back. A linearizable read shows which.
+			// Either that node is behind, or the cluster has been rolled back. CurrentDirectory makes a linearizable read, which
+			// shows which, and updates the cache. It may call refresh again, so h.confirming prevents a recursion.
 			defer h.confirming.Store(false)
 			rpc.CurrentDirectory(ctx, caller{h})
 		}
@@ -65,7 +66,7 @@ func (h *Heap) refresh(ctx context.Context) {
 	}
 
 	if w, ok := h.cfg.Carrier.(*connCarrier); ok {
-		w.seeker.start()
+		w.seeker.start() // dials the addresses that were given to Dial, in the background
 	}
 }
 
@@ -86,7 +87,7 @@ func (h *Heap) refreshOrder(d *message.Directory) []message.NodeID {
 
 	owners := d.Companies[directoryCompany].Owners
 	first := 0
-	if h.cfg.HomeFirst && len(d.Nodes) >= largeClusterNodes {
+	if h.cfg.HomeFirst && len(d.Nodes) >= largeClusterNodes { // the client inside a node has HomeFirst
 		first = int(h.cfg.Home) // each node starts at a different owner
 	}
 	for i := range owners {
@@ -95,7 +96,7 @@ func (h *Heap) refreshOrder(d *message.Directory) []message.NodeID {
 		}
 	}
 
-	for _, n := range d.From(h.startNode()) {
+	for _, n := range d.From(h.startNode()) { // all nodes, in ring order
 		if n.ID != h.cfg.Home {
 			add(n.ID)
 		}

@@ -153,8 +153,9 @@
 //
 // The shell's `m 100` calls [Heap.MallocWith], as [Heap.Malloc] does:
 //
-//  1. Heap.allocateWith (alloc.go) looks for a place. If nodes allocate small blocks themselves, it first asks the user's node once
-//     (Heap.takePreallocated, prealloc.go). Otherwise Heap.chooseCompany (freespace.go) picks a company that seems to have the space.
+//  1. Heap.allocateWith (alloc.go) calls Heap.chooseCompany (freespace.go), which picks a company that seems to have the space.
+//     Preallocation is off by default. Only in a cluster that was started with --runs does Heap.takePreallocated (prealloc.go)
+//     first ask the user's node for a preallocated block. If the node has one, the call ends there, without the steps below.
 //  2. Heap.mallocAt builds a MALLOC. Heap.sendReferable (referral.go) only passes it on, unless it has an idempotency key.
 //  3. Heap.sendAllocation takes the place of Heap.do. It numbers the MALLOC, and calls Heap.run with a shorter deadline, so that
 //     time remains for another company. See "The path of a request", from step 2.
@@ -169,8 +170,9 @@
 //     only buffer it. Otherwise Schema.CompanyOf hashes the key to a slot, and looks up the slot's company.
 //  3. Store.ChangeKey (internal/kv/change.go) puts checks before the item: that the table still exists and, if the caller asks for
 //     it, that the key has a certain version.
-//  4. Store.ChangeKeys (internal/kv/keys.go) encodes the items as one CHANGE, and sends it through caller.Do (caller.go) to Heap.do.
-//     See "The path of a request". If the reply says that the slot has moved, it sends a new CHANGE to that company.
+//  4. Store.ChangeKeys (internal/kv/keys.go) encodes the items as one CHANGE, and sends it with Host.Do. The type caller
+//     implements kv.Host, so that method is caller.Do (caller.go), which calls Heap.do. See "The path of a request". If the reply
+//     says that the slot has moved, Store.ChangeKeys sends a new CHANGE to the slot's new company.
 //  5. Store.ChangeKey takes the key's new version from the reply, and TablePut returns it in a [TableRow].
 //
 // # The path of a request
@@ -213,6 +215,7 @@
 //	home node     the user's node (Config.Home)
 //	listing       a command that may return a partial result during an outage (dmalloc/internal/command/listing)
 //	scope         the transaction or snapshot that a context carries (internal/scope)
+//	session       one run of a lease holder, until it restarts. The type Session is unrelated: it is an interactive transaction.
 //
 // Idempotency keys:
 //

@@ -51,7 +51,7 @@ func (c caller) Launcher() admin.Launcher {
 
 func (c caller) Notify(text string)                         { c.h.notify(text) }
 func (c caller) ConnectedNode() message.NodeID              { return c.h.cfg.Home }
-func (c caller) InNode() bool                               { return c.h.cfg.Runs != nil }
+func (c caller) InNode() bool                               { return c.h.cfg.Runs != nil } // only a node's own client has Runs
 func (c caller) ChooseHome(alive func(message.NodeID) bool) { c.h.chooseHome(alive) }
 func (c caller) ReportRuns(ctx context.Context)             { c.h.reportRuns(ctx) }
 

@@ -19,7 +19,8 @@ type (
 // ErrorAt returns the error of element i of a batch that returned err, or nil if that element succeeded.
 func ErrorAt(err error, i int) error { return batches.ErrorAt(err, i) }
 
-// These methods make caller a batches.Backend.
+// These methods make caller a batches.Backend. Took and Gave update the estimate of a company's free space, after an allocation
+// and after a free.
 
 func (c caller) PlaceOf(a message.Addr) (span.Place, error)  { return c.h.locate(a) }
 func (c caller) Took(company message.CompanyID, size uint64) { c.h.noteAllocated(company, size) }
@@ -38,6 +39,7 @@ func (c caller) Roomiest(size uint64, except map[message.CompanyID]bool) (messag
 	return c.h.chooseCompany(size, except)
 }
 
+// Allocate sends a batch of allocations to a company. size is the sum of their sizes.
 func (c caller) Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
 	var size uint64
 	var x message.Element

@@ -49,14 +49,14 @@ func (h *Heap) Lock(ctx context.Context, name string, o LockOptions) (*Lock, err
 	if err != nil {
 		return nil, err
 	}
-	return &Lock{handle, h.unkeyed()}, nil
+	return &Lock{handle, h.unkeyed()}, nil // the Lock outlives this request, so it must not use the request's key
 }
 
 // Atomically is [Heap.Atomically] for a transaction that commits only while the lock is held. Once the lock is lost or released,
 // it fails with [ErrLockLost].
 func (l *Lock) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 	return l.heap.Atomically(ctx, func(tx *Tx) error {
-		if held := l.Context(); held.Err() != nil {
+		if held := l.Context(); held.Err() != nil { // that context ends when the lock is lost or released
 			return context.Cause(held)
 		}
 		if err := l.heap.RequireLock(tx, l.Name(), l.Token()); err != nil {
@@ -70,7 +70,7 @@ func (l *Lock) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 // valid again, so retries would be in vain.
 func (tx *Tx) lostLock() error {
 	for i := range tx.items {
-		name, token, ok := locks.Required(&tx.items[i].Item)
+		name, token, ok := locks.Required(&tx.items[i].Item) // ok if RequireLock has added this item
 		if !ok {
 			continue
 		}

@@ -38,7 +38,7 @@ func (f ForNodes) Mapds(ctx context.Context) map[message.NodeID]message.MapdRepo
 // The methods of caller below implement mapped.Backend, which documents them.
 
 func (c caller) MallocInOneCompany(ctx context.Context, size uint64, name string, anonymous bool) (message.Allocation, error) {
-	ctx = context.WithValue(ctx, unspreadKey{}, true)
+	ctx = context.WithValue(ctx, unspreadKey{}, true) // tells allocateWith to prefer one company, the emptiest
 	if anonymous {
 		return c.h.allocate(ctx, size, message.AcksDefault)
 	}

@@ -41,14 +41,14 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 			return message.Allocation{}, false, err
 		case refusal != nil && a == previous: // the name is unchanged, so no other client has caused the refusal
 			return message.Allocation{}, false, refusal
-		case err == nil:
+		case err == nil: // the name is in use
 			x, err = existingBlock(ctx, round, a, size, o)
-		default:
+		default: // the name is free
 			x, err = round.MallocWith(ctx, size, o)
 		}
 
 		code := message.CodeOf(err)
-		if err == nil || !idempotency.IsCertain(err) {
+		if err == nil || !idempotency.IsCertain(err) { // success, or an unknown outcome
 			created = err == nil && a == 0
 			return x, created, err
 		}
@@ -56,6 +56,7 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 		// The round was refused. Look the name up again, because another client may have interfered.
 		previous = a
 		refusal = err
+		// If the cluster ties names to allocations (HasTags), a name without an allocation means that it was freed just now.
 		freed := (code == message.NotAllocated || code == message.AlreadyFree) && directory.HasTags(h.directory())
 		createdByOther := a == 0 && code == message.Taken
 		if freed || createdByOther {
@@ -66,7 +67,7 @@ func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x m
 
 // existingBlock returns the allocation at a if it is what MakeBlock was asked for.
 func existingBlock(ctx context.Context, h *Heap, a message.Addr, size uint64, o MallocOptions) (message.Allocation, error) {
-	x, err := ForNodes{h}.PinAllocation(ctx, a)
+	x, err := ForNodes{h}.PinAllocation(ctx, a) // Lookup, with the same result in every repetition of a keyed request
 	switch {
 	case err != nil:
 	case x.Address != a || x.Size != size:
@@ -107,7 +108,7 @@ func allocateNamed(ctx context.Context, h *Heap, size uint64, o MallocOptions) (
 	}
 
 	x, err := h.allocateWith(ctx, size, o)
-	if refusal, ok := err.(names.Refusal); ok {
+	if refusal, ok := err.(names.Refusal); ok { // the wrapper only tells allocateWith not to try another company
 		err = refusal.Err
 	}
 	return x, err
@@ -117,7 +118,7 @@ func allocateNamed(ctx context.Context, h *Heap, size uint64, o MallocOptions) (
 func (o MallocOptions) setName(m *message.Message, d *message.Directory) {
 	if o.Name != "" {
 		m.Data = []byte(o.Name)
-		m.Epoch = d.Epoch
+		m.Epoch = d.Epoch // the version of the directory that the client knows
 	}
 }
 

@@ -88,6 +88,8 @@ func ContentOf[V any](h *Heap, name string, cacheBytes int64) *Content[V] {
 func (c caller) Store() *kv.Store       { return &c.h.keys }
 func (c caller) RequestsIssued() uint64 { return c.h.seqs.Issued() }
 
+// UniqueSeed returns the client ID and the client's position in its sequence of requests. The result differs in each call, but a
+// repetition of a keyed request gets the same results again.
 func (c caller) UniqueSeed() []byte {
 	issued, nth := c.h.seqs.Position()
 	seed := slices.Clone(c.h.id[:])
@@ -119,7 +121,7 @@ func (c caller) AwaitTx(ctx context.Context, company message.CompanyID, txn mess
 // request must take those locks again, so both methods ignore the idempotency key.
 func (c caller) NewTxn() message.Txn {
 	h := c.h.unkeyed()
-	seq, _ := h.seqs.Begin()
+	seq, _ := h.seqs.Begin() // only a unique number is needed, so it is released at once
 	h.seqs.End(seq)
 	return message.Txn{Client: h.id, Seq: seq}
 }
@@ -137,7 +139,7 @@ func (c caller) ValidateReads(
 	companies []message.CompanyID,
 	checks map[message.CompanyID][]byte,
 ) (bool, error) {
-	tx := &Tx{h: c.h, ctx: ctx}
+	tx := &Tx{h: c.h, ctx: ctx} // it needs no items, because checks is already encoded
 	return tx.validateReadOnly(companies, checks)
 }
 
@@ -153,5 +155,6 @@ func (l txLog) At(i int) (message.CompanyID, *message.Item) {
 
 func (l txLog) Append(c message.CompanyID, x message.Item) {
 	l.tx.items = append(l.tx.items, txItem{Item: x, company: c})
-	l.tx.planned = cmp.Or(l.tx.planned, l.tx.h.directory()) // only the first key sets it
+	// The first key records the directory that the transaction was planned with. The commit checks it against later restores.
+	l.tx.planned = cmp.Or(l.tx.planned, l.tx.h.directory())
 }

@@ -30,7 +30,8 @@ func (h *Heap) changeDirectory(ctx context.Context, m *message.Message) error {
 	return err
 }
 
-// CommitPlanned commits a change to the directory that package ring has planned.
+// CommitPlanned commits a change to the directory that package ring has planned. c.Op determines which field of c is its
+// argument.
 func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 	switch c.Op {
 	case message.MOVE:
@@ -64,7 +65,7 @@ func (f ForNodes) Admit(ctx context.Context, n message.Node) (message.NodeID, er
 	if err != nil {
 		return message.NoNode, err
 	}
-	f.h.refresh(ctx)
+	f.h.refresh(ctx) // learn the address of the new node
 	return message.NodeID(a.Value), nil
 }
 
@@ -151,6 +152,7 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 
 	isWriteBack := m.Op == message.WRITE && m.Flags&message.WriteBack != 0
 	if isWriteBack {
+		// The first try is a recursive call without the flag. After TooOld, the code below makes the second.
 		m.Flags &^= message.WriteBack
 		reply, err := f.Forward(ctx, company, m)
 		if err != nil || reply.Status != message.TooOld {
@@ -160,7 +162,7 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 
 	r := f.h.request(ctx, company, m)
 	defer r.close()
-	r.intent.forwarded = true
+	r.intent.forwarded = true // makes a Leased reply final
 	return r.run(ctx).answer()
 }
 
@@ -175,6 +177,7 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 		return err
 	}
 
+	// A reservation for a spanning allocation is committed with CONFIRM, and a prepared transaction with COMMITPREPARED.
 	end := message.New(message.ABORT)
 	if answer.OutcomeReply().Committed {
 		end = message.New(message.CONFIRM)

@@ -49,8 +49,8 @@ func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
 // free space and the epoch of its directory. pending is the size that the caller has yet to pass to noteAllocated. The company
 // has already subtracted it, so it is added back here.
 func (h *Heap) noteReply(ctx context.Context, c message.CompanyID, reply *message.Message, pending uint64) {
-	free := reply.Length
-	if free == 0 { // the reply has no report
+	free := reply.Length // in this reply, Length is the free space
+	if free == 0 {       // the reply has no report
 		return
 	}
 	h.mu.Lock()
@@ -61,7 +61,7 @@ func (h *Heap) noteReply(ctx context.Context, c message.CompanyID, reply *messag
 	}
 }
 
-// noteFreed raises the estimate of a company's free space.
+// noteFreed raises the estimate of a company's free space. A derived Heap has its own estimates, so it updates its parent's too.
 func (h *Heap) noteFreed(c message.CompanyID, size uint64) {
 	if h.parent != nil {
 		h.parent.noteFreed(c, size)
@@ -79,7 +79,7 @@ func (h *Heap) refreshFreeSpace(ctx context.Context) error {
 	}
 	for _, c := range companies {
 		if c.ID != directoryCompany && c.Leader != nil {
-			h.setFreeSpace(c.ID, c.Room)
+			h.setFreeSpace(c.ID, c.Room) // Room is the largest size that the company can allocate
 		}
 	}
 	return nil

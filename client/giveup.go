@@ -20,13 +20,13 @@ func (r *request) giveUp(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return r.giveUpCanceled()
 	}
-	if len(o.lagging) > 0 {
+	if len(o.lagging) > 0 { // the change is committed, but must reach all owners and has not
 		return r.giveUpLagging(ctx)
 	}
 
 	state := r.stateText()
 	silent := r.route.silentNodes()
-	var linkErr error
+	var linkErr error // why the first silent node did not answer
 	if len(silent) > 0 {
 		linkErr = r.route.silent[silent[0]]
 	}
@@ -42,11 +42,11 @@ func (r *request) giveUp(ctx context.Context) error {
 	case errors.Is(linkErr, &message.Error{Code: message.Forbidden}):
 		return message.Errorf(message.Unavailable,
 			"node %s refuses this client's connection (%v); %s; connect again with valid credentials", silent[0], linkErr, state)
-	case o.leased && o.uncertain:
+	case o.leased && o.uncertain: // a lease is in the way, and an earlier attempt may have been applied
 		return message.Errorf(message.Timeout, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
 	case o.leased: // the code Leased promises that nothing was changed
 		return message.Errorf(message.Leased, "%s", leasedText(r.route.company, r.m, o.blockingLeases, state))
-	case r.route.hasOnlyNode():
+	case r.route.hasOnlyNode(): // only the lease holder could serve it
 		return r.giveUpHolder(ctx, state)
 	}
 	return r.giveUpCompany(ctx, silent, state)
@@ -81,7 +81,7 @@ func (r *request) stateText() string {
 }
 
 // giveUpCompany is giveUp for a request that any leader of the company could have served. It blames the cluster only with evidence:
-// silent owners, or a whole round in which no owner took the request.
+// silent owners, or a whole round in which no owner took the request. state is the result of stateText.
 func (r *request) giveUpCompany(ctx context.Context, silent []message.NodeID, state string) error {
 	company := r.route.company
 	var owners []message.NodeID
@@ -91,11 +91,12 @@ func (r *request) giveUpCompany(ctx context.Context, silent []message.NodeID, st
 
 	noMajority := len(owners) > 0 && 2*len(silent) >= len(owners)
 	if noMajority {
-		advice := r.h.remedy(ctx, owners, rpc.CheckNodes(silent))
+		advice := r.h.remedy(ctx, owners, rpc.CheckNodes(silent)) // the last argument is the advice if no fault is known
 		return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
 			company, rpc.NoMajority(owners, silent), state, advice)
 	}
 
+	// A majority may be reachable, so explain the failure by the refusal that ended the last complete round.
 	var why string
 	switch blocked := r.outcome.blocked; blocked.code {
 	case message.Done, message.Timeout: // no refusal, or only a wait for a transaction: more time may have been enough

@@ -131,7 +131,7 @@ type Heap struct {
 	cfg Config
 	id  message.ClientID
 
-	dir          atomic.Pointer[message.Directory] // changes under mu
+	dir          atomic.Pointer[message.Directory] // the cached directory; changes under mu
 	trace        atomic.Pointer[func(Event)]
 	hasSpans     atomic.Bool                    // spans is not empty; changes under mu
 	inDoubt      atomic.Pointer[inDoubtRequest] // the last request with an unknown outcome
@@ -142,21 +142,21 @@ type Heap struct {
 	keys    kv.Store      // the key-value layer below tables and documents
 	watches *keywatch.Hub // shared with derived Heaps
 
-	mu        sync.Mutex // guards what follows
-	freeSpace packing.Estimates
-	spans     span.Lists // the cached block lists of allocations that span companies
-	notice    func(string)
+	mu        sync.Mutex        // guards what follows
+	freeSpace packing.Estimates // of each company
+	spans     span.Lists        // the cached block lists of allocations that span companies
+	notice    func(string)      // set by SetNotice
 
 	// Deduplication, and the idempotency key if there is one.
 	seqs        sequenceNumbers
 	attempt     idempotency.Attempt      // the key and age that a keyed request states in all its messages
-	steps       *txSteps                 // set if this Heap serves one attempt of commitOnce
+	steps       *txSteps                 // set if this Heap serves one attempt of commitOnce, which retries a transaction
 	key         *idempotency.Key         // of a Heap from Idempotent; nil otherwise
-	commitPoint *idempotency.CommitPoint // of the Heap that idempotency.Decide gives to a change; nil otherwise
+	commitPoint *idempotency.CommitPoint // set if this Heap makes a keyed change of the directory (idempotency.Decide)
 	parent      *Heap                    // the long-lived Heap that this one was derived from; nil if this is one
 	progress    idempotency.Progress     // how many attempts at each transaction commitOnce has seen fail
 
-	transfers recentTransfers
+	transfers recentTransfers // lets a series of large reads or writes share one bounds check
 
 	// Shared with derived Heaps.
 	latency    *latencies
@@ -277,7 +277,7 @@ func (h *Heap) setDirectory(d *message.Directory) {
 		return
 	}
 	if h.cfg.Spread && d.Settings.Packed { // this client treats the cluster as not packed
-		d = new(*d)
+		d = new(*d) // a copy, because the caller may share d
 		d.Settings.Packed = false
 	}
 
@@ -294,6 +294,8 @@ func (h *Heap) setDirectory(d *message.Directory) {
 		h.parent.setDirectory(d)
 		return
 	}
+
+	// The register client and the carrier are shared, so only the long-lived Heap updates them.
 	registers.Learn(h.RegisterClient, d.Registers)
 	if newer {
 		h.cfg.Carrier.SetDirectory(d)

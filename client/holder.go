@@ -16,6 +16,12 @@ import (
 //
 // With write-back, the holder may absorb a write, which means that it caches the bytes without logging them. Only the holder
 // then knows that the write was applied. It knows that only within one session, which ends when the node restarts.
+//
+// A request reaches the holder in one of two ways:
+//
+//   - LEASE, RELEASE and SYNC go only to the holder, which forwards them to the leader if necessary (askHolder).
+//   - A READ, WRITE, CAS, ADD or FREE inside a lease goes to the holder first, and to the leader if the holder does not serve it
+//     (runAtHolder).
 
 // holder returns the node that holds leases for this client: the user's node or, without one, the node last heard from.
 //
@@ -23,7 +29,7 @@ import (
 // or join, so a later Sync goes to the node that has the cached writes.
 func (h *Heap) holder() message.NodeID {
 	if replacesHolder(h, h.cfg.Home) {
-		return h.directory().Present()[0].ID
+		return h.directory().Present()[0].ID // Present lists the nodes that have not been removed, oldest first
 	}
 	if h.cfg.Home != message.NoNode {
 		return h.cfg.Home
@@ -44,7 +50,7 @@ func (h *Heap) holder() message.NodeID {
 // never changes its holder.
 func replacesHolder(h *Heap, id message.NodeID) bool {
 	n := h.directory().Node(id)
-	inNode := h.cfg.Runs != nil
+	inNode := h.cfg.Runs != nil // only a node's own client has Runs
 	return n != nil && n.Gone && !inNode
 }
 
@@ -62,7 +68,7 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 
 	r := h.request(ctx, c, m)
 	defer r.close()
-	addNameChecks(r.intent.lookups, m)
+	addNameChecks(r.intent.lookups, m) // if the address came from a name, the company must check that name
 	r.route.only = holder
 	a, err := r.run(ctx).answer()
 	if err != nil && ctx.Err() == nil && replacesHolder(h, holder) {
@@ -75,18 +81,18 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 // request has ended.
 func (r *request) runAtHolder(ctx context.Context) (end result, over bool) {
 	n, write, ok := accessedBytes(r.m)
-	if !ok || r.m.Token != 0 { // a request with a token names its lease itself
+	if !ok || r.m.Token != 0 { // Token identifies a lease, so the sender has already chosen one
 		return result{}, false
 	}
 	l, covered := r.h.leases.Covering(r.m.Address, n, write, r.begin)
 	if !covered {
 		return result{}, false
 	}
-	if err := r.fence(); err != nil {
-		return result{}, false // request.run reports it
+	if err := r.fence(); err != nil { // a restore has invalidated the request
+		return result{}, false // request.run repeats the check, and reports the error
 	}
 
-	r.h.stateCaller(ctx, r.m) // if the lease has ended, the node may serve the request as the leader
+	r.h.identifyUser(ctx, r.m) // if the lease has ended, the node may serve the request as the leader, which checks access
 	reply, err := r.tryHolder(ctx, l)
 	switch {
 	case reply != nil:
@@ -102,13 +108,14 @@ func (r *request) runAtHolder(ctx context.Context) (end result, over bool) {
 // tryHolder sends the request to the holder of a lease that covers its bytes. If it returns nil, nil, the caller must send the
 // request to the leader, under the same sequence number.
 //
-//	LEASE RELEASE SYNC ──▶ holder only ──Forward──▶ leader     sent with neither Token nor Final
-//	READ WRITE CAS ADD FREE inside a lease ──▶ holder ─ ─▶ leader
+// The holder may absorb a WRITE that has the flag WriteBack, and then sets the flag in its reply. A READ under a write-back lease
+// has the flag too, because the holder shows absorbed writes only to reads that have it.
 //
-// The holder may absorb (cache without logging) a WRITE with the flag WriteBack, and then sets the flag in its reply. A READ under
-// such a lease has the flag too, because the holder shows absorbed writes only to reads that have it.
+// r.ask passes each reply of the holder to handleHolderReply, below, which reports back through two flags. It sets
+// r.route.holderRefused if the holder has certainly not applied the request, which may then go to the leader. It sets
+// r.route.sessionChanged if the holder has restarted, so that it can no longer tell whether it absorbed the write.
 func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Message, error) {
-	if err := r.intent.scopeErr; err != nil {
+	if err := r.intent.scopeErr; err != nil { // the context carries a transaction or a snapshot
 		return nil, err
 	}
 
@@ -128,10 +135,10 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 		defer func() { r.m.Flags &^= message.WriteBack }()
 	}
 
-	r.route.lease = &l
+	r.route.lease = &l // marks the following attempts as attempts at the holder
 	defer r.leaveHolder(l)
 	for round := 0; ; round++ {
-		if reply, _ := r.ask(ctx, l.Node); reply != nil {
+		if reply, _ := r.ask(ctx, l.Node); reply != nil { // the other result is a redirect, which a holder's reply never yields
 			return reply, nil
 		}
 		if r.route.holderRefused || ctx.Err() != nil {
@@ -143,10 +150,15 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 		if queueFull && !maybeAbsorbed {
 			return nil, nil
 		}
-		if r.route.isSilent(l.Node) { // for a while, further requests go to the leader without waiting for this holder
+
+		// For a short while, let further requests go to the leader without waiting for a silent holder. cfg.Attempt is the time
+		// for which a node may be silent.
+		if r.route.isSilent(l.Node) {
 			r.h.leases.Skip(l, time.Now().Add(4*r.h.cfg.Attempt))
 		}
 
+		// A request that cannot have been absorbed goes to the leader. Otherwise only the holder knows the outcome, so it is asked
+		// again until the lease expires or sessionChanged is set. afterHolderAttempt (retry.go) has this rule.
 		switch r.afterHolderAttempt(l, maybeAbsorbed) {
 		case holderAskLeader:
 			return nil, nil
@@ -155,7 +167,7 @@ func (r *request) tryHolder(ctx context.Context, l leases.Held) (*message.Messag
 				"the write at %s may still be cached on node %s, which held a lease on it and is now unreachable; the outcome is unknown; read the data, and write it again if it is missing",
 				r.m.Address, l.Node)
 		case holderAskAgain:
-			reply, outOfTime := r.backoff(ctx, round)
+			reply, outOfTime := r.backoff(ctx, round) // a late reply or refusal may arrive during the wait
 			if reply != nil || outOfTime || r.route.holderRefused {
 				return reply, nil
 			}
@@ -170,16 +182,18 @@ func (r *request) leaveHolder(l leases.Held) {
 	for r.attempts.anyInFlight() { // no other node has been asked yet (ROUTE2)
 		r.abandon(r.attempts.inFlight[0])
 	}
-	r.route.clearSilent(l.Node)
+	r.route.clearSilent(l.Node) // the node may also be an owner, and gets a new chance as such
 }
 
-// handleHolderReply returns a lease holder's reply if it is final. Otherwise it records what tryHolder needs for its next step.
+// handleHolderReply returns a lease holder's reply if it is final. Otherwise it sets the flags that tryHolder reads.
 func (r *request) handleHolderReply(l leases.Held, reply *message.Message) *message.Message {
+	// step is holderFinish for a final reply, and holderAskLeader for a refusal that proves that no attempt was absorbed. Any other
+	// reply is inconclusive.
 	step := r.afterHolderReply(l, reply)
 	if step == holderFinish {
 		return reply
 	}
-	if reply.Status == message.Retry {
+	if reply.Status == message.Retry { // the holder accepted the attempt but could not finish it, so it may have been applied
 		r.outcome.record(endUnfinished)
 		return nil
 	}
@@ -189,19 +203,20 @@ func (r *request) handleHolderReply(l leases.Held, reply *message.Message) *mess
 	case message.NotLeader, message.Stale, message.Fenced: // the node does not hold this lease, or no longer does
 		r.h.leases.Remove(l)
 	}
-	if reply.Status == message.NotLeader && reply.Final != message.NoNode {
+	if reply.Status == message.NotLeader && reply.Final != message.NoNode { // in this reply, Final is the leader
 		r.route.learnLeader(reply.Final, reply.Term)
 	}
 
 	if step == holderAskLeader {
 		r.route.holderRefused = true
-	} else {
+	} else { // the refusal is from another session than the lease, and an earlier attempt may have been absorbed
 		r.route.sessionChanged = reply.Status == message.Fenced
 	}
 	return nil
 }
 
-// giveUpHolder is giveUp for a request that only one node could serve.
+// giveUpHolder returns the error for a request of askHolder that got no final reply. state tells the user what the request has
+// done, such as "nothing was changed".
 func (r *request) giveUpHolder(ctx context.Context, state string) error {
 	holder := r.route.only
 	switch {
@@ -219,7 +234,8 @@ func (r *request) giveUpHolder(ctx context.Context, state string) error {
 	return message.Errorf(message.Unavailable, "node %s refused the request: %s; %s; try again", holder, why, state)
 }
 
-// leasedText is the error text for a request that timed out waiting for leases. It lists their holders and expiry times.
+// leasedText is the error text for a request that timed out waiting for the leases in all. It lists their holders and expiry
+// times. state is as in giveUpHolder.
 func leasedText(company message.CompanyID, m *message.Message, all []message.Lease, state string) string {
 	subject := fmt.Sprintf("company %s", company)
 	if m.Address != 0 {
@@ -228,7 +244,7 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 	if len(all) == 0 {
 		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", subject, state)
 	}
-	if l := all[0]; l.Mapped {
+	if l := all[0]; l.Mapped { // the lease stands for the programs that share the memory
 		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, state)
 	}
 

@@ -39,7 +39,8 @@ func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
 	k := h.derive(id, repeatable)
 	k.key = &idempotency.Key{ID: id}
 	if !k.attempt.Keyed() { // otherwise h already has a key, and k serves one step of that request
-		k.attempt = idempotency.NewAttempt(id, cmp.Or(a.Caller, string(h.id[:])), a.Timed, a.Age)
+		user := cmp.Or(a.Caller, string(h.id[:])) // by default, the client itself
+		k.attempt = idempotency.NewAttempt(id, user, a.Timed, a.Age)
 	}
 	return k
 }
@@ -63,7 +64,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 		requests:   h.requests,
 		attempt:    h.attempt,
 	}
-	k.keys.ShareRoutes(&h.keys)
+	k.keys.ShareRoutes(&h.keys) // the cached locations of table keys
 	k.bind(h)
 
 	d := h.directory()
@@ -71,7 +72,7 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	k.trace.Store(h.trace.Load())
 	k.seqs.Reset()
 	k.seqs.Keyed = repeatable
-	k.freeSpace.Repeatable = repeatable
+	k.freeSpace.Repeatable = repeatable // every repetition must try the companies in the same order
 	k.freeSpace.Learn(d)
 	return k
 }
@@ -94,6 +95,7 @@ func (h *Heap) unkeyed() *Heap {
 func (h *Heap) sender(op message.Op) *Heap {
 	// FINISH stays under the key. It only ever follows the request's own change, and in data format 5 its stored reply has the
 	// outcome of naming an allocation.
+	// So does an operation that is not safe to apply twice (AtMostOnce).
 	if h.key == nil || evicted.AtMostOnce(op) || op == message.FINISH || op.Spec().Target == message.ToDirectory {
 		return h
 	}
@@ -106,10 +108,12 @@ func (f ForNodes) PinAllocation(ctx context.Context, a message.Addr) (message.Al
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Allocation{}, err
 	}
-	if !idempotency.CanPin(caller(f)) {
+	if !idempotency.CanPin(caller(f)) { // there is no key, or the cluster's format is too old to store results
 		return f.h.unkeyed().Lookup(ctx, a)
 	}
 
+	// PinLookup also needs the allocation's company, as the directory described it before the lookup. With its generation, the
+	// directory detects a later restore.
 	lookUp := func() (x message.Allocation, _ *message.Company, err error) {
 		d, err := f.h.readDirectory(ctx)
 		if err != nil {

@@ -7,9 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// stateCaller records in m the user on whose behalf it is sent, which decides access to protected memory. Only the client inside
+// identifyUser records in m the user on whose behalf it is sent, which decides access to protected memory. Only the client inside
 // a node does that, because it serves many users. Nodes identify all other clients by their connections.
-func (h *Heap) stateCaller(ctx context.Context, m *message.Message) {
+func (h *Heap) identifyUser(ctx context.Context, m *message.Message) {
 	if inNode := h.cfg.Runs != nil; inNode {
 		m.Caller = message.Caller(origin.From(ctx).Identity())
 	}

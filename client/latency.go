@@ -53,7 +53,7 @@ func (c caller) RefreshSlack() {
 
 // nodeTimeout returns how long a node may be silent before the client tries another.
 func (h *Heap) nodeTimeout(n message.NodeID) time.Duration {
-	return h.latency.liveness.Get(n).Timeout(h.cfg.Attempt, rtt.Max)
+	return h.latency.liveness.Get(n).Timeout(h.cfg.Attempt, rtt.Max) // derived from the round-trip time, within these bounds
 }
 
 // seemsResponsive reports whether a node was heard from just now, and usually replies quickly. It is then not asked for an ALIVE.

@@ -25,7 +25,8 @@ func (h *Heap) companyOf(ctx context.Context, a message.Addr) (message.CompanyID
 	return c, nil
 }
 
-// find is like locate, but refreshes the directory if the address belongs to an unknown company.
+// find returns where the byte at an address is stored: its company, and its address there. Heap.locate does that from the caches
+// alone. find also refreshes the directory if the address belongs to an unknown company.
 func (h *Heap) find(ctx context.Context, a message.Addr) (span.Place, error) {
 	return h.findNamed(ctx, a, referenceAt(ctx, a))
 }
@@ -37,7 +38,7 @@ func (h *Heap) findNamed(ctx context.Context, a message.Addr, named *message.Ref
 	if err == nil {
 		return p, nil
 	}
-	if _, err := h.companyOf(ctx, a); err != nil {
+	if _, err := h.companyOf(ctx, a); err != nil { // called for its refresh of the directory
 		return span.Place{}, err
 	}
 	return h.locateNamed(a, named)

@@ -88,6 +88,7 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 
 		crossesBlock := p.Left > 0 && n > p.Left // Left is 0 if no cached block list covers a
 		if crossesBlock {
+			// Have the caller split the piece, unless this is the allocation's last block and the list may be stale.
 			if try > 0 || !p.Last() {
 				return nil, errCrossesBlock
 			}
@@ -102,6 +103,7 @@ func (h *Heap) accessBy(ctx context.Context, a message.Addr, n uint64, m *messag
 			return nil, err
 		}
 
+		// Either status may mean that the cached location is wrong. l.Heard corrects the cache, and reports whether to retry.
 		if answer.Status == message.Elsewhere || answer.Status == message.NotAllocated {
 			again := false
 			h.updateSpans(func(l *span.Lists) { again = l.Heard(a, p, answer) })
@@ -148,6 +150,7 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do pieceF
 		return h.transferPiece(ctx, p, a, do)
 	}
 
+	// Start the pieces in address order. slots is a semaphore that limits how many are in flight.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var (
@@ -173,7 +176,7 @@ func (h *Heap) transfer(ctx context.Context, p []byte, a message.Addr, do pieceF
 	wg.Wait()
 
 	if first.err != nil {
-		h.transfers.reset()
+		h.transfers.reset() // the remembered bounds checks may be out of date
 		return first.err
 	}
 	if len(p) > 0 { // ctx ended before all pieces were started
@@ -209,7 +212,7 @@ func (f *firstFailure) note(at message.Addr, err error) {
 // company checks the bounds itself.
 func (h *Heap) checkSpanBounds(ctx context.Context, n int, a message.Addr) error {
 	p, err := h.locate(a)
-	if err != nil || p.Left == 0 || Fits(p.Whole, "", a, uint64(n)) == nil {
+	if err != nil || p.Left == 0 || Fits(p.Whole, "", a, uint64(n)) == nil { // p.Whole is the allocation of the cached list
 		return nil
 	}
 	h.forgetSpan(a)
@@ -250,10 +253,11 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	if scope.Active(ctx) {
 		return h.readScoped(ctx, p, a)
 	}
-	if h.readsLocally(ctx, a) && h.cfg.Local.Read(a, message.Txn{}, p) {
+	if h.readsLocally(ctx, a) && h.cfg.Local.Read(a, message.Txn{}, p) { // this process is a node, and caches the pages
 		return nil
 	}
 
+	// A long read checks its bounds first. A short one is tried as one message, and split only if it crosses the end of a block.
 	if len(p) > message.MaxData {
 		ctx = multistep.Begin(ctx) // a restore between the pieces must fail the read
 		if err := h.checkBoundsCached(ctx, "read", len(p), a); err != nil {
@@ -281,7 +285,7 @@ func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
 	m := pooledMessage(message.READ)
 	m.Size = uint64(len(p))
 	if h.cfg.Confirm {
-		m.Flags |= message.Confirm
+		m.Flags |= message.Confirm // the leader asks a majority before it answers
 	}
 	answer, err := h.access(ctx, a, uint64(len(p)), m)
 	if err != nil {
@@ -314,6 +318,8 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 		return Written{}, h.writeScoped(ctx, p, a)
 	}
 
+	// A long write checks its bounds first, so that one that does not fit writes nothing. A short one is tried as one message, and
+	// split only if it crosses the end of a block.
 	if len(p) > message.MaxData {
 		ctx = multistep.Begin(ctx) // a restore between the pieces must fail the write
 		if err := h.checkBoundsCached(ctx, "write", len(p), a); err != nil {
@@ -358,7 +364,7 @@ func (h *Heap) writePieces(ctx context.Context, p []byte, a message.Addr) (Writt
 		mu.Unlock()
 		return err
 	})
-	if started {
+	if started { // the error of one piece must not claim that nothing was changed
 		err = multistep.InterruptedWrite(err, "some of the bytes may have been written")
 	}
 	return w, err
@@ -419,7 +425,7 @@ func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, 
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	m := message.New(message.DUMP)
+	m := message.New(message.DUMP) // describes one allocation
 	m.Address = a
 	answer, err := rpc.Ask(ctx, caller{h}, c, m)
 	if err != nil {
@@ -450,11 +456,12 @@ func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 	if len(blocks) == 0 {
 		return blocks
 	}
-	blocks[0].Behind = blocks[0].Address
+	blocks[0].Behind = blocks[0].Address // the home company stores the first block at its own address
 	if len(blocks) == 1 {
 		return blocks
 	}
 	for i, b := range blocks {
+		// Use a cached block only if it matches the listed one.
 		if p, err := h.locate(b.Address); err == nil && p.Company == b.Company && p.Left == b.Size {
 			blocks[i].Behind = p.Backing
 		}
@@ -462,9 +469,9 @@ func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 	return blocks
 }
 
-// Table lists at most limit allocations in address order, starting at from. A shorter result means that there are no more. The
-// companies' leaders are asked one after another, so the list is not an atomic view. If one fails, Table returns the allocations
-// listed so far with the error.
+// Table lists at most limit allocations in address order, starting at from. It is unrelated to key-value tables. A shorter result
+// means that there are no more. The companies' leaders are asked one after another, so the list is not an atomic view. If one
+// fails, Table returns the allocations listed so far with the error.
 func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error) {
 	if p := snapshotOf(ctx); p != nil {
 		return h.tableInSnapshot(p, from, limit)
@@ -473,7 +480,7 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 		return nil, err
 	}
 
-	h.reportRuns(ctx)
+	h.reportRuns(ctx)          // the companies must know of the preallocated blocks that the user's node has handed out
 	ctx = multistep.Begin(ctx) // all pages must be from the same side of a restore
 	d := rpc.CurrentDirectory(ctx, caller{h})
 	first := message.CompanyID(1)
@@ -489,6 +496,7 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 			page, next, err := h.tablePage(ctx, id, from, min(limit-len(all), tablePage))
 			l := listing.From(ctx)
 			if err != nil && l.Down(id) { // a partial listing skips the company
+				// Report the omission only if the company may have allocations that pass the listing's filter.
 				if h.mayMatch(ctx, id, l.Only) {
 					l.Omit(id)
 				}

@@ -28,6 +28,7 @@ func addNameChecks(lookups *byname.Lookups, m *message.Message) {
 	}
 }
 
+// checksOfAddress returns the check for m.Address, if that came from a name.
 func checksOfAddress(lookups *byname.Lookups, m *message.Message) []message.NameCheck {
 	if m.Flags&message.PartOf != 0 {
 		return nil
@@ -39,6 +40,7 @@ func checksOfAddress(lookups *byname.Lookups, m *message.Message) []message.Name
 	return []message.NameCheck{r.NameCheck}
 }
 
+// checksOfElements returns the checks for those elements of a batch whose addresses came from names.
 func checksOfElements(lookups *byname.Lookups, m *message.Message) []message.NameCheck {
 	if m.Flags&message.PartOf != 0 || lookups.Empty() {
 		return nil
@@ -75,7 +77,7 @@ func (s *checkSet) add(check message.NameCheck) {
 func (tx *Tx) nameChecks(c message.CompanyID) []message.NameCheck {
 	var checks checkSet
 	for i := range tx.items {
-		r := tx.items[i].named
+		r := tx.items[i].named // the lookup from which the item's address came
 		if r == nil {
 			continue
 		}
@@ -99,7 +101,7 @@ func referenceAt(ctx context.Context, a message.Addr) *message.Reference {
 // allocation. The request then goes to the home company, which checks the name before it reveals the list.
 func (h *Heap) locateNamed(a message.Addr, named *message.Reference) (span.Place, error) {
 	p, err := h.locate(a)
-	inOtherCompany := err == nil && !p.Txn.IsZero()
+	inOtherCompany := err == nil && !p.Txn.IsZero() // only a block outside the home company has its allocation's transaction
 	if named == nil || !inOtherCompany || p.Txn == named.Txn {
 		return p, err
 	}

@@ -55,9 +55,9 @@ func (o Options) TLS() *transport.TLS {
 	return &transport.TLS{
 		Server:   o.Certs.Server(),
 		Client:   o.Certs.Client,
-		Whose:    certs.NodeIDOf,
-		Launches: certs.IsLauncher,
-		Access:   certs.AccessOf,
+		Whose:    certs.NodeIDOf,   // which node a certificate belongs to
+		Launches: certs.IsLauncher, // whether it is the launcher's
+		Access:   certs.AccessOf,   // what its holder may do
 	}
 }
 

@@ -28,7 +28,7 @@ func (r *request) runListed(ctx context.Context) result {
 // runWithTimeToSpare is run, but gives up on an unavailable company after nine tenths of the time, so that the listing can still
 // ask the other companies. A company that only seems slow gets the rest of the time as well.
 func (r *request) runWithTimeToSpare(ctx context.Context) result {
-	ctx, cancel := wait.Step(ctx)
+	ctx, cancel := wait.Step(ctx) // applies the caller's timeout for a single request, if there is one
 	defer cancel()
 	if deadline, limited := ctx.Deadline(); limited {
 		early, cancel := context.WithTimeout(ctx, time.Until(deadline)/10*9)
@@ -37,7 +37,7 @@ func (r *request) runWithTimeToSpare(ctx context.Context) result {
 		if message.CodeOf(end.err) != message.Timeout {
 			return end
 		}
-		r.gaveUp = false // the company may only be slow
+		r.gaveUp = false // Timeout, unlike Unavailable, means that the company may only be slow, so the request goes on
 	}
 	return r.run(ctx)
 }
@@ -47,7 +47,7 @@ func (r *request) knownOutage() error {
 	if r.outcome.logged {
 		return nil
 	}
-	return r.intent.listing.Outage().Companies[r.route.company]
+	return r.intent.listing.Outage().Companies[r.route.company] // the outage of a nil listing is empty
 }
 
 // suspectOutage starts a survey if the request belongs to a listing, and its last round found no leader.
@@ -57,7 +57,7 @@ func (r *request) suspectOutage(ctx context.Context) {
 		return
 	}
 	locked := r.outcome.leased || r.outcome.blocked.code == message.Timeout // a lease or a transaction is in the way
-	if locked && len(r.route.silent) == 0 {
+	if locked && len(r.route.silent) == 0 {                                 // the company works
 		return
 	}
 
@@ -94,10 +94,11 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 		}
 	}
 
-	cuts := health.CutBy(report.Faults, len(d.Nodes))
+	cuts := health.CutBy(report.Faults, len(d.Nodes)) // the links that injected faults have cut
 	for _, c := range report.Companies {
 		missing := func(n message.NodeID) bool { return slices.Contains(c.Missing, n) }
 		answering := slices.DeleteFunc(slices.Clone(c.Owners), missing)
+		// The company cannot start without the directory, which this loop has already found to be down.
 		awaitsLostDirectory := c.Why == health.AwaitsDirectory && found.Companies[directoryCompany] != nil
 		var why string
 		switch {
@@ -115,9 +116,10 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	return found
 }
 
-// mayMatch reports whether skipping the unavailable company home may hide allocations from a listing. The listing wants only the
-// allocations that have a block in a company that passes the filter only. A spanning allocation is listed by its home, so
-// mayMatch asks the wanted companies whether they store any block whose home is that company.
+// mayMatch reports whether skipping the unavailable company home may hide allocations from a listing. The parameter only is the
+// listing's filter, or nil: the listing wants the allocations that have a block in a company for which it returns true. A
+// spanning allocation is listed by its home, so mayMatch asks the wanted companies whether they store any block whose home is
+// that company.
 func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(message.Company) bool) bool {
 	d := h.directory()
 	if c := d.Company(home); only == nil || c == nil || only(*c) {

@@ -25,8 +25,8 @@ type outcome struct {
 	// What has held the request up. giveUp makes its error from these.
 	lastErr        error           // of the last attempt that failed, or was refused with an error to show
 	lastRefusal    message.Code    // the code of the last refusal that led to a retry
-	declined       refusalReason   // the most informative refusal of this round
-	blocked        refusalReason   // that of the last complete round; cleared when an owner is found to be working on the request
+	declined       refusalReason   // the most informative refusal of the current round; endRound moves it to blocked
+	blocked        refusalReason   // the same for the last complete round; cleared when an owner is working on the request
 	leased         bool            // the last reply was Leased
 	blockingLeases []message.Lease // the leases that this reply listed
 }
@@ -119,7 +119,7 @@ func (o *outcome) noteBlockingLeases(reply *message.Message) {
 
 // noteLagging records the lagging owners, if a Retry reply lists any. See lagging.go.
 func (o *outcome) noteLagging(reply *message.Message) {
-	if reply.Index == 0 { // the change is not committed
+	if reply.Index == 0 { // the change has no log index, so it is not committed
 		return
 	}
 	var nodes []message.NodeID

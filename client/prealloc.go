@@ -10,18 +10,18 @@ import (
 	"dmalloc/message"
 )
 
-// In a cluster that preallocates, a node reserves runs of small blocks from the companies, and hands out their blocks without a
-// log entry. It reports those allocations to the companies a little later. The client inside a node takes blocks through
-// Config.Runs; any other client sends TAKE to the user's node. Before a free or a listing, the client makes sure that the
-// company has the report.
+// In a cluster that preallocates (one that was started with --runs), a node reserves runs of small blocks from the companies, and
+// hands out their blocks without a log entry. It reports those allocations to the companies a little later. The client inside a
+// node takes blocks through Config.Runs; any other client sends TAKE to the user's node. Before a free or a listing, the client
+// makes sure that the company has the report.
 
 // Runs allocates small blocks from the runs (ranges of preallocated blocks) of the node in this process. The companies learn of
 // those allocations later. It must be safe for concurrent use, and only Tell may block.
 type Runs interface {
 	// Take allocates a block of size bytes, all zero. It returns false if none is available.
 	Take(size uint64) (message.Allocation, bool)
-	// Handed finds the run of a block that the node has allocated, and how many blocks of that run it has allocated. It returns
-	// false if the block is in no run, or if its company already knows of it.
+	// Handed finds the run of a block that the node has allocated. session and number identify the run, and handed is how many of
+	// its blocks the node has allocated. ok is false if the block is in no run, or if its company already knows of it.
 	Handed(a message.Addr) (session, number, handed uint64, ok bool)
 	// Tell reports all allocations made so far to their companies.
 	Tell(ctx context.Context) error
@@ -65,6 +65,7 @@ func (c *preallocCache) addLate(a message.Allocation) {
 	}
 }
 
+// addRecent records a block that was just allocated, for isRecent.
 func (c *preallocCache) addRecent(a message.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +112,7 @@ func (h *Heap) takePreallocated(ctx context.Context, size uint64) (message.Alloc
 	if size > message.MaxRunSize || needsLog || !h.preallocates() {
 		return message.Allocation{}, false
 	}
-	if h.cfg.Runs != nil {
+	if inNode := h.cfg.Runs != nil; inNode {
 		a, ok := h.cfg.Runs.Take(size)
 		if ok {
 			a.Blocks = h.withNodes(a.Blocks)
@@ -150,6 +151,8 @@ func (h *Heap) requestPreallocated(ctx context.Context, size uint64) (message.Al
 	}
 	event(m)
 
+	// The request is never canceled, because the node may already have allocated the block. If the reply comes after the caller
+	// has stopped waiting, the block is kept for a later Malloc.
 	var (
 		mu        sync.Mutex
 		abandoned bool // the caller has stopped waiting
@@ -202,9 +205,9 @@ func (h *Heap) allocationFromTake(a *message.Message) message.Allocation {
 // prepareRunFree makes sure that the company knows of a preallocated block before it is freed. It adds the run's state to the FREE,
 // or has the node report the block. Otherwise the company would briefly refuse to free a block that was just allocated.
 func (h *Heap) prepareRunFree(ctx context.Context, m *message.Message) {
-	if h.cfg.Runs != nil {
+	if inNode := h.cfg.Runs != nil; inNode {
 		if session, number, handed, ok := h.cfg.Runs.Handed(m.Address); ok {
-			m.Source, m.Final = h.cfg.Home, h.cfg.Home
+			m.Source, m.Final = h.cfg.Home, h.cfg.Home // tells the company which node has the run
 			message.Set(m, message.FreeRequest{Session: session, Run: number, Allocated: handed})
 		}
 		return
@@ -218,7 +221,7 @@ func (h *Heap) prepareRunFree(ctx context.Context, m *message.Message) {
 func (h *Heap) reportRuns(ctx context.Context) {
 	switch {
 	case !h.preallocates():
-	case h.cfg.Runs != nil:
+	case h.cfg.Runs != nil: // this process is the node
 		_ = h.cfg.Runs.Tell(ctx) // if it fails, the listing also has blocks that may not be allocated
 	case h.cfg.Home != message.NoNode:
 		h.sendTell(ctx, 0)

@@ -48,6 +48,9 @@ func (h *Heap) sendReferable(
 	}
 
 	base := h.unkeyed() // it has the real estimates of free space
+
+	// ask sends a copy of m to one company, and updates the estimates from the reply. referral is the company that the client
+	// would prefer, encoded for Message.Blocks, or nil.
 	ask := func(c message.CompanyID, referral []message.Block) (*message.Message, error) {
 		step := *m
 		step.Blocks = referral
@@ -69,6 +72,7 @@ func (h *Heap) sendReferable(
 		case lacksSpace(reply):
 			base.setFreeSpace(c, reply.AllocReply().Largest)
 		case reply.Status == message.TooOld && m.Op != message.BATCH:
+			// If the refusal comes from the fence of fenceIfKeyed, the caller may try again, which TooOld would rule out.
 			if multistep.From(ctx).Check(h.directory()) != nil {
 				return nil, message.Errorf(message.Unavailable, "the heap was restored, or a company recovered, during the allocation; try again with the same key")
 			}
@@ -120,5 +124,5 @@ func (h *Heap) referral(ctx context.Context, c message.CompanyID, size uint64) [
 		h.avoid(to, avoidAfterDoubt)
 		return nil
 	}
-	return []message.Block{{Address: to.Base()}}
+	return []message.Block{{Address: to.Base()}} // a referral names a company by its first address
 }

@@ -18,6 +18,7 @@ func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, fallback stri
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), remedyTimeout)
 	defer cancel()
 
+	// The advice is optional, so errors of the launcher are ignored.
 	var faults []Fault
 	if h.cfg.Faults != nil {
 		faults, _ = h.cfg.Faults(ctx)

@@ -40,13 +40,15 @@ func (r *request) handleEvent(ctx context.Context, t *attempt, event attemptEven
 		return nil, message.NoNode // from a lease holder that the request has left (ROUTE2)
 	}
 
+	// The event is an ALIVE, a transport error or a reply.
 	took := event.at.Sub(t.at)
 	if event.alive {
 		r.handleAlive(t, took)
 		return nil, message.NoNode
 	}
 	if event.err != nil {
-		// The leases remain the reason for the delay only if the attempt has failed because the caller's time is up.
+		// outcome.leased says that leases are the reason for the delay. After a failed attempt, that stays true only if the
+		// attempt has failed because the caller's time is up.
 		r.outcome.leased = r.outcome.leased && ctx.Err() != nil
 		r.afterFailure(t.to, event.err)
 		return nil, message.NoNode
@@ -61,7 +63,7 @@ func (r *request) handleEvent(ctx context.Context, t *attempt, event attemptEven
 		}
 		return nil, redirect
 	}
-	if !r.afterFinalReply(ctx, event.m) {
+	if !r.afterFinalReply(ctx, event.m) { // the reply is from another generation of the company than the caller's command
 		return nil, message.NoNode
 	}
 	r.measureReply(t.to, reply, took)
@@ -103,12 +105,12 @@ func (r *request) handleReply(ctx context.Context, t *attempt, reply *message.Me
 
 	switch r.afterReply(reply) {
 	case thenFinish:
-		if r.route.seeksLeader() {
+		if r.route.seeksLeader() { // only then does the reply show that its node is the leader
 			r.route.learnLeader(t.to, reply.Term)
 		}
 		return reply, message.NoNode
 
-	case thenFinishRefused:
+	case thenFinishRefused: // a final refusal that says nothing about the leader
 		return reply, message.NoNode
 
 	case thenFollowRedirect:
@@ -140,15 +142,15 @@ func (r *request) handleReply(ctx context.Context, t *attempt, reply *message.Me
 func (r *request) noteRetry(reply *message.Message) {
 	o := &r.outcome
 	switch reply.Status {
-	case message.Retry:
+	case message.Retry: // the node accepted the attempt, but could not finish it
 		o.record(endUnfinished)
 		o.noteRefusal(reply.Status, reply.Text)
 		o.noteLagging(reply)
 
 	case message.NotLeader:
 		o.record(endRefused)
-		n, first, _ := r.attempts.inFlightTo(reply.Final)
-		leaderHasRequest := n > 0 && first.alive // then the leader is only slow
+		n, first, _ := r.attempts.inFlightTo(reply.Final) // Final is the leader that the reply names
+		leaderHasRequest := n > 0 && first.alive          // then the leader is only slow
 		if !leaderHasRequest {
 			o.noteRefusal(reply.Status, reply.Text)
 		}
@@ -183,7 +185,7 @@ func (r *request) noteSilence(n message.NodeID, err error) {
 //
 // A nil result makes the caller retry.
 func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.Message {
-	if uint64(len(a.Data)) < a.Size {
+	if uint64(len(a.Data)) < a.Size { // a.Size is the number of bytes that precede the list
 		return nil
 	}
 	doubts, err := message.ParseDoubts(a.Data[a.Size:])
@@ -195,10 +197,11 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 		if slices.Contains(r.endedTxns, d.Txn) {
 			continue
 		}
-		m := message.New(message.LOOK)
+		m := message.New(message.LOOK) // with a transaction, LOOK asks for its state
 		m.Txn = d.Txn
 		reply, err := r.h.do(ctx, d.Home, m)
 		if message.CodeOf(err) == message.Unavailable {
+			// Record the reason as the result of a whole round, so that giveUp shows it if time runs out.
 			why := "the data is locked by a transaction whose coordinator, company " + d.Home.String() + ", is unavailable"
 			r.outcome.declined = refusalReason{message.Unavailable, why}
 			r.outcome.endRound()
@@ -213,7 +216,7 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 				return nil
 			}
 			m := *r.m
-			again, _ := r.h.doNumbered(ctx, r.route.company, &m)
+			again, _ := r.h.doNumbered(ctx, r.route.company, &m) // nil after an error
 			return again
 		case message.TxnEnded:
 			r.endedTxns = append(r.endedTxns, d.Txn)
@@ -221,6 +224,7 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 		}
 	}
 
+	// No transaction has committed, so the bytes are current. Return them without the list.
 	final := *a
 	final.Status = message.Done
 	final.Text = ""

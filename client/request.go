@@ -57,12 +57,12 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 		return h.steps.do(ctx, h, company, m)
 	}
 
-	h = h.sender(m.Op)
+	h = h.sender(m.Op) // under an idempotency key, operations that are safe to repeat are sent without the key
 	h.assignSeq(m)
 	end := h.run(ctx, company, m)
 	h.releaseSeq(company, m, end.inDoubt())
 	if end.outdated { // a restore has stopped the request
-		h.seqs.Reuse(m.Seq)
+		h.seqs.Reuse(m.Seq) // a repetition of a keyed request will not send this message, and must use the same numbers
 	}
 	return end.answer()
 }
@@ -71,7 +71,7 @@ func (h *Heap) do(ctx context.Context, company message.CompanyID, m *message.Mes
 func (h *Heap) assignSeq(m *message.Message) {
 	m.Client = h.id
 	m.Attempt = message.Attempt{}
-	m.Seq, m.Low = h.seqs.Begin()
+	m.Seq, m.Low = h.seqs.Begin() // Low is the client's oldest unfinished number; companies may forget the replies below it
 }
 
 // doNumbered is do for a message that already has a sequence number, or needs none.
@@ -81,13 +81,13 @@ func (h *Heap) doNumbered(ctx context.Context, company message.CompanyID, m *mes
 
 // run sends m until it has a final reply or ctx ends. If a lease covers its bytes, the holder is asked before the leader.
 func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Message) (end result) {
-	if receipts := proofs.Request(ctx, m); receipts != nil {
+	if receipts := proofs.Request(ctx, m); receipts != nil { // ctx asks for a receipt
 		defer func() { proofs.Collect(receipts, company, end.m) }()
 	}
 
 	r := h.request(ctx, company, m)
 	defer r.close()
-	addNameChecks(r.intent.lookups, m)
+	addNameChecks(r.intent.lookups, m) // if an address came from a name, the company must check that name
 	if h.cfg.Near && m.Op == message.READ && h.homeOwns(company) {
 		r.route.nearby = h.cfg.Home
 	}
@@ -96,7 +96,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 		return end
 	}
 	if r.intent.listing != nil && !m.Op.Logged() {
-		return r.runListed(ctx)
+		return r.runListed(ctx) // r.run for a listing, which can do without an unavailable company
 	}
 	return r.run(ctx)
 }
@@ -132,7 +132,7 @@ func (h *Heap) request(ctx context.Context, company message.CompanyID, m *messag
 	if r.timed && h.parent != nil { // the caller may have made earlier attempts under the same idempotency key
 		m.Attempt = h.attempt.At(r.begin)
 	}
-	if m.Op == message.GATHER && h.cfg.Confirm {
+	if m.Op == message.GATHER && h.cfg.Confirm { // a batch of reads; readPiece sets the flag of a single READ
 		m.Flags |= message.Confirm
 	}
 	if r.intent.trace != nil {
@@ -144,7 +144,7 @@ func (h *Heap) request(ctx context.Context, company message.CompanyID, m *messag
 // close abandons the attempts in flight, and returns the request to the pool if that is safe. r must not be used afterwards.
 func (r *request) close() {
 	h, s := r.h, &r.attempts
-	if r.notified && !r.gaveUp {
+	if r.notified && !r.gaveUp { // the wait that the user was told of is over, so a later one may be reported again
 		h.waitNotified.Store(false)
 	}
 
@@ -155,7 +155,7 @@ func (r *request) close() {
 		h.cfg.Carrier.Forget(id)
 	}
 
-	if s.settled() {
+	if s.settled() { // the carrier has nothing more to post
 		// Clear everything but what the next use needs.
 		events := s.events
 		lastTag := s.lastTag
@@ -176,11 +176,13 @@ func (r *request) run(ctx context.Context) result {
 	if refusal := r.h.refuseOversized(r.m); refusal != nil {
 		return result{m: refusal}
 	}
-	r.h.stateCaller(ctx, r.m)
-	ctx, cancel := wait.Step(ctx)
+	r.h.identifyUser(ctx, r.m)
+	ctx, cancel := wait.Step(ctx) // applies the caller's timeout for a single request, if there is one
 	defer cancel()
 
 	for round := 0; ; round++ {
+		// Three things can end the request before a round: a restore, the user's choice of one node, and a listing's knowledge
+		// that the company is down.
 		if err := r.fence(); err != nil {
 			return r.fenced(err)
 		}
@@ -195,7 +197,7 @@ func (r *request) run(ctx context.Context) result {
 			return end
 		}
 		r.outcome.endRound()
-		r.suspectOutage(ctx)
+		r.suspectOutage(ctx) // in a listing, find out in the background which companies are down
 
 		reply, outOfTime := r.backoff(ctx, round)
 		if reply != nil {
@@ -226,13 +228,14 @@ func (r *request) fence() error {
 	return nil
 }
 
-// fenced ends a request for which fence has returned err. The caller gets the error as a refusal.
+// fenced ends a request for which fence has returned err. The caller gets the error as a refusal. multistep.ErrReplaced is the
+// error that stops a longer command; the others concern the request's names and tables.
 func (r *request) fenced(err error) result {
 	// An outdated request gives back its sequence number (see Heap.do). After ErrReplaced it must not, because that error may be
 	// due to a recovery, and a recovered company may still have a stored reply under that number.
 	outdated := err != multistep.ErrReplaced
 	if r.mayBeApplied() {
-		err = multistep.Interrupted(err, multistep.OutcomeUnknown)
+		err = multistep.Interrupted(err, multistep.OutcomeUnknown) // the text must not say that nothing was changed
 	}
 	return result{m: r.m.Fail(err), outdated: outdated}
 }
@@ -309,7 +312,7 @@ func (r *request) backoff(ctx context.Context, round int) (_ *message.Message, o
 		return nil, true
 	}
 
-	r.attempts.timePassed = true
+	r.attempts.timePassed = true // the next attempt must read the clock
 	timer := r.attempts.resetTimer(delay)
 	for {
 		select {
@@ -361,14 +364,15 @@ func (r *request) needsAge() bool {
 	return evicted.AtMostOnce(r.m.Op) && r.h.directory().Format() >= message.AttemptFormat
 }
 
-// currentAge returns the message.Attempt for a transmission that is sent now. The age stays 0 until the request may have been applied.
+// currentAge returns the message.Attempt, which includes the request's age, for a transmission that is sent now. The age stays 0
+// until the request may have been applied.
 func (r *request) currentAge() message.Attempt {
 	stated := r.m.Attempt
 	if !r.timed {
 		if !r.needsAge() {
 			return stated
 		}
-		// The client has learned of an upgrade while it was retrying.
+		// The client has learned of an upgrade while it was retrying, so Heap.request has not set the metadata of a derived Heap.
 		if r.h.parent != nil {
 			stated = r.h.attempt.At(r.begin)
 		}

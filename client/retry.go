@@ -105,7 +105,7 @@ func (r *request) afterReply(reply *message.Message) nextStep {
 		return thenRefreshDirectory
 
 	case message.Leased:
-		if r.intent.forwarded {
+		if r.intent.forwarded { // the sender is a lease holder, which handles the conflict itself
 			return thenFinishRefused
 		}
 		return thenAwaitLeases
@@ -127,7 +127,7 @@ func (r *request) afterFinalReply(ctx context.Context, reply *message.Message) (
 	if command == nil || command.Accept(r.route.company, reply.Term) {
 		return true
 	}
-	r.outcome.record(endUnanswered)
+	r.outcome.record(endUnanswered) // the reply is discarded, so the change may have been applied
 	r.h.refresh(ctx)
 	return false
 }
@@ -172,7 +172,7 @@ func (r *request) beginWait(w *nodeWait, t *attempt) time.Duration {
 // afterAlive extends the wait for a node that has confirmed that it has the request. It returns how long the timer should run.
 func (r *request) afterAlive(w *nodeWait) time.Duration {
 	w.firstHalf = false
-	w.timeout = r.h.nodeTimeout(w.attempt.to) + 3*r.h.cfg.Attempt
+	w.timeout = r.h.nodeTimeout(w.attempt.to) + 3*r.h.cfg.Attempt // the round trip, plus time for the node's work
 	return w.timeout
 }
 
@@ -180,30 +180,31 @@ func (r *request) afterAlive(w *nodeWait) time.Duration {
 // round continues.
 func (r *request) afterTimer(ctx context.Context, w *nodeWait) (_ time.Duration, keepWaiting bool) {
 	to := w.attempt.to
-	heard := r.h.cfg.Carrier.Heard(to)
+	heard := r.h.cfg.Carrier.Heard(to) // the node's last sign of life, for any request
 	heardSince := heard.After(w.since)
 	if w.attempt.alive && len(r.attempts.probes) == 0 { // the node takes long, so find out whether the cluster is slow
 		r.probe(to)
 	}
 
 	switch {
-	case w.firstHalf:
+	case w.firstHalf: // probe the node if nothing else will produce a sign of life, and wait for the second half
 		w.firstHalf = false
 		if !heardSince && !w.attempt.askedAlive {
 			r.probe(to)
 		}
 		return w.timeout - w.timeout/2, true
 
-	case heardSince && time.Since(heard) < w.timeout:
+	case heardSince && time.Since(heard) < w.timeout: // the node is alive, so wait longer
 		r.outcome.forgetRefusals() // only a leader keeps a request this long
 		if r.probablyLost(w.attempt, w.timeout) && r.wanted(ctx) {
-			w.attempt = r.send(to, true)
+			w.attempt = r.send(to, true) // with a request for an ALIVE
 		}
 		w.since = heard
 		w.timeout = min(2*w.timeout, max(maxRetransmitInterval, r.h.nodeTimeout(to)))
 		return w.timeout, true
 	}
 
+	// The node is silent. That, and no longer a lease, is now the reason for the delay.
 	r.outcome.record(endUnanswered)
 	r.outcome.leased = false
 	r.noteSilence(to, rpc.ErrSilent)
@@ -252,7 +253,7 @@ func (r *request) afterHolderReply(l leases.Held, reply *message.Message) holder
 		// from the session of the lease, no attempt was absorbed. Any other refusal covers only this attempt.
 		writeBack := r.m.Flags&message.WriteBack != 0
 		otherAttempts := r.outcome.uncertain || r.attempts.anyInFlight()
-		fromLeaseSession := reply.Value == l.Session
+		fromLeaseSession := reply.Value == l.Session // in a holder's refusal, Value is its current session
 		if writeBack && otherAttempts && !fromLeaseSession {
 			return holderInconclusive
 		}
@@ -272,7 +273,7 @@ func (r *request) afterHolderAttempt(l leases.Held, maybeAbsorbed bool) holderSt
 	switch {
 	case !maybeAbsorbed:
 		return holderAskLeader
-	case r.route.sessionChanged || !time.Now().Before(l.Until):
+	case r.route.sessionChanged || !time.Now().Before(l.Until): // the holder has restarted, or the lease has expired
 		return holderGiveUp
 	}
 	return holderAskAgain
@@ -305,5 +306,6 @@ func (r *request) isHopeless() bool {
 	if replacesHolder(r.h, r.route.only) { // its only node has been removed
 		return true
 	}
-	return r.clusterReplaced() && time.Since(r.begin) > r.h.electionGrace() // the seeker has had time to find new addresses
+	// Another cluster answers at the nodes' addresses, and the seeker has had time to find the new addresses of ours.
+	return r.clusterReplaced() && time.Since(r.begin) > r.h.electionGrace()
 }

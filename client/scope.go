@@ -11,7 +11,7 @@ import (
 )
 
 // A scope is the transaction or snapshot that a context carries. This file has the memory operations for such a context (SCOPE1,
-// in internal/scope).
+// in internal/scope). The public methods call them, and they remove the scope from ctx before they send requests of their own.
 
 // join returns the transaction that ctx carries. It fails if that transaction cannot be used through h, or if ctx carries a
 // snapshot instead.
@@ -33,7 +33,7 @@ func (tx *Tx) usable() error {
 	switch {
 	case tx.ended || sessionEnded:
 		return message.Errorf(message.InvalidArgument, "the transaction has ended; start a new one")
-	case s != nil && s.inDoubt:
+	case s != nil && s.inDoubt: // the outcome of the session's Commit is unknown
 		return message.Errorf(message.InvalidArgument, "cannot add to the transaction, because it may already have committed; commit again, which is safe to retry")
 	}
 	return nil
@@ -119,7 +119,7 @@ func (h *Heap) mallocScoped(ctx context.Context, size uint64, o MallocOptions) (
 		return message.Allocation{}, err
 	}
 	c, _ := a.Company()
-	blocks := []message.Block{{Address: a, Size: size, Company: c, Behind: a}}
+	blocks := []message.Block{{Address: a, Size: size, Company: c, Behind: a}} // one block, stored at its own address
 	return message.Allocation{Address: a, Size: size, State: message.Allocated, Blocks: h.withNodes(blocks)}, nil
 }
 

@@ -38,7 +38,7 @@ func newSeeker(c *Conn) *seeker {
 
 // start begins a search unless one is running. It does not wait, so that the caller keeps retrying the known addresses.
 func (s *seeker) start() {
-	if s == nil {
+	if s == nil { // a Conn that Dial did not make has no seeker
 		return
 	}
 	s.mu.Lock()
@@ -66,7 +66,7 @@ func (s *seeker) run() {
 }
 
 // search takes the directory of the first node that answers, and reports whether that node was still starting.
-func (s *seeker) search() (early bool) {
+func (s *seeker) search() (stillStarting bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, seekTimeout)
 	defer cancel()
 	cluster := s.heap.directory().Settings.Cluster
@@ -89,7 +89,7 @@ func (s *seeker) close() {
 	if s == nil {
 		return
 	}
-	s.mu.Lock()
+	s.mu.Lock() // so that start cannot add a task after the Wait below has begun
 	s.cancel()
 	s.mu.Unlock()
 	s.task.Wait()

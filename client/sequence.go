@@ -6,13 +6,13 @@ import "sync"
 
 // sequenceNumbers issues a client's sequence numbers, and tracks the lowest unfinished one. Companies may forget the replies below it.
 type sequenceNumbers struct {
-	Keyed     bool // low stays 1, so that all replies are kept: another process may retry the requests
+	Keyed     bool // Begin always reports 1 as the lowest, so that all replies are kept: another process may retry the requests
 	mu        sync.Mutex
-	next      uint64
-	low       uint64
-	pending   map[uint64]struct{}
-	kept      uint64 // the pending number of a request that has ended but may be retried; 0 if none
-	positions uint64 // calls of Position since the last number was issued
+	next      uint64              // the number that Begin issues next
+	low       uint64              // the lowest pending number, or next if there is none
+	pending   map[uint64]struct{} // the numbers that were issued and are not finished
+	kept      uint64              // the pending number of a request that has ended but may be retried; 0 if none
+	positions uint64              // calls of Position since the last number was issued
 }
 
 // retainFor is the number of further requests after which a kept number is released. It cannot be kept forever, because a
@@ -85,7 +85,7 @@ func (s *sequenceNumbers) Keep(seq uint64) {
 	s.kept = seq
 }
 
-// Keeps reports whether a request can still be repeated.
+// Keeps reports whether seq is the kept number, so that its request can still be retried.
 func (s *sequenceNumbers) Keeps(seq uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

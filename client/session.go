@@ -75,7 +75,7 @@ func (s *Session) Tx(ctx context.Context) (*Tx, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	s.tx.ctx = ctx
+	s.tx.ctx = ctx // a session outlives the contexts of its calls, so each call supplies its own
 	return s.tx, nil
 }
 
@@ -141,7 +141,7 @@ func (s *Session) CompareAndSwap(ctx context.Context, a message.Addr, old, new u
 // Malloc allocates immediately, because a reservation would expire in an interactive session. Other clients see the allocation. It
 // is freed if the transaction does not commit, unless the program dies first.
 func (s *Session) Malloc(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
-	if _, err := s.Tx(ctx); err != nil {
+	if _, err := s.Tx(ctx); err != nil { // only checks that the session is usable
 		return message.Allocation{}, err
 	}
 	x, err := s.h.MallocWith(scope.Without(ctx), size, o)
@@ -174,7 +174,7 @@ func (s *Session) charge(n int) error {
 	return nil
 }
 
-// checkChange refuses a change immediately if it could not be committed.
+// checkChange refuses a change of n bytes at a immediately if it could not be committed. action names it in the error.
 func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) error {
 	if err := tx.checkNotFreed(a, n); err != nil {
 		return err
@@ -198,7 +198,7 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 // checkNotFreed refuses access to memory that the transaction itself has freed.
 func (tx *Tx) checkNotFreed(a message.Addr, n uint64) error {
 	end := a + message.Addr(n)
-	for _, i := range tx.blocksNear(a, end) {
+	for _, i := range tx.blocksNear(a, end) { // the transaction's allocations and frees near the range
 		x := &tx.items[i]
 		overlaps := x.at < end && a < x.at+message.Addr(x.Size)
 		if x.Kind == message.FreeBlock && overlaps {
@@ -227,6 +227,8 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		}
 	}
 
+	// commitOnce applies the transaction at most once under s.id. A call after an unknown outcome is a retry, and states its age.
+	// Each of commitOnce's attempts gets a new Tx, into which the session's items are copied.
 	if !s.inDoubt {
 		s.firstCommit = time.Now()
 	}
@@ -234,12 +236,14 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 	tx, err := s.h.commitOnce(ctx, s.id, attempt, func(tx *Tx) error {
 		tx.items = slices.Clone(s.tx.items)
 		tx.planned = s.tx.planned
-		return tx.checkPlan()
+		return tx.checkPlan() // fails if a restore has replaced one of its tables
 	})
 
 	if s.inDoubt && errors.As(err, new(blockedError)) { // this call was blocked, but the earlier Commit may still have succeeded
 		err = kv.StillBlocked(err)
 	}
+
+	// After an unknown outcome or an outage, the session stays open, so that Commit can be called again.
 	s.inDoubt = outcomeUnknown(err)
 	if s.inDoubt {
 		return Committed{}, err
@@ -249,6 +253,7 @@ func (s *Session) Commit(ctx context.Context) (Committed, error) {
 		return Committed{}, err
 	}
 
+	// The transaction has committed, or was refused for good.
 	s.ended = true
 	if err == nil {
 		return Committed{Changes: changes + len(s.allocated), Companies: tx.changedCompanies()}, nil
@@ -301,6 +306,7 @@ func (tx *Tx) explain(x txItem, err error) error {
 		return tx.h.keys.ExplainConflict(tx.ctx, x.company, x.Item, err)
 	}
 
+	// The check was of memory. Read the bytes again, to show how they differ.
 	now := make([]byte, len(x.Data))
 	readErr := tx.h.ReadAt(tx.ctx, now, x.at)
 	if readErr != nil || string(now) == string(x.Data) {
@@ -308,7 +314,7 @@ func (tx *Tx) explain(x txItem, err error) error {
 	}
 	subject := message.SizeText(uint64(len(now))) + " at " + x.at.String()
 	was, is := formatPair(x.Data, now)
-	if was == "" {
+	if was == "" { // the bytes are neither text nor a number
 		return message.Errorf(message.Conflict, "the range of %s was modified after the transaction read it; nothing was changed", subject)
 	}
 	return message.Errorf(message.Conflict, "the range of %s contained %s when the transaction read it, but now contains %s; nothing was changed", subject, was, is)

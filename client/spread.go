@@ -19,6 +19,7 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 	if size <= message.MaxData || h.seqs.Keyed || ctx.Value(unspreadKey{}) != nil {
 		return false
 	}
+	// Skip the requests below if the size is small for every company: less than the headroom that a company should keep free.
 	heap := h.directory().Companies[1:]
 	needsCheck := func(c message.Company) bool { return size >= c.Capacity/packing.MinHeadroom }
 	if len(heap) < 2 || !slices.ContainsFunc(heap, needsCheck) {
@@ -32,7 +33,7 @@ func (h *Heap) spreadsForHeadroom(ctx context.Context, size uint64) bool {
 	var led []packing.Space // the companies that have a leader
 	for _, c := range companies {
 		if c.ID != directoryCompany && c.Leader != nil {
-			h.setFreeSpace(c.ID, c.Room)
+			h.setFreeSpace(c.ID, c.Room) // Room is the largest size that the company can allocate
 			led = append(led, packing.Space{ID: c.ID, Bytes: c.Room, Capacity: c.Capacity})
 		}
 	}
@@ -60,7 +61,7 @@ func (h *Heap) planBlocks(size uint64) ([]message.Block, error) {
 	if blocks == nil {
 		return nil, outOfMemoryError(size, all)
 	}
-	if len(blocks) < 2 {
+	if len(blocks) < 2 { // the estimates have changed since the caller decided to spread
 		return nil, message.Errorf(message.Busy, "the free space of company %s has just changed; try again", blocks[0].Company)
 	}
 	return blocks, nil

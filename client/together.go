@@ -28,10 +28,12 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 		return nil, true, err
 	}
 
+	// tx.h.steps holds the options and the results of one attempt at the commit. results only serves to get the keys' versions.
 	applied = make([]Applied, len(changes))
 	results := make([]TxResult, len(changes))
 	tx, err := f.h.commitOnce(ctx, idempotency.NewID(), idempotency.Attempt{}, func(tx *Tx) (err error) {
-		tx.h.steps.inOrder = true // after a timeout, the caller's later changes must not be overwritten
+		// Number the messages like the client's other requests. A delayed one then cannot overwrite the caller's later changes.
+		tx.h.steps.inOrder = true
 		for i, x := range changes {
 			switch {
 			case x.Kind == TxWrite:
@@ -40,8 +42,8 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 				tx.add(message.Item{Kind: message.FreeBlock, Size: sizes[i]}, x.Address)
 			case x.Kind == TxPut && x.TTL == 0:
 				applied[i].Row, err = tx.h.TablePut(tx, x.Table, x.Key, x.Data, AnyVersion)
-				results[i].item = len(tx.items) // the put is the last item so far
-				tx.h.steps.awaitParts = true    // the replies have the key's new version
+				results[i].item = len(tx.items) // the put is the last item so far; item counts from 1
+				tx.h.steps.awaitParts = true    // wait for all companies, because their replies have the keys' new versions
 			default:
 				err = message.Errorf(message.InvalidArgument, "change %d is not a write, a free, or a put without a TTL", i)
 			}
@@ -52,7 +54,8 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 		return nil
 	})
 	if err != nil {
-		return nil, !tx.h.steps.maybeDecided, err
+		mayHaveCommitted := tx.h.steps.maybeDecided
+		return nil, !mayHaveCommitted, err
 	}
 
 	tx.fillVersions(results)
@@ -63,7 +66,7 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 			c, _ := x.Address.Company()
 			f.h.forgetSpan(x.Address)
 			f.h.noteFreed(c, sizes[i])
-		case TxWrite:
+		case TxWrite: // the bytes may be in two companies, so take the higher log index, as Write does
 			last := x.Address + message.Addr(len(x.Data)-1)
 			applied[i].Written.Index = max(tx.indexAt(x.Address), tx.indexAt(last))
 		}
@@ -74,7 +77,8 @@ func (f ForNodes) ApplyTogether(ctx context.Context, changes []TxChange) (applie
 // maxLookups bounds the lookups that sizesToFree has in flight.
 const maxLookups = 64
 
-// sizesToFree looks up the allocations that changes free. The transaction checks that they still have these starts and sizes.
+// sizesToFree returns the size of the allocation that each TxFree in changes frees, at the same index. The transaction checks
+// that the allocations still have these starts and sizes.
 func (h *Heap) sizesToFree(ctx context.Context, changes []TxChange) ([]uint64, error) {
 	var frees []int
 	for i, x := range changes {

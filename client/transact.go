@@ -140,10 +140,12 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		return found && err == nil
 	}
 
+	// commitOnce calls the function once for each attempt, with a new Tx. After several attempts, a repetition asks the directory
+	// for the result instead of replaying the rest.
 	attempts := 0
 	spanned := false // an attempt has met a spanning allocation
 	epoch := h.directory().Epoch
-	var last *txSteps // of the latest attempt
+	var last *txSteps // what the companies have replied to the latest attempt
 	tx, err := h.commitOnce(ctx, id, h.attempt, func(tx *Tx) (err error) {
 		if last != nil && last.spanned {
 			spanned = true
@@ -158,14 +160,15 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 	})
 	spanned = spanned || last.spanned
 
+	// Turn a failure into the caller's error.
 	failed := tx.failedCheckIndex() // an index into tx.items, which begins with the checks of t.If
 	switch {
 	case err == nil:
 	case errors.Is(err, errRecalled), spanned && recalled(): // out has the result of an earlier call
 		return out, nil
-	case h.key != nil && errors.As(err, new(blockedError)):
+	case h.key != nil && errors.As(err, new(blockedError)): // time ran out, but another repetition may still commit
 		return transactResult{}, kv.StillBlocked(err)
-	case failed < 0:
+	case failed < 0: // no check is known to have failed
 		return transactResult{}, err
 	case failed < len(t.If):
 		return transactResult{}, &FailedCheck{failed, tx.checkFailure(ctx, t.If[failed])}
@@ -175,7 +178,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		}
 		dropped := message.Errorf(message.Missing, "a table that the transaction uses has been dropped; nothing was changed")
 		return transactResult{}, tx.explain(tx.items[failed], dropped)
-	case tx.items[failed].Kind == message.ExtendKey:
+	case tx.items[failed].Kind == message.ExtendKey: // the item of TxExpire or TxPersist
 		return transactResult{}, message.Errorf(message.Missing, "cannot change the TTL of a key that does not exist; nothing was changed")
 	default:
 		return transactResult{}, err
@@ -183,7 +186,7 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 
 	tx.fillVersions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
-	if !idempotency.CanPin(caller{h}) {
+	if !idempotency.CanPin(caller{h}) { // there is no key, or the cluster's format is too old to store results
 		return out, nil
 	}
 
@@ -218,7 +221,7 @@ func (tx *Tx) fillVersions(results []TxResult) {
 
 	for i := range results {
 		r := &results[i]
-		if r.item == 0 {
+		if r.item == 0 { // this change sets no key
 			continue
 		}
 		x := &tx.items[r.item-1]
@@ -245,7 +248,7 @@ func (tx *Tx) fill(t Transaction) ([]TxResult, error) {
 	results := make([]TxResult, 0, len(t.Do))
 	for i, x := range t.Do {
 		a := x.Address
-		if x.Of != 0 {
+		if x.Of != 0 { // a is an offset into the allocation of an earlier change
 			if x.Of < 1 || x.Of > i || t.Do[x.Of-1].Kind != TxMalloc {
 				return nil, message.Errorf(message.InvalidArgument, "do[%d] refers to do[%d], which is not an earlier allocation", i, x.Of-1)
 			}
@@ -271,6 +274,7 @@ func (tx *Tx) check(c TxCheck) error {
 		return tx.h.RequireLock(tx, c.Lock, c.Token)
 	}
 	if c.Table != "" {
+		// Encode the key as the table stores it, and add a check of its version.
 		return tx.h.keys.WithTable(tx, c.Table, func(s *kv.Schema) error {
 			b, err := s.KeyCodec.Parse(c.Key)
 			if err != nil {
@@ -292,7 +296,7 @@ func (tx *Tx) check(c TxCheck) error {
 
 // change adds one change. a is its resolved address.
 func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
-	r.Address = &a
+	r.Address = &a // a pointer, so the result also has the address that TxMalloc assigns to a
 	accessedBytes := map[TxKind]int{TxWrite: len(x.Data), TxAdd: 8, TxFree: 1}
 	if n := accessedBytes[x.Kind]; n > 0 {
 		if err := tx.checkNotFreed(a, uint64(n)); err != nil {
@@ -309,11 +313,14 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		a, err = tx.Malloc(x.Size)
 	case TxFree:
 		err = tx.Free(a)
+
+		// If the allocation no longer exists, an earlier repetition may have freed it. Add the item anyway, so that the company
+		// decides: it answers a repetition with its stored reply.
 		code := message.CodeOf(err)
 		gone := code == message.NotAllocated || code == message.AlreadyFree
 		reused := code == message.InvalidArgument && tx.h.key != nil // a is inside another allocation
 		if gone || reused {
-			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a) // an earlier repetition may have freed it, so let the company decide
+			tx.add(message.Item{Kind: message.FreeBlock, Size: 1}, a)
 			err = nil
 		}
 	case TxPut:
@@ -324,15 +331,17 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 			row, err = tx.h.TablePutTTL(tx, x.Table, x.Key, x.Data, AnyVersion, x.TTL)
 		}
 		r = TxResult{Key: row.Key}
-		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey { // otherwise the content is already stored
+
+		// A put into a content-addressed table sets no key if the content is already stored.
+		if last := len(tx.items); last > 0 && tx.items[last-1].Kind == message.SetKey {
 			r.item = last
-			tx.h.steps.awaitParts = true
+			tx.h.steps.awaitParts = true // wait for all companies, because their replies have the keys' new versions
 		}
 		return r, err
 	case TxRemove, TxIncrement, TxExpire, TxPersist:
 		r = TxResult{Key: x.Key}
 		err = kv.WithKey(tx, &tx.h.keys, x.Table, x.Key, func(k kv.Key) error { return tx.changeKey(x, k) })
-		if x.Kind == TxIncrement {
+		if x.Kind == TxIncrement { // its result has the key's new version, like that of TxPut
 			r.item = len(tx.items)
 			tx.h.steps.awaitParts = true
 		}

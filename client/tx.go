@@ -79,7 +79,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 		tx := &Tx{h: h, ctx: ctx}
 		userErr := f(tx)
 		tx.ended = true
-		if userErr != nil { // keep only the checks
+		if userErr != nil { // discard the changes, and keep only the checks
 			tx.releaseReservations()
 			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
 			tx.index = txIndex{}
@@ -101,7 +101,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 		if aborted || delay == txRefreshDelay {
 			tx.h.refresh(ctx)
 		}
-		if lost := tx.lostLock(); lost != nil {
+		if lost := tx.lostLock(); lost != nil { // no retry can succeed
 			return lost
 		}
 		if !wait.Sleep(ctx, rand.N(delay)) {
@@ -123,7 +123,7 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 
 	// Widen the range to whole words where the transaction adds to one, because a sum needs the whole word.
 	from, to := a, a+message.Addr(len(p))
-	changes := tx.writesNear(from, to)
+	changes := tx.writesNear(from, to) // indexes into tx.items
 	for _, i := range changes {
 		x := &tx.items[i]
 		if x.Kind == message.AddWord && x.at < to && from < x.at+8 {
@@ -136,7 +136,7 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 	b := make([]byte, to-from)
 	allocatesRange := func(i int) bool {
 		x := &tx.items[i]
-		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size
+		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size // TakeBlock is an allocation
 	}
 	if !slices.ContainsFunc(tx.blocksNear(from, to), allocatesRange) {
 		if err := tx.h.ReadAt(ctx, b, from); err != nil {
@@ -145,6 +145,7 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 		tx.add(message.Item{Kind: message.CheckBytes, Size: uint64(len(b)), Data: slices.Clone(b)}, from)
 	}
 
+	// Overlay the transaction's own writes and additions.
 	for _, i := range changes {
 		tx.items[i].apply(b, from)
 	}
@@ -235,19 +236,19 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 		}
 
 		// Bytes are split where their allocation continues in another company.
-		for n := x.Length(); n > 0; {
+		for n := x.Length(); n > 0; { // x is a copy, and shrinks to the bytes that remain
 			p, err := tx.h.findNamed(tx.ctx, x.at, x.named)
 			if err != nil {
 				return nil, err
 			}
 			part := n
-			if p.Left > 0 {
+			if p.Left > 0 { // the bytes until the end of the block; 0 if the allocation is not known to span companies
 				part = min(part, p.Left)
 			}
 
 			y := x.Item
 			y.Address = p.Backing
-			y.Of = p.Txn
+			y.Of = p.Txn // identifies a spanning allocation to a company other than its home
 			switch x.Kind {
 			case message.SetBytes:
 				y.Data = x.Data[:part]
@@ -305,7 +306,7 @@ func (tx *Tx) commit() error {
 	if tx.checkPlan() == nil {
 		return err
 	}
-	if tx.h.steps != nil {
+	if tx.h.steps != nil { // this is an attempt of commitOnce
 		tx.h.steps.refusal = nil // the refusal was for the outdated plan, so commitOnce must not treat it as final
 	}
 	return message.Errorf(message.Aborted, "%v", err)
@@ -327,19 +328,20 @@ func (tx *Tx) send() error {
 		keyed := tx.h.steps != nil && tx.h.key != nil
 		changes := keyed || slices.ContainsFunc(tx.items, func(x txItem) bool { return x.Changes() })
 		err = tx.commitParts(all, changes)
-		if moved := kv.RedirectsOf(err); moved != nil {
+		if moved := kv.RedirectsOf(err); moved != nil { // keys have moved to other companies; this does not count as a try
 			if err := tx.h.keys.Reroute(txLog{tx}, &trail, all, moved); err != nil {
 				return err
 			}
 			continue
 		}
 
+		// Elsewhere means that some bytes belong to a spanning allocation whose block list the client lacks.
 		try++
 		if message.CodeOf(err) != message.Elsewhere || try == maxSendTries {
 			return err
 		}
 		for _, x := range tx.items { // reading an item's last byte teaches the client where its allocation continues
-			if x.company != 0 {
+			if x.company != 0 { // a key
 				continue
 			}
 			lastByte := x.at + message.Addr(x.Length()-1)
@@ -359,7 +361,7 @@ func (tx *Tx) request(op message.Op, c message.CompanyID, part []byte) *message.
 }
 
 // commitParts applies the parts of a transaction atomically. With several companies it runs a two-phase commit: the others prepare
-// (PREPARE), and the home company decides.
+// (PREPARE), and the home company decides. changes is false if the transaction has only checks, and needs no log entry.
 func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error {
 	h, ctx := tx.h, tx.ctx
 	companies := make([]message.CompanyID, 0, len(all))
@@ -378,6 +380,7 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		return err
 	}
 
+	// If the data keeps changing during the validation, even a transaction with only checks needs the two-phase commit.
 	if !changes {
 		if valid, err := tx.validateReadOnly(companies, all); valid || err != nil {
 			return err
@@ -387,25 +390,26 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		return err
 	}
 
-	seq, _ := h.seqs.Begin()
+	seq, _ := h.seqs.Begin() // this number only identifies the transaction; each message gets its own
 	defer h.seqs.End(seq)
 	m.Txn = message.Txn{Client: h.id, Seq: seq}
-	m.Index = h.generationStart(home)
-	for _, c := range others { // Blocks lists the participants
+	m.Index = h.generationStart(home) // lets the home refuse the commit if it has been restored since
+	for _, c := range others {        // Blocks lists the participants
 		m.Blocks = append(m.Blocks, message.Block{Company: c})
 	}
 
 	// Phase one: the other companies prepare, and then the home decides.
 	var everyOwner atomic.Bool // every owner must apply the commit before it is acknowledged
 	allByDefault := message.AcksDefault.All(h.directory().Settings.Acks)
-	everyOwner.Store(allByDefault || names.RemovedLate(h.directory(), all)) // RemovedLate is true only in data format 5
-	errs := make([]error, len(others))
+	// In data format 5, a participant removes a freed allocation's name only in the second phase (RemovedLate); wait for it.
+	everyOwner.Store(allByDefault || names.RemovedLate(h.directory(), all))
+	errs := make([]error, len(others)) // kept in order, so that the combined error does not depend on which reply came first
 	_ = wait.Each(others, func(c message.CompanyID) error {
 		p := tx.request(message.PREPARE, c, all[c])
 		p.Txn = m.Txn
 		p.Value = uint64(home) // the company that the participant asks for the outcome
 		a, err := h.sendPart(ctx, c, p)
-		if err == nil && a.PrepareReply().Acks == message.AcksAll {
+		if err == nil && a.PrepareReply().Acks == message.AcksAll { // the part changes data that demands it
 			everyOwner.Store(true)
 		}
 		errs[slices.Index(others, c)] = err
@@ -416,7 +420,7 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 		_, err = h.sendPart(ctx, home, m)
 	}
 	if err != nil {
-		committed := h.abort(ctx, m.Txn, home, m.Blocks) != nil
+		committed := h.abort(ctx, m.Txn, home, m.Blocks) != nil // abort returns a reply only if the home has committed after all
 		if !committed {
 			return err
 		}
@@ -426,7 +430,7 @@ func (tx *Tx) commitParts(all map[message.CompanyID][]byte, changes bool) error 
 	// Phase two. The transaction has committed. Until a participant learns that, its readers ask the home, so this phase can
 	// usually run in the background. If it is awaited, only lagging owners are reported: the cluster completes the commit after
 	// other errors.
-	needsVersions := h.steps != nil && h.steps.awaitParts
+	needsVersions := h.steps != nil && h.steps.awaitParts // the caller wants the keys' new versions from the replies
 	allocatesOrFrees := func(c message.CompanyID) bool { return changesAllocations(all[c]) }
 	if everyOwner.Load() || needsVersions || slices.ContainsFunc(others, allocatesOrFrees) {
 		lagging := h.Conclude(ctx, home, m.Txn, others)
@@ -457,7 +461,7 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 			return nil, err
 		}
 		if m.Op == message.LOOK {
-			h.steps.noteValidation(c, a)
+			h.steps.noteValidation(c, a) // does nothing outside commitOnce
 		}
 		err = kv.RefusalOf(c, a)
 		// In a Conflict, a.Txn is the prepared transaction that is in the way, if there is one.
@@ -466,6 +470,7 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 			return a, err
 		}
 
+		// Ask the blocker's home for its state, and end the blocker in this company if it is decided.
 		look := message.New(message.LOOK)
 		look.Txn = a.Txn
 		reply, failed := h.do(ctx, a.LockConflict().Home, look)
@@ -474,7 +479,7 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 		}
 
 		end := message.COMMITPREPARED
-		if reply.LookReply().State == message.TxnEnded {
+		if reply.LookReply().State == message.TxnEnded { // ended at its home but still prepared here, so it was aborted
 			end = message.ABORT
 		}
 		if h.sendTxnOp(ctx, c, end, a.Txn) != nil {
@@ -522,7 +527,7 @@ func (tx *Tx) validateReadOnly(companies []message.CompanyID, all map[message.Co
 // tell whether it was restored or recovered after the transaction began.
 func (h *Heap) generationStart(home message.CompanyID) uint64 {
 	if c := h.directory().Company(home); c != nil {
-		return c.Generation<<message.IndexBits + 1
+		return c.Generation<<message.IndexBits + 1 // the high bits of a log index are the generation
 	}
 	return 0
 }
@@ -535,11 +540,13 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		return 0, err
 	}
 
+	// Reserve the space in the first company that has it. The commit turns the reservation into an allocation.
 	ctx = fenceIfKeyed(ctx, tx.h)
 	var alarm error // the first refusal that a nearly full disk has caused
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.chooseCompany(size, tried)
-		if !ok && !tx.h.seqs.Keyed && size <= message.WindowSize { // the estimates may be out of date, so ask the others too
+		// The estimates may be out of date, so ask the other companies too, unless the size exceeds any company's address range.
+		if !ok && !tx.h.seqs.Keyed && size <= message.WindowSize {
 			c, ok = tx.h.emptiestCompany(0, tried)
 		}
 		if !ok && alarm != nil {
@@ -554,7 +561,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		m := message.New(message.RESERVE)
 		m.Txn = message.Txn{Client: tx.h.id, Seq: seq}
 		m.Size = size
-		m.Value = uint64(c)
+		m.Value = uint64(c) // the reservation's home
 		a, err := tx.h.sendReferable(ctx, c, m, size, tx.h.do)
 		tx.h.seqs.End(seq)
 		if err == nil {
@@ -591,7 +598,7 @@ func (tx *Tx) free(ctx context.Context, a message.Addr) error {
 		return message.Errorf(message.InvalidArgument, "%s is inside the allocation that starts at %s; free the start address instead", a, x.Address)
 	}
 	if tx.h.preallocates() {
-		tx.h.reportRuns(ctx)
+		tx.h.reportRuns(ctx) // the company may not know yet that a node has handed out this block
 	}
 	tx.add(message.Item{Kind: message.FreeBlock, Size: x.Size}, a)
 	return nil
@@ -603,7 +610,7 @@ func (tx *Tx) releaseReservations() {
 	defer cancel()
 	for _, x := range tx.items {
 		if c, ok := x.at.Company(); ok && x.Kind == message.TakeBlock {
-			_ = tx.h.sendTxnOp(ctx, c, message.ABORT, x.Of)
+			_ = tx.h.sendTxnOp(ctx, c, message.ABORT, x.Of) // Of identifies the reservation
 		}
 	}
 }

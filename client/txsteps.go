@@ -41,8 +41,10 @@ type txSteps struct {
 
 	logged       map[message.CompanyID]uint64 // index of the log entry that holds the company's part
 	maybeDecided bool                         // the home may have applied a CHANGE
-	inOrder      bool                         // use base's sequence numbers, so that its later requests fence off a delayed step
-	awaitParts   bool                         // the commit waits for all companies, whose replies have the versions of keys
+
+	// Options, which commitOnce's build function may set.
+	inOrder    bool // use base's sequence numbers, so that a company refuses a delayed message after base's later requests
+	awaitParts bool // the commit waits for all companies, whose replies have the versions of keys
 }
 
 type stepKey struct {
@@ -85,7 +87,7 @@ func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *messa
 func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	mayBeApplied := r.mayBeApplied || errors.As(r.err, new(laggingError))
+	mayBeApplied := r.mayBeApplied || errors.As(r.err, new(laggingError)) // after a laggingError, the change is committed
 	if r.err == nil {
 		mayBeApplied = r.m.Status == message.Done || !idempotency.IsCertain(r.m.Err())
 		s.logged[c] = r.m.Index
@@ -97,7 +99,7 @@ func (s *txSteps) record(c message.CompanyID, op message.Op, r result) {
 
 // noteReply records the key version, blocking transaction or final refusal in a reply.
 func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Message) {
-	if a == nil || op == message.RESERVE {
+	if a == nil || op == message.RESERVE { // after a refused reservation, Tx.malloc tries another company
 		return
 	}
 	s.mu.Lock()
@@ -112,7 +114,7 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 	case op != message.PREPARE && op != message.CHANGE && op != message.LOOK: // other refusals do not determine the outcome
 	case a.Status == message.Elsewhere:
 		s.spanned = true
-	case a.Status == message.Conflict && !a.Txn.IsZero():
+	case a.Status == message.Conflict && !a.Txn.IsZero(): // a.Txn is a prepared transaction that is in the way
 		s.blockers[c] = a.Txn
 	case !isFinalRefusal(a): // the next attempt may succeed
 	case s.refusal == nil || c < s.refusedBy:
@@ -123,7 +125,7 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 
 // isFinalRefusal reports whether a company's refusal of its part ends the transaction, and not just one attempt at it.
 func isFinalRefusal(a *message.Message) bool {
-	noFailedCheck := a.Status == message.Conflict && a.CheckFailure().Check == 0
+	noFailedCheck := a.Status == message.Conflict && a.CheckFailure().Check == 0 // checks are numbered from 1
 	if a.Status == message.Aborted || noFailedCheck {
 		return false
 	}
@@ -154,14 +156,15 @@ func (h *Heap) commitOnce(
 	build func(tx *Tx) error,
 ) (*Tx, error) {
 	key := h.key
-	h = h.unkeyed()   // for the messages that may be applied any number of times
-	var origin string // the key for h.progress: the transaction's ID and the log indexes of its first replies
+	h = h.unkeyed()        // for the messages that may be applied any number of times
+	var progressKey string // the transaction's ID and the log indexes of its first replies; empty until there are any
 	var delay time.Duration
 	for try := uint64(0); ; try++ {
-		if origin != "" && try > maxReplayedAttempts {
-			try = h.progress.Advance(fmt.Sprint(origin, h.directory().Generations()), try)
+		if progressKey != "" && try > maxReplayedAttempts { // skip the attempts that are known to have failed
+			try = h.progress.Advance(fmt.Sprint(progressKey, h.directory().Generations()), try)
 		}
 
+		// Each attempt runs on its own Heap, k, whose client ID depends only on id and try.
 		sum := sha256.Sum256(binary.LittleEndian.AppendUint64(id[:], try))
 		const repeatable = true
 		k := h.derive(message.ClientID(sum[:len(id)]), repeatable)
@@ -184,6 +187,7 @@ func (h *Heap) commitOnce(
 			return tx, nil
 		}
 
+		// The attempt has failed. Go on only if it was aborted, or blocked by other transactions.
 		tx.releaseReservations()
 		if outcomeUnknown(err) {
 			return tx, err
@@ -196,14 +200,14 @@ func (h *Heap) commitOnce(
 			return tx, err
 		}
 
-		if origin == "" && len(k.steps.logged) > 0 {
-			// Companies forget a client ID that is idle for ClientExpiry. The key changes with the period, which forces a full
+		if progressKey == "" && len(k.steps.logged) > 0 {
+			// Companies forget a client ID that is idle for ClientExpiry. progressKey changes with the period, which forces a full
 			// replay often enough to prevent that.
 			period := time.Now().Truncate(message.ClientExpiry / 4)
-			origin = fmt.Sprint(id, try, k.steps.logged, period)
+			progressKey = fmt.Sprint(id, try, k.steps.logged, period)
 		}
 
-		if code == message.Aborted {
+		if code == message.Aborted { // a restore may be the cause
 			h.refresh(ctx)
 		}
 		for c, txn := range k.steps.blockers {
@@ -223,7 +227,7 @@ func (h *Heap) commitOnce(
 // generations in the directory, and each repetition compares them with the current ones. A failure to reach the directory fails
 // the transaction only if one of its companies has been recovered.
 func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message.CompanyID) error {
-	if !h.attempt.Ageless() || !idempotency.CanPin(caller{h}) {
+	if !h.attempt.Ageless() || !idempotency.CanPin(caller{h}) { // Ageless: it has a key, but does not state its age
 		return nil
 	}
 
@@ -241,7 +245,7 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 		defer cancel()
 	}
 
-	var now uint64
+	var now uint64 // the sum of all companies' generations; first is that sum as the first call saw it
 	first, err := idempotency.Pin(ctx, caller{h}, "generations", func() (uint64, error) {
 		d, err := h.readDirectory(ctx)
 		if err == nil {
@@ -251,7 +255,7 @@ func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message
 	})
 
 	switch {
-	case !slices.ContainsFunc(companies, recovered):
+	case !slices.ContainsFunc(companies, recovered): // checked again, because the directory has just been read
 		return nil
 	case err == nil && first != now:
 		return message.Errorf(message.TooOld, evicted.Refusal)
@@ -271,7 +275,7 @@ var preparedBackoff = backoff.Exponential{First: time.Millisecond, Max: 25 * tim
 // awaitTransaction waits until a company has no prepared part of a transaction. It returns false if ctx ends first.
 func (h *Heap) awaitTransaction(ctx context.Context, c message.CompanyID, txn message.Txn) bool {
 	for delay := preparedBackoff.First; ; delay = preparedBackoff.Next(delay) {
-		a, err := h.do(ctx, c, message.New(message.LOOK))
+		a, err := h.do(ctx, c, message.New(message.LOOK)) // an empty LOOK lists the prepared transactions
 		if err == nil && a.Status == message.Done {
 			prepared, _ := message.ParseDoubts(a.Data) // after a damaged list, the next attempt finds out
 			if !slices.ContainsFunc(prepared, func(d message.Doubt) bool { return d.Txn == txn }) {

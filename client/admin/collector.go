@@ -18,6 +18,7 @@ const (
 )
 
 // collector gathers events and occupancy in the background for WatchPicture, so that annotate never waits for the network.
+// annotate, which WatchPicture calls for each picture, adds what has been gathered so far.
 //
 //	launcher's events ──▶ pollChronicle ──┐
 //	leaders' SPACE ─────▶ pollOccupancy ──┼─▶ annotate ──▶ picture
@@ -26,18 +27,18 @@ const (
 //	                           └─ needElections ─┘
 type collector struct {
 	admin         AdminClient
-	timeline      picture.Timeline // used only by annotate
+	timeline      picture.Timeline // turns events, elections and successive pictures into a history; used only by annotate
 	needElections chan struct{}    // signals that the election history is out of date
-	wake          func()
+	wake          func()           // tells WatchPicture that there is something new
 	stop          context.CancelFunc
 	tasks         sync.WaitGroup
 
-	firstPicture chan struct{} // closed by the first call of annotate
+	firstPicture chan struct{} // closed by the first call of annotate; pollOccupancy waits for it
 
 	mu        sync.Mutex              // guards what follows
 	chronicle []message.LauncherEvent // these events and the elections below wait for the next call of annotate
 	elections []message.Tenure
-	leaders   []companyLeader // from the last picture
+	leaders   []companyLeader // from the last picture; pollOccupancy asks these nodes
 	occupancy map[message.CompanyID]picture.Space
 }
 
@@ -71,7 +72,7 @@ func (col *collector) close() {
 
 // pollChronicle long-polls the launcher for events.
 func (col *collector) pollChronicle(ctx context.Context) {
-	last := uint64(0)
+	last := uint64(0) // the number of the last event received
 	for ctx.Err() == nil {
 		news, err := col.admin.backend.Launcher().Chronicle(ctx, last, chroniclePollTimeout)
 		if err != nil {
@@ -143,8 +144,8 @@ func (col *collector) annotate(s *picture.State) {
 	}
 }
 
-// collectOnce starts to fetch the events in the background. The function that it returns waits for them, and adds them and
-// the occupancy to a picture.
+// collectOnce is the collector for a single picture. It starts to fetch the events in the background. The function that it
+// returns waits for them, and adds them and the occupancy to a picture.
 func (ac AdminClient) collectOnce(parent context.Context) (annotate func(*picture.State)) {
 	ctx, cancel := rpc.WithTimeout(parent, ac.backend, rpc.StatusTimeout)
 	var (
@@ -153,7 +154,8 @@ func (ac AdminClient) collectOnce(parent context.Context) (annotate func(*pictur
 		wg        sync.WaitGroup
 	)
 	if ac.backend.Launcher().Chronicle != nil {
-		wg.Go(func() { chronicle, _ = ac.backend.Launcher().Chronicle(ctx, 0, 0) }) // on failure, the elections are still shown
+		// The zeros ask for all events, without waiting. On failure, the elections are still shown.
+		wg.Go(func() { chronicle, _ = ac.backend.Launcher().Chronicle(ctx, 0, 0) })
 	}
 	wg.Go(func() { elections, _ = ac.Elections(ctx) })
 

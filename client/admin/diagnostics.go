@@ -20,13 +20,13 @@ import (
 // callHome sends a request to the user's node or, if that does not answer, to the next node that does. If a node has not been
 // heard from for a second, callHome first sends it a short probe, so that a dead node does not use up the timeout.
 func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout time.Duration) (*message.Message, error) {
-	if n, ok := rpc.FixedNode(ctx); ok {
+	if n, ok := rpc.FixedNode(ctx); ok { // the caller has chosen a node with OnNode
 		return rpc.AskNode(ctx, ac.backend, n, m)
 	}
 
 	d := ac.backend.Directory()
 	var lastErr error
-	nodes := d.From(ac.backend.FirstNode())
+	nodes := d.From(ac.backend.FirstNode()) // all nodes in ring order, the user's first
 	for i := range nodes {
 		n := nodes[i].ID
 		hasFallback := i+1 < len(nodes)
@@ -65,6 +65,7 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 		return message.Rows{}, err
 	}
 
+	// The query is a task (task.go): the node reports its progress, and finishTask polls until the result is ready.
 	var rows message.Rows
 	m := newTask(message.SQL)
 	m.Data = []byte(query)
@@ -72,7 +73,7 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 	reply, err := ac.callHome(step, m, 10*time.Second)
 	cancel()
 	reply, err = ac.finishTask(ctx, m, reply, err, func(progress *message.Message) error {
-		wait.Report(ctx, "%s", progress.Text)
+		wait.Report(ctx, "%s", progress.Text) // shows it to the user
 		return nil
 	})
 	switch {
@@ -87,7 +88,7 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 
 	// Warn the caller about companies without a leader, because the node's copies of them may be out of date. m.Target is the
 	// node that ran the query.
-	if l := listing.From(ctx); l != nil {
+	if l := listing.From(ctx); l != nil { // the caller collects warnings about incomplete results
 		for _, r := range rpc.NodeStatus(ctx, ac.backend, m.Target).Replicas {
 			if r.Leader == nil {
 				l.MarkStale(r.Company)
@@ -114,7 +115,7 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 		m := message.New(message.STATS)
 		m.SetReadCounts(oneRound, twoRounds)
 		nodes := ac.backend.Directory().From(ac.backend.FirstNode())
-		_, _ = ac.backend.Call(ctx, nodes[0].ID, m, rpc.StatusWait)
+		_, _ = ac.backend.Call(ctx, nodes[0].ID, m, rpc.StatusWait) // on failure, only these counts are lost
 	}
 
 	var all []message.NodeStats

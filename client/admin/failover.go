@@ -26,7 +26,7 @@ type Successor struct {
 	Company message.CompanyID `json:"company"`
 	Node    message.NodeID    `json:"node"`
 	GapMS   int64             `json:"gap_ms"` // from the old leader's last sign of life until the new leader took over
-	term    uint64
+	term    uint64            // in which it leads
 }
 
 // leaderPollInterval is how often awaitSuccessor asks each owner whether it leads.
@@ -45,17 +45,19 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 		return f, down(ctx)
 	}
 
-	led := ac.ledTerms(ctx, node)
+	led := ac.ledTerms(ctx, node) // this must be known before the node goes down
 	if err := down(ctx); err != nil {
 		return f, err
 	}
 
 	var faults []health.Fault
 	if ac.backend.Launcher().Faults != nil {
-		faults, _ = ac.backend.Launcher().Faults(ctx)
+		faults, _ = ac.backend.Launcher().Faults(ctx) // on failure, assume that there are none
 	}
 	candidatesOf := ac.candidates(ctx, node, faults)
 
+	// Wait in parallel for a successor in each company that the node led. A company without candidates is reported even if
+	// another node leads it, because it has lost its majority.
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex // guards f
@@ -128,8 +130,9 @@ func (ac AdminClient) candidates(
 		}
 	}
 
+	// If the user's node is among the dead, let a live one stand in for it.
 	ac.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
-	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes))
+	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes)) // the links that the faults have cut
 
 	return func(c message.Company) []message.NodeID {
 		var alive []message.NodeID
@@ -148,7 +151,7 @@ func (ac AdminClient) candidates(
 }
 
 // awaitSuccessor waits until one of the owners reports that it leads the company in a later term. The last of the owners is
-// the previous leader, for which the same term is enough.
+// the previous leader, for which the same term is enough. It returns false if ctx ends, and at once if there are no owners.
 func (ac AdminClient) awaitSuccessor(
 	ctx context.Context, c message.CompanyID, term uint64, owners []message.NodeID,
 ) (s Successor, ok bool) {

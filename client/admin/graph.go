@@ -34,6 +34,7 @@ func (ac AdminClient) Graph(ctx context.Context, view string) (string, error) {
 		return "", err
 	}
 
+	// The renderer reads in the background. On return, cancel those reads and then wait for them.
 	defer r.maps.tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -50,14 +51,14 @@ func (ac AdminClient) WatchGraph(ctx context.Context, view string, show func(dot
 	if err != nil {
 		return err
 	}
-	defer r.maps.tasks.Wait()
+	defer r.maps.tasks.Wait() // for the renderer's background reads, after cancel has stopped them
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	last := ""
 	err = ac.WatchPicture(ctx, func(s picture.State) {
 		dot, err := r.render(ctx, s)
-		if err != nil || dot == last {
+		if err != nil || dot == last { // render fails only when ctx has ended, which also ends WatchPicture
 			return
 		}
 		last = dot
@@ -112,7 +113,7 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 		return dotgen.DrawElections(dotgen.Elections{State: s, Tenures: r.tenures}), err
 	}
 
-	heap := dotgen.Heap{State: s, Maps: r.maps.refresh(ctx, s)}
+	heap := dotgen.Heap{State: s, Maps: r.maps.refresh(ctx, s)} // refresh rereads the maps of the companies that have changed
 	for _, n := range r.admin.backend.Directory().Names {
 		if n.Tag == 0 { // a name from data format 5, which only the directory stores; the companies' maps have the others
 			heap.Names = append(heap.Names, n)
@@ -125,7 +126,7 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 // at different times.
 func (r *renderer) refreshElections(ctx context.Context, s picture.State) (err error) {
 	for _, c := range s.Companies {
-		if c.Leader == nil { // a leader can be lost, and return, within one term
+		if c.Leader == nil { // record term 0, so that a leader that is lost and returns within one term counts as a change
 			c.Term = 0
 		}
 		if term, seen := r.terms[c.ID]; !seen || term != c.Term {

@@ -42,10 +42,10 @@ type mapReader struct {
 	nextRead   map[message.NodeID]time.Time // when each node may be read again
 	round      uint64                       // counts the calls of refresh
 	lastChange uint64                       // the last round in which any company's map changed
-	reporting  bool                         // a call of ReportRuns is in progress
+	reporting  bool                         // a call of Backend.ReportRuns is in progress
 }
 
-// mapVersion identifies the state of a company on one node.
+// mapVersion identifies the state of a company on one node, by whether that node leads and by the last log index applied.
 type mapVersion struct {
 	company message.CompanyID
 	node    message.NodeID
@@ -92,6 +92,7 @@ func (r *mapReader) refresh(ctx context.Context, s picture.State) map[message.Co
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// A map is Old if it may be out of date. It is Superseded if another company has changed more recently.
 	all := map[message.CompanyID]dotgen.CompanyMap{}
 	for id, c := range r.companies {
 		if c.Map == nil {
@@ -104,7 +105,8 @@ func (r *mapReader) refresh(ctx context.Context, s picture.State) map[message.Co
 	return all
 }
 
-// startReport has the home node report the blocks that it has allocated locally, unless it is already doing so.
+// startReport has the home node report the preallocated blocks that it has handed out, so that the maps include them. The channel
+// is closed when that is done, or at once if a report is already running.
 func (r *mapReader) startReport(ctx context.Context) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -130,6 +132,8 @@ func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.round++
+
+	// Find the companies whose maps are out of date, and group them by the node to ask.
 	byNode := map[message.NodeID][]mapVersion{}
 	for _, company := range s.Companies {
 		if company.ID == 0 {
@@ -184,7 +188,7 @@ func sourceOf(c picture.Company) mapVersion {
 	}
 
 	for _, o := range c.Owners {
-		if o.Mark == picture.Away || !c.IsVoter(o) {
+		if o.Mark == picture.Away || !c.IsVoter(o) { // Away: it does not answer, or does not serve
 			continue
 		}
 		if v.node == message.NoNode || o.Mark != picture.Behind { // prefer an owner that is not behind
@@ -228,7 +232,7 @@ func (r *mapReader) readNode(ctx context.Context, n message.NodeID, versions []m
 func (ac AdminClient) readMap(ctx context.Context, id message.CompanyID, n message.NodeID) (*heapmap.Map, error) {
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, mapTimeout)
 	defer cancel()
-	q := message.New(message.SPACE)
+	q := message.New(message.SPACE) // with SpaceRanges, the reply is the map
 	q.Company = id
 	q.Value = message.SpaceRanges
 	a, err := rpc.AskNode(ctx, ac.backend, n, q)
@@ -258,7 +262,7 @@ func (ac AdminClient) listBlocks(ctx context.Context, id message.CompanyID) (*he
 		addresses[i] = a.Address
 	}
 	names, err := ac.backend.NamesOf(ctx, addresses)
-	m := &heapmap.Map{Allocations: uint64(len(page)), BlocksOnly: true}
+	m := &heapmap.Map{Allocations: uint64(len(page)), BlocksOnly: true} // such a map has no holes, tables or totals
 	for _, a := range page {
 		m.Ranges = append(m.Ranges, heapmap.Range{
 			Address:  a.Address,

@@ -47,13 +47,13 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 	}
 
 	var records []election.Record
-	var silent []message.NodeID
+	var silent []message.NodeID // starts with all nodes; each one that answers is removed
 	for _, n := range ac.backend.Directory().Present() {
 		silent = append(silent, n.ID)
 	}
 
 	m := message.New(message.ELECTIONS)
-	m.Value = election.AskRecord
+	m.Value = election.AskRecord // asks for the full record, and not only for the tenures
 	rpc.BroadcastMessage(ctx, ac.backend, m, func(n message.NodeID, reply *message.Message) {
 		silent = slices.DeleteFunc(silent, func(x message.NodeID) bool { return x == n })
 		var r election.Record
@@ -69,7 +69,7 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 		return election.Report{}, message.Errorf(message.Unavailable, "cannot list the elections: no node answered; run `status`")
 	}
 
-	if only, fixed := rpc.FixedNode(ctx); fixed {
+	if only, fixed := rpc.FixedNode(ctx); fixed { // the caller has chosen a node with OnNode
 		ac.backend.Notify(fmt.Sprintf("showing only what node %s has seen", only))
 	} else if len(silent) > 0 {
 		ac.backend.Notify(rpc.Nodes(silent) + " did not answer, so some elections or votes may be missing")
@@ -77,7 +77,7 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 
 	soon, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
-	events, _ := ac.Chronicle(soon, 0, 0) // on failure, the report only lacks what happened to each leader
+	events, _ := ac.Chronicle(soon, 0, 0) // all events, without waiting; on failure, the report lacks what happened to each leader
 	return election.Explain(records, events), ctx.Err()
 }
 
@@ -89,6 +89,7 @@ func failoverFromHistory(elections []message.Tenure, node message.NodeID, atMS i
 		if t.Leader != node || t.FromMS > atMS {
 			continue
 		}
+		// The node began to lead before atMS. It still led then, unless the company's next tenure began earlier.
 		isLatest := i+1 == len(elections) || elections[i+1].Company != t.Company
 		if isLatest {
 			f.WithoutLeader = append(f.WithoutLeader, t.Company)
@@ -102,11 +103,11 @@ func failoverFromHistory(elections []message.Tenure, node message.NodeID, atMS i
 // TookOver waits until every company that a node led when it died has a leader again, or ctx ends, and returns the new
 // leaders. Unlike [AdminClient.Failover], it works after the fact, from the election history.
 func (ac AdminClient) TookOver(ctx context.Context, node message.NodeID, died time.Time) Failover {
-	if scope.Active(ctx) {
+	if scope.Active(ctx) { // a transaction or a snapshot is refused, but there is no error result
 		return Failover{}
 	}
 	for {
-		all, _ := ac.Elections(ctx)
+		all, _ := ac.Elections(ctx) // the only error is that of ctx, which is checked below
 		f := failoverFromHistory(all, node, died.UnixMilli())
 		allHaveLeaders := len(all) > 0 && len(f.WithoutLeader) == 0
 		if ctx.Err() != nil || allHaveLeaders {

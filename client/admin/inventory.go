@@ -180,14 +180,14 @@ func addOwnReport(n *control.Node, s message.NodeStatus) {
 
 	for _, r := range s.Replicas {
 		leads := r.Leader != nil && *r.Leader == n.ID
-		if leads && r.Company != 0 {
+		if leads && r.Company != 0 { // like Owns, the list leaves out the directory
 			n.Leads = append(n.Leads, r.Company)
 		}
 	}
 }
 
-// detectorVerdict returns the state that most failure detectors report for a node, and the longest time for which one has
-// reported it.
+// detectorVerdict returns the state that most failure detectors report for the node id, and the longest time for which one has
+// reported it. Each node's status includes its failure detector's view of all nodes.
 func detectorVerdict(id message.NodeID, statuses map[message.NodeID]message.NodeStatus) (state string, forMS int64) {
 	votes := map[string]int{}
 	longest := map[string]int64{}
@@ -235,7 +235,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 func describeCompany(d *message.Directory, c message.Company, statuses map[message.NodeID]message.NodeStatus) Company {
 	out := Company{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
 	var applied uint64 // the highest index that a voter has applied
-	following := 0     // the voters that answer, without those that have had no leader for longer than an election takes
+	following := 0     // the voters that answer and are not stranded, that is, leaderless for longer than an election takes
 	for _, o := range c.Owners {
 		if !o.Joining {
 			out.Owners = append(out.Owners, o.Node)
@@ -245,6 +245,7 @@ func describeCompany(d *message.Directory, c message.Company, statuses map[messa
 			out.Moves = append(out.Moves, move)
 		}
 
+		// Find this owner's replica in its node's report.
 		status, ok := statuses[o.Node]
 		if !ok {
 			continue
@@ -292,7 +293,7 @@ func describeCompany(d *message.Directory, c message.Company, statuses map[messa
 	for j := range out.Moves {
 		out.Moves[j].Of = applied
 	}
-	out.Missing = max(0, ring.Wanted(d, c.ID)-out.Alive)
+	out.Missing = max(0, ring.Wanted(d, c.ID)-out.Alive) // Wanted is the number of owners that the company should have
 	return out
 }
 

@@ -28,6 +28,7 @@ func Rebalance(ctx context.Context, ac AdminClient, company message.CompanyID, n
 	return ac.lead(ctx, company, node, rebalance)
 }
 
+// lead implements Lead and Rebalance. rebalance only determines the cause that the election history shows.
 func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node message.NodeID, rebalance bool) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -124,6 +125,8 @@ const maxParallelTransfers = 4
 // directory, and takes them back after an outage. LeadAll returns when the node leads them, or after a few seconds. The
 // choice lasts until the next LeadAll or ClearMaster.
 func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
+	// Under an idempotency key, Decide commits the choice at most once. It calls choose, or resume if that has already happened.
+	// Each gets its own Backend, which it must use.
 	choose := func(b Backend) (Mastery, error) {
 		choice := message.New(message.MASTER)
 		message.Set(choice, message.MasterRequest{Node: uint64(node)})
@@ -141,9 +144,9 @@ func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery
 // transferAll transfers to a node the leadership of its companies, if it is still the master.
 func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mastery, error) {
 	m := Mastery{Node: node, Leads: []message.CompanyID{}, Later: []message.CompanyID{}, Other: []message.CompanyID{}}
-	d, err := ac.backend.Decided(ctx)
+	d, err := ac.backend.Decided(ctx) // the current directory
 	if err != nil {
-		return m, multistep.Interrupted(err, "the master was chosen all the same")
+		return m, multistep.Interrupted(err, "the master was chosen all the same") // replaces "nothing was changed" in the error
 	}
 
 	transferCtx, cancel := rpc.WithTimeout(ctx, ac.backend, transferTimeout)

@@ -61,6 +61,7 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 	}
 	v := ask(raftlog.Query{Tail: raftTail}, func(*raftlog.Replica) bool { return true })
 
+	// Under `raft hold`, also collect the messages that the replicas have queued.
 	var pending []raftlog.Message
 	if v.Held() {
 		var held []message.NodeID
@@ -77,7 +78,7 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 	}
 
 	// If one replica's log lags, the others must also report their entries at the indexes where it ends.
-	indexes := v.Indexes(raftTail)
+	indexes := v.Indexes(raftTail) // the indexes at which the logs are best compared
 	v = ask(raftlog.Query{Tail: raftTail, Indexes: indexes}, func(r *raftlog.Replica) bool { return r.Lacks(indexes) })
 
 	ac.addProcessStates(ctx, v.Replicas)
@@ -104,7 +105,7 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 	}
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
-	faults, _ := listFaults(ctx)
+	faults, _ := listFaults(ctx) // on failure, assume that there are none
 
 	var voters []message.NodeID
 	for _, o := range c.Owners {
@@ -112,12 +113,12 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 			voters = append(voters, o.Node)
 		}
 	}
-	cuts := health.CutBy(faults, len(d.Nodes))
-	electable := health.MayLead(voters, len(voters), cuts)
+	cuts := health.CutBy(faults, len(d.Nodes))             // the cut links, by sender and receiver
+	electable := health.MayLead(voters, len(voters), cuts) // the voters that can reach a majority
 
 	for i := range v.Replicas {
 		r := &v.Replicas[i]
-		leader := r.Leader
+		leader := r.Leader // the replica's own opinion, unless the view knows the leader
 		if l := v.Leader(); l != nil {
 			leader = &l.Node
 		}
@@ -143,7 +144,7 @@ func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replic
 
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusWait)
 	defer cancel()
-	nodes, _ := states(ctx)
+	nodes, _ := states(ctx) // on failure, the replicas stay "unreachable"
 	for _, n := range nodes {
 		if n.State != "dead" && n.State != "paused" {
 			continue
@@ -232,9 +233,9 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	byNode, err := ac.assignLogSources(ctx, d, company, all)
 	if err != nil {
 		return nil, err
-		// Read the operations from all nodes in parallel, and merge them by the time at which they were applied.
 	}
 
+	// Read the operations from all nodes in parallel, and merge them by the time at which they were applied.
 	nodes := slices.Sorted(maps.Keys(byNode))
 	parts := make([][]message.LogLine, len(nodes))
 	errs := make([]error, len(nodes))
@@ -262,7 +263,7 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 func (ac AdminClient) assignLogSources(
 	ctx context.Context, d *message.Directory, company message.CompanyID, all bool,
 ) (map[message.NodeID][]message.CompanyID, error) {
-	fixedNode, fixed := rpc.FixedNode(ctx)
+	fixedNode, fixed := rpc.FixedNode(ctx) // fixed: the caller has chosen a node with OnNode, and only that one is asked
 	sources := ac.logSources(ctx, d)
 
 	byNode := map[message.NodeID][]message.CompanyID{}

@@ -74,7 +74,7 @@ func nextBatch(all []companyLeader, after message.CompanyID) (batch []companyLea
 	start, _ := slices.BinarySearchFunc(all, after+1, func(l companyLeader, c message.CompanyID) int {
 		return cmp.Compare(l.company, c)
 	})
-	batch = slices.Concat(all[start:], all[:start])
+	batch = slices.Concat(all[start:], all[:start]) // wrap around
 	batch = batch[:min(len(batch), occupancyBatch)]
 	if len(batch) > 0 {
 		last = batch[len(batch)-1].company

@@ -20,7 +20,7 @@ func (ac AdminClient) Picture(ctx context.Context) (picture.State, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return picture.State{}, err
 	}
-	annotate := ac.collectOnce(ctx)
+	annotate := ac.collectOnce(ctx) // starts to fetch the events; annotate adds them and the occupancy
 	s := ac.pollOnce(ctx)
 	annotate(&s)
 	return s, ctx.Err()
@@ -31,6 +31,7 @@ func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 	ctx, cancel := rpc.WithTimeout(ctx, ac.backend, rpc.StatusTimeout)
 	defer cancel()
 
+	// Ask the launcher and all nodes in parallel. The poller records each reply, and p.picture merges them.
 	p := newPoller(ctx, ac)
 	p.tasks.Go(func() { p.queryLauncher() })
 	for _, n := range ac.backend.Directory().Present() {
@@ -61,12 +62,13 @@ func (ac AdminClient) WatchPicture(ctx context.Context, show func(picture.State)
 		return err
 	}
 
+	// The poller long-polls the nodes for their state. The collector gathers events and occupancy, which annotate adds.
 	tasks, cancel := context.WithCancel(ctx)
 	p := newPoller(tasks, ac)
 	defer p.tasks.Wait()
 	defer cancel()
 
-	events := ac.startCollector(tasks, func() {
+	events := ac.startCollector(tasks, func() { // after a new event, refresh the launcher's report and show a new picture
 		wait.Signal(p.needLauncher)
 		wait.Signal(p.changed)
 	})
@@ -82,8 +84,8 @@ func (ac AdminClient) WatchPicture(ctx context.Context, show func(picture.State)
 		events.annotate(&now)
 		show(now)
 
-		wait.Sleep(tasks, minPollDelay)
-		p.startPolling()
+		wait.Sleep(tasks, minPollDelay) // lets changes coalesce
+		p.startPolling()                // for nodes that have joined since
 		select {
 		case <-p.changed:
 		case <-ticker.C:

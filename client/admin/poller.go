@@ -37,8 +37,8 @@ type poller struct {
 	responded    chan struct{} // signals that a node or the launcher has answered or proved unreachable
 	needLauncher chan struct{} // signals that the launcher should be queried now
 
-	mu            sync.Mutex // guards what follows
-	reports       picture.Collector
+	mu            sync.Mutex              // guards what follows
+	reports       picture.Collector       // the latest report of each node and of the launcher
 	tried         map[message.NodeID]bool // the nodes that have answered or proved unreachable
 	polling       map[message.NodeID]bool // the nodes for which pollNode is running
 	launcherTried bool                    // the launcher has been queried, or there is none
@@ -84,7 +84,7 @@ func (p *poller) pollNode(n message.NodeID) {
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.reports.Silent(n)
+		p.reports.Silent(n)  // discards its report
 		delete(p.polling, n) // it may come back
 	}()
 
@@ -99,6 +99,7 @@ func (p *poller) pollNode(n message.NodeID) {
 			return
 		}
 
+		// Decide when to poll next. After an error, version is 0, so the node answers the next poll at once.
 		delay := minPollDelay
 		if err == nil {
 			failures = 0
@@ -117,7 +118,7 @@ func (p *poller) pollNode(n message.NodeID) {
 		if unreachable {
 			delay = pulseRetryDelay
 		}
-		if err == nil || unreachable {
+		if err == nil || unreachable { // the node's state is known now, which awaitFirstRound waits for
 			p.mu.Lock()
 			if unreachable {
 				p.reports.Silent(n)
@@ -154,6 +155,7 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 		err = a.Err()
 	}
 
+	// Decode the pulse, and estimate how far the node's clock is from ours.
 	var clock health.Clock
 	switch message.CodeOf(err) {
 	case message.Done:
@@ -169,7 +171,7 @@ func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse
 		pulse.NodeStatus, clock, err = p.admin.probeNode(p.ctx, n)
 	}
 
-	if err == nil && pulse.Epoch > p.admin.backend.Directory().Epoch {
+	if err == nil && pulse.Epoch > p.admin.backend.Directory().Epoch { // the node has a newer directory
 		p.admin.backend.SetDirectory(rpc.FetchDirectory(p.ctx, p.admin.backend, n))
 	}
 
@@ -242,7 +244,7 @@ func (p *poller) queryLauncher() bool {
 	// A cluster of standalone nodes has no launcher, and refuses both queries as Unsupported.
 	refused := message.CodeOf(statesErr) == message.Unsupported && message.CodeOf(faultsErr) == message.Unsupported
 	hasLauncher := p.admin.backend.Launcher().States != nil && !refused
-	return p.reports.Launched(hasLauncher, processes, faults)
+	return p.reports.Launched(hasLauncher, processes, faults) // records them, and reports whether they have changed
 }
 
 // awaitFirstRound waits for firstRoundDone, but no longer than Status would.

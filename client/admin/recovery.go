@@ -98,7 +98,7 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 	if err := scope.Refuse(ctx); err != nil {
 		return Recovery{}, err
 	}
-	if company == Registers {
+	if company == Registers { // a special ID, which stands for the registers
 		return New(b).surveyOnlyRegisters(ctx)
 	}
 
@@ -108,7 +108,7 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 		if err != nil {
 			return r, err
 		}
-		if report == nil {
+		if report == nil { // no owner hears from a leader, so the company needs the recovery; the registers may need one too
 			r.Registers, err = New(b).surveyRegisters(ctx, r.Missing)
 			return r, err
 		}
@@ -131,7 +131,7 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 // leaderReport records that an owner still hears from its company's leader.
 type leaderReport struct{ reporter, leader message.NodeID }
 
-// surveyOnce asks the owners once. The leaderReport is non-nil if a stable voter has a leader.
+// surveyOnce asks the owners once. The leaderReport is non-nil if an owner whose vote certainly counts still has a leader.
 func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID) (Recovery, *leaderReport, error) {
 	d, err := ac.Directory(ctx)
 	if err != nil {
@@ -157,6 +157,8 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 		Missing:    []message.NodeID{},
 		epoch:      d.Epoch,
 	}
+
+	// Sort the owners into survivors and missing ones, and count the votes. An owner that answers counts only if it certainly votes.
 	voters, answering := 0, 0
 	var report *leaderReport
 	statuses := ac.replicaStatuses(ctx, c)
@@ -201,7 +203,7 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 	r.Node = best.Node
 	r.Index = best.Index
 	r.replica = best.replica
-	r.Tables = statuses[best.replica].Lacking
+	r.Tables = statuses[best.replica].Lacking // the tables whose moved keys this replica lacks
 	return r, report, nil
 }
 
@@ -212,7 +214,7 @@ func isStableVoter(c *message.Company, o message.Owner) bool {
 		return false
 	}
 	beingReplaced := slices.ContainsFunc(c.Owners, func(other message.Owner) bool {
-		return other.Joining && (other.Instead == o.Replica || other.Node == o.Node)
+		return other.Joining && (other.Instead == o.Replica || other.Node == o.Node) // Instead is the replica that it replaces
 	})
 	return !beingReplaced
 }
@@ -305,7 +307,7 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 // finishRecovery follows the commit of a company's recovery. It recovers the registers too if the plan includes them, and waits for
 // both. step limits the requests, and ctx the waits.
 func (ac AdminClient) finishRecovery(ctx, step context.Context, r Recovery) error {
-	if r.Registers == nil || r.Registers.Refused != "" {
+	if r.Registers == nil || r.Registers.Refused != "" { // the registers need no recovery, or cannot have one
 		return ac.awaitRecovery(ctx, r)
 	}
 
@@ -347,11 +349,11 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 	ac.backend.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
 	poll := func(ctx context.Context) (serving, working bool) {
-		d, _ := ac.Directory(ctx)
+		d, _ := ac.Directory(ctx) // after an error, d is the cached one
 		c := d.Company(r.Company)
 		status := rpc.NodeStatus(ctx, ac.backend, r.Node)
 		working = status.Work != ""
-		if c == nil || c.Generation < r.Generation || c.Unindexed {
+		if c == nil || c.Generation < r.Generation || c.Unindexed { // Unindexed: the directory has not loaded its names yet
 			return false, working
 		}
 		serving = slices.ContainsFunc(status.Replicas, func(s message.ReplicaStatus) bool {
@@ -367,6 +369,7 @@ func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 // awaitWork polls until the work is done. It returns stalled if ctx ends, or if poll reports no progress for one step of ctx.
 func awaitWork(ctx context.Context, poll func(context.Context) (done, working bool), stalled error) error {
 	for {
+		// Poll within one step while nothing happens. A report of work ends the step, and the next one has a new timeout.
 		step, cancel := wait.Step(ctx)
 		done, working := poll(step)
 		for !done && !working && wait.Sleep(step, recoverPollInterval) {

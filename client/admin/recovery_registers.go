@@ -16,6 +16,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file recovers registers that have lost their quorum for good. surveyRegisters makes a plan, recoverRegisters commits it in
+// the directory, and awaitRegisters waits while the nodes copy what is left. A member is a node that stores registers, in one
+// incarnation: a node that has lost its files is no longer the same member.
+
 // Registers stands for the registers in place of a company, in Recover and Survey.
 const Registers message.CompanyID = math.MaxUint32
 
@@ -79,7 +83,7 @@ func (ac AdminClient) surveyOnlyRegisters(ctx context.Context) (Recovery, error)
 // When the registers are recovered along with a company, lost lists the nodes that the user gives up for that company. The plan
 // is then refused if the registers would have to give up any other node.
 func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID) (*RegisterRecovery, error) {
-	d, err := ac.backend.Decided(ctx)
+	d, err := ac.backend.Decided(ctx) // the current directory
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +91,8 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 	reachable := ac.reachableMembers(ctx, d)
 	unreachable := func(m message.Member) bool { return !reachable[m] }
 
-	// Count the shards that have too few replicas left. needed is how many replicas a copy must read to find every completed
-	// write.
+	// Count the shards that have too few replicas left. needed(total) is how many of a shard's replicas must be read to find every
+	// completed write.
 	r := &RegisterRecovery{epoch: config.Epoch}
 	needed := registers.IntersectionSize
 	if d.Settings.Signed {
@@ -126,7 +130,7 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 			spare = append(spare, n.ID)
 		}
 	}
-	wanted := ring.FullMembers(d)
+	wanted := ring.FullMembers(d) // how many nodes the registers need to have all their replicas
 	if len(r.nodes) < wanted {
 		r.nodes = append(r.nodes, spare...)
 	}
@@ -158,6 +162,7 @@ func (ac AdminClient) reachableMembers(ctx context.Context, d *message.Directory
 	reachable := map[message.Member]bool{}
 	for _, n := range d.Present() {
 		wg.Go(func() {
+			// REGCONF is used as a probe, because the register replica itself answers it, with its incarnation.
 			reply, err := ac.backend.Call(ctx, n.ID, message.New(message.REGCONF), memberTimeout)
 			if err != nil || reply.Status != message.Done {
 				return
@@ -181,7 +186,7 @@ func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery)
 		err := ac.backend.Commit(ctx, m)
 
 		// Stale means that the configuration has changed: the cluster is moving the registers by itself, or an earlier copy of
-		// this request was applied and its reply was lost. Plan again.
+		// this request was applied and its reply was lost. Plan again. If there is no new plan and no error, no recovery is needed.
 		if message.CodeOf(err) == message.Stale && try < maxRecoverAttempts {
 			var again *RegisterRecovery
 			again, err = ac.surveyRegisters(ctx, r.Missing)

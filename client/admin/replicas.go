@@ -20,9 +20,11 @@ import (
 //
 // InvalidArgument means that too few nodes are running, and OutOfMemory that the data would not fit. Nothing was changed then.
 func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
-	if err := rpc.Supports(ctx, ac.backend, directory.CanSetReplicas); err != nil {
+	if err := rpc.Supports(ctx, ac.backend, directory.CanSetReplicas); err != nil { // the data format may be too old
 		return err
 	}
+
+	// Under an idempotency key, Once commits the change at most once. The function must use the Backend that it receives.
 	err := idempotency.Once(ctx, ac.backend, message.REPLICAS, func(b Backend) error {
 		m, err := New(b).planReplicas(ctx, n)
 		if err != nil {
@@ -31,7 +33,8 @@ func (ac AdminClient) SetReplicas(ctx context.Context, n int) error {
 		return b.Commit(ctx, m)
 	})
 	if err == nil {
-		_, err = ac.backend.Decided(ctx) // so that this client's next status has the change
+		_, err = ac.backend.Decided(ctx) // read the directory, so that this client's next status has the change
+		// An error of that read must not say that nothing was changed.
 		err = multistep.Interrupted(err, "the number of replicas was set all the same")
 	}
 	return err
@@ -55,7 +58,7 @@ func (ac AdminClient) planReplicas(ctx context.Context, n int) (*message.Message
 		return nil, err
 	}
 
-	reachable := ac.reachableMembers(ctx, d)
+	reachable := ac.reachableMembers(ctx, d) // the nodes that answer, with their incarnations
 	running := func(id message.NodeID) bool {
 		return reachable[message.Member{Node: id, Incarnation: d.Node(id).Incarnation}]
 	}

@@ -37,6 +37,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	)
 	newest := ac.backend.Directory()
 
+	// Ask the launcher for the processes and faults, and find the lying replicas of signed registers.
 	if ac.backend.Launcher().States != nil {
 		wg.Go(func() {
 			processes, _ := ac.backend.Launcher().States(ask) // on failure, the nodes' own reports are enough
@@ -64,6 +65,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 		})
 	}
 
+	// At the same time, ask each node for its status and for its directory.
 	probe := func(n message.NodeID) {
 		s, clock, err := ac.probeNode(ask, n)
 		mu.Lock()
@@ -78,7 +80,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	for _, n := range newest.Present() {
 		wg.Go(func() { probe(n.ID) })
 		wg.Go(func() {
-			d := rpc.FetchDirectory(ask, ac.backend, n.ID)
+			d := rpc.FetchDirectory(ask, ac.backend, n.ID) // nil unless it differs from the cached one
 			mu.Lock()
 			defer mu.Unlock()
 			if d != nil && d.Epoch > newest.Epoch {
@@ -98,7 +100,8 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	return v
 }
 
-// withUnfinishedRestore returns d with Restoring set, also in the data formats that record it outside the directory.
+// withUnfinishedRestore returns d with the field Restoring set if a restore has not finished. Older data formats do not record
+// that in the directory, so it has to be looked up.
 func (ac AdminClient) withUnfinishedRestore(ctx context.Context, d *message.Directory) *message.Directory {
 	finder, ok := ac.backend.(interface {
 		UnfinishedRestore(context.Context, *message.Directory) (*message.Restore, error)
@@ -122,7 +125,7 @@ func (ac AdminClient) withUnfinishedRestore(ctx context.Context, d *message.Dire
 // error is at most half of that time.
 func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s message.NodeStatus, c health.Clock, err error) {
 	var begin time.Time
-	a, err := rpc.CallTwice(ctx, ac.backend, n, func() *message.Message {
+	a, err := rpc.CallTwice(ctx, ac.backend, n, func() *message.Message { // called again if the node is silent
 		begin = time.Now()
 		return message.New(message.STATUS)
 	})
@@ -144,7 +147,7 @@ func (ac AdminClient) probeNode(ctx context.Context, n message.NodeID) (s messag
 // slow. It is long enough for an election with one split vote.
 func Timeout(ac AdminClient) time.Duration {
 	if c, ok := ac.backend.(interface{ RefreshSlack() }); ok {
-		c.RefreshSlack()
+		c.RefreshSlack() // the cluster may have become slower since the last request
 	}
 	forElections := 5 * ac.backend.Directory().Settings.ElectionTimeout()
 	forLatency := (6 * rpc.Slack(ac.backend)).Round(time.Second)

@@ -44,7 +44,7 @@ func (ac AdminClient) StepRaft(
 	}
 
 	ac.refreshQuickly(ctx)
-	s, err := ac.newStepper(ctx, company, nil)
+	s, err := ac.newStepper(ctx, company, nil) // with all owners
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +87,8 @@ func (ac AdminClient) FindProposal(
 	return r.Found, err
 }
 
-// Steered returns a context in which a Heap calls choose before it sends a change to a company. If choose returns a node, the
-// change goes only there, and is sent only once.
+// Steered returns a context in which a Heap calls choose before it sends a change to a company. fixed is the node that OnNode has
+// set, or NoNode. If choose returns a node, the change goes only there, and is sent only once.
 func Steered(
 	ctx context.Context, choose func(m *message.Message, fixed message.NodeID) (message.NodeID, error),
 ) context.Context {
@@ -104,7 +104,7 @@ type stepper struct {
 	replicas map[message.NodeID]stepping.Replica // those that have answered
 }
 
-// newStepper collects the state of the given owners, or of all that may be running if there are none.
+// newStepper collects the state of the replicas on the given nodes. If nodes is nil, it asks all owners that may be running.
 func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID, nodes []message.NodeID) (*stepper, error) {
 	d := ac.backend.Directory()
 	c := d.Company(company)
@@ -117,16 +117,17 @@ func (ac AdminClient) newStepper(ctx context.Context, company message.CompanyID,
 		s.epoch = d.Epoch
 	}
 	if nodes == nil {
+		// Start with every owner as "unreachable". addProcessStates replaces that state for those that are dead or paused.
 		all := unreachableOwners(c)
 		ac.addProcessStates(ctx, all)
 		for _, r := range all {
-			if r.State == raftlog.Unreachable { // the state is unchanged unless the launcher knows that the node is dead or paused
+			if r.State == raftlog.Unreachable { // so this one may be running
 				nodes = append(nodes, r.Node)
 			}
 		}
 	}
 
-	err := s.askAll(ctx, nodes, stepping.Look)
+	err := s.askAll(ctx, nodes, stepping.Look) // only reports the state; an error matters only if no replica answers
 	if len(s.replicas) == 0 {
 		if err != nil {
 			return nil, err
@@ -151,9 +152,9 @@ func (s *stepper) call(ctx context.Context, n message.NodeID, q stepping.Request
 	return r, err
 }
 
-// ask sends a request to one replica and records the reply. The replica also assigns IDs to its new messages, unless the request is
-// Send. The sender may be a leader that is already reacting to the receiver's progress, and those messages must not be numbered
-// yet.
+// ask sends a request to one replica and records the reply. The replica also assigns IDs to its new messages (q.Number), unless
+// the request is Send, which releases one message. The sender of that may be a leader that is already reacting to the receiver's
+// progress, and those messages must not be numbered yet.
 func (s *stepper) ask(ctx context.Context, n message.NodeID, q stepping.Request) (stepping.Replica, error) {
 	q.Number = q.Do != stepping.Send
 	r, err := s.call(ctx, n, q)
@@ -241,7 +242,7 @@ func (s *stepper) timeout(ctx context.Context, n message.NodeID) (stepping.Step,
 	}
 	// A voter ignores a request for its vote while it has recently heard from a leader, so time must pass for all of them.
 	if before.Role != raftlog.Leader && before.Role != raftlog.Learner {
-		_ = s.askAll(ctx, s.nodes(), stepping.Age)
+		_ = s.askAll(ctx, s.nodes(), stepping.Age) // a replica that fails is left out
 	}
 
 	after, err := s.ask(ctx, n, stepping.Request{Do: stepping.Timeout})
@@ -249,7 +250,7 @@ func (s *stepper) timeout(ctx context.Context, n message.NodeID) (stepping.Step,
 	return stepping.ExplainTimeout(before, after), err
 }
 
-// dispose delivers or drops one message.
+// dispose delivers or drops the pending message id. do is stepping.Deliver or stepping.Drop.
 func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepping.Step, err error) {
 	pending := s.pending()
 	i := slices.IndexFunc(pending, func(m raftlog.Message) bool { return m.ID == id })
@@ -267,6 +268,8 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 	if s.isRunning(m.To) && do == stepping.Deliver {
 		before, _ = s.ask(ctx, m.To, stepping.Request{Do: stepping.Expect, About: m}) // on failure, it no longer counts as running
 	}
+
+	// If the message is not to be delivered, or cannot be, have the sender drop it.
 	if ctx.Err() != nil || !s.isRunning(m.To) || do == stepping.Drop {
 		_, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Drop, About: m})
 		if do == stepping.Drop {
@@ -277,7 +280,7 @@ func (s *stepper) dispose(ctx context.Context, id uint64, do string) (step stepp
 
 	// The sender releases the message, and the receiver waits until its count of arrived messages has grown.
 	sender, err := s.ask(ctx, m.From, stepping.Request{Do: stepping.Send, About: m})
-	if err != nil || sender.Lost != "" {
+	if err != nil || sender.Lost != "" { // Lost says why the message could not be sent
 		return lost(sender.Lost), err
 	}
 

@@ -36,7 +36,7 @@ func (ac AdminClient) finishTask(
 	// A successful reply without data is a report of progress.
 	unfinished := func() bool { return err == nil && reply.Status == message.Done && len(reply.Data) == 0 }
 	interrupted := err != nil && ctx.Err() != nil
-	mayBeRunning := unfinished() || interrupted
+	mayBeRunning := unfinished() || interrupted // the node may have started the task, so it must be stopped after an error
 
 	for unfinished() {
 		// A new step, with a new timeout, begins whenever the progress counter changes.
@@ -45,7 +45,7 @@ func (ac AdminClient) finishTask(
 		for unfinished() && reply.Value == progress {
 			err = observe(reply)
 			if err == nil {
-				reply, err = ac.backend.Call(step, m.Target, new(*m), stallTimeout)
+				reply, err = ac.backend.Call(step, m.Target, new(*m), stallTimeout) // with a copy of m, which Call modifies
 			}
 		}
 		cancel()

@@ -57,7 +57,7 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 			out = append(out, ac.verifyCompany(ctx, &d.Companies[i]))
 		}
 		if err := ctx.Err(); err != nil {
-			if len(out) > 0 && out[len(out)-1].Missing != "" {
+			if len(out) > 0 && out[len(out)-1].Missing != "" { // say which owner the time was spent on
 				last := out[len(out)-1]
 				err = fmt.Errorf("company %s: %s: %w", last.Company, last.Missing, err)
 			}
@@ -125,15 +125,16 @@ func (ac AdminClient) newestApplied(ctx context.Context, c *message.Company, got
 // errIndexesDiffer ends the work of an owner whose checksums could not be compared.
 var errIndexesDiffer = errors.New("the owners are at different indexes")
 
-// collectChecksums asks all owners for their checksums. Unless finish is set, it stops them as soon as their indexes differ, so
-// that they read all data only once.
+// collectChecksums asks all owners for their checksums at the log index from. Each owner first captures its state at some index,
+// which it reports, and then hashes that state. Unless finish is set, collectChecksums stops the owners as soon as their indexes
+// differ, so that they read all data only once.
 func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, from uint64, finish bool) checksums {
 	var (
 		mu sync.Mutex // guards got and hashed
 		wg sync.WaitGroup
 	)
 	got := checksums{sums: map[message.NodeID]message.Sums{}, missing: map[message.NodeID]string{}}
-	captured := func(index uint64) { // index is 0 until an owner has captured its state
+	captured := func(index uint64) { // records an owner's index, which is 0 until it has captured its state
 		if index != 0 && !slices.Contains(got.indexes, index) {
 			got.indexes = append(got.indexes, index)
 		}
@@ -145,7 +146,7 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 			continue
 		}
 		wg.Go(func() {
-			observe := func(progress *message.Message) error {
+			observe := func(progress *message.Message) error { // in a report, Value is the bytes hashed so far
 				mu.Lock()
 				defer mu.Unlock()
 				captured(progress.Index)
@@ -258,7 +259,7 @@ func (ac AdminClient) compareChecksums(ctx context.Context, c *message.Company, 
 func (ac AdminClient) describeDivergence(ctx context.Context, c *message.Company, got checksums, v *Verified) {
 	where := "the difference can no longer be located"
 	a, b := v.Owners[0], v.Differ[0]
-	if got.sums[a].State != got.sums[b].State {
+	if got.sums[a].State != got.sums[b].State { // State is the checksum of everything but the pages
 		where = "the difference is in allocations, transactions or stored replies"
 	}
 	if page, found := ac.firstDivergentPage(ctx, c, v.Index, a, b); found {

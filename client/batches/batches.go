@@ -52,6 +52,12 @@ type Range struct {
 	Data    []byte
 }
 
+// plan describes one batch. Each method below fills in a plan's functions, and package batch then calls them:
+//
+//   - Element encodes element i and returns its company. The zero Target means that the element cannot be batched.
+//   - Do, if it is set, sends a request instead of Backend.Do.
+//   - Applied and Gathered receive the results of changes and of reads.
+//   - Single performs an element as a single operation, if it could not be batched or its company has skipped it.
 type plan = batch.Plan[Backend]
 
 // maxBatchedSize is the largest allocation that goes into a BATCH. A larger one may have to span companies.
@@ -59,7 +65,7 @@ const maxBatchedSize = 1 << 20
 
 // MallocBatch makes a zero-filled allocation of each size, and returns their addresses. Those of failed elements are 0.
 func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error) {
-	b, err := batch.Begin(ctx, bc.backend, len(sizes))
+	b, err := batch.Begin(ctx, bc.backend, len(sizes)) // under an idempotency key, b has a client ID for this batch
 	if err != nil {
 		return nil, err
 	}
@@ -108,10 +114,10 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 						p.Errors[i] = err
 					}
 					pending = nil
-				} else if company == 0 {
+				} else if company == 0 { // all have been tried
 					break
 				}
-				pending = p.Send(ctx, b, pending)
+				pending = p.Send(ctx, b, pending) // returns the elements that the company has skipped
 				tried[company] = true
 			}
 			p.Finish(ctx, b, pending) // what no company has taken becomes single requests
@@ -180,7 +186,7 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 				return batch.Target{}, err
 			}
 			x.Address = addresses[i]
-			company, _ := addresses[i].Company()
+			company, _ := addresses[i].Company() // a free goes to the allocation's home, so PlaceOf only validated the address
 			return batch.Target{Company: company}, nil
 		},
 		Do: func(ctx context.Context, b Backend, company message.CompanyID, m *message.Message) (*message.Message, error) {
@@ -192,6 +198,7 @@ func (bc BatchClient) FreeBatch(ctx context.Context, addresses []message.Addr) e
 		},
 		Single: func(ctx context.Context, b Backend, i int) error { return b.Free(ctx, addresses[i]) },
 	}
+	// The function divides the elements into rounds, so that those with the same address are applied in order.
 	return p.Run(ctx, b, func() [][]int {
 		return batch.ByRange(len(addresses), func(i int) (message.Addr, int) { return addresses[i], 1 })
 	})
@@ -215,6 +222,7 @@ func (bc BatchClient) WriteBatch(ctx context.Context, writes []Range) error {
 			return b.WriteAt(ctx, writes[i].Data, writes[i].Address)
 		},
 	}
+	// The function divides the elements into rounds, so that overlapping writes are applied in order.
 	return p.Run(ctx, b, func() [][]int {
 		return batch.ByRange(len(writes), func(i int) (message.Addr, int) {
 			return writes[i].Address, len(writes[i].Data)
@@ -236,7 +244,7 @@ func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
 			x.Size = uint64(len(reads[i].Data))
 			return place(ctx, b, reads[i], x)
 		},
-		Gathered: func(i int, g *message.Gathered) bool {
+		Gathered: func(i int, g *message.Gathered) bool { // false makes it a single read
 			n := copy(reads[i].Data, g.Data)
 			return n == len(reads[i].Data)
 		},
@@ -244,7 +252,7 @@ func (bc BatchClient) ReadBatch(ctx context.Context, reads []Range) error {
 			return b.ReadAt(ctx, reads[i].Data, reads[i].Address)
 		},
 	}
-	return p.Run(ctx, b, nil)
+	return p.Run(ctx, b, nil) // reads do not conflict, so they need no rounds
 }
 
 // begin starts a batch of n addresses. It refreshes the directory once if any is in a company that the client does not know.
@@ -265,13 +273,13 @@ func place(ctx context.Context, b Backend, r Range, x *message.Element) (batch.T
 	if err != nil {
 		return batch.Target{}, err
 	}
-	crossesCompanies := at.Left > 0 && uint64(len(r.Data)) > at.Left
+	crossesCompanies := at.Left > 0 && uint64(len(r.Data)) > at.Left // Left: the bytes to the end of a known block, or 0
 	if crossesCompanies {
 		return batch.Target{}, nil
 	}
 
 	if !at.Txn.IsZero() { // the address is in a further block of an allocation that spans companies
-		named, ok := byname.From(ctx).Checkable(r.Address)
+		named, ok := byname.From(ctx).Checkable(r.Address) // the name that the address came from, if any
 		if ok && named.Txn != at.Txn {
 			// The cached block list belongs to another allocation. A single request corrects the cache.
 			return batch.Target{}, nil

@@ -15,14 +15,16 @@ import (
 const availabilityInterval = time.Second
 
 // WhileAvailable runs a change of membership, which may take any time to copy data. It stops waiting once the directory or a company
-// of the node has been unavailable for the step timeout of ctx, or the node's removal has been stuck for that long. node may be
-// NoNode. The shell and the HTTP server use it.
+// of the node has been unavailable for the step timeout of ctx, or the node's removal has been stuck for that long. The step
+// timeout (wait.Step) limits one period of waiting, and not the whole call. node may be NoNode. The shell and the HTTP server
+// use WhileAvailable.
 func WhileAvailable(
 	ctx context.Context,
 	status func(context.Context) (health.Report, error),
 	node message.NodeID,
 	change func(context.Context) error,
 ) error {
+	// A monitor runs beside the change, and cancels it after it has set blocked.
 	ctx, cancel := context.WithCancel(ctx)
 	var blocked error
 	var monitor sync.WaitGroup
@@ -62,7 +64,7 @@ func staysUnavailable(ctx context.Context, status func(context.Context) (health.
 
 // whyBlocked returns the reason why a change of node's membership cannot proceed according to r, or nil if it can.
 func whyBlocked(r health.Report, node message.NodeID) error {
-	stuck := health.CheckRemoval(r, node)
+	stuck := health.CheckRemoval(r, node) // not nil if the node is leaving, and cannot without the user's help
 	i := slices.IndexFunc(r.Companies, func(c health.Company) bool {
 		return c.State == health.Unavailable && (c.ID == 0 || slices.Contains(c.Owners, node))
 	})
@@ -71,7 +73,7 @@ func whyBlocked(r health.Report, node message.NodeID) error {
 	}
 
 	company := r.Companies[i]
-	if company.Why == health.Held {
+	if company.Why == health.Held { // by the fault `raft hold`
 		return message.Errorf(message.Unavailable,
 			"stopped waiting, because company %s is held; the change continues with `raft step` or `raft release`", company.ID)
 	}

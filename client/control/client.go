@@ -94,12 +94,13 @@ func (c *Client) Call(ctx context.Context, m *message.Message) (*message.Message
 	}
 
 	request := *m
-	if request.Client == (message.ClientID{}) {
+	if request.Client == (message.ClientID{}) { // otherwise the caller has numbered it, to retry it under the same number
 		request.Client = c.id
 		request.Seq = c.seq.Add(1)
 	}
 	request.Token = c.cfg.Cluster // so that the launcher of another cluster refuses the request
 
+	// Without a reply from the launcher itself, try the nodes, if SetNodes has provided any.
 	relay := c.relay.Load()
 	reply, err := c.Pass(ctx, &request)
 	if relay == nil || ctx.Err() != nil {
@@ -144,7 +145,7 @@ func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Mes
 			Self:  message.NoNode,
 			TLS:   tls,
 			Keys:  keys,
-			Realm: transport.LauncherRealm,
+			Realm: transport.LauncherRealm, // the peer is the launcher, and not a node
 		})
 		if err != nil {
 			c.mu.Unlock()
@@ -159,7 +160,7 @@ func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Mes
 	request := *m
 	reply, err := link.Call(ctx, LauncherID, &request, nil)
 	if err != nil && ctx.Err() != nil {
-		return nil, expiredError(ctx, m, nil)
+		return nil, expiredError(ctx, m, nil) // says that the outcome is unknown
 	}
 	if err != nil && !errors.Is(err, &message.Error{Code: message.Canceled}) {
 		err = message.Errorf(message.CodeOf(err), "cannot reach the launcher at %s: %v", c.cfg.Address, err)

@@ -27,13 +27,14 @@ const drainPollInterval = 100 * time.Millisecond
 // progress, if not nil, receives lines for the user. If ctx ends first, the drain continues, and the error says so. It
 // works without a launcher, and for a node that is down.
 func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
+	// Send NODEREMOVE repeatedly. The first one starts the removal, and each reply reports its progress.
 	var last message.Removal // the previous report
 	for {
 		started := last.Text != "" // every report has a text
 		m := message.New(message.NODEREMOVE)
 		m.Value = uint64(id)
 		if started {
-			m.Size = message.RemovePoll
+			m.Size = message.RemovePoll // it is then no error if the node has left meanwhile
 		}
 
 		var report message.Removal
@@ -42,7 +43,7 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 			return last, StillLeaving(ctx, last)
 		}
 		if err != nil && started && c.hasLeft(id) { // the caller runs in that node, which is now stopping
-			report, err = ring.Left(id), nil
+			report, err = ring.Left(id), nil // the report of a finished removal
 		}
 
 		// Only a launcher remembers how the removal began, so keep the initial total (Of) and the note from earlier reports.

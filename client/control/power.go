@@ -27,7 +27,7 @@ func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 	m.Value = message.AllNodes
 	m.Size = message.DiePower
 	m.Data = message.JSON(message.ReturnRequest{AfterMS: ceilMillis(off)})
-	m.Client = c.id
+	m.Client = c.id // number the request here, so that all the calls below send the same one
 	m.Seq = c.seq.Add(1)
 
 	// The relaying node dies too, so retry until one is back. The launcher deduplicates by request number.
@@ -40,7 +40,7 @@ func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 		if message.CodeOf(err) != message.Unavailable {
 			return err
 		}
-		if time.Now().After(deadline) && !c.anyNodeOpening(ctx) {
+		if time.Now().After(deadline) && !c.anyNodeOpening(ctx) { // a node that is checking its files gets more time
 			return err
 		}
 		select {

@@ -25,6 +25,10 @@ type Nodes interface {
 	NodeTimeout(n message.NodeID) time.Duration
 }
 
+// This file delivers requests to the launcher through the nodes. In a request, Value is usually the node that it concerns, and
+// Size selects a variant of the operation. Length is message.WithoutLauncher once the client has found no launcher, which allows
+// a node to execute the request itself.
+
 // relay sends requests to the launcher through the nodes. Only nodes that the launcher started can forward them, and any
 // node may be dead, paused or partitioned, so it tries one after another until the launcher replies.
 type relay struct {
@@ -43,8 +47,8 @@ const (
 // call delivers m to the launcher or, if there is none, to a node that can act in its place.
 func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message, error) {
 	lastFoundAbsent := time.Unix(0, r.noLauncherAt.Load())
-	absent := time.Since(lastFoundAbsent) < noLauncherTTL
-	if absent && (m.Op == message.STATUS || m.Op == message.CHRONICLE) {
+	absent := time.Since(lastFoundAbsent) < noLauncherTTL                // all nodes have recently reported that there is no launcher
+	if absent && (m.Op == message.STATUS || m.Op == message.CHRONICLE) { // only a launcher can answer these
 		return nil, NoLauncher(m)
 	}
 
@@ -55,7 +59,7 @@ func (r *relay) call(ctx context.Context, m *message.Message) (*message.Message,
 		// question.
 		request.Op = message.FAULTS
 		request.Size = message.AllProcesses
-	case m.Op == message.FAULTS && absent:
+	case m.Op == message.FAULTS && absent: // let the first node answer, which saves a pass over all nodes
 		request.Length = message.WithoutLauncher
 	}
 	return r.tryNodes(ctx, &request)
@@ -92,6 +96,7 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 				return nil, expiredError(ctx, m, lastErr)
 			}
 
+			// A node that has no launcher replies with Unsupported. Any other failure leaves open whether there is one.
 			if err == nil {
 				err = reply.Err()
 			} else if mayHaveArrived(err) {
@@ -252,14 +257,15 @@ func (r *relay) candidates(m *message.Message) []message.NodeID {
 	return all
 }
 
-// callThrough relays m through one node. The launcher may take long, so it waits for as long as the node answers probes.
+// callThrough relays m through one node. The launcher may take long, so it waits for as long as the node answers probes. The time
+// for the node's first sign of life doubles with each round, that is, with each pass over the nodes.
 func (r *relay) callThrough(ctx context.Context, to message.NodeID, m *message.Message, round int) (*message.Message, error) {
 	type outcome struct {
 		reply *message.Message
 		err   error
 	}
 	request := *m
-	request.Flags |= message.NeedCallback
+	request.Flags |= message.NeedCallback // asks the node for a sign of life as soon as it has the request
 
 	alive := make(chan struct{}, 1)
 	done := make(chan outcome, 1)

@@ -12,6 +12,10 @@ import (
 
 // Sync needs proof that all documents are as new as they were when it was called. A new stream proves that, but has to name and
 // report every document again. This file has a cheaper way: it keeps the open stream, and compares the copy with a new listing.
+//
+// Sync waits until a stream with a higher number than the current one has caught up, which means that its set stream.pending is
+// empty. So beginConfirm increments the number of the open stream, and puts a placeholder for the listing into that set. confirm
+// removes the placeholder if the listing agrees with the copy. Otherwise its caller replaces the stream.
 
 // pendingListing is the name in stream.pending that stands for the listing that confirm waits for. No document has that name.
 const pendingListing = ""
@@ -33,7 +37,7 @@ func (c *Copy) confirm(ctx context.Context) (attempted, current bool) {
 	if !c.waitUntil(ctx, timeout, allSettled) {
 		return true, false
 	}
-	l, foundNew, err := c.list(ctx)
+	l, foundNew, err := c.list(ctx) // foundNew: there are new documents, which the open stream does not watch
 	if err != nil || foundNew {
 		return true, false
 	}
@@ -56,7 +60,7 @@ func (c *Copy) confirm(ctx context.Context) (attempted, current bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.stream.pending, pendingListing)
-	c.checkCaughtUp()
+	c.checkCaughtUp() // wakes Sync
 	return true, true
 }
 
@@ -66,13 +70,13 @@ func (c *Copy) beginConfirm() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &c.stream
-	caughtUp := s.caughtUp == s.number
+	caughtUp := s.caughtUp == s.number // s.caughtUp is the number of the last stream that has caught up
 	if len(c.docs) == 0 || !caughtUp || len(s.names) != len(c.docs) {
 		return false
 	}
 	for name := range c.docs {
 		ns, _, _ := strings.Cut(name, "/")
-		if !s.names[name] || !c.spaces[ns] {
+		if !s.names[name] || !c.spaces[ns] { // the stream does not watch it, or the listing would not include it
 			return false
 		}
 	}
@@ -105,7 +109,7 @@ func (c *Copy) waitUntil(ctx context.Context, timeout *time.Timer, cond func() b
 
 // isUpToDate reports whether x is at least as new as the listed version rev. 0 means that the document was not listed.
 func isUpToDate(x *offline.Copy, rev uint64) bool {
-	if !x.Asked || x.Stale {
+	if !x.Asked || x.Stale { // it was never received, or has missed a change
 		return false
 	}
 	if rev == 0 {

@@ -82,7 +82,7 @@ type Copy struct {
 
 	docLocks [64]chan struct{} // striped by name; they serialize each document's steps
 
-	renew chan struct{} // requests a new stream, which covers new and stale documents
+	renew chan struct{} // asks follow for a new stream, which covers new and stale documents
 
 	mu           sync.Mutex               // guards what follows
 	docs         map[string]*offline.Copy // by name; a document in a file is only an outline until it is needed: see load
@@ -139,7 +139,7 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 		c.docLocks[i] = make(chan struct{}, 1)
 	}
 	c.ctx, c.cancel = context.WithCancel(ctx)
-	if scope.Active(ctx) {
+	if scope.Active(ctx) { // the copy starts as if closed; Sync then reports the reason
 		c.cancel()
 	}
 
@@ -147,12 +147,12 @@ func OpenIn(ctx context.Context, k Keeper, has Kept, up Upstream, o Options) *Co
 		if !x.Settled() {
 			c.unsettled++
 		}
-		if len(x.Lost) > 0 {
+		if len(x.Lost) > 0 { // conflicts that the program had not seen before the copy was closed
 			c.withLosses[name] = true
 		}
 	}
 
-	c.tasks.Go(c.follow)
+	c.tasks.Go(c.follow) // connects, receives changes and sends edits
 	c.tasks.Go(c.deliverEvents)
 	return c
 }
@@ -226,7 +226,7 @@ func (c *Copy) Watch(names ...string) error {
 	}
 	added, err := c.watch(names)
 	if added {
-		wait.Signal(c.renew)
+		wait.Signal(c.renew) // the open stream does not watch the new names
 	}
 	return err
 }
@@ -259,7 +259,7 @@ func (c *Copy) watchOne(name string) (isNew bool, err error) {
 			"a copy holds at most %d documents, so %s cannot be added; open another copy for it", MaxDocuments, message.Quote(name))
 	}
 
-	if id == "" {
+	if id == "" { // a whole namespace; the next listing adds its documents
 		if err := c.keeper.Follow(ns); err != nil {
 			return false, err
 		}
@@ -269,12 +269,12 @@ func (c *Copy) watchOne(name string) (isNew bool, err error) {
 		return true, nil
 	}
 
-	// The first step of a new document is a checkpoint of its empty state.
+	// The first step of a new document is a checkpoint (the kind Kept) of its empty state.
 	x, err := c.keeper.Do(name, offline.New(id), &offline.Step{Kind: offline.Kept, Whole: offline.New(id)}, notLasting)
 	if err != nil {
 		return false, err
 	}
-	const own = true
+	const own = true // the program has made the change, so it gets no event
 	c.put(name, x, own)
 	return true, nil
 }
@@ -318,7 +318,8 @@ func (c *Copy) forget(name string) error {
 		c.unsettled--
 	}
 	delete(c.docs, name)
-	delete(c.stream.names, name) // it stays in pending until the open stream reports it, or Forget has that stream replaced
+	// The name may stay in stream.pending, until the open stream reports it or Forget has that stream replaced.
+	delete(c.stream.names, name)
 	delete(c.spaces, strings.TrimSuffix(name, "/"))
 	return nil
 }
@@ -375,7 +376,8 @@ func (c *Copy) Put(name string, d *client.Document) error {
 
 // Drop deletes a document. If others have changed it since this copy last received it, it stays, and an Event reports that.
 func (c *Copy) Drop(name string) error {
-	return c.do(name, !c.o.Lazy, func(x *offline.Copy) (*offline.Step, error) {
+	lasting := !c.o.Lazy
+	return c.do(name, lasting, func(x *offline.Copy) (*offline.Step, error) {
 		if !x.There() {
 			return nil, message.Errorf(message.Missing, "document %s does not exist", message.Quote(name))
 		}
@@ -391,7 +393,10 @@ func (c *Copy) change(name string, kind offline.Kind, f func(d *client.Document)
 	if err := c.Watch(name); err != nil {
 		return err
 	}
-	return c.do(name, !c.o.Lazy, func(x *offline.Copy) (*offline.Step, error) {
+
+	// c.do calls the function with the document's state, and applies and stores the step that it returns, if any.
+	lasting := !c.o.Lazy
+	return c.do(name, lasting, func(x *offline.Copy) (*offline.Step, error) {
 		shown := x.Shown()
 		d := f(shown)
 		unchanged := d == shown && kind == offline.Edited
@@ -417,11 +422,12 @@ func changeStep(name string, kind offline.Kind, x *offline.Copy, shown, d *clien
 	if changesType && x.There() && !x.Gone {
 		return nil, message.Errorf(message.InvalidArgument, "cannot change the type of the existing document %s", message.Quote(name))
 	}
-	next = document.Sign(next, shown, client.NewDocumentID)
+	next = document.Sign(next, shown, client.NewDocumentID) // adds the missing IDs and signatures
 	if err := next.Check(); err != nil {
 		return nil, err
 	}
 
+	// A put stores the whole document, and an edit only the differences.
 	s := &offline.Step{Kind: kind, When: now()}
 	if changesType { // a list of changes cannot express that
 		s.Kind = offline.Put
@@ -439,7 +445,8 @@ func changeStep(name string, kind offline.Kind, x *offline.Copy, shown, d *clien
 
 // Discard drops the unsaved edits of a document.
 func (c *Copy) Discard(name string) error {
-	return c.do(name, !c.o.Lazy, always(&offline.Step{Kind: offline.Discarded}))
+	lasting := !c.o.Lazy
+	return c.do(name, lasting, always(&offline.Step{Kind: offline.Discarded}))
 }
 
 // Pending is a document with edits that, as far as the copy knows, no majority has saved yet.
@@ -475,6 +482,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 		return err
 	}
 
+	// Have the edits that the cluster has refused sent again.
 	for _, p := range c.Pending() {
 		if p.Err == nil {
 			continue
@@ -508,6 +516,7 @@ func (c *Copy) Sync(ctx context.Context) error {
 		}
 	}
 
+	// A document also counts as settled if its edits need the user's decision. Report the first of those.
 	for _, p := range c.Pending() {
 		if p.Gone {
 			return message.Errorf(message.Missing,

@@ -61,13 +61,13 @@ type file struct {
 	path string
 	lock *flock.Flock
 
-	syncing sync.Mutex // group commit: one caller syncs for all that are waiting
+	syncing sync.Mutex // group commit: one caller syncs for all that are waiting. It is locked before mu.
 
 	mu             sync.Mutex // guards what follows
 	docs           map[string]*entry
 	spaces         map[string]bool // namespaces that are watched as a whole
 	cluster        string
-	used           int   // the live bytes of all documents
+	used           int   // the live bytes: the sum of entry.needed, which estimates the size of a compacted file
 	nextCompaction int64 // after a failed compaction, the file size at which to try again
 	f              *os.File
 	size           int64 // the offset at which the next record is written
@@ -140,7 +140,8 @@ func (j *file) open(repair bool) (err error) {
 	}
 
 	j.size = int64(len(version1))
-	if err := j.index(); err != nil { // the fast way works only for an intact file
+	// index is fast, because it decodes few records, but it works only for an intact file.
+	if err := j.index(); err != nil {
 		return j.replayAll(repair)
 	}
 	return j.adopt()
@@ -230,7 +231,7 @@ func split(payload []byte) (name, rest []byte, err error) {
 	return payload[nameOffset:nameEnd], payload[nameEnd:], nil
 }
 
-// replay applies a record. If it is a step, its document must not be an outline.
+// replay applies a record to the state in memory. If it is a step, its document must not be an outline.
 func (j *file) replay(payload []byte) error {
 	text, rest, err := split(payload)
 	if err != nil {
@@ -241,7 +242,7 @@ func (j *file) replay(payload []byte) error {
 	switch {
 	case name == "":
 		j.cluster = string(rest)
-	case len(rest) == 0:
+	case len(rest) == 0: // the name was forgotten
 		j.remove(name)
 	case isSpace:
 		j.spaces[ns] = true
@@ -274,7 +275,8 @@ func (j *file) record(name string, x *offline.Copy, s *offline.Step, size int) {
 	}
 
 	// The next Open can skim a step (take only an outline from it) instead of replaying it, if the step contains the whole
-	// resulting document.
+	// resulting document. That is true of a checkpoint (Kept). It is also true of a whole document from the cluster (Heard), if
+	// the earlier steps need no replay. e.replays tells Close which documents need a checkpoint.
 	heardWhole := s.Kind == offline.Heard && x.Document == s.Document && !e.replays
 	skimmable := s.Kind == offline.Kept || heardWhole
 	e.doc = x
@@ -317,13 +319,14 @@ func (j *file) handleDamage(repair bool) error {
 			"set Options.Repair to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(readable))
 	}
 
+	// Repair: apply the records after the damage, keep the original file, and write a new one.
 	for _, payload := range readable {
 		err := j.replay(payload)
 		if err != nil && message.CodeOf(err) != message.Corrupt {
 			return err
 		}
 	}
-	for _, e := range j.docs { // any document may have lost a change
+	for _, e := range j.docs { // any document may have lost a change, so Reset has each one fetched again
 		e.doc = e.doc.Do(&offline.Step{Kind: offline.Reset})
 	}
 
@@ -380,6 +383,7 @@ func (j *file) append(name string, rest func(b []byte) []byte) (end int64, err e
 	}
 	b := encode(nil, j.synced, name, rest)
 	if _, err := j.f.WriteAt(b, j.size); err != nil {
+		// Remove what may have been written, so that the next record does not follow a partial one.
 		if truncateErr := j.f.Truncate(j.size); truncateErr != nil {
 			j.broken = errors.Join(err, truncateErr)
 		}
@@ -414,6 +418,8 @@ func (j *file) appendStep(name string, x *offline.Copy, s *offline.Step) (end in
 	j.record(name, x, s, int(end-from))
 	return end, j.needsCompaction(), nil
 }
+
+// Forget, Follow and Belong implement Keeper. Each appends one record, and does not sync it.
 
 func (j *file) Forget(name string) error {
 	j.mu.Lock()
@@ -549,7 +555,8 @@ func appendNamespaceMarker(b []byte) []byte { return append(b, 1) }
 // appendCluster encodes the rest of a record without a name.
 func (j *file) appendCluster(b []byte) []byte { return append(b, j.cluster...) }
 
-// Close appends a final record, so that corruption before it is not taken for a torn write.
+// Close checkpoints the documents that the next Open would have to replay, and syncs the file. It then appends a final record,
+// which says that everything before it was synced, so that corruption there is not taken for a torn write.
 func (j *file) Close() error {
 	j.mu.Lock()
 	j.checkpoint()
@@ -557,7 +564,7 @@ func (j *file) Close() error {
 	err := j.sync(endOfFile)
 
 	j.mu.Lock()
-	end, appendErr := j.append("", j.appendCluster)
+	end, appendErr := j.append("", j.appendCluster) // any record would do
 	j.mu.Unlock()
 	if appendErr == nil {
 		err = errors.Join(err, j.sync(end))

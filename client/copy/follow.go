@@ -39,7 +39,8 @@ type stream struct {
 	state      Kind            // Online or Offline, as last reported
 	offlineErr error           // why the cluster cannot be reached
 	up         bool            // it has started and not ended
-	cancel     context.CancelCauseFunc
+	// cancel ends the stream. connect treats the cause as a failure, unless it is errRenewed.
+	cancel context.CancelCauseFunc
 }
 
 // streamEvent is an event, with the number of the stream that delivered it.
@@ -116,6 +117,7 @@ func (c *Copy) connect() error {
 	c.stream.cancel = cancel
 	c.mu.Unlock()
 
+	// List the watched namespaces, which also adds their new documents to the copy. Then start the stream, and the sending of edits.
 	l, _, err := c.list(ctx)
 	if err != nil {
 		return err
@@ -126,7 +128,7 @@ func (c *Copy) connect() error {
 	c.sendAll()
 	defer c.endStream()
 
-	if len(seen) == 0 {
+	if len(seen) == 0 { // a watch needs a document, so only wait for the stream to be replaced
 		<-ctx.Done()
 	} else {
 		err = c.up.WatchDocuments(ctx, seen, c.receive)
@@ -162,7 +164,7 @@ func (c *Copy) renewWhenRequested(ctx context.Context, cancel context.CancelCaus
 			if current {
 				continue
 			}
-			if !attempted {
+			if !attempted { // otherwise confirm has already waited
 				c.awaitCaughtUp(ctx)
 			}
 			cancel(errRenewed)
@@ -206,7 +208,7 @@ func (c *Copy) setCluster(cluster string) error {
 		return nil
 	}
 
-	if old != "" {
+	if old != "" { // versions of different clusters are not comparable, which the step Reset records
 		for _, name := range c.Names() {
 			if err := c.step(name, notLasting, always(&offline.Step{Kind: offline.Reset})); err != nil {
 				return err
@@ -273,7 +275,7 @@ func (c *Copy) checkCaughtUp() {
 
 // receive queues an event of the stream. Each document's events are applied in order, and different documents concurrently.
 func (c *Copy) receive(e client.DocumentEvent) error {
-	if e.Kind == client.DocumentState {
+	if e.Kind == client.DocumentState { // not about a document: Fresh says whether the cluster is reachable
 		if e.Fresh {
 			c.setConnectivity(nil)
 		} else {
@@ -286,6 +288,7 @@ func (c *Copy) receive(e client.DocumentEvent) error {
 		return nil
 	}
 
+	// Wait for a slot, so that a slow Keeper holds up the stream instead of filling the memory. drainInbox releases it.
 	select {
 	case c.eventSlots <- struct{}{}:
 	case <-c.ctx.Done():
@@ -294,7 +297,7 @@ func (c *Copy) receive(e client.DocumentEvent) error {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	waiting, busy := c.inbox[e.Name]
+	waiting, busy := c.inbox[e.Name] // a document has an entry, even an empty one, while drainInbox runs for it
 	c.inbox[e.Name] = append(waiting, streamEvent{c.stream.number, e})
 	if !busy {
 		c.tasks.Go(func() { c.drainInbox(e.Name) })
@@ -340,6 +343,8 @@ func (c *Copy) drainInbox(name string) {
 
 // applyEvent applies one event of the stream to its document, and then starts sending the document's edits.
 func (c *Copy) applyEvent(e streamEvent) {
+	// Apply the event as a step, unless it must be ignored. After a rollback (the cluster has lost versions of a live document),
+	// noteRollback remembers which of this copy's edits are affected. redo reapplies them when a confirmed whole document arrives.
 	s := eventStep(&e.DocumentEvent)
 	err := c.step(e.Name, notLasting, func(x *offline.Copy) (*offline.Step, error) {
 		if e.Kind == client.DocumentRolledBack {
@@ -365,6 +370,7 @@ func (c *Copy) applyEvent(e streamEvent) {
 		wait.Signal(c.renew) // only a new stream sends the whole document again
 	}
 
+	// The stream has now reported this document, unless the event was an unconfirmed version, or came from an earlier stream.
 	c.mu.Lock()
 	confirmed := e.Fresh || e.Kind != client.DocumentWhole
 	if err != nil {
@@ -381,7 +387,7 @@ func (c *Copy) applyEvent(e streamEvent) {
 // eventStep converts an event of the stream to a step of its document.
 func eventStep(e *client.DocumentEvent) *offline.Step {
 	if e.Kind == client.DocumentRolledBack {
-		return &offline.Step{Kind: offline.Reset}
+		return &offline.Step{Kind: offline.Reset} // makes the document stale, so that it is fetched again
 	}
 	s := &offline.Step{
 		Kind:     offline.Heard,
@@ -406,7 +412,7 @@ func alreadyKnown(x *offline.Copy, s *offline.Step) bool {
 	switch s.Kind {
 	case offline.Heard:
 		sameVersion := s.Rev == x.Rev && !x.Stale && !x.Gone
-		return sameVersion && x.Sent == nil
+		return sameVersion && x.Sent == nil // with edits in flight, the event may show that they were applied
 	case offline.Removed:
 		return !x.There()
 	}
@@ -418,12 +424,12 @@ func (c *Copy) sendAll() {
 	c.mu.Lock()
 	var names []string
 	for name, x := range c.docs {
-		if x.Ready() {
+		if x.Ready() { // it has something to send
 			names = append(names, name)
 		}
 	}
-
 	c.mu.Unlock()
+
 	for _, name := range names {
 		c.send(name)
 	}
@@ -473,6 +479,8 @@ func (c *Copy) sendEdits(name string) error {
 			}
 			return &offline.Step{Kind: offline.Taken, ID: client.NewDocumentID()}, nil
 		})
+
+		// Stop if there is nothing to send. If the stream is down, the next one resumes the sending.
 		c.mu.Lock()
 		x := c.docs[name]
 		streamUp := c.stream.up
@@ -504,7 +512,7 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
 	defer cancel()
 
-	if x.Sent.Removal {
+	if x.Sent.Removal { // the edit deletes the document, provided that it is still at x.Sent.Rev
 		err := c.up.DropDocument(ctx, name, x.Sent.Rev)
 		if err != nil && message.CodeOf(err) != message.Missing {
 			return refusalStep(x, err)
@@ -514,10 +522,10 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 
 	// A document is either keyed or ordered. An edit of a missing document would create an ordered one, so create a keyed one
 	// first.
-	if x.Document.Keyed && x.Sent.Rev == 0 {
+	if x.Document.Keyed && x.Sent.Rev == 0 { // Rev 0: the copy has seen no version in the cluster
 		empty := &client.Document{ID: x.Document.ID, Keyed: true}
 		_, err := c.up.PutDocument(ctx, name, empty, client.NoVersion)
-		if err != nil && message.CodeOf(err) != message.Conflict {
+		if err != nil && message.CodeOf(err) != message.Conflict { // Conflict: it exists already
 			return refusalStep(x, err)
 		}
 	}
@@ -529,7 +537,7 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 		return refusalStep(x, err)
 	}
 	c.mu.Lock()
-	c.acked.add(name, x.Sent, edited.Rev)
+	c.acked.add(name, x.Sent, edited.Rev) // in case the cluster loses this version
 	c.mu.Unlock()
 	return &offline.Step{
 		Kind:    offline.Answered,
@@ -544,7 +552,8 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 // statusCanceled is the HTTP status of a request that its client has given up. Higher statuses are failures of the server.
 const statusCanceled = 499
 
-// refusalStep returns the step for a permanent refusal. It returns err itself if a retry may have another result.
+// refusalStep returns the step for a permanent refusal. It returns err itself if a retry may have another result. It classifies
+// the codes by their HTTP statuses.
 func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
 	status := message.CodeOf(err).HTTPStatus()
 	if x.Sent.Removal && status == http.StatusPreconditionFailed { // others have changed the document, so it stays
@@ -552,10 +561,10 @@ func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
 	}
 
 	var refusal *message.Error
-	if !errors.As(err, &refusal) {
+	if !errors.As(err, &refusal) { // a failure of the network, and not a reply
 		return nil, err
 	}
-	permanent := refusal.Code == message.OutOfMemory || refusal.Code == message.Unsupported
+	permanent := refusal.Code == message.OutOfMemory || refusal.Code == message.Unsupported // despite their 5xx statuses
 	temporaryFailure := status >= statusCanceled && !permanent
 	conflict := status == http.StatusConflict || status == http.StatusPreconditionFailed
 	if temporaryFailure || conflict {

@@ -54,7 +54,8 @@ func HTTP(nodes []string, token string) *Web {
 	return w
 }
 
-// watchNewConnection detects a dead peer. As a trace hook, it also covers a Client that the caller has supplied.
+// watchNewConnection makes a new connection fail soon if its peer dies. As a trace hook, it also covers a Client that the caller
+// has supplied.
 func watchNewConnection(c httptrace.GotConnInfo) {
 	if !c.Reused {
 		deadpeer.Watch(c.Conn)
@@ -71,7 +72,8 @@ func (w *Web) node() (string, error) {
 	return w.nodes[0], nil
 }
 
-// skip makes the next request go to another node.
+// skip makes the next request go to another node, by moving this one to the end of the list. It does nothing if a concurrent
+// request has already done so.
 func (w *Web) skip(node string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -173,7 +175,7 @@ func (w *Web) requestJSON(ctx context.Context, method, path string, head http.He
 	return nil
 }
 
-// Directory returns a directory in which only Settings.Cluster is set.
+// Directory returns a directory in which only Settings.Cluster is set. The response of /v1/origins includes that ID.
 func (w *Web) Directory(ctx context.Context) (*message.Directory, error) {
 	var answer struct {
 		Cluster string
@@ -284,6 +286,7 @@ func (w *Web) SameDocuments(ctx context.Context, ns, from, before string, rows [
 
 // WatchDocuments is Heap.WatchDocuments.
 func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+	// The request lists each document as [name], or as [name, hash, rev] if the caller has a version of it.
 	list := make([][]string, len(seen))
 	for i, s := range seen {
 		list[i] = []string{s.Name}
@@ -296,6 +299,7 @@ func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 		return err
 	}
 
+	// Cancel the request if the stream stays silent. Each line that arrives restarts the timer.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idle := time.AfterFunc(streamIdleTimeout, func() { cancel(errSilent) })
@@ -313,7 +317,7 @@ func (w *Web) WatchDocuments(ctx context.Context, seen []client.Seen, f func(cli
 
 	alive := func() { idle.Reset(streamIdleTimeout) }
 	handle := func(e client.DocumentEvent) error {
-		if e.Kind == client.DocumentState && !e.Fresh {
+		if e.Kind == client.DocumentState && !e.Fresh { // the node cannot reach the owners, but another node may
 			if left := w.leaveIsolated(node); left {
 				return message.Errorf(message.Unavailable, "node %s cannot reach the other nodes", node)
 			}
@@ -395,6 +399,7 @@ type lineReader struct {
 // next returns a line without its end. The caller may keep it.
 func (l *lineReader) next() (line []byte, err error) {
 	for {
+		// Wait for at least one byte, and then take whatever is buffered. Peek and Discard cannot fail within the buffer.
 		if _, err := l.r.Peek(1); err != nil {
 			return nil, err
 		}

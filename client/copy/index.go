@@ -36,6 +36,7 @@ type extent struct {
 
 // index reads an intact file. After any error, the caller has to start again with replayAll, which diagnoses and repairs damage.
 func (j *file) index() error {
+	// First pass: skim each step if that is possible, and otherwise remember where it is.
 	r := bufio.NewReaderSize(io.NewSectionReader(j.f, j.size, endOfFile), scanBuffer)
 	unskimmed := map[*entry][]extent{} // the records that follow each document's outline, and have to be replayed
 	for {
@@ -79,9 +80,10 @@ func (j *file) index() error {
 		}
 		e.content = here
 		e.replays = false
-		j.use(e, len(payload))
+		j.use(e, len(payload)) // only this record of the document is still needed
 	}
 
+	// Second pass: replay the steps that could not be skimmed.
 	if len(unskimmed) == 0 {
 		return nil
 	}
@@ -98,7 +100,7 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 	if len(records) == 0 {
 		return nil
 	}
-	if e.content.size == 0 {
+	if e.content.size == 0 { // no step was skimmed, so replay from the empty document
 		e.doc = newDocument(name)
 	} else if _, err := j.complete(name, e); err != nil {
 		return err
@@ -120,6 +122,7 @@ func (j *file) catchUp(name string, e *entry, records []extent) error {
 func peek(r *bufio.Reader) (payload []byte, sum uint32, err error) {
 	if head, err := r.Peek(headerSize); err == nil {
 		sum = binary.LittleEndian.Uint32(head[sumOffset:])
+		// A longer record makes the Peek below fail, and is then read by readRecord.
 		length := min(binary.LittleEndian.Uint32(head[lengthOffset:]), scanBuffer)
 		if record, err := r.Peek(headerSize + int(length)); err == nil {
 			_, _ = r.Discard(len(record)) // it is buffered
@@ -142,7 +145,7 @@ func (j *file) load(name string) (*offline.Copy, error) {
 
 // complete reads the content of a document, if its entry has only an outline. j.mu is held.
 func (j *file) complete(name string, e *entry) (*offline.Copy, error) {
-	if e.doc.Document != nil {
+	if e.doc.Document != nil { // it is not an outline
 		return e.doc, nil
 	}
 	step, err := j.reread(name, e.content)

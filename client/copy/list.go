@@ -21,13 +21,13 @@ type comparer interface {
 type span struct {
 	from, before string
 	rows         []client.DocumentRow
-	same         bool // the cluster has exactly these
-	err          error
+	same         bool  // the cluster has exactly these
+	err          error // set if the comparison has run out of time
 }
 
 // listing is the state of whole namespaces in the cluster.
 type listing struct {
-	spaces map[string]bool
+	spaces map[string]bool   // the namespaces that were listed
 	revs   map[string]uint64 // of all their documents, by name
 }
 
@@ -84,6 +84,7 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 		return []span{{}}
 	}
 
+	// Each span has one page of the known documents. It ends where the next begins, so together they cover all IDs.
 	var spans []span
 	for rows := range slices.Chunk(known, listPageSize) {
 		spans = append(spans, span{rows: rows})
@@ -101,7 +102,7 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 		wg.Go(func() {
 			same, err := up.SameDocuments(ctx, ns, s.from, s.before, s.rows)
 			s.same = same && err == nil
-			if ctx.Err() != nil { // other errors recur in the listing, which handles them
+			if ctx.Err() != nil { // after any other error the span is listed in full, which fails too if the error persists
 				s.err = err
 			}
 		})

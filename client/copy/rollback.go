@@ -81,12 +81,13 @@ func (c *Copy) hasRollback(name string) bool {
 	return c.rollbacks[name] != nil
 }
 
-// redo reapplies the edits that the cluster has lost. edits are the IDs of those that survive in the document just received.
-func (c *Copy) redo(name string, edits []string) error {
+// redo reapplies the edits that the cluster has lost, if noteRollback has recorded any. survivors are the IDs of the edits that
+// the document just received still contains.
+func (c *Copy) redo(name string, survivors []string) error {
 	c.mu.Lock()
 	r := c.rollbacks[name]
 	x := c.docs[name]
-	if r == nil || x == nil || x.Stale {
+	if r == nil || x == nil || x.Stale { // a stale document has not been received again yet
 		c.mu.Unlock()
 		return nil
 	}
@@ -95,7 +96,7 @@ func (c *Copy) redo(name string, edits []string) error {
 	// Collect the lost edits and forget them, because a reapplied edit gets a new ID.
 	var lost []document.Change
 	c.acked.all = slices.DeleteFunc(c.acked.all, func(e ackedEdit) bool {
-		isLost := e.name == name && r.lost(&e) && !slices.Contains(edits, e.sent.ID)
+		isLost := e.name == name && r.lost(&e) && !slices.Contains(survivors, e.sent.ID)
 		if isLost {
 			lost = append(lost, e.sent.Changes...)
 			c.acked.bytes -= e.size
@@ -107,6 +108,7 @@ func (c *Copy) redo(name string, edits []string) error {
 		return nil
 	}
 
+	// Apply them as a new local edit. Where others have changed the same entries since, their changes win, and loss reports that.
 	var loss Loss
 	err := c.step(name, notLasting, func(x *offline.Copy) (*offline.Step, error) {
 		next, l := offline.Redo(lost, r.was, x.Shown())

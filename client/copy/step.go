@@ -89,7 +89,7 @@ func (c *Copy) Look(name string) error {
 	if err := c.Watch(name); err != nil {
 		return err
 	}
-	// LossSeen without a count changes nothing, but the Keeper returns the document as it is stored now.
+	// Any step makes the Keeper return the document as it is stored now. This one, "0 losses were seen", changes nothing.
 	return c.do(name, notLasting, always(&offline.Step{Kind: offline.LossSeen}))
 }
 
@@ -99,6 +99,8 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 	defer c.mu.Unlock()
 	old := c.docs[name]
 	c.docs[name] = x
+
+	// Keep the count of unsettled documents, which Sync waits for.
 	if old != nil && !old.Settled() {
 		c.unsettled--
 	}
@@ -106,6 +108,7 @@ func (c *Copy) put(name string, x *offline.Copy, own bool) {
 		c.unsettled++
 	}
 
+	// Queue the events for deliverEvents.
 	if old != nil {
 		if !own && looksDifferent(old, x) {
 			c.changed[name] = true
@@ -128,7 +131,7 @@ func looksDifferent(a, b *offline.Copy) bool {
 	if a.There() != b.There() {
 		return true
 	}
-	return a.Shown() != b.Shown() && !document.Equal(a.Shown(), b.Shown())
+	return a.Shown() != b.Shown() && !document.Equal(a.Shown(), b.Shown()) // the same pointer saves the comparison
 }
 
 // broadcast wakes all goroutines that wait for a change of state. c.mu is held.

@@ -12,6 +12,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file changes the cached documents of a namespace with a custom pager. A write ends with Swap if the pager accepts it, and
+// with Abandon if it does not.
+//
 // All attempts at a write under an idempotency key use the same request numbers, and the company answers each number with its
 // first reply. Swap and Abandon race in that way: whichever the company gets first decides the outcome, and the other one
 // receives its stored reply. The position of the failed check in that reply says what happened (checkRev, checkAbandoned).
@@ -39,7 +42,7 @@ func OpenCached(st *kv.Store, d *message.Directory, namespace, id string) (*Cach
 // Read returns the document as it is stored.
 func (d *CachedDocument) Read(ctx context.Context) (paging.Cached, error) {
 	k, err := d.store.ReadKey(ctx, d.at.company, d.at.key)
-	if k.Version == 0 {
+	if k.Version == 0 { // the document is not cached, or the read has failed
 		return paging.Cached{}, err
 	}
 	return paging.Cached{Data: k.Data, Rev: k.Version}, err
@@ -69,6 +72,8 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 		change = []message.Item{{Kind: message.SetKey, Key: d.at.key, Value: documentType, Data: next}}
 	}
 
+	// The change has two checks. The first holds while the namespace's marker is unchanged, and so fails if its pager has been
+	// replaced. The second holds while the document is at was.Rev.
 	company := d.at.company
 	for {
 		marker, err := d.store.ExpectMarker(ctx, d.at.Schema, company)
@@ -90,10 +95,10 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 			if next == nil {
 				return 0, true, nil
 			}
-			return cmp.Or(reply.ChangeReply().Version, was.Rev), true, nil
-		case checkAbandoned:
+			return cmp.Or(reply.ChangeReply().Version, was.Rev), true, nil // the reply has no version if no key was set
+		case checkAbandoned: // the stored reply to an Abandon
 			return 0, false, ErrAbandoned
-		case checkRev: // the reply may be the stored one of an earlier attempt
+		case checkRev: // the reply may be the stored one of an earlier attempt, so see whether the document has really changed
 			now, err := d.Read(ctx)
 			if err != nil || now.Rev != was.Rev {
 				return 0, false, err
@@ -116,7 +121,7 @@ func (d *CachedDocument) RecordRefusal(ctx context.Context, why paging.Refusal) 
 	if err := scope.Refuse(ctx); err != nil {
 		return why, err
 	}
-	if _, err := idempotency.ConfirmCanPin(ctx, d.store); err != nil {
+	if _, err := idempotency.ConfirmCanPin(ctx, d.store); err != nil { // learns of an upgrade that allows Pin to store the reason
 		return why, err
 	}
 	return idempotency.Pin(ctx, d.store, refusalLabel, func() (paging.Refusal, error) { return why, nil })
@@ -152,6 +157,7 @@ func (d *CachedDocument) Abandon(ctx context.Context) (rev uint64, applied bool,
 		case failedCheck == 0: // the stored reply to an earlier Swap
 			return reply.ChangeReply().Version, true, nil
 		}
+		// Another check has failed: the document has changed, or the reply is the stored refusal of a Swap. Try again.
 	}
 }
 

@@ -28,7 +28,7 @@ func (dc *DocumentClient) SameDocuments(
 	}
 
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) (err error) {
-		r := s.SpaceRange(kv.SpaceKeys)
+		r := s.SpaceRange(kv.SpaceKeys) // the stored keys of all documents, narrowed below to [from, before)
 		r.From, err = s.StoredBound(from)
 		if err == nil && before != "" {
 			r.Before, err = s.StoredBound(before)
@@ -41,6 +41,7 @@ func (dc *DocumentClient) SameDocuments(
 			same = len(rows) == 0
 			return nil
 		}
+		// Covering calls the function again, with more companies, if the namespace has spread beyond those in s.
 		return dc.store.Covering(ctx, s, func(s *kv.Schema) (err error) {
 			same, err = dc.matches(ctx, s, r, rows)
 			return err
@@ -52,7 +53,7 @@ func (dc *DocumentClient) SameDocuments(
 // matches has each company check its share of rows. If s has an outdated placement, the shares are wrong and the result is false.
 func (dc *DocumentClient) matches(ctx context.Context, s *kv.Schema, r kv.Range, rows []DocumentRow) (bool, error) {
 	companies := s.CompanyIDs()
-	shares := make([][]byte, s.Reach()) // the encoded rows, by company
+	shares := make([][]byte, s.Reach()) // the encoded rows, by company; Reach is above the ID of each company of the namespace
 	counts := make([]uint64, s.Reach()) // their number, by company
 	for _, row := range rows {
 		key, err := storedKey(s, row.ID)
@@ -67,12 +68,13 @@ func (dc *DocumentClient) matches(ctx context.Context, s *kv.Schema, r kv.Range,
 		counts[c]++
 	}
 
+	// Each company compares the digest with that of its own keys and versions in the range.
 	checks := map[message.CompanyID][]byte{}
 	for _, c := range companies {
 		digest := sha256.Sum256(shares[c])
 		check := message.Item{
 			Kind:  message.CheckKeys,
-			Route: s.Coverage(),
+			Route: s.Coverage(), // tells the company how many are asked, so that it can refuse if those are too few
 			Key:   r.From,
 			Last:  r.Before,
 			Size:  counts[c] + 1, // one more key than expected, so that a new document after the last one is noticed
@@ -81,7 +83,7 @@ func (dc *DocumentClient) matches(ctx context.Context, s *kv.Schema, r kv.Range,
 		checks[c] = message.AppendItem(nil, &check)
 	}
 
-	same, err := dc.store.ValidateReads(ctx, companies, checks)
+	same, err := dc.store.ValidateReads(ctx, companies, checks) // true if all checks hold at one instant
 	if message.CodeOf(err) == message.Conflict {
 		return false, nil
 	}

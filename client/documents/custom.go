@@ -22,7 +22,8 @@ func (cf *changeFeed) broker() broker.Client {
 	return broker.Client{Caller: cf.store, Leaders: cf.cfg.Leaders}
 }
 
-// loadThrough is like load, but asks a custom pager for a document that is not cached.
+// loadThrough reads a document. If its namespace has a custom pager and the document is not cached, it first has the pager supply
+// it. The *document.Stored is nil if the document does not exist.
 func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Value, *document.Stored, error) {
 	plain := scope.Without(ctx) // a transaction must not record the miss, or the pager's answer would conflict with it
 
@@ -41,7 +42,7 @@ func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Valu
 		}
 
 		reply, err := dc.feed.broker().Ask(plain, message.PagerRead, paging.Request{Namespace: x.Name, Document: x.id})
-		if err != nil && message.CodeOf(err) != message.Stale {
+		if err != nil && message.CodeOf(err) != message.Stale { // Stale: the namespace no longer has a custom pager
 			return value, nil, err
 		}
 		pagerMayHaveIt = reply.Exists
@@ -49,12 +50,12 @@ func (dc *DocumentClient) loadThrough(ctx context.Context, x *location) (kv.Valu
 	return load(ctx, dc.store, x)
 }
 
-// write changes a document with direct or, if its namespace has a custom pager, with paged.
+// write changes the document name. It calls paged if the namespace has a custom pager, and otherwise direct.
 func (dc *DocumentClient) write(
 	ctx context.Context, name string, direct, paged func(*location) (Edited, error),
 ) (e Edited, err error) {
 	for {
-		var custom *location
+		var custom *location // set if the write must go through a custom pager
 		err = withDocument(ctx, dc.store, name, func(x *location) error {
 			if kv.SnapshotOf(ctx) != nil {
 				return kv.ErrSnapshot
@@ -65,7 +66,7 @@ func (dc *DocumentClient) write(
 				custom = x
 				return nil
 			}
-			if err := x.CheckDirectWrite(); err != nil {
+			if err := x.CheckDirectWrite(); err != nil { // refuses a read-only namespace, and a custom pager in a transaction
 				return err
 			}
 			e, err = direct(x)
@@ -89,11 +90,11 @@ func (dc *DocumentClient) write(
 
 // putPaged is PutDocument for a namespace with a custom pager.
 func (dc *DocumentClient) putPaged(ctx context.Context, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
-	next, err := signed(ctx, dc.store, x, d, nil)
+	next, err := signed(ctx, dc.store, x, d, nil) // adds the missing IDs and sigs; the old document is not known here
 	if err != nil {
 		return Edited{}, err
 	}
-	body, err := document.Put(nil, next)
+	body, err := document.Put(nil, next) // encodes it as a new document
 	if err != nil {
 		return Edited{}, err
 	}
@@ -113,7 +114,7 @@ func (dc *DocumentClient) editPaged(ctx context.Context, x *location, asked *doc
 	}
 
 	done, err := parseEditReport(out.Rev, out.Report, e)
-	// The report describes the edit before the pager changed it.
+	// The report describes the edit before the pager changed it, so take these from the final result.
 	done.Hash = out.Hash
 	done.Repeated = out.Repeated
 	return done, err
@@ -143,7 +144,7 @@ func (dc *DocumentClient) submit(
 	}
 
 	// Under an idempotency key, an earlier attempt may have stored the outcome.
-	st := idempotency.Subkey(dc.store, "pager")
+	st := idempotency.Subkey(dc.store, "pager") // has its own client ID under a key; otherwise it is dc.store
 	keyed := st.Key() != nil
 	q.First = !keyed // without a key, q.ID is new, so no broker can have seen it
 	found := false
@@ -166,8 +167,8 @@ func (dc *DocumentClient) submit(
 			}
 			return pinned, err
 		})
-		out.Report = reply.Body
+		out.Report = reply.Body // this attempt has the report even if it was too large to pin
 	}
-	proofs.Adopt(ctx, out.Receipts)
+	proofs.Adopt(ctx, out.Receipts) // the broker made the change, so pass its receipts on to the caller
 	return out, err
 }

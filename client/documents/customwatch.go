@@ -44,10 +44,11 @@ func (w *customWatches) Watch(name string, _ Seen) {
 		}
 		s = w.start(schema)
 	}
-	s.Set(id, true)
-	w.feed.board.AwaitPager(s.key(id))
+	s.Set(id, true)                    // it is watched
+	w.feed.board.AwaitPager(s.key(id)) // it is not fresh until the session's callback calls PagerAnswered
 }
 
+// Unwatch withdraws the registration, and ends the session after the namespace's last watched document.
 func (w *customWatches) Unwatch(name string) {
 	ns, id, _ := strings.Cut(name, "/")
 	s := w.sessions[ns]
@@ -60,9 +61,11 @@ func (w *customWatches) Unwatch(name string) {
 	}
 }
 
+// start begins the session for a namespace.
 func (w *customWatches) start(schema *kv.Schema) *customSession {
 	cf := w.feed
 	s := &customSession{schema: schema}
+	// The session calls the function with cf.mu held. fresh says for each document ID whether the pager has supplied it.
 	s.Session = broker.NewSession(cf.broker(), schema.Name, &cf.mu, func(fresh map[string]bool) {
 		if w.sessions[schema.Name] != s {
 			return // the session has been stopped
@@ -70,7 +73,7 @@ func (w *customWatches) start(schema *kv.Schema) *customSession {
 		for id, ok := range fresh {
 			cf.board.PagerAnswered(s.key(id), ok)
 		}
-		cf.dispatch()
+		cf.dispatch() // starts the reads that this makes necessary, and wakes the watchers
 	})
 
 	ctx, cancel := context.WithCancel(context.Background())
@@ -85,6 +88,7 @@ func (w *customWatches) start(schema *kv.Schema) *customSession {
 	return s
 }
 
+// stop cancels a session. It cannot wait for it, because cf.mu is held, so it leaves that to the next unsubscribe.
 func (w *customWatches) stop(s *customSession) {
 	s.cancel()
 	delete(w.sessions, s.schema.Name)
@@ -98,7 +102,7 @@ func (w *customWatches) rebind(ns string) {
 		w.stop(old)
 	}
 
-	for name := range w.feed.pagers.watchers {
+	for name := range w.feed.pagers.watchers { // all watched documents
 		if id, ok := strings.CutPrefix(name, ns+"/"); ok {
 			if old != nil {
 				w.feed.board.PagerAnswered(old.key(id), true) // stop waiting for the old pager

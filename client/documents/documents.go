@@ -144,6 +144,8 @@ func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *docum
 		return Edited{}, message.Errorf(message.InvalidArgument,
 			"the document's _id %s does not match the name %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(name))
 	}
+
+	// write calls the second function if the namespace has a custom pager, and otherwise the first.
 	return dc.write(ctx, name,
 		func(x *location) (Edited, error) { return dc.put(ctx, x, d, ifVersion) },
 		func(x *location) (Edited, error) { return dc.putPaged(ctx, x, d, ifVersion) })
@@ -153,9 +155,10 @@ func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *docum
 func (dc *DocumentClient) put(ctx context.Context, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
 	for {
 		e, err := replace(ctx, dc.store, x, d, ifVersion)
+		// Without a condition, any conflict is a lost race. With ExistingVersion, a lost race gives ErrConcurrentChange.
 		lostRace := ifVersion == kv.AnyVersion && message.CodeOf(err) == message.Conflict
 		retry := lostRace || errors.Is(err, kv.ErrConcurrentChange)
-		if !retry || dc.store.InTx(ctx) {
+		if !retry || dc.store.InTx(ctx) { // a transaction is retried as a whole
 			return e, err
 		}
 		if ctx.Err() != nil { // not a conflict: the caller's condition holds
@@ -169,7 +172,7 @@ func signed(ctx context.Context, st *kv.Store, x *location, d, old *document.Doc
 	next := d.Copy()
 	next.ID = x.id
 	newID := NewDocumentID
-	if st.MayRepeat(ctx) {
+	if st.MayRepeat(ctx) { // the request is keyed, so its retries must generate the same IDs
 		newID = idsForKeyedRequest(st)
 	}
 	next = document.Sign(next, old, newID)
@@ -200,7 +203,7 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 	if err != nil {
 		return Edited{}, err
 	}
-	value, err := document.Put(current.Data, next)
+	value, err := document.Put(current.Data, next) // keeps the stored history of recent edits
 	if err != nil {
 		return Edited{}, err
 	}
@@ -225,7 +228,7 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, documentType, ifVersion)
 	}
 	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrConcurrentChange) {
-		err = x.conflictError(e.Rev, ifVersion)
+		err = x.conflictError(e.Rev, ifVersion) // after a conflict, e.Rev is the current version
 	}
 	if err != nil {
 		return e, err
@@ -252,7 +255,7 @@ func (dc *DocumentClient) EditDocument(
 	if e.ID == "" {
 		named := *e
 		named.ID = NewDocumentID()
-		named.Fresh = true
+		named.Fresh = true           // the ID is new, so this cannot be a duplicate of an old edit
 		if dc.store.MayRepeat(ctx) { // a retry finds the first attempt's report under this ID
 			named.ID = idsForKeyedRequest(dc.store)()
 		}
@@ -266,7 +269,9 @@ func (dc *DocumentClient) EditDocument(
 // signedEdit returns a validated copy of an edit with all IDs and sigs.
 func (dc *DocumentClient) signedEdit(ctx context.Context, x *location, asked *document.Edit) (*document.Edit, error) {
 	e := *asked
-	e.Of = x.id
+	e.Of = x.id // in case the edit creates the document
+
+	// The current document is needed only to recognize a changed entry that still has its old sig.
 	var old *document.Document
 	if mayHaveStaleSigs(e.Changes) {
 		_, was, err := dc.loadThrough(ctx, x)
@@ -314,7 +319,7 @@ func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *doc
 	}
 
 	if isLiveNamespace(x.Schema) {
-		dc.feed.recordAck(x, version)
+		dc.feed.recordAck(x, version) // so that this client's watchers are told if the version is lost with its leader
 	}
 	return parseEditReport(version, report, e)
 }
@@ -328,7 +333,7 @@ func parseEditReport(version uint64, report []byte, e *document.Edit) (Edited, e
 }
 
 // mayHaveStaleSigs reports whether a change may still carry the sig of the entry that it replaces, as it does when a user edits
-// the JSON by hand.
+// the JSON by hand. Was is the sig that the writer saw, or empty if that is unknown.
 func mayHaveStaleSigs(changes []document.Change) bool {
 	return slices.ContainsFunc(changes, func(c document.Change) bool {
 		return c.Kind == document.Modify && c.Entry.Sig != "" && (c.Was == "" || c.Was == c.Entry.Sig)
@@ -354,7 +359,7 @@ func editInTx(
 	if err != nil {
 		return Edited{}, err
 	}
-	if next != nil {
+	if next != nil { // otherwise the document's history already has the edit
 		tx.SetKey(x.company, x.key, next, documentType)
 	}
 	return parseEditReport(0, report, e) // the document gets its version only at the commit
@@ -376,7 +381,7 @@ func (dc *DocumentClient) DropDocument(ctx context.Context, name string, ifVersi
 
 // drop deletes a document by compare-and-swap. Without a condition, it retries if another writer comes in between.
 func (dc *DocumentClient) drop(ctx context.Context, x *location, ifVersion uint64) error {
-	if dc.store.MayRepeat(ctx) {
+	if dc.store.MayRepeat(ctx) { // a retry must get the first attempt's outcome, although the document is gone by then
 		_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, ifVersion, x.missingError())
 		return err
 	}
@@ -395,7 +400,7 @@ func (dc *DocumentClient) drop(ctx context.Context, x *location, ifVersion uint6
 		}
 
 		expected := current.Version
-		if current.Pending {
+		if current.Pending { // this transaction has written it, so it has no version to compare
 			expected = kv.AnyVersion
 		}
 		_, err = dc.store.Put(ctx, x.Schema, x.key, nil, 0, expected) // a nil value deletes the key
@@ -422,6 +427,7 @@ func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit 
 			return err
 		}
 		keys := s.SpaceRange(kv.SpaceKeys).StartingAt(begin)
+		// Partial lets a caller that accepts incomplete results skip the companies that are down.
 		page, err := dc.store.ListRange(ctx, s, keys, kv.ListOptions{Limit: limit, Partial: true})
 		if err != nil {
 			return err

@@ -30,7 +30,13 @@ const (
 //	poller, one per company ─▶ FEED to one owner after another ─▶ Board ─▶ DocumentWatch.Next
 //	   └─ reads and revalidations ─▶ GET, REFRESH to the leader ────┘
 //
-// While there are no watchers, it has no goroutines and sends nothing.
+// A company has two feeds. Any owner serves the one for documents in the log. Only the leader serves the one for live documents,
+// whose ID is the company's with liveFeedFlag. The Board treats each feed as a company of its own.
+//
+// A namespace's fingerprint changes when its watches must be set up again, as after it was recreated. After each poll,
+// rebindNamespaces compares the fingerprints with the directory.
+//
+// While there are no watchers, changeFeed has no goroutines and sends nothing.
 type changeFeed struct {
 	store  *kv.Store
 	cfg    Config
@@ -43,8 +49,8 @@ type changeFeed struct {
 	stopping         []context.Context  // one for each canceled poller or session; it ends with their goroutines
 	checkedDirectory *message.Directory // the last directory that was compared with namespaces
 	namespaces       map[string]string  // the fingerprint of each namespace that is or was watched, by name
-	pagers           pagerNotifier
-	custom           customWatches
+	pagers           pagerNotifier      // tells the pagers when a document gets its first watcher or loses its last
+	custom           customWatches      // one of those pagers: it has the sessions with the broker
 }
 
 // poller long-polls the feed of one company that has watched documents.
@@ -58,7 +64,7 @@ type poller struct {
 	unreachableTimer *time.Timer   // fires when no owner has replied for feed.UnreachableTimeout
 	readsInFlight    int           // guarded by changeFeed.mu, like the fields below
 	checking         bool          // a revalidation is in flight
-	seekKeys         [][]byte      // keys of mirrored documents that the leader should fetch
+	seekKeys         [][]byte      // keys of mirrored documents that the leader should fetch; mirrorPager adds them
 	lastReply        time.Time
 }
 
@@ -101,12 +107,12 @@ func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces 
 			cf.namespaces[name] = fingerprint
 		}
 		if was != fingerprint { // this watcher or the existing ones may have an outdated fingerprint
-			cf.checkedDirectory = nil
+			cf.checkedDirectory = nil // makes rebindNamespaces compare them again
 		}
 	}
 
 	cf.watchers[&w.watcher] = true
-	cf.board.Limit = cf.store.Thresholds().WatchBytes
+	cf.board.Limit = cf.store.Thresholds().WatchBytes // the memory for cached copies
 	cf.board.Join(&w.watcher, seen)
 	cf.startPollers()
 	for _, s := range w.seen {
@@ -170,7 +176,7 @@ func (cf *changeFeed) stopIdlePollers() {
 		p.unreachableTimer.Stop()
 		delete(cf.pollers, id)
 		cf.board.SetUnreachable(id, false, 0) // clears the mark, if the company had it
-		cf.board.End(id)
+		cf.board.End(id)                      // from now on, its cached copies may be stale
 
 		ended, end := context.WithCancel(context.Background())
 		go func() {
@@ -220,7 +226,7 @@ func (cf *changeFeed) startRequests() {
 	}
 }
 
-// wake tells watchers that they have events.
+// wake tells watchers that they have events. It sets pending, without which DocumentWatch.Next would not ask the Board.
 func wake(all []*DocumentWatch) {
 	for _, w := range all {
 		w.pending.Store(true)
@@ -233,7 +239,7 @@ func (cf *changeFeed) woken() []*DocumentWatch {
 	watchers := cf.board.Woken()
 	all := make([]*DocumentWatch, len(watchers))
 	for i, w := range watchers {
-		all[i] = w.Wake.(*DocumentWatch)
+		all[i] = w.Wake.(*DocumentWatch) // OpenDocuments has stored the watch in this field
 	}
 	return all
 }
@@ -263,6 +269,7 @@ func (p *poller) run() {
 		q.Kind = message.LiveFeed
 	}
 
+	// handle passes a reply, which lists the changed keys and the next cursor, to the Board.
 	handle := func(_ message.NodeID, a *message.Message) error {
 		rows, err := message.ParseFeedRows(a.Data)
 		if err != nil {
@@ -273,12 +280,12 @@ func (p *poller) run() {
 			p.lastReply = time.Now()
 			b.SetUnreachable(p.id, false, 0)
 			if q.Cursor == 0 || a.FeedReply().Gap { // the first reply, or changes were missed
-				b.Begin(p.id, a.FeedReply().Cursor)
-				b.Renewed(p.id, rows) // in a live feed, these rows say which versions a former leader has lost
+				b.Begin(p.id, a.FeedReply().Cursor) // every cached copy must be revalidated
+				b.Renewed(p.id, rows)               // in a live feed, these rows say which versions a former leader has lost
 			} else {
 				b.Heard(p.id, rows, a.FeedReply().Cursor)
 			}
-			p.term.Store(a.Term)
+			p.term.Store(a.Term) // for matchesFeed
 		})
 		q.Cursor = a.FeedReply().Cursor
 		return nil
@@ -336,7 +343,7 @@ func namespaceFingerprint(s *kv.Schema) string {
 func (p *poller) read(all []*watch.Copy) {
 	got := make([]*watch.State, len(all)) // nil for a document that was not read
 	index := make([]uint64, len(all))     // the log index at which each was read
-	var individually []*watch.Copy
+	var individually []*watch.Copy        // those that need a request of their own
 	var err error
 	needed := p.neededIndex(all)
 	if len(all) == 1 {
@@ -357,7 +364,7 @@ func (p *poller) read(all []*watch.Copy) {
 		for i, c := range all {
 			switch {
 			case c.Company != p.id: // the document has moved to another feed
-			case moved.to != 0:
+			case moved.to != 0: // only readOne reports a move
 				b.Moved(c, moved.to|(p.id&liveFeedFlag)) // the same kind of feed in the new company
 				p.feed.startPollers()
 				p.feed.stopIdlePollers()
@@ -367,7 +374,7 @@ func (p *poller) read(all []*watch.Copy) {
 				p.readsInFlight++
 				p.tasks.Go(func() { p.read([]*watch.Copy{c}) })
 			default:
-				b.Failed(c)
+				b.Failed(c) // schedules the read again
 			}
 		}
 	})
@@ -397,7 +404,7 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 	defer cancel()
 	m := message.New(message.GET)
 	m.Data = []byte(c.Key)
-	a, err := st.DoKey(ctx, companyOf(p.id), m.Data, m)
+	a, err := st.DoKey(ctx, companyOf(p.id), m.Data, m) // follows the key if it has moved
 
 	if err == nil {
 		err = a.Err()
@@ -410,7 +417,7 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 		return nil, 0, movedError{a.Company}
 	case !p.matchesFeed(a):
 		return nil, 0, errStaleFeed
-	case a.GetReply().Version == 0:
+	case a.GetReply().Version == 0: // the document does not exist
 		return watch.Missing(a.Index, a.GetReply().Newest), a.Index, nil
 	}
 	s, err = watch.Read(a.GetReply().Version, a.Data)
@@ -422,9 +429,10 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 func (p *poller) readBatch(
 	all []*watch.Copy, got []*watch.State, index []uint64,
 ) (individually []*watch.Copy, err error) {
+	// REFRESH returns the keys whose versions differ from those given, so ask with a version that no key has.
 	items := make([]message.Item, len(all))
 	for i, c := range all {
-		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(c.Key), Value: message.AnyOther} // no key has this version
+		items[i] = message.Item{Kind: message.CheckKey, Key: []byte(c.Key), Value: message.AnyOther}
 	}
 	a, rows, err := p.refresh(items, message.MaxData)
 	if err != nil {
@@ -432,12 +440,12 @@ func (p *poller) readBatch(
 	}
 
 	for _, r := range rows {
-		i := r.Item
+		i := r.Item // the row's index in the request
 		index[i] = a.Index
 		switch {
-		case r.Alone:
+		case r.Alone: // it has moved, or a transaction is about to change it
 			individually = append(individually, all[i])
-		case r.Version == 0:
+		case r.Version == 0: // it does not exist
 			got[i] = watch.Missing(a.Index, a.RefreshReply().Newest)
 		default:
 			got[i], err = watch.Read(r.Version, r.Value)
@@ -494,11 +502,11 @@ func (p *poller) revalidate(all []watch.Check) {
 	p.updateBoard(func(b *watch.Board) {
 		p.checking = false
 		for i, k := range all {
-			stillOurs := k.Copy.Company == p.id // otherwise the document has moved to another feed
-			examined := err == nil && uint64(i) < a.RefreshReply().Examined
+			stillOurs := k.Copy.Company == p.id                             // otherwise the document has moved to another feed
+			examined := err == nil && uint64(i) < a.RefreshReply().Examined // the reply may cover only the first items
 			if !examined {
 				if stillOurs {
-					b.Unchecked(k)
+					b.Unchecked(k) // schedules the check again
 				}
 				continue
 			}
@@ -541,6 +549,7 @@ func (cf *changeFeed) rebindNamespaces() {
 		return
 	}
 
+	// Give the Board the new location of each watched name, and register the documents with their new pagers.
 	for w := range cf.watchers {
 		cf.board.Rename(w, func(name string) (message.CompanyID, string) { return cf.feedAndKey(d, name) })
 	}

@@ -22,7 +22,7 @@ import (
 
 // A namespace with the pager remote or sim mirrors a namespace of another service. Each document has a sync note, which records
 // what that service has and what it still lacks. A note is stored in its document's company, so both change atomically. The
-// note's type number is its sync state.
+// note's type number (the kind of its stored value) is its sync state, so a listing shows that without reading the note.
 const (
 	pagerRemote = "remote"
 	pagerSim    = "sim" // the peer is a namespace of the same cluster, reached over a simulated slow and lossy link
@@ -73,7 +73,7 @@ func Mirror(
 			switch {
 			case next == nil && d != nil:
 				tx.DropKey(x.company, x.key)
-			case next != nil && next != d:
+			case next != nil && next != d: // do returns d itself to leave it unchanged
 				value, err := document.Put(current.Data, next)
 				if err != nil {
 					return err
@@ -113,6 +113,9 @@ func Mirrored(ctx context.Context, st *kv.Store, ns string, c message.CompanyID)
 	}
 	err = st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		notes = map[string][]byte{}
+
+		// List the keys of the documents, and then those of the notes. The byte after the namespace's prefix, the key space,
+		// tells them apart.
 		var noteKeys [][]byte
 		for _, space := range []byte{kv.SpaceKeys, kv.SpaceNotes} {
 			from := append([]byte(s.Prefix), space)
@@ -210,7 +213,7 @@ func NoteMirror(ctx context.Context, st *kv.Store, ns string, c message.CompanyI
 		return err
 	}
 	return st.WithNamespace(ctx, ns, func(s *kv.Schema) error {
-		check := message.Item{Kind: message.CheckKey, Key: s.MarkerKey()}
+		check := message.Item{Kind: message.CheckKey, Key: s.MarkerKey()} // version 0: the marker must not exist
 		key := append([]byte(s.Prefix), kv.SpaceNotes)
 		set := message.Item{Kind: message.SetKey, Key: key, Value: noteSynced, Data: note}
 		_, err := st.ChangeKeys(ctx, c, check, set)
@@ -334,14 +337,14 @@ func ensureSimPeer(ctx context.Context, st *kv.Store, ns string, p *message.Page
 // Unsent counts the documents of a mirrored namespace that have edits which have not reached the other service. It returns 0 for
 // a namespace that is not mirrored.
 func (dc *DocumentClient) Unsent(ctx context.Context, ns string) (documents int, err error) {
-	ctx = multistep.Begin(ctx)
+	ctx = multistep.Begin(ctx) // a restore between the pages must fail the count
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
-		documents = 0
+		documents = 0 // this function may run again
 		if !s.Pager.Mirrors() {
 			return nil
 		}
 
-		notes := s.SpaceRange(kv.SpaceNotes)
+		notes := s.SpaceRange(kv.SpaceNotes) // the key range of all notes; From advances with each page
 		for notes.From != nil {
 			page, err := dc.store.ListRange(ctx, s, notes, kv.ListOptions{Limit: dc.store.PageKeys(kv.MaxPage)})
 			if err != nil {

@@ -45,7 +45,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		}
 	}
 	if p.Kind == "" {
-		p.Kind = message.PagerKinds()[0]
+		p.Kind = message.PagerKinds()[0] // the default
 	}
 	if err := preparePager(ctx, st, name, &p); err != nil {
 		return message.Table{}, err
@@ -60,6 +60,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		}
 	}
 
+	// Define the namespace, as a table whose values are documents.
 	old := st.Directory().Table(name)
 	table := message.Table{
 		Name:  name,
@@ -84,14 +85,15 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		rpc.PublishDirectory(ctx, st)
 	}
 
+	// Finally set the markers if the new pager has them, and otherwise make sure that none is left.
 	// The markers that were removed above may be back: after a restore, or because the nodes assumed that a slow client had died.
-	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations()
+	mayBeMarked := wasMarked || st.Directory().Generations() != before.Generations() // they grow with a restore or recovery
 	if err == nil && slots.HasMarkers(&p) {
 		err = changeMarkers(ctx, st, name, ifMarked, st.SetReadOnly)
 	} else if err == nil && mayBeMarked {
-		err = changeMarkers(ctx, st, name, ifUnmarked, st.FinishSwitch)
+		err = changeMarkers(ctx, st, name, ifUnmarked, st.FinishSwitch) // makes the markers agree with the current pager
 	}
-	if defined {
+	if defined { // an error must not say that nothing was changed
 		err = multistep.Interrupted(err, "the namespace was defined, but not all companies know that yet, so repeat the request")
 	}
 	return t, err
@@ -121,7 +123,7 @@ const (
 func changeMarkers(
 	ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error,
 ) error {
-	d, err := st.Decided(ctx)
+	d, err := st.Decided(ctx) // the current directory
 	if err != nil {
 		return err
 	}
@@ -129,7 +131,7 @@ func changeMarkers(
 	if err != nil || slots.HasMarkers(s.Pager) != marked {
 		return nil
 	}
-	return change(multistep.At(ctx, d), s)
+	return change(multistep.At(ctx, d), s) // fails if the heap is restored after d
 }
 
 // DropNamespace deletes a namespace and all its documents. If it fails partway, the nodes complete the deletion.

@@ -59,7 +59,7 @@ func (s mirrorPager) Watch(name string, _ Seen) {
 		return
 	}
 	if p := s.feed.pollers[x.feedID()]; p != nil {
-		p.seekKeys = append(p.seekKeys, x.key)
+		p.seekKeys = append(p.seekKeys, x.key) // changeFeed.startRequests passes them to seek
 	}
 }
 

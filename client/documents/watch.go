@@ -30,7 +30,7 @@ type Seen struct {
 	Name string // NAMESPACE/ID
 	Hash string // content hash of the caller's version
 	Rev  uint64 // revision of the caller's version
-	Sync bool   // do not start from a cached version: read the document from the cluster after the watch has started
+	Sync bool   // do not start from this client's copy: read the document from the cluster after the watch has started
 }
 
 // The kinds of a DocumentEvent.
@@ -55,17 +55,18 @@ type DocumentEvent struct {
 	Name     string
 	Kind     string
 	Rev      uint64
-	From     uint64
-	Hash     string
+	From     uint64   // of DocumentChanged and DocumentRolledBack: see there
+	Hash     string   // the content hash of the version Rev
 	Edits    []string // IDs of the document's last 64 edits, or of those among them that are new since From
 	Changes  []document.Change
 	Document *document.Document
 	Fresh    bool  // true if this version is known to be the newest; if false, a later event confirms or replaces it
 	SinceMS  int64 // for how many milliseconds the owners have been unreachable
-	// Cached is set if the event shows what the cluster has cached, which the namespace's custom pager has not confirmed yet.
+	// Cached is one reason why Fresh is false: the event shows what the cluster has cached, and the namespace's custom pager has
+	// not confirmed that yet. Cached and Fresh are never both set.
 	Cached bool
 
-	shared *sharedEvent
+	shared *sharedEvent // lets all watchers of the event share its JSON
 }
 
 // WatchDocuments calls f with the events of documents until ctx ends or f fails. The first event for each document has its state,
@@ -99,10 +100,13 @@ func (dc *DocumentClient) WatchDocuments(ctx context.Context, seen []Seen, f fun
 // DocumentWatch is the pull form of WatchDocuments: the caller fetches events with Next. Only one goroutine may use it at a time.
 type DocumentWatch struct {
 	feed    *changeFeed
-	watcher watch.Watcher
-	seen    []Seen // without duplicates
-	wake    chan struct{}
-	pending atomic.Bool // set when feed.board may have events for this watcher; cleared only while feed.mu is held
+	watcher watch.Watcher // this watch as the Board knows it
+	seen    []Seen        // without duplicates
+	news    chan struct{} // returned by News
+
+	// pending is set while the Board may have events for this watch. The feed sets it before it signals news, and Next clears it.
+	// It is cleared only while feed.mu is held.
+	pending atomic.Bool
 }
 
 // OpenDocuments starts to watch documents. The caller must call Close.
@@ -114,10 +118,12 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 		return nil, message.Errorf(message.InvalidArgument, "a watch must have 1 to %d documents, not %d", MaxWatched, len(seen))
 	}
 
-	w := &DocumentWatch{feed: dc.feed, seen: make([]Seen, 0, len(seen)), wake: make(chan struct{}, 1)}
+	// Locate each document. The feed also gets a fingerprint of each namespace, by which it notices that the namespace was
+	// recreated or has another pager, and that the locations are therefore out of date.
+	w := &DocumentWatch{feed: dc.feed, seen: make([]Seen, 0, len(seen)), news: make(chan struct{}, 1)}
 	locations := make([]watch.Seen, 0, len(seen))
 	names := make(map[string]bool, len(seen))
-	namespaces := map[string]string{}
+	fingerprints := map[string]string{}
 	for _, s := range seen {
 		if names[s.Name] { // a duplicate name is watched once
 			continue
@@ -125,8 +131,8 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 		names[s.Name] = true
 		w.seen = append(w.seen, s)
 		err := withDocument(ctx, dc.store, s.Name, func(x *location) error {
-			namespaces[x.Name] = namespaceFingerprint(x.Schema)
-			// A cached version of a live document may have been lost with its leader, so it is not reported until it is confirmed.
+			fingerprints[x.Name] = namespaceFingerprint(x.Schema) // x.Name is the namespace
+			// This client's copy of a live document may have been lost with its leader, so it is reported only once confirmed.
 			confirm := s.Sync || isLiveNamespace(x.Schema)
 			locations = append(locations, watch.Seen{
 				Company: x.feedID(),
@@ -143,16 +149,17 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 		}
 	}
 
-	w.watcher.Wake = w // the Board only stores this value, by which changeFeed.woken finds the watch
-	w.feed.subscribe(w, locations, namespaces)
+	// The field Watcher.Wake is not a callback, but a back pointer. With it, the feed finds the watch of a watcher that has events.
+	w.watcher.Wake = w
+	w.feed.subscribe(w, locations, fingerprints)
 	return w, nil
 }
 
 // News returns the watch's notification channel. It receives a value when Next may have an event; call Next until it returns false.
-func (w *DocumentWatch) News() <-chan struct{} { return w.wake }
+func (w *DocumentWatch) News() <-chan struct{} { return w.news }
 
 // Wake makes News receive a value, so that a caller can wait for other things on the same channel. Any goroutine may call it.
-func (w *DocumentWatch) Wake() { wait.Signal(w.wake) }
+func (w *DocumentWatch) Wake() { wait.Signal(w.news) }
 
 // Next returns the next event, or false if there is none yet. It does not block.
 func (w *DocumentWatch) Next() (DocumentEvent, bool) {
@@ -163,17 +170,18 @@ func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 	cf := w.feed
 	cf.mu.Lock()
 	e, ok := cf.board.Next(&w.watcher)
-	if cf.board.SuspendIfIdle(&w.watcher) {
+	// If the Board has nothing more for this watcher, take the fast path until the feed sets pending again.
+	if idle := cf.board.SuspendIfIdle(&w.watcher); idle {
 		w.pending.Store(false)
 	}
 
-	// All watchers of one state share an eventCache, which the Board keeps with that state.
+	// All watchers of one state share an eventCache. The Board keeps it with that state, as the state's memo.
 	memo, _ := e.Memo.(*eventCache)
 	if ok && e.State != nil && memo == nil {
 		memo = &eventCache{}
 		cf.board.SetMemo(&e, memo)
 	}
-	if cf.board.HasRequests() {
+	if cf.board.HasRequests() { // taking an event can make further reads necessary
 		cf.dispatch()
 	}
 	cf.mu.Unlock()
@@ -224,7 +232,7 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 		return DocumentEvent{
 			Kind:   DocumentRolledBack,
 			Name:   e.Name,
-			From:   e.Before,
+			From:   e.Before, // the versions between Before and After are lost
 			Rev:    e.After,
 			shared: &sharedEvent{},
 		}
@@ -277,7 +285,7 @@ func buildEvent(e *watch.Event) DocumentEvent {
 	x.Edits = to.Edits()
 	x.Kind = DocumentWhole
 	x.Document = &to.Document
-	if e.Kind != watch.Changes {
+	if e.Kind != watch.Changes { // the Board has no earlier state that the watcher knows, so there is nothing to diff
 		return x
 	}
 
@@ -322,6 +330,7 @@ func escapeSeparators(b []byte) []byte {
 	return b
 }
 
+// appendJSON appends the event as a JSON object. Its members depend on the kind.
 func (e *DocumentEvent) appendJSON(b []byte) []byte {
 	if e.Kind == DocumentState {
 		b = append(b, `{"fresh":`...)
@@ -361,7 +370,8 @@ func (e *DocumentEvent) appendJSON(b []byte) []byte {
 		b = document.AppendChanges(b, e.Changes)
 	}
 
-	if e.Cached && e.Kind != DocumentWhole { // a whole document has the member "fresh" already
+	// The other kinds have the member "fresh" only as a warning that a custom pager has not confirmed the state.
+	if e.Cached && e.Kind != DocumentWhole {
 		b = append(b, `,"fresh":false`...)
 	}
 	if len(e.Edits) > 0 {
@@ -415,6 +425,7 @@ func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
+	// Only check that the name is valid, and that its namespace exists.
 	if err := withDocument(ctx, dc.store, name, func(*location) error { return nil }); err != nil {
 		return nil, err
 	}
@@ -429,13 +440,14 @@ func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []
 			m.Data = []byte(query)
 			reply, err := dc.store.Call(ctx, n.ID, m, time.Second)
 			if err != nil {
-				listing.From(ctx).OmitNode(n.ID)
+				listing.From(ctx).OmitNode(n.ID) // tells the caller that the node is unreachable
 				return
 			}
-			if reply.Status != message.Done {
+			if reply.Status != message.Done { // the node is reachable, but has no count to give
 				return
 			}
 
+			// A node without watchers of the document returns no row.
 			var result struct{ Rows [][]uint64 }
 			err = json.Unmarshal(reply.Data, &result)
 			if err != nil || len(result.Rows) != 1 || len(result.Rows[0]) != 3 {

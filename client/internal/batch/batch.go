@@ -36,9 +36,11 @@ type Plan[C idempotency.Caller] struct {
 	Element func(i int, x *message.Element) (Target, error)
 	// Do sends a request. It is optional, and replaces Caller.Do.
 	Do func(ctx context.Context, c C, company message.CompanyID, m *message.Message) (*message.Message, error)
-	// Applied receives a run of elements that a BATCH has applied, with the result of the first. It is optional.
+	// Applied receives a run of consecutive elements that a BATCH (a request with changes) has applied, with the result of the
+	// first. It is optional.
 	Applied func(run []int, first uint64)
-	// Gathered receives a result of a GATHER. It returns false if the element needs a single request after all.
+	// Gathered receives a result of a GATHER (a request with reads). It returns false if the element needs a single request after
+	// all.
 	Gathered func(i int, g *message.Gathered) bool
 	// Single performs one element outside the batch.
 	Single func(ctx context.Context, c C, i int) error
@@ -54,7 +56,7 @@ const MaxKeyed = 10_000
 // Begin returns the Caller for a batch of n elements, or an error if the batch is refused as a whole.
 func Begin[C idempotency.Caller](ctx context.Context, c C, n int) (C, error) {
 	switch {
-	case scope.Active(ctx): // a transaction belongs to c
+	case scope.Active(ctx): // a transaction works only with the Caller that began it, so none is derived
 		return c, nil
 	case c.Key() != nil && n > MaxKeyed:
 		return c, message.Errorf(message.InvalidArgument, "the batch has %d elements, but the limit with an idempotency key is %d; nothing was changed; split it, and use a new key for each part", n, MaxKeyed)
@@ -64,15 +66,16 @@ func Begin[C idempotency.Caller](ctx context.Context, c C, n int) (C, error) {
 			return c, err
 		}
 	}
-	return idempotency.Subkey(c, "batch"), nil
+	return idempotency.Subkey(c, "batch"), nil // under a key, the batch gets its own client ID; otherwise this is c
 }
 
 // oneByOne reports whether ctx carries a transaction or a snapshot, which serve one goroutine at a time, or asks for receipts,
 // which prove single requests.
 func oneByOne(ctx context.Context) bool { return scope.Active(ctx) || proofs.Requested(ctx) }
 
-// Run performs all elements, and returns an *Error if any failed. rounds returns them in the order in which they must be
-// performed. If it is nil, no elements conflict.
+// Run performs all elements, and returns an *Error if any failed. rounds divides the elements' indexes into rounds, which are
+// performed in order; the elements of one round do not conflict. If rounds is nil, no elements conflict. In each round, Send
+// sends the elements in batches, and Finish performs the skipped ones as single operations.
 func (p *Plan[C]) Run(ctx context.Context, c C, rounds func() [][]int) error {
 	return p.RunWith(ctx, c, func(ctx context.Context) {
 		if rounds == nil {
@@ -114,6 +117,7 @@ func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
 
 // RunWith is Run for a caller that schedules the elements itself: its function send calls Send and Finish.
 func (p *Plan[C]) RunWith(ctx context.Context, c C, send func(context.Context)) error {
+	// Fence the batch: if the heap is restored while it runs, Check below fails it as a whole.
 	if !scope.Active(ctx) {
 		ctx = multistep.Begin(ctx)
 	}
@@ -129,7 +133,7 @@ func (p *Plan[C]) RunWith(ctx context.Context, c C, send func(context.Context)) 
 			p.Errors[i] = p.Single(ctx, c, i)
 			continue
 		}
-		single := all[i : i+1]
+		single := all[i : i+1] // a round of one element
 		p.Finish(ctx, c, single)
 		if p.postpone(c, single, [][]int{all[i+1:]}) {
 			break
@@ -181,6 +185,7 @@ func (p *Plan[C]) Send(ctx context.Context, c C, elements []int) (skipped []int)
 		skipped = append(skipped, more...)
 	}
 
+	// Add each element to the open request of its target. A request is sent when it is full, or at the end.
 	for n, i := range elements {
 		x = message.Element{}
 		to, err := p.Element(i, &x)
@@ -194,7 +199,7 @@ func (p *Plan[C]) Send(ctx context.Context, c C, elements []int) (skipped []int)
 		if p.Kind == message.READ {
 			reply = int(min(x.Size, message.MaxData)) + message.ElementOverhead
 		}
-		if to.Company == 0 || max(size, reply) > message.MaxData {
+		if to.Company == 0 || max(size, reply) > message.MaxData { // it needs a single request
 			skip(i)
 			continue
 		}
@@ -241,9 +246,9 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 		m.Data = r.data
 		m.Txn = r.to.Txn
 		if !m.Txn.IsZero() {
-			m.Flags |= message.PartOf
+			m.Flags |= message.PartOf // the addresses are in a further block of a spanning allocation
 		}
-		if message.Batchable(message.BATCH, m.Value) {
+		if isChange := message.Batchable(message.BATCH, m.Value); isChange {
 			m.Op = message.BATCH
 			sender = idempotency.Branch(c, "request", int(r.to.Company), r.elements[0])
 		}
@@ -280,6 +285,7 @@ func (p *Plan[C]) send(ctx context.Context, c C, r *request) (skipped []int) {
 			r.data = considered.Rest()
 		}
 	}
+	// take may have added elements to skipped before it found the reply invalid. Those have an error now.
 	return slices.DeleteFunc(skipped, func(i int) bool { return p.Errors[i] != nil })
 }
 
@@ -336,7 +342,7 @@ func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []in
 	}
 
 	// The reply to a BATCH lists the runs of elements that were applied. Those between the runs were skipped.
-	next := uint64(0)
+	next := uint64(0) // the position after the previous run
 	for _, b := range a.Blocks {
 		run := b.AppliedRange()
 		inBounds := run.First <= a.Value && run.Count <= a.Value-run.First

@@ -22,7 +22,7 @@ func All(n int) []int {
 
 // ByKey divides n elements into rounds in which no key occurs twice.
 func ByKey[K comparable](n int, key func(i int) K) [][]int {
-	seen := make(map[K]int, n)
+	seen := make(map[K]int, n) // how often each key has occurred, which is the round of its next element
 	return byGroup(n, func(i int) int {
 		k := key(i)
 		round := seen[k]
@@ -31,7 +31,7 @@ func ByKey[K comparable](n int, key func(i int) K) [][]int {
 	})
 }
 
-// ByRange divides n elements into rounds in which no ranges overlap.
+// ByRange divides n elements into rounds in which no ranges overlap. bounds returns the address and the size of an element.
 func ByRange(n int, bounds func(i int) (message.Addr, int)) [][]int {
 	type interval struct {
 		from, to message.Addr
@@ -61,22 +61,23 @@ func ByRange(n int, bounds func(i int) (message.Addr, int)) [][]int {
 	}
 	slices.SortFunc(sorted, func(a, b interval) int { return cmp.Compare(a.from, b.from) })
 
-	// Ranges that are connected by overlaps form a cluster. Each element of a cluster goes into a different round.
-	clusterOf := make([]int, n)
-	clusters := 0
+	// Ranges that are connected by overlaps form a group. Each element of a group goes into a different round. end is now the end
+	// of the current group.
+	groupOf := make([]int, n)
+	groups := 0
 	for i, x := range sorted {
 		if i == 0 || x.from >= end {
-			clusters++
+			groups++
 			end = 0
 		}
-		clusterOf[x.index] = clusters - 1
+		groupOf[x.index] = groups - 1
 		end = max(end, x.to)
 	}
 
-	nextRound := make([]int, clusters)
+	nextRound := make([]int, groups)
 	return byGroup(n, func(i int) int {
-		round := nextRound[clusterOf[i]]
-		nextRound[clusterOf[i]]++
+		round := nextRound[groupOf[i]]
+		nextRound[groupOf[i]]++
 		return round
 	})
 }

@@ -21,14 +21,15 @@ const (
 	backoff      = 20 * time.Millisecond
 )
 
-// Client sends requests to the broker. It is safe for concurrent use.
+// Client sends requests to the broker, which runs on the leader of message.LockCompany (company 1). It is safe for concurrent
+// use.
 type Client struct {
 	Caller  rpc.Caller
 	Leaders *rpc.LeaderCache
 }
 
-// Ask sends a request until it has an outcome or ctx ends. Every step is safe to repeat. Stale means that the namespace does not
-// have a custom pager. The reply is never nil.
+// Ask sends a request until it has an outcome or ctx ends. step is the kind of request, such as message.PagerRead. Every step is
+// safe to repeat. Stale means that the namespace does not have a custom pager. The reply is never nil.
 func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging.Reply, error) {
 	write := step == message.PagerWrite
 	holder := ""  // the pager instance that the request is waiting for, if known
@@ -38,7 +39,7 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 	if write || step == message.PagerRead {
 		// These steps wait for the pager. In a node, they count against the limits of the HTTP caller. If they come from a
 		// pager's handler, they also name its call.
-		from := caller.From(ctx)
+		from := caller.From(ctx) // on whose behalf the request is made
 		if _, err := from.AdmitWaiter(); err != nil {
 			return new(paging.Reply), err
 		}
@@ -60,10 +61,10 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 		m.Data = paging.Encode(&q)
 		a, err := c.Caller.Call(ctx, leader, m, replyTimeout)
 		sent = true
-		q.First = false
+		q.First = false // a broker may have seen the request now
 
 		switch {
-		case err == nil && a.Status == message.Done:
+		case err == nil && a.Status == message.Done: // the broker has replied; r has the outcome, or says that it is pending
 			r := new(paging.Reply)
 			if err := paging.Decode(a.Data, r); err != nil {
 				return r, err
@@ -72,7 +73,7 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 			// it.
 			mayHaveBegun := lost || q.Continue
 			if write && r.Code == message.Stale && mayHaveBegun {
-				return r, paging.Replaced(q.Namespace)
+				return r, paging.Replaced(q.Namespace) // an error other than Stale, which the caller does not retry
 			}
 			if !r.Pending {
 				unknown := write && lost && !idempotency.IsFinal(r.Err())
@@ -85,6 +86,7 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 		case err == nil && (a.Status == message.Forbidden || a.Status == message.InvalidArgument):
 			return new(paging.Reply), a.Err()
 		case ctx.Err() == nil: // the broker has failed or moved
+			// Unless this node has plainly refused a request that no broker had begun, the request may have been completed.
 			if err != nil || a.Status == message.Retry || q.Continue {
 				lost = true
 			}
@@ -105,6 +107,7 @@ func withUnknownOutcome(err error, unknown bool) error {
 	if err == nil || !unknown {
 		return err
 	}
+	// Interrupted rewords only errors with certain codes, so also replace the phrase in any other.
 	err = multistep.Interrupted(err, multistep.OutcomeUnknown)
 	text := strings.Replace(err.Error(), unchanged, multistep.OutcomeUnknown, 1)
 	return message.Errorf(message.CodeOf(err), "%s", text)

@@ -61,7 +61,8 @@ func (s *Session) Set(id string, watched bool) {
 // Len returns the number of watched documents.
 func (s *Session) Len() int { return len(s.watched) }
 
-// Run keeps the broker informed until ctx ends, and then withdraws the registration.
+// Run keeps the broker informed until ctx ends, and then withdraws the registration. Each request adds and removes documents, or
+// is a long poll if nothing has changed. Each reply has the pager's new answers in Fresh.
 func (s *Session) Run(ctx context.Context) {
 	q := paging.Request{Namespace: s.namespace, Session: rand.Uint64() | 1} // the ID is never 0
 
@@ -123,7 +124,7 @@ func (s *Session) prepare(q *paging.Request, cancel func()) {
 func (s *Session) received(fresh map[string]bool, forgotten bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Drop the answers that concern earlier watchers.
+	// Drop the answers that concern earlier watchers: the document is no longer watched, or its new watcher is not registered yet.
 	maps.DeleteFunc(fresh, func(id string, _ bool) bool { return s.dirty[id] || !s.watched[id] })
 	s.answered(fresh)
 	if forgotten {

@@ -75,14 +75,14 @@ var errInterrupted = errors.New("the poll was interrupted")
 func (s *Source) Follow(ctx context.Context, stream Stream) {
 	working := message.NoNode   // the owner that answered the last successful poll
 	preferred := message.NoNode // the owner that was first in Owners at that time
-	failed := 0                 // consecutive failures
-	standbys := standbys{}
+	failed := 0                 // consecutive failures; it also selects the owner to poll
+	standbys := standbys{}      // the requests that keep the other owners buffering (standby.go)
 	defer standbys.cancel()
 
 	for ctx.Err() == nil {
 		q := stream.Next()
 		owners := s.Owners(q)
-		if len(owners) == 0 {
+		if len(owners) == 0 { // the cached directory does not have the company
 			s.Caller.Refresh(ctx)
 			wait.Sleep(ctx, PollWait)
 			continue
@@ -102,7 +102,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 		}
 
 		a, err := s.poll(ctx, to, q, delay, stream.Interrupt)
-		// A gap means that the owner lacks some of the changes since the cursor.
+		// A gap means that the owner lacks some of the changes since the cursor. A third owner may still have them.
 		gapAfterFailover := err == nil && a.FeedReply().Gap && to != working
 		if gapAfterFailover && q.Kind == message.KeyFeed {
 			to, a = s.findBuffer(ctx, q, to, a, working)
@@ -116,7 +116,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			failed = 0
 			working = to
 			preferred = first
-			if a.Epoch > s.Caller.Directory().Epoch {
+			if a.Epoch > s.Caller.Directory().Epoch { // the owner has a newer directory
 				s.Caller.SetDirectory(rpc.FetchDirectory(ctx, s.Caller, to))
 			}
 			stream.Polled()
@@ -128,7 +128,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 		case code == message.NotLeader && a != nil && a.Final != message.NoNode: // the reply names the leader in Final
 			s.Leaders.Learn(q.Company, a.Final, a.Term)
 			failed = 0
-			preferred = message.NoNode
+			preferred = message.NoNode    // so that the next poll goes to the first choice, and not to the owner that worked
 			wait.Sleep(ctx, MinBackoff/5) // two nodes may briefly redirect to each other
 		default:
 			if code == message.Stale || failed%4 == 3 { // the owners may have changed, so also check at every fourth failure
@@ -159,7 +159,8 @@ func (q Request) message(to message.NodeID, delay time.Duration) *message.Messag
 	return m
 }
 
-// poll sends one long poll. It pings an owner that is silent, so that it can give up long before the reply is due.
+// poll sends one long poll, which the owner may hold for up to delay. It pings an owner that is silent, so that it can give up
+// long before the reply is due. After a refusal, it returns both the reply and its error.
 func (s *Source) poll(
 	ctx context.Context,
 	to message.NodeID,

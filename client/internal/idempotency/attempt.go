@@ -8,57 +8,69 @@ import (
 	"dmalloc/message"
 )
 
-// Attempt is the metadata that every message of one attempt at a request carries. With it, a node can tell that it may have evicted
-// the stored reply to a late retry. The zero value has no metadata.
+// A company keeps its replies only for a while. If a retry comes after its reply was evicted, the company must refuse it, and not
+// apply the request again. It recognizes such a retry by the metadata in a message.Attempt (section 4 of package message):
+//
+//   - Age is the time since the request was first sent. A request is timed if all its retries state their age.
+//   - Key is a hash of the idempotency key, and ID identifies the attempt. An evicted reply leaves a tombstone with both, which
+//     refuses other attempts with that key.
+//
+// The low byte of the ID is a hash of the user who made the request. A company with too many tombstones drops those of the user
+// who has the most, so that a busy user cannot displace those of others. Timed requests have the value evicted.Timed there
+// instead: their age already protects them, so their tombstones are dropped first.
+
+// Attempt is the metadata that every message of one attempt at a request carries. The zero value is for a request that has
+// neither a key nor an earlier attempt.
 type Attempt struct {
-	first message.Attempt // the metadata as it was at the time began
-	began time.Time
+	initial message.Attempt // the metadata at the time began; At adds the time that has passed since
+	began   time.Time
 }
 
-// NewAttempt describes an attempt under a key that begins now. timed means that all retries of the request state their age, and
-// age is then the time since the first attempt.
-func NewAttempt(key message.ClientID, caller string, timed bool, age time.Duration) Attempt {
-	// The low byte of the attempt's ID identifies the caller. All timed requests count as one caller, evicted.Timed.
-	callerHash := uint8(evicted.Timed)
+// NewAttempt describes an attempt under a key that begins now, on behalf of user. If the request is timed, age is the time since
+// its first attempt.
+func NewAttempt(key message.ClientID, user string, timed bool, age time.Duration) Attempt {
+	userHash := uint8(evicted.Timed)
 	if !timed {
-		callerHash = evicted.CallerOf(caller)
+		userHash = evicted.CallerOf(user)
 	}
 	a := Attempt{
-		first: message.Attempt{Key: evicted.KeyOf(key), ID: evicted.NewID(rand.Uint32(), callerHash)},
-		began: time.Now(),
+		initial: message.Attempt{Key: evicted.KeyOf(key), ID: evicted.NewID(rand.Uint32(), userHash)},
+		began:   time.Now(),
 	}
 	if timed && age > 0 {
-		a.first = a.first.After(age)
+		a.initial = a.initial.After(age) // sets Age
 	}
 	return a
 }
 
-// RetrySince describes an attempt without a key, at a request that was first sent at the time first. It returns the zero value
-// unless the attempt is a retry.
-func RetrySince(first time.Time, retry bool) Attempt {
+// RetrySince describes an attempt at a request that has no key, and was first sent at firstSent. It returns the zero value unless
+// the attempt is a retry.
+func RetrySince(firstSent time.Time, retry bool) Attempt {
 	if !retry {
 		return Attempt{}
 	}
-	return Attempt{first: message.Attempt{Age: 1}, began: first} // an Age of 0 would mean a first attempt; At adds the elapsed time
+	// An Age of 0 would mean a first attempt, so start with the smallest other value. At adds the time since firstSent.
+	return Attempt{initial: message.Attempt{Age: 1}, began: firstSent}
 }
 
 // Keyed reports whether the request has an idempotency key.
-func (a Attempt) Keyed() bool { return a.first.Key != 0 }
+func (a Attempt) Keyed() bool { return a.initial.Key != 0 }
 
-// Ageless reports whether the request has an idempotency key, but its retries do not state their age.
+// Ageless reports whether the request has an idempotency key but is not timed, so that its retries do not state their age.
 func (a Attempt) Ageless() bool {
-	callerHash := uint8(a.first.ID)
-	return a.Keyed() && callerHash != evicted.Timed
+	userHash := uint8(a.initial.ID)
+	return a.Keyed() && userHash != evicted.Timed
 }
 
 // At returns the metadata for a message that is first sent at the given time.
 func (a Attempt) At(now time.Time) message.Attempt {
 	switch {
-	case a.first == message.Attempt{}:
-		// Set some ID, because a node may take a message without any metadata for a keyed request of a client before format 7.
+	case a.initial == message.Attempt{}:
+		// There is nothing to state, but the result must not be empty. Clients before format 7 send no metadata even under a key,
+		// so a node may mistake an empty one for theirs, and treat the request as keyed. Any ID prevents that.
 		return message.Attempt{ID: 1}
-	case a.first.Age == 0: // a first attempt, or one of unknown age
-		return a.first
+	case a.initial.Age == 0: // a first attempt, or one of unknown age
+		return a.initial
 	}
-	return a.first.After(now.Sub(a.began))
+	return a.initial.After(now.Sub(a.began))
 }

@@ -10,15 +10,15 @@ import (
 
 // Labels of the two steps of Decide.
 const (
-	commitLabel = "commit"
-	ResultLabel = "result"
+	commitLabel = "commit" // stores whether the change was committed or refused
+	ResultLabel = "result" // stores the result of the finished change
 )
 
 // CommitPoint sends the one directory message of a change that carries the request's key.
 type CommitPoint struct {
 	op      message.Op
-	client  message.ClientID
-	attempt uint64 // random; the reply echoes the number of the attempt that committed
+	client  message.ClientID // the same in all attempts
+	attempt uint64           // random and not 0; it is sent as the token, which shows in the reply whose message was applied
 }
 
 // Matches reports whether m commits the change. p may be nil. Of the RESTORE messages only RestoreApply does, because a
@@ -74,12 +74,13 @@ func Decide[C Caller, T any](
 	}
 
 	// An earlier attempt may have finished the whole change.
-	c = Subkey(c, "change")
+	c = Subkey(c, "change") // a request may make several changes, each with its own stored outcome
 	result, found, err := Recall[T](ctx, c, ResultLabel)
 	if found || err != nil {
 		return result, err
 	}
 
+	// PinResult stores what this function returns, for the Recall of later attempts.
 	return PinResult(ctx, c, func() (v T, err error) {
 		// decision is the stored reply to the commit, or nil if no attempt has committed or been refused.
 		decision, err := Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
@@ -93,7 +94,7 @@ func Decide[C Caller, T any](
 			if err == nil {
 				return v, nil
 			}
-			if ctx.Err() != nil && !IsFinal(err) {
+			if ctx.Err() != nil && !IsFinal(err) { // no time remains to ask the directory
 				return v, err
 			}
 
@@ -104,7 +105,7 @@ func Decide[C Caller, T any](
 			} else { // a concurrent attempt may be the cause: its restore, for example, replaces the companies
 				decision, _ = Record(ctx, c, commitLabel, message.RecordQuery, nil, nil)
 			}
-			if decision == nil {
+			if decision == nil { // no outcome is known; err is that of run, or of storing its refusal
 				return v, err
 			}
 		}
@@ -114,7 +115,7 @@ func Decide[C Caller, T any](
 			return v, err
 		}
 		v, err = resume(Unkeyed(c), decision.Data)
-		return v, multistep.Interrupted(err, multistep.OutcomeUnknown)
+		return v, multistep.Interrupted(err, multistep.OutcomeUnknown) // an error must not say that nothing was changed
 	})
 }
 

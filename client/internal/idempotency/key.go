@@ -65,7 +65,7 @@ func Subkey[C Caller](c C, label string) C {
 		return c
 	}
 	k.stage.Add(1)
-	k.Tables.Clear()
+	k.Tables.Clear() // the next step pins its own table definitions
 	return c.WithKey(k.stepID(label)).(C)
 }
 
@@ -100,7 +100,7 @@ func ConfirmCanPin(ctx context.Context, c Caller) (bool, error) {
 		return CanPin(c), nil
 	}
 
-	_, err := c.Decided(scope.Without(ctx))
+	_, err := c.Decided(scope.Without(ctx)) // reads and caches the current directory, outside any transaction or snapshot
 	c.Key().confirmed.Store(err == nil)
 	return CanPin(c), err
 }

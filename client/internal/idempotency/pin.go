@@ -13,13 +13,13 @@ func newRecord(c Caller, label string, q message.RecordRequest, data []byte) *me
 	m := message.New(message.RECORD)
 	m.Client = c.Key().stepID(label)
 	m.Seq = 1
-	m.Low = 1
+	m.Low = 1 // the client's oldest unfinished request, so the reply is still needed
 	m.Data = data
 	message.Set(m, q)
 	return m
 }
 
-// Record sends a RECORD for the step of the request that has this label. The argument step is the variant of RECORD, such as
+// Record sends a RECORD for the step of the request that has this label. variant says what the RECORD does, such as
 // message.RecordQuery. If refusal is not nil, Record stores that error instead of data.
 //
 // It returns the stored answer, which may be a refusal, or nil if a query found none.
@@ -27,13 +27,13 @@ func Record(
 	ctx context.Context,
 	c Caller,
 	label string,
-	step uint64,
+	variant uint64,
 	data []byte,
 	refusal error,
 ) (*message.Message, error) {
-	m := newRecord(c, label, message.RecordRequest{Step: step}, data)
+	m := newRecord(c, label, message.RecordRequest{Step: variant}, data)
 	if refusal != nil {
-		a := m.Fail(refusal)
+		a := m.Fail(refusal)                                                               // converts the error to a code and a text
 		q := message.RecordRequest{Step: message.RecordRefusal, Subject: uint64(a.Status)} // the code, with the text in the data
 		m = newRecord(c, label, q, []byte(a.Text))
 	}
@@ -74,7 +74,7 @@ func decodePinned[T any](a *message.Message) (v T, err error) {
 // f must not change anything; see PinResult.
 func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)) (T, error) {
 	v, err := f()
-	if !CanPin(c) || !IsFinal(err) {
+	if !CanPin(c) || !IsFinal(err) { // a temporary error must not become the outcome of all attempts
 		return v, err
 	}
 
@@ -82,7 +82,7 @@ func Pin[T any](ctx context.Context, c Caller, label string, f func() (T, error)
 	if len(data) > message.MaxData {
 		return v, message.Errorf(message.InvalidArgument, "the result (%s) is too large to store for an idempotency key", message.SizeText(uint64(len(data))))
 	}
-	a, err := Record(ctx, c, label, message.RecordResult, data, err)
+	a, err := Record(ctx, c, label, message.RecordResult, data, err) // the reply has what the first attempt stored
 	if err != nil {
 		return v, err
 	}
@@ -106,7 +106,7 @@ func PinResult[T any](ctx context.Context, c Caller, change func() (T, error)) (
 // It returns nil for a lookup in a snapshot, which cannot change.
 func PinLookup[T any](ctx context.Context, c Caller, label string, f func() (T, *message.Company, error)) (T, error) {
 	v, company, err := f()
-	if err != nil || company == nil || !CanPin(c) {
+	if err != nil || company == nil || !CanPin(c) { // there is no company to watch, so Pin is enough
 		return Pin(ctx, c, label, func() (T, error) { return v, err })
 	}
 

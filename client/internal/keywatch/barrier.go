@@ -50,7 +50,7 @@ func (h *Hub) startBarriers(t *table) {
 	}
 }
 
-// runBarriers runs one barrier after another, while callers wait for one or the table moves.
+// runBarriers runs one barrier after another, while callers wait for one or the table's keys are moving.
 func (h *Hub) runBarriers(t *table) {
 	for {
 		h.mu.Lock()
@@ -62,9 +62,10 @@ func (h *Hub) runBarriers(t *table) {
 			h.mu.Unlock()
 			return
 		}
-		end := h.board.BeginBarrier(t.id)
+		end := h.board.BeginBarrier(t.id) // end tells the Board that this barrier is complete
 		h.mu.Unlock()
 
+		// Retry until the feeds have caught up, or the table has left the Hub.
 		pause := retryBackoff.First
 		for h.drainFeeds(t) != nil {
 			if !wait.Sleep(t.ctx, pause) {
@@ -90,9 +91,10 @@ func (h *Hub) drainFeeds(t *table) error {
 	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
 	defer cancel()
 
+	// Find the pollers of the table's companies, by the current directory. An error of h.schema is handled at the end.
 	s, err := h.schema(rpc.CurrentDirectory(ctx, h.store), t)
 	h.mu.Lock()
-	h.reconcile()
+	h.reconcile() // starts the pollers of new companies
 	var pollers []*poller
 	if err == nil {
 		for _, c := range s.CompanyIDs() {
@@ -170,7 +172,7 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 		commit := message.New(message.COMMITPREPARED)
 		commit.Txn = d.Txn
 		_, err = rpc.Ask(ctx, h.store, c, commit)
-		if err != nil && !h.store.AwaitTx(ctx, c, d.Txn) {
+		if err != nil && !h.store.AwaitTx(ctx, c, d.Txn) { // AwaitTx returns false if ctx ends first
 			return rpc.Expired(ctx, "waiting for a transaction in company "+c.String(), "nothing was read")
 		}
 		return nil
@@ -181,10 +183,10 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 // catchUp sends requests of its own, which the owner answers at once.
 func (p *poller) catchUp(ctx context.Context, index uint64) error {
 	h := p.hub
-	for last := uint64(0); p.ctx.Err() == nil; {
+	for last := uint64(0); p.ctx.Err() == nil; { // last is the cursor of the previous request
 		h.mu.Lock()
 		q := p.nextPoll()
-		owner := p.owner
+		owner := p.owner // the one that answered the last poll
 		h.mu.Unlock()
 		if q.Cursor >= index {
 			return nil
@@ -196,7 +198,7 @@ func (p *poller) catchUp(ctx context.Context, index uint64) error {
 
 		a, err := h.source.Fetch(ctx, owner, q.Request)
 		if err == nil && !a.FeedReply().Gap { // the poller handles a lost cursor
-			err = p.take(q, owner, a)
+			err = p.take(q, owner, a) // distributes the changes, and advances the cursor
 		}
 		if err != nil {
 			return err

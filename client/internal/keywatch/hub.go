@@ -34,7 +34,7 @@ type Hub struct {
 	reads         chan struct{} // a semaphore for maxReads
 	board         fanout.Board
 	tables        map[string]*table // by binary ID
-	filter        []byte            // the IDs in tables
+	filter        []byte            // the IDs in tables, concatenated; each poll asks only for these tables
 	filterVersion int               // grows when a table is added: replies to earlier polls lack its changes
 	pollers       map[message.CompanyID]*poller
 	checked       *message.Directory // the last directory that reconcile has seen
@@ -64,7 +64,7 @@ func New(store *kv.Store, source feed.Source) *Hub { return &Hub{store: store, s
 func (h *Hub) retain(s *kv.Schema) *table {
 	t := h.tables[s.Prefix]
 	if t == nil {
-		if h.tables == nil {
+		if h.tables == nil { // the Hub's first use
 			h.tables = map[string]*table{}
 			h.pollers = map[message.CompanyID]*poller{}
 			h.reads = make(chan struct{}, maxReads)
@@ -77,6 +77,8 @@ func (h *Hub) retain(s *kv.Schema) *table {
 			notifiers: map[string]map[*Notifier]bool{},
 		}
 		t.ctx, t.cancel = context.WithCancel(context.Background())
+
+		// Add the table, and abandon the polls in progress, because they do not ask for it.
 		h.tables[t.id] = t
 		h.filterVersion++
 		for _, p := range h.pollers {
@@ -85,7 +87,7 @@ func (h *Hub) retain(s *kv.Schema) *table {
 		h.tablesChanged()
 	}
 
-	if t.idle != nil {
+	if t.idle != nil { // cancel the removal that release has scheduled
 		t.idle.Stop()
 		t.idle = nil
 	}
@@ -136,7 +138,7 @@ func (h *Hub) reconcile() {
 		}
 	}
 	for _, c := range d.Companies {
-		if c.ID != 0 && len(h.tables) > 0 && h.pollers[c.ID] == nil {
+		if c.ID != 0 && len(h.tables) > 0 && h.pollers[c.ID] == nil { // company 0, the directory, has no keys
 			h.startPoller(c.ID)
 		}
 	}
@@ -171,7 +173,8 @@ func (t *table) fail(err error) {
 	}
 }
 
-// checkReach wakes the watches of the tables whose companies have become silent, or reply again. h.mu must be held.
+// checkReach updates each table's unreachableSince from its pollers. If a table has become unreachable or reachable again, it
+// wakes its watches, whose Next reports that. h.mu must be held.
 func (h *Hub) checkReach() {
 	for _, t := range h.tables {
 		var since time.Time

@@ -15,9 +15,9 @@ type Notifier struct {
 	hub   *Hub
 	table *table // nil after Close
 	key   string
-	wake  chan struct{}
-	order uint64 // fanout.Change.Order of the newest change that was heard
-	held  bool   // see Held
+	wake  chan struct{} // the sending side of C
+	order uint64        // fanout.Change.Order of the newest change that was heard; it is greater for later changes
+	held  bool          // see Held
 }
 
 // Notify starts a Notifier for a stored key. No change that follows the call goes unsignalled, so the caller reads or tries to
@@ -66,7 +66,7 @@ func (t *table) notify(c *fanout.Change) {
 	for n := range t.notifiers[c.Key] {
 		if c.Order() > n.order { // after a move, the old company's feed may lag
 			n.order = c.Order()
-			n.held = c.Version != 0
+			n.held = c.Version != 0 // a removal has version 0
 		}
 		wait.Signal(n.wake)
 	}

@@ -26,7 +26,7 @@ type poller struct {
 	owner       message.NodeID // the last one that replied
 	restarts    int            // how often the cursor was set without the changes that lead to it
 	lastReply   time.Time
-	unreachable bool
+	unreachable bool // set by the timer silence, and cleared by the next reply
 }
 
 // poll is a request, with what is needed to tell whether its reply still applies.
@@ -49,7 +49,7 @@ func (h *Hub) startPoller(c message.CompanyID) {
 	p.silence = time.AfterFunc(feed.UnreachableTimeout+rpc.Slack(p.hub.store), func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		p.unreachable = time.Since(p.lastReply) >= feed.UnreachableTimeout
+		p.unreachable = time.Since(p.lastReply) >= feed.UnreachableTimeout // a reply may have arrived while this waited for h.mu
 		h.checkReach()
 	})
 	h.pollers[c] = p
@@ -81,7 +81,7 @@ func (p *poller) run() {
 			return q.Request
 		},
 		Handle: func(from message.NodeID, a *message.Message) error {
-			if q.Cursor == 0 || a.FeedReply().Gap {
+			if q.Cursor == 0 || a.FeedReply().Gap { // the first reply, or changes were missed
 				p.restart(q, from, a.FeedReply().Cursor)
 				return nil
 			}
@@ -122,7 +122,7 @@ func (p *poller) replied(from message.NodeID) {
 // be read again.
 func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
 	h := p.hub
-	d := p.directoryAfterGap()
+	d := p.directoryAfterGap() // if not nil, it shows which tables the gap cannot concern
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if p.ctx.Err() != nil || h.board.Cursor(p.company) != q.Cursor { // a barrier has fetched the changes meanwhile
@@ -142,7 +142,7 @@ func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
 		}
 		h.board.Lost(t.id) // the table's watchers read its state again
 	}
-	if q.Cursor == 0 {
+	if q.Cursor == 0 { // the first reply, for which barriers wait
 		close(p.begun)
 	}
 }
@@ -153,7 +153,7 @@ func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
 // key moves there, so a current directory can prove that, but the cached one cannot.
 func (p *poller) directoryAfterGap() *message.Directory {
 	h := p.hub
-	useful := false
+	useful := false // by the cached directory, some watched table has no keys in this company
 	h.mu.Lock()
 	for _, t := range h.tables {
 		if !useful && len(t.watches) > 0 {
@@ -184,6 +184,9 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
+	// Discard the reply if a table was added or the feed was restarted since the request. The cursor stays, so the next poll asks
+	// for the same changes.
 	outdated := q.filterVersion != h.filterVersion || q.restarts != p.restarts
 	if p.ctx.Err() != nil || outdated {
 		return nil
@@ -212,7 +215,7 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 		case len(r.Key) == message.TableID+1: // the marker, which only a drop sets in a table
 			t.notifyAll()
 			t.fail(t.droppedError())
-		default: // the placement record
+		default: // the placement record: keys are moving between companies, whose feeds barriers must keep in step
 			h.board.Moved(t.id)
 			h.startBarriers(t)
 		}
@@ -228,14 +231,14 @@ func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Cha
 	}
 	c := &fanout.Change{Key: string(r.Key), Version: r.Version}
 	if r.Version == 0 { // the key was removed
-		c.Before = r.Before
+		c.Before = r.Before // the version that was removed
 		c.Expired = r.Cause == message.CauseExpired
 		return c
 	}
 
 	v, ok := message.ParseFeedValue(r.Edit) // in a feed of keys, Edit has the value
 	if !ok || a.FeedReply().NowMS == 0 {    // the owner had not been asked for values yet, or is of a release that has none
-		c.Partial = true
+		c.Partial = true // a watch reads the value itself
 		return c
 	}
 	c.Kind = v.Kind

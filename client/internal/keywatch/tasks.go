@@ -39,7 +39,7 @@ func (w *Watch) start(t fanout.Task) {
 				if message.CodeOf(err) == message.Missing {
 					err = w.table.droppedError()
 				}
-				w.hub.locked(func(*fanout.Board) { w.fail(err) })
+				w.hub.locked(func(*fanout.Board) { w.fail(err) }) // cancels w.ctx, which ends the loop
 			}
 			if err == nil || !wait.Sleep(w.ctx, pause) {
 				return
@@ -101,7 +101,7 @@ func (w *Watch) sync(ctx context.Context, t *fanout.Task) error {
 // readPage runs a Page task. It reads the next keys of the range, and passes them to the Board after a barrier.
 func (w *Watch) readPage(ctx context.Context, t *fanout.Task) (err error) {
 	var rows []*fanout.Change
-	end := t.Range.Before
+	end := t.Range.Before // the key before which the page ends
 	if t.Range.Single() {
 		var c *fanout.Change
 		c, err = w.readKey(ctx, t.Range.From)
@@ -143,6 +143,7 @@ func (w *Watch) listRange(ctx context.Context, r fanout.Range) (rows []*fanout.C
 		end = string(page.Next)
 	}
 
+	// Compute this watch's share of the memory, and cut the page where it exceeds that.
 	var budget int // in bytes
 	h.locked(func(b *fanout.Board) {
 		total := cmp.Or(b.Limit, fanout.DefaultLimit) / 4
@@ -193,7 +194,8 @@ func (w *Watch) readKey(ctx context.Context, key string) (c *fanout.Change, err 
 	return c, err
 }
 
-// load reads a key whose value the feed has omitted. One watch reads it for all that have the same change.
+// load reads a key whose value the feed has omitted. One watch reads it for all that have the same change. The others wait on
+// Shared.loading, and then look again: they find the result or, after a failure, one of them takes over.
 func (w *Watch) load(ctx context.Context, t *fanout.Task) error {
 	h := w.hub
 	for {
@@ -219,6 +221,7 @@ func (w *Watch) load(ctx context.Context, t *fanout.Task) error {
 			}
 		}
 
+		// This watch does the read. After a success, the next iteration passes the result to the Board.
 		c, err := w.readKey(ctx, t.Change.Key)
 		h.mu.Lock()
 		close(s.loading)
@@ -253,7 +256,7 @@ func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.Com
 	h := w.hub
 	// t.From and t.To have, for each company, the cursors between which the changes are needed.
 	q := feed.Request{Company: c, Kind: message.KeyFeed, Cursor: t.From[c], Tables: []byte(w.table.id)}
-	if q.Cursor == 0 || q.Cursor > t.To[c] {
+	if q.Cursor == 0 || q.Cursor > t.To[c] { // the position lacks this company, or is ahead of its feed
 		return errForgotten
 	}
 
@@ -261,7 +264,7 @@ func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.Com
 		for q.Cursor < t.To[c] {
 			a, err := h.source.Fetch(ctx, owner, q)
 			if err != nil || a.FeedReply().Gap || a.FeedReply().Cursor <= q.Cursor {
-				break
+				break // try the next owner, from the same cursor
 			}
 			rows, err := message.ParseFeedRows(a.Data)
 			if err != nil {

@@ -18,10 +18,10 @@ type Kind int
 
 // The kinds of events. The first three are those of package fanout.
 const (
-	Changed = Kind(fanout.Changed)
-	Reset   = Kind(fanout.Reset)
-	Ready   = Kind(fanout.Ready)
-	Reach   = Ready + 1 // a company has stopped replying, or all reply again
+	Changed = Kind(fanout.Changed) // a key was set or removed
+	Reset   = Kind(fanout.Reset)   // the state of the range follows, and replaces what was delivered before
+	Ready   = Kind(fanout.Ready)   // the state is complete
+	Reach   = Ready + 1            // a company has stopped replying, or all reply again
 )
 
 // Event is what a Watch delivers.
@@ -39,7 +39,7 @@ type Shared struct {
 	Decode  sync.Once
 	Decoded any
 
-	loading chan struct{} // closed when the running read of a partial change ends; nil if there is none
+	loading chan struct{} // closed when the running read of a value that the feed has omitted ends; nil if there is none
 	loaded  bool
 	state   *fanout.Change // the result of that read
 }
@@ -63,9 +63,9 @@ type Watch struct {
 
 	rowsPerPage int // only the running task uses it
 
-	watcher     fanout.Watcher
-	err         error
-	unreachable bool // as last reported
+	watcher     fanout.Watcher // this watch as the Board knows it
+	err         error          // why the watch has ended
+	unreachable bool           // as last reported
 }
 
 // Open starts to watch the range that keys selects in a table. If position is not empty, the watch tries to continue after the
@@ -82,7 +82,7 @@ func (h *Hub) Open(
 
 	var s *kv.Schema
 	var r kv.Range
-	rpc.CurrentDirectory(ctx, h.store) // the cached one may have a dropped table of this name
+	rpc.CurrentDirectory(ctx, h.store) // refreshes the cached directory, which may have a dropped table of this name
 	err := h.store.WithTable(ctx, name, func(found *kv.Schema) (err error) {
 		s = found
 		if s.Pager != nil {
@@ -124,6 +124,7 @@ func (w *Watch) Next() (Event, bool, error) {
 		return Event{}, false, w.err
 	}
 
+	// A change of reachability is reported before any other event.
 	since := w.table.unreachableSince
 	unreachable := !since.IsZero()
 	if unreachable != w.unreachable {
@@ -136,7 +137,7 @@ func (w *Watch) Next() (Event, bool, error) {
 	}
 
 	next, ok := h.board.Next(&w.watcher)
-	if task, due := h.board.Task(&w.watcher); due {
+	if task, due := h.board.Task(&w.watcher); due { // the Board needs a read or a barrier for this watch
 		w.start(task)
 	}
 	if !ok {
