@@ -32,8 +32,8 @@ const (
 )
 
 // Ballot is a vote request or a vote that a node sent or received. A request counts as the candidate's vote for itself, so its
-// For and By are the same node. Trial marks a pre-vote: Raft's non-binding poll, which a candidate must win before it starts a
-// real election.
+// For (the candidate) and By (the voter) are the same node. Trial marks a pre-vote: Raft's non-binding poll, which a candidate
+// must win before it starts a real election.
 type Ballot struct {
 	message.Vote
 	// The remaining fields are set in a request, from what the observing node knows.
@@ -61,18 +61,18 @@ type Record struct {
 	Campaigns []Campaign       `json:"campaigns"`
 }
 
-// Count records a ballot, and reports whether it began a campaign or added a vote to one. A node that cannot win a pre-vote repeats
-// it with the same term. The requests count as one campaign unless they pause for longer than pauseMS, or the candidate hears
-// a leader between them.
+// Count records a ballot seen at the time at, and reports whether it began a campaign or added a vote to one. A node that cannot
+// win a pre-vote repeats it with the same term. The requests count as one campaign unless they pause for longer than pauseMS, or
+// the candidate hears a leader between them.
 func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 	request := b.For == b.By
 	preVoteReply := b.Trial && !request
-	// Only binding votes are recorded. A refusal or a reply to a pre-vote adds nothing to a campaign.
+	// Only requests and binding votes are recorded. A refusal or a reply to a pre-vote adds nothing to a campaign.
 	if b.Company > message.MaxCompany || !b.Yes || preVoteReply {
 		return false
 	}
 
-	// Only a request can begin a campaign.
+	// Only a request can begin a campaign. It may also replace an abandoned one of the same candidate and term.
 	w := h.company(b.Company)
 	c := w.campaign(b.Term, b.For)
 	if c == nil && !request {
@@ -98,6 +98,7 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 		changed = true
 	}
 
+	// Add what the ballot says to the campaign.
 	if request {
 		c.ToMS = at
 	}
@@ -183,9 +184,9 @@ func (h *History) Checkpoint(stopping bool) Record {
 	for i := range r.Tenures {
 		if t := &r.Tenures[i]; t.ToMS == 0 {
 			w := h.companies[t.Company]
-			t.ToMS = w.heard
+			t.ToMS = w.heard // the last sign of the leader
 			t.EndSeenBy = ByNobody
-			if stopping && w.witness == ByLeader {
+			if stopping && w.witness == ByLeader { // this node is the leader
 				t.EndSeenBy = ByLeader
 			}
 		}
@@ -208,7 +209,7 @@ func Restore(r Record, stoppedMS int64) *History {
 			w := h.company(t.Company)
 			w.tenures = append(w.tenures, t)
 			w.term = t.Term
-			w.last = t.ToMS
+			w.last = t.ToMS // the time of the last event
 			w.leaderlessSince = t.ToMS
 		}
 	}

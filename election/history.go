@@ -25,6 +25,8 @@ const (
 	ByNobody   = "nobody"   // the end is only a time at which the leader still led
 )
 
+// In this file, a tenure whose ToMS is 0 is open: it has not ended. A sign is evidence that its leader still led at some time.
+
 // History records the elections that one node has observed.
 type History struct {
 	// MaxSilenceMS is the longest silence that does not interrupt a tenure (ELECTION2).
@@ -110,7 +112,7 @@ func (h *History) Heard(company message.CompanyID, witness string, at, now int64
 		w.heard = max(at, t.FromMS)
 	}
 
-	// A long silence before this sign interrupts the tenure.
+	// A long silence between the previous sign (w.heard) and this one interrupts the tenure.
 	if at-w.heard > h.MaxSilenceMS {
 		h.End(company, witness)
 	}
@@ -118,7 +120,7 @@ func (h *History) Heard(company message.CompanyID, witness string, at, now int64
 	// A new sign extends an open tenure. Only a recent one shows that a leader whose tenure has ended is back.
 	recent := now-at <= h.MaxSilenceMS
 	if at > w.heard && (w.current() != nil || recent) {
-		changed = h.Observe(company, term, leader, at)
+		changed = h.Observe(company, term, leader, at) // reopens the tenure or begins another, unless one is open
 		w.heard = max(w.heard, at)
 	}
 

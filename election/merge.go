@@ -15,7 +15,7 @@ const resolutionMS = 1000
 // Merge combines the histories of several nodes into one, sorted by company and term.
 //
 // A tenure begins at its earliest observation, and lasts while any node hears its leader (tenureEnd has the exact rules). It
-// never ends after the next one begins, and the last tenure is open if any node has it open.
+// never ends after the next one begins, and the last tenure is open (its ToMS is 0) if any node has it open.
 //
 // If the histories name two leaders for one term, which Raft rules out, the one that more nodes report wins, and the lower ID
 // breaks a tie. Tenures that contradict the others are omitted.
@@ -55,6 +55,8 @@ type observation struct {
 
 func (o observation) open() bool { return o.ToMS == 0 }
 
+// endUnseen reports whether the observer did not see the tenure end, as after its own crash. The leader may then have led for
+// longer.
 func (o observation) endUnseen() bool { return o.EndSeenBy == ByNobody }
 
 // prefixLen returns the number of elements before the first one that satisfies stop.
@@ -95,7 +97,7 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 	// Combine the observations of each tenure. The beginning of one decides when the one before it ended.
 	for i, seen := range tenures {
 		t := seen[0].Tenure
-		t.ToMS = 0
+		t.ToMS = 0 // the end is filled in when the next tenure is processed, or below for the last one
 		t.EndSeenBy = ""
 		// The first tenure keeps the shortest gap that any node saw. For the others, the gap is computed below.
 		for _, o := range seen {
@@ -182,6 +184,8 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 		}
 	}
 
+	// Choose the end by the rules above. Followers count as its witnesses only if there are several, and they are at least half
+	// of the observers.
 	end = max(successor, latest[ByFollower], latest[ByNobody])
 	enoughFollowers := followers > 1 && 2*followers >= len(last) // fewer may just have been isolated
 	switch {

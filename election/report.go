@@ -28,7 +28,8 @@ type Report struct {
 	Failures []Failure
 }
 
-// Explain merges the records of several nodes. events is the launcher's event log, which may be empty.
+// Explain merges the records of several nodes into a report. events is the launcher's log of injected faults and of nodes that
+// stopped or started, which may be empty.
 func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 	histories := make([][]message.Tenure, len(records))
 	for i := range records {
@@ -72,7 +73,7 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 			c = Campaign{Cause: Resumed}
 		}
 		// If the launcher knows that the current leader is down, end its tenure, although its followers have not noticed yet.
-		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS {
+		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS { // a ToMS of 0 marks the current tenure
 			t.ToMS = at
 		}
 		r.Terms = append(r.Terms, Term{
@@ -156,7 +157,7 @@ func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) s
 		case e.AtMS > atMS: // after the campaign began
 		case e.What == message.FaultBegan:
 			faults = append(faults, e.Text)
-		case e.What == message.FaultEnded:
+		case e.What == message.FaultEnded: // ends every fault whose description begins with the event's text
 			faults = slices.DeleteFunc(faults, func(f string) bool { return strings.HasPrefix(f, e.Text) })
 		case !onLeader: // the remaining events matter only if they hit the leader during its tenure
 		case e.What == message.NodeKilled:

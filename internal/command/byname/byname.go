@@ -12,7 +12,7 @@ import (
 
 // Lookups records the name lookups of one operation. It is safe for concurrent use.
 type Lookups struct {
-	fence atomic.Uint64 // the Directory.Fence of the first lookup
+	fence atomic.Uint64 // identifies the last restore before the first lookup (Directory.Fence)
 
 	mu         sync.Mutex
 	references []message.Reference // by address (BYNAME2)
@@ -137,7 +137,8 @@ func (l *Lookups) At(a message.Addr) (message.Reference, bool) {
 	return l.references[i], true
 }
 
-// Checkable is At for a reference that a company can check. Before message.AccessByNameFormat, there is none.
+// Checkable is At for a reference that a company can check, which is one with a tag. Before message.AccessByNameFormat, there is
+// none.
 func (l *Lookups) Checkable(a message.Addr) (message.Reference, bool) {
 	r, _ := l.At(a)
 	return r, r.Tag != 0

@@ -25,7 +25,7 @@ type Listing struct {
 	// which it returns true.
 	Only func(message.Company) bool
 
-	surveyor *surveyor
+	surveyor *surveyor // finds out in the background which companies are down (outage.go)
 
 	mu     sync.Mutex // guards what follows
 	gaps   Gaps
@@ -36,7 +36,7 @@ type contextKey struct{}
 
 // Begin returns a context with a new Listing. The caller must call end.
 func Begin(ctx context.Context) (_ context.Context, end func()) {
-	surveys, cancel := context.WithCancel(ctx)
+	surveys, cancel := context.WithCancel(ctx) // end cancels a survey that is still running, and waits for it
 	s := &surveyor{ctx: surveys}
 	end = func() {
 		cancel()
@@ -91,6 +91,7 @@ func (l *Listing) OmitNode(n message.NodeID) {
 // base address of the first one removed, or 0. The next page must not start later than that.
 func (l *Listing) EndAt(last message.Addr) (next message.Addr) {
 	l.update(func(g *Gaps) {
+		// Companies are in address order, and Base is a company's lowest address.
 		i := slices.IndexFunc(g.Missing, func(c message.CompanyID) bool { return c.Base() > last })
 		if i >= 0 {
 			next = g.Missing[i].Base()

@@ -44,7 +44,7 @@ func (l *Listing) Survey(find func(context.Context) Outage) {
 		defer s.mu.Unlock()
 		s.running = false
 		s.ended = time.Now()
-		if len(found.Companies) > 0 {
+		if len(found.Companies) > 0 { // a survey that finds no outage does not erase an earlier one
 			s.outage = found
 		}
 	})
@@ -62,7 +62,7 @@ func (l *Listing) Outage() Outage {
 
 // Down reports whether a survey has found that a company cannot serve, or its last read failed as unavailable.
 func (l *Listing) Down(c message.CompanyID) (down bool) {
-	l.update(func(*Gaps) { down = l.failed[c] })
+	l.update(func(*Gaps) { down = l.failed[c] }) // update is used here and below only for its lock and its check for nil
 	return down || l.Outage().Companies[c] != nil
 }
 

@@ -48,7 +48,8 @@ func From(ctx context.Context) *Fence {
 // ErrReplaced ends a command. Its code is TooOld, because no client retries that code by itself.
 var ErrReplaced = message.Errorf(message.TooOld, "the heap was restored, or a company recovered, while the request was running, so it has stopped, and its changes may be gone; check the data before you repeat it")
 
-// Check returns ErrReplaced unless the command may send a request that is planned with d. f may be nil.
+// Check is called before each request, with the directory d from which the request is planned. It returns ErrReplaced if a company
+// that has replied is in a newer generation by now. It also keeps d, with which Accept judges the reply. f may be nil.
 func (f *Fence) Check(d *message.Directory) error {
 	if f == nil {
 		return nil
@@ -71,8 +72,9 @@ func (f *Fence) Check(d *message.Directory) error {
 	return f.err
 }
 
-// Accept reports whether the command may use a company's reply, given its term. Otherwise the reply or the directory is outdated,
-// and the client must read the directory and call Check before it sends the request again.
+// Accept reports whether the command may use a company's reply, given the Raft term that the reply states. If so, the command
+// depends on that company's generation from now on. Otherwise the reply or the directory is outdated, and the client must read
+// the directory and call Check before it sends the request again.
 func (f *Fence) Accept(id message.CompanyID, term uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

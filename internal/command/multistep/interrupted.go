@@ -17,7 +17,7 @@ func HadNoEffect(err error) bool {
 	switch message.CodeOf(err) {
 	case message.Busy, message.Leased, message.PagerUnavailable:
 		return true
-	case message.Timeout, message.Unavailable:
+	case message.Timeout, message.Unavailable: // these codes leave it open, so the text has to say it
 		return strings.Contains(err.Error(), "nothing was changed")
 	case message.Canceled:
 		return strings.HasSuffix(err.Error(), "canceled") // if the step may have had an effect, the text goes on to say so
@@ -26,8 +26,9 @@ func HadNoEffect(err error) bool {
 }
 
 // Interrupted rewords the timeout, outage or cancellation that stopped one step of a longer change. That step's "nothing was changed"
-// is not true of the whole change, so Interrupted replaces those words with state. The codes Busy, Leased and PagerUnavailable
-// also promise that nothing was changed, so it replaces them too. Other errors, and nil, are returned unchanged.
+// is not true of the whole change, so Interrupted replaces those words with state, a phrase such as OutcomeUnknown. The codes Busy,
+// Leased and PagerUnavailable also promise that nothing was changed, so it replaces them with Unavailable or Timeout. Other errors,
+// and nil, are returned unchanged.
 func Interrupted(err error, state string) error {
 	code := message.CodeOf(err)
 	if code == message.Canceled || errors.Is(err, context.Canceled) {

@@ -6,6 +6,7 @@ import (
 )
 
 // This file guards protected memory (section 21 of package message), which holds a running program's code, stacks and environment.
+// The mapping of such memory admits only two kinds of callers (message.Caller): admins, and the Unix user who started the program.
 //
 //	ACCESS1  Only a caller that the mapping admits may read, change, map or free protected memory. The refusal precedes every other
 //	    check of the state, so it recalls no page, and says nothing about the contents.
@@ -40,6 +41,7 @@ func (c *Company) CheckAccess(m *message.Message) *Result {
 	return nil
 }
 
+// checkCallerOfElements checks the address of each element, which is one of the small requests that a BATCH or GATHER carries.
 func (c *Company) checkCallerOfElements(m *message.Message) *Result {
 	var x message.Element
 	for all := m.Elements(); all.Next(&x); {

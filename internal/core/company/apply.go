@@ -89,12 +89,12 @@ type Applied struct {
 	Leader        message.NodeID    // that leader's node
 	FreezeChanged bool              // a freeze began or ended
 	Mapped        bool              // a mapping began, changed or ended
-	Cuts          []Moment          // snapshots that were captured under a freeze
+	Cuts          []Moment          // the company's states that the entry captured for a heap snapshot (freeze.go)
 	Leaves        []ReceiptLeaf     // leaves appended to the receipt tree, in order
 	Index         uint64            // the entry's index
 	NoWaiter      bool              // set by the caller: no client waits here, so results may omit what only a reply needs
 	Keys          []KeyChange       // in order of occurrence
-	MoreKeys      bool              // Keys is incomplete, because the entry changed more keys than a feed can hold
+	MoreKeys      bool              // Keys is incomplete, because the entry changed more keys than the watchers' feed can hold
 }
 
 // entry is the Raft entry that is being applied.
@@ -175,7 +175,7 @@ func (c *Company) log(e *entry, m *message.Message, a message.Addr, size uint64)
 		Size:      size,
 	})
 	if a != 0 {
-		c.noteChange(m.Op, a)
+		c.noteChange(m.Op, a) // for viewers of the heap, which show the latest operation
 	}
 }
 
@@ -220,7 +220,7 @@ func (c *Company) Apply(index uint64, b *message.Batch) Applied {
 
 // ApplyTo applies one Raft entry and reports its effects in a, whose memory it reuses. It retains neither a nor the messages.
 func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
-	if plantedShort {
+	if plantedShort { // an injected bug, whose snapshots use the state from before the entry
 		c.keepBefore()
 	}
 
@@ -228,8 +228,8 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	c.index = index
 	c.pages.SetIndex(index)
 	c.clock += min(b.Elapsed, maxElapsed)
-	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat
-	c.clients.byClient = b.Format >= message.ClientTombstonesFormat
+	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat // evictions are recorded from now on
+	c.clients.byClient = b.Format >= message.ClientTombstonesFormat            // also those of older senders, by client ID
 	c.clients.expire(c.clock)
 	c.ended.expire(c.clock)
 
@@ -255,7 +255,8 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 		return
 	}
 
-	// m.Low acknowledges the client's earlier replies, which need not be stored any longer.
+	// w is the window of the client's stored replies. A client numbers its requests in m.Seq, and m.Low acknowledges the replies
+	// below that number, which need not be stored any longer.
 	w := c.clients.touch(m.Client, c.clock)
 	c.clients.advanceLow(w, m.Low)
 	if m.Seq < w.low {
@@ -287,7 +288,7 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 		return
 	}
 
-	// The request is new.
+	// The request is new. Its Attempt is kept with the client, so that a retry can still be recognized after an eviction.
 	c.clients.noteAttempt(m.Attempt)
 	c.execute(e, m, r)
 	if !isTransient(r.Code) {
@@ -330,6 +331,7 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		*r = apply(c, e, m)
 	}
 
+	// A full company may ask for a retry instead of refusing for good. Unlike OutOfMemory, Busy is not stored.
 	if r.Code == message.OutOfMemory && isDeferrable(e, m) {
 		*r = Result{Code: message.Busy, Text: Deferred}
 	}

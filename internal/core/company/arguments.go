@@ -50,6 +50,7 @@ func (f Config) checkRead(m *message.Message) *Result {
 	return f.checkAddress(m)
 }
 
+// checkWord validates a CAS or an ADD.
 func (f Config) checkWord(m *message.Message) *Result {
 	if m.Address%8 != 0 {
 		return wrong("%s works on the 8 bytes at an address that is a multiple of 8; %s is none", m.Op, m.Address)
@@ -90,6 +91,8 @@ func (Config) checkSnap(m *message.Message) *Result {
 	return nil
 }
 
+// checkPageOut validates a PAGEOUT, with which a leader writes its cached documents to the log, and reserves versions for later
+// changes (live.go).
 func (Config) checkPageOut(m *message.Message) *Result {
 	if _, err := message.ParseFeedRows(m.Data); err != nil || m.PageOutRequest().Reserve > MaxAhead {
 		return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible",
@@ -171,6 +174,7 @@ func (f Config) checkTxnStep(m *message.Message) *Result {
 
 // checkCommit validates the blocks of a COMMIT: whole pages in all but the last, one block per company, and no overflow. m.Value is
 // the size of the home's own block, m.Blocks lists the parts in other companies, and m.Size is the size of the whole allocation.
+// A block's Behind is the address at which its company has reserved it.
 func (f Config) checkCommit(m *message.Message) *Result {
 	if n := len(m.Blocks); n == 0 || n >= message.MaxBlocks {
 		return wrong("transaction %s names %d blocks besides the home's; 1 to %d are possible", m.Txn, n, message.MaxBlocks-1)

@@ -47,7 +47,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 	}
 	var (
 		x     message.Element
-		puts  putter
+		puts  putter               // applies the elements if they are puts
 		last  message.AppliedRange // the last range in r.Blocks, which encodes each range as a block
 		next  uint64               // the result that would continue the last range
 		total uint64               // the bytes of the applied elements
@@ -62,7 +62,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 		switch single.Op {
 		case message.CHANGE:
 			one = puts.put(c, e, &x)
-			result = c.tables.newest
+			result = c.tables.newest // the version that the put has just issued
 			step = 1
 		case message.MALLOC:
 			one = c.element(e, &single, &x)
@@ -76,12 +76,14 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 			continue
 		}
 
+		// The batch gets the strongest acks setting among its applied elements. The first one replaces the zero value.
 		total += one.Size
 		if len(r.Blocks) == 0 {
 			r.Acks = one.Acks
 		}
 		r.Acks = strongerAcks(r.Acks, one.Acks)
 
+		// Add the element, whose position in the batch is r.Value, to the list of ranges.
 		n := len(r.Blocks)
 		continuesRange := n > 0 && result == next && last.First+last.Count == r.Value
 		if continuesRange {
@@ -181,7 +183,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	return Result{Size: uint64(len(x.Data))}
 }
 
-// gather serves a GATHER without regard to deadlines.
+// gather serves a GATHER as Read does, which has no clock and so also returns keys whose deadline has passed. See GatherAt.
 func (c *Company) gather(m *message.Message) *message.Message {
 	return c.gatherWith(m, func(single *message.Message) *message.Message {
 		if single.Op == message.GET {
@@ -214,8 +216,8 @@ func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *me
 	for all := m.Elements(); all.Next(&x); reply.Value++ {
 		single.Address = x.Address
 		single.Size = x.Size
-		single.Data = x.Key
-		single.Value = uint64(x.Route)
+		single.Data = x.Key            // a GET has its key in Data,
+		single.Value = uint64(x.Route) // and in Value the key's original company, if the client was redirected
 		var g message.Gathered
 		if a := read(&single); a != nil && a.Status == message.Done {
 			g = message.Gathered{Served: true, Data: a.Data}
@@ -228,6 +230,7 @@ func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *me
 			}
 		}
 
+		// Stop when the reply is full. It must cover at least one element, so a first one that is too large is skipped instead.
 		if len(reply.Data)+len(g.Data)+message.ElementOverhead > message.MaxData {
 			if reply.Value > 0 {
 				break
@@ -246,7 +249,7 @@ func batchSpace(m *message.Message) (space uint64) {
 	for all := m.Elements(); all.Next(&x); {
 		switch message.Op(m.Value) {
 		case message.MALLOC:
-			space += min(x.Size, message.WindowSize) + 2*message.PageSize
+			space += min(x.Size, message.WindowSize) + 2*message.PageSize // the extra pages allow for rounding to whole pages
 		case message.CHANGE:
 			values += Demand(len(x.Data))
 		}

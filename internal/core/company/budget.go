@@ -33,7 +33,7 @@ type usage struct {
 	reports int    // bytes of reports that were kept, and of documents that were read to rebuild one
 }
 
-// usage returns the usage of the entry that is being applied.
+// usage returns the usage of the entry that is being applied. The first call during each entry resets it.
 func (c *Company) usage() *usage {
 	u := &c.tables.usage
 	if u.index != c.index {
@@ -67,7 +67,8 @@ func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) 
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
 
-	// The test counts only earlier requests, so the first request of an entry always proceeds.
+	// The test counts only earlier requests, so the first request of an entry always proceeds. A configured threshold, if there is
+	// one, replaces maxEntryWork.
 	if c.usage().work >= cmp.Or(uint64(c.thresholds.EntryWorkBytes), maxEntryWork) {
 		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
 		return 0, &r
@@ -81,13 +82,14 @@ func (c *Company) workOf(items []message.Item) (work uint64) {
 		switch x := &items[i]; x.Kind {
 		case message.CheckBytes:
 			work += x.Size
-		case message.CheckKeys:
+		case message.CheckKeys: // Size is the number of keys to check
 			work += keyWork * min(x.Size, uint64(c.tables.keys.Len()))
 		case message.DropKeys:
 			work += dropKeysWork
 		case message.EditKey:
 			if k, found := c.tables.keys.Find(x.Key); found {
-				// The document is rewritten once, and each change may shift the list of its entries.
+				// The document is rewritten once, and each change in the edit may shift the list of the document's entries. The
+				// cost of that is estimated from the product of the two sizes, each of them capped.
 				editSize := min(uint64(len(x.Data)), 4<<10)
 				shifted := min(k.Size(), 16<<10)
 				work += k.Size() + editSize*shifted/16

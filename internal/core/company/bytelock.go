@@ -27,11 +27,11 @@ func pageLockLess(a, b pageLock) bool {
 	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
 }
 
-// anyPage is beyond every window. A lock on it may concern any page.
+// anyPage is a page number beyond every window. A lock that is indexed under it may concern any page, so every search includes it.
 const anyPage = 1 << 62
 
-// lockedPages returns the pages under which the lock of an item is indexed. A large block has a single entry, because it may have
-// millions of pages.
+// lockedPages returns the pages under which the lock of an item is indexed. An item that allocates or frees a large block is indexed
+// only once, under anyPage, because the block may have millions of pages.
 func (c *Company) lockedPages(x *message.Item) (first, pages uint64) {
 	wholeBlock := x.Kind == message.TakeBlock || x.Kind == message.FreeBlock
 	if wholeBlock && x.Size > maxPreparedBlock {
@@ -66,6 +66,7 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 			return true
 		}
 
+		// A plain request can simply wait and retry. The refusal names the transaction and its home, which knows the outcome.
 		code := message.Retry
 		if isTxnOp(m.Op) {
 			code = message.Conflict // two transactions that wait for each other would deadlock
@@ -80,13 +81,14 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 	return refused
 }
 
-// markBytesInDoubt appends the prepared transactions that will change the bytes of the reply a, and sets its status to Retry. The
-// bytes are valid only if none of those transactions has committed.
+// markBytesInDoubt completes a, the reply to a READ at off. If prepared transactions will change the bytes, it appends a list of
+// them to the data, and sets the status to Retry. The bytes are then valid only if none of those transactions has committed.
 func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
 	var last *preparedTxn // saves the search for conflicts when consecutive pages are locked by the same transaction
 	first, pages := pagesOf(off, a.Size)
 	doubts := map[*preparedTxn]bool{}
 	c.visitPageLocks(first, pages, func(l pageLock) bool {
+		// The last argument of conflicts says that this access only reads.
 		if l.owner != last && !doubts[l.owner] && l.owner.conflicts(off, a.Size, false) {
 			doubts[l.owner] = true
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.owner.txn, Home: l.owner.home})

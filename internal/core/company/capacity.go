@@ -14,7 +14,7 @@ import (
 const pageMask = message.PageSize - 1
 
 // pageBytes returns the bytes of all pages that overlap an extent backed here. No other page can exist (COMPANY3). That is the window,
-// without its entirely free pages and without the addresses whose bytes other companies store.
+// without its entirely free pages (Space.Whole) and without the addresses whose bytes other companies store (unbacked).
 func (c *Company) pageBytes() uint64 { return c.cfg.windowSize() - c.space.Whole() - c.unbacked }
 
 // pageBudget returns the capacity, rounded up to whole pages.
@@ -26,7 +26,7 @@ func remaining(limit, used uint64) uint64 { return limit - min(limit, used) }
 // pagesLeft is how many bytes of pages may still come into use, if keys are ignored.
 func (c *Company) pagesLeft() uint64 { return remaining(c.pageBudget(), c.pageBytes()) }
 
-// bytesLeft is how much of the capacity is not allocated, if keys are ignored.
+// bytesLeft is how much of the capacity is not allocated, if keys are ignored. c.charged is the sum of the footprints backed here.
 func (c *Company) bytesLeft() uint64 { return remaining(c.cfg.Capacity, c.charged) }
 
 // fitsPages reports whether an extent fits into the capacity, if keys are ignored. Its footprint must fit into the bytes that are
@@ -41,7 +41,7 @@ func (c *Company) fits(e *entry, size uint64) bool {
 	if !c.fitsPages(size) {
 		return false
 	}
-	if c.tables.keyBytes == 0 {
+	if c.tables.keyBytes == 0 { // there are no keys
 		return true
 	}
 	return !c.overCapacity(e.format) && c.space.Opens(block.Footprint(size)) <= c.leftByKeys(e.format)/message.PageSize
@@ -53,9 +53,11 @@ func (c *Company) largestAllocation(format int) uint64 {
 		return 0
 	}
 
+	// The size is limited by the unused capacity, by the largest free range, and by the pages that may still come into use.
 	size := min(c.bytesLeft(), c.space.Largest())
 	newPages := min(c.pagesLeft(), c.leftByKeys(format)&^pageMask) // in bytes
-	if newPages == 0 {                                             // only the gaps in pages that are already in use remain
+	if newPages == 0 {
+		// The allocation must fit into a gap in the pages that are already in use. Between is the largest such gap.
 		return min(size, c.space.Between()) &^ (message.Alignment - 1)
 	}
 	if size >= message.PageSize { // from one page on, footprints are whole pages

@@ -33,13 +33,14 @@ const (
 func (c *Company) change(e *entry, m *message.Message) Result {
 	// These first checks concern only the commit point of a transaction that spans companies.
 	if !m.Txn.IsZero() {
-		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
+		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided { // a repeated request: it has committed already
 			return WithView(Result{Txn: m.Txn}, message.ChangeReply{Applied: true})
 		}
 		if c.ended.has(m.Txn) || c.fromOtherGeneration(e, m) {
 			return txnEnded(m)
 		}
-		// A transaction's locks do not block its own CHANGE, which could remove a value that the prepared part is to overwrite.
+		// If the transaction is also prepared here, its locks do not block its own CHANGE. That CHANGE could remove a value that the
+		// prepared part plans to overwrite where it is (inPlace), so the combination is refused.
 		if p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn}); prepared && slices.Contains(p.places, inPlace) {
 			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s",
 				m.Txn, c.cfg.ID, p.home)
@@ -63,7 +64,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if refused := c.applyTime(e, m, items); refused != nil {
 		return *refused
 	}
-	c.resolveExisting(e, items)
+	c.resolveExisting(e, items) // a check that a key exists becomes a check of its present version
 
 	// Evaluate the checks. An edit and the deletion of a range have their own ways to apply the change.
 	if editIndex(items) >= 0 {
@@ -77,7 +78,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		return c.dropKeys(e, m, last)
 	}
 
-	// Allocate the space for the values. This is the last step that can refuse.
+	// Allocate the space for the values. This is the last step that can refuse. nil claims no exemption from the capacity.
 	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return *refused
@@ -87,7 +88,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	done := message.ChangeReply{Applied: true}
 	before := c.tables.newest
 	acks := c.applyItems(e, m, items, places)
-	c.forgetDropped(e, items)
+	c.forgetDropped(e, items) // a table that the items have dropped needs no placement record any more
 	if c.tables.newest != before {
 		done.Version = c.tables.newest
 	}
@@ -130,7 +131,7 @@ func decisionLess(a, b *decision) bool { return a.txn.Less(b.txn) }
 // look serves LOOK. With a transaction whose home is here, it reports that transaction's state. With only items, it validates
 // a read-only transaction. With neither, it lists the transactions that are prepared here.
 func (c *Company) look(m *message.Message) *message.Message {
-	if m.Txn.IsZero() && len(m.Data) == 0 {
+	if m.Txn.IsZero() && len(m.Data) == 0 { // list the prepared transactions, each with its home
 		a := (&Result{Index: c.index}).Answer(m)
 		ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: p.txn, Home: p.home})
@@ -139,7 +140,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 		return a
 	}
 
-	if !m.Txn.IsZero() {
+	if !m.Txn.IsZero() { // report the state of one transaction; a reply without a state means that it is undecided
 		r := Result{Txn: m.Txn, Index: c.index}
 		if c.decided.Has(&decision{txn: m.Txn}) {
 			r = WithView(r, message.LookReply{State: message.TxnCommitted})
@@ -149,6 +150,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 		return r.Answer(m)
 	}
 
+	// Validate a read-only transaction.
 	items, _ := message.ParseItems(m.Data)
 	if a := c.redirectRead(m, items); a != nil {
 		return a
@@ -166,13 +168,13 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 	for i := range items {
 		x := &items[i]
 		switch {
-		case x.Length() > 0:
+		case x.Length() > 0: // a check of bytes
 			first, pages := pagesOf(c.off(x.Address), x.Length())
 			index = max(index, c.pages.Changed(first, pages, c.index))
 		case x.Kind == message.CheckKeys || x.Value == 0:
 			// The item checks a range, or that a key is absent (version 0). It passes again after a key was added and removed, so
 			// removals count. For a key that exists, the check of its version already detects every change.
-			index = max(index, c.tables.dropped.Last(x, c.index))
+			index = max(index, c.tables.dropped.Last(x, c.index)) // the last entry that may have removed such a key
 		}
 	}
 	return index
@@ -180,7 +182,7 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 
 // validateItems refuses a transaction unless all of its items can be applied now: CHANGE1.
 func (c *Company) validateItems(format int, m *message.Message, items []message.Item) *Result {
-	var blocks []int // the items so far that allocate or free, by address; they do not overlap
+	var blocks []int // the indexes of the items so far that allocate or free, sorted by address; they do not overlap
 	for i := range items {
 		x := &items[i]
 		// An item may touch a block that an earlier item allocates or frees only by writing into the new block. Such a write needs
@@ -202,7 +204,8 @@ func (c *Company) validateItems(format int, m *message.Message, items []message.
 	return nil
 }
 
-// findOverlap returns the position of x among blocks, and the earliest of those items that has bytes in common with x, or -1.
+// findOverlap searches blocks, which has the indexes of the items that allocate or free, sorted by address. It returns the position
+// at which x would be inserted, and the index of the earliest of those items that has bytes in common with x, or -1.
 func findOverlap(items []message.Item, blocks []int, x *message.Item) (position, item int) {
 	from := sort.Search(len(blocks), func(i int) bool { // the first block that ends after the start of x
 		b := &items[blocks[i]]
@@ -236,6 +239,7 @@ func (c *Company) validateItem(format int, m *message.Message, i int, x *message
 		return c.validateBlock(format, m, x)
 	}
 
+	// Check the access as if it were a READ or WRITE of its own.
 	request := c.itemRequest(m, x)
 	off, _, refused := c.locate(request, n)
 	if refused != nil {
@@ -247,7 +251,7 @@ func (c *Company) validateItem(format int, m *message.Message, i int, x *message
 	} else {
 		refused = c.checkReadable(request, off)
 		if refused == nil {
-			refused = c.checkByteLocks(request, off, n, false)
+			refused = c.checkByteLocks(request, off, n, false) // false: the item only reads
 		}
 	}
 	if refused != nil {
@@ -312,7 +316,7 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 			if x.Kind == message.SetKey && len(x.Data) > 0 {
 				at, places = places[0], places[1:]
 			}
-			c.setKey(e, x, at)
+			c.setKey(e, x, at) // also for a removal, a new deadline or a move
 			c.logKey(e, m, x.Key, uint64(len(x.Data)))
 			continue
 		case x.Kind == message.TakeBlock || x.Kind == message.FreeBlock:
@@ -353,7 +357,7 @@ func strongerAcks(a, b message.Acks) message.Acks {
 }
 
 // validateBlock validates a TakeBlock or FreeBlock. A block to allocate was reserved earlier, under a separate transaction whose home
-// is here, so that it is reclaimed if this one never commits.
+// is here, so that it is reclaimed if this one never commits. x.Of names that separate transaction.
 func (c *Company) validateBlock(format int, m *message.Message, x *message.Item) *Result {
 	r, ok := c.recordContaining(x.Address)
 	exists := ok && c.addr(r.at) == x.Address && r.size == x.Size
@@ -362,7 +366,8 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 		return &refused
 	}
 
-	// A block of a run can be freed here only while it is open (live), which is when its node may have handed it out.
+	// A block of a run can be freed here only while it is open (live), which is when its node may have handed it out. Every mark
+	// except unconfirmed, which is for a block that waits for its name, says that the block belongs to a run.
 	inRun := r.mark != noMark && r.mark != unconfirmed
 	freesRunBlock := x.Kind == message.FreeBlock && inRun && format >= message.RunTransactionsFormat
 	if !exists || (freesRunBlock && !r.live()) {
@@ -381,7 +386,7 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 			message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
 		return &refused
 	}
-	if freesRunBlock {
+	if freesRunBlock { // as with FREE, the run's node first gets time to report whether it has handed the block out
 		return c.checkReportOverdue(r)
 	}
 	ordinary := r.state == message.Allocated && !r.isHome && r.mark == noMark
@@ -446,7 +451,7 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if refused := c.applyTime(e, m, items); refused != nil {
 		return *refused
 	}
-	data, refused := c.admitPrepared(e, m, items)
+	data, refused := c.admitPrepared(e, m, items) // evaluates the checks, and returns the encoded items to keep
 	if refused != nil {
 		return *refused
 	}
@@ -557,6 +562,7 @@ func (c *Company) abortPrepared(txn message.Txn) {
 	}
 
 	items, err := message.ParseItems(p.data)
+	// The items were parsed when the transaction was prepared, so an error is a defect.
 	if err != nil {
 		c.noteDefect("CHANGE2: %v", err)
 	}
@@ -592,6 +598,7 @@ func (f Config) checkItems(m *message.Message) *Result {
 		return wrong("LOOK is read-only; use CHANGE to commit changes")
 	}
 
+	// Edits, moves and deletions of ranges restrict what else the request may contain.
 	if refused := cmp.Or(checkEdit(m, items), checkMove(m, items), checkDropKeys(m, items)); refused != nil {
 		return refused
 	}
@@ -609,7 +616,8 @@ func (f Config) isOtherCompany(id uint64) bool {
 	return id != 0 && id <= message.MaxCompany && id != uint64(f.ID)
 }
 
-// loadChanges reads what Snapshot.writeChanges wrote.
+// loadChanges reads the keys, the prepared transactions and the decisions from a Raft snapshot, as Snapshot.writeChanges wrote them.
+// In all load functions, the arguments of r.num are the largest valid value and a name for error messages.
 func (c *Company) loadChanges(r *reader) {
 	c.loadKeys(r)
 	c.tables.dropped.Loaded = c.index // a snapshot does not say when keys were removed, so assume that it was just now
@@ -638,6 +646,7 @@ func (c *Company) loadPrepared(r *reader) {
 		r.fail("prepared transaction %s is corrupt or out of order: %v", p.txn, err)
 	}
 
+	// Read the address of each value that the items set, and reserve its space again.
 	for i := range items {
 		if x := &items[i]; needsPlace(x) && r.err == nil {
 			at := message.Addr(r.num(math.MaxUint64, "address of a value"))

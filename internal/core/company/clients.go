@@ -29,7 +29,8 @@ type client struct {
 	lastSeen uint64 // the company's clock at its last request
 	w        *replyWindow
 
-	// since is the table's eviction horizon when this entry was made. Later evictions have removed none of this client's replies.
+	// since is the table's eviction horizon (when the newest evicted reply was last used) at the time that this client was added.
+	// Later evictions have removed none of this client's replies, so mayHaveEvicted judges its retries by this older horizon.
 	since   evicted.Horizon
 	attempt message.Attempt // the attempt that stored the replies
 }
@@ -51,10 +52,11 @@ type clients struct {
 	lru        *list.List                         // least recently used first
 	replyCount int                                // over all clients
 
-	format7  bool // an entry of format 7 was applied, so evictions are recorded
-	limit    int  // replaces MaxClients from format 7 on
-	byClient bool // the last entry's format leaves tombstones for client IDs: EVICTED6
-	evicted  evicted.Set
+	// ApplyTo sets format7 and byClient from the format of each entry.
+	format7  bool        // an entry of format 7 was applied, so evictions are recorded
+	limit    int         // the configured number of clients, which applies from format 7 on if it is below MaxClients
+	byClient bool        // evicting a client that sent no Attempt leaves a tombstone for its client ID: EVICTED6
+	evicted  evicted.Set // the horizons, and the tombstones: hashes of the idempotency keys whose replies were evicted
 }
 
 func newClients(limit int) clients {
@@ -76,7 +78,7 @@ func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	s.lru.MoveToBack(e)
 	c := e.Value.(*client)
 	c.lastSeen = clock
-	if c.w.gen != s.gen {
+	if c.w.gen != s.gen { // a snapshot shares the window, so copy it
 		c.w = &replyWindow{gen: s.gen, low: c.w.low, replies: c.w.replies.clone()}
 	}
 	return c.w
@@ -99,8 +101,10 @@ func (s *clients) noteAttempt(a message.Attempt) {
 	}
 
 	c.attempt = evicted.Join(c.attempt, a) // keeps the key, and notes whether more than one attempt has used it
+	// Join ignores an attempt without an idempotency key. Keep its ID anyway: evict can then tell the client from an older sender,
+	// whose Attempt is empty, and leaves no tombstone for it.
 	if s.byClient && c.attempt.ID == 0 {
-		c.attempt.ID = a.ID // an ID without a key says that no tombstone is needed
+		c.attempt.ID = a.ID
 	}
 }
 
@@ -125,6 +129,7 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 		return false
 	}
 
+	// Refuses compares the request's age with the horizon, and looks for a tombstone of its key. MayHaveLost covers recoveries.
 	since := s.evicted.Replies
 	if e := s.byID[m.Client]; e != nil {
 		since = e.Value.(*client).since
@@ -148,7 +153,7 @@ func (s *clients) evict(e *list.Element, clock uint64) {
 	delete(s.byID, c.id)
 }
 
-// expire evicts the clients that have been idle for longer than retention.
+// expire evicts the clients that have been idle for longer than retention, and removes the tombstones that are as old.
 func (s *clients) expire(clock uint64) {
 	for e := s.lru.Front(); e != nil && clock-e.Value.(*client).lastSeen > retention; e = s.lru.Front() {
 		s.evict(e, clock)

@@ -10,6 +10,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the primitives that encode and decode a company's state. A Raft snapshot stores the encoding in checksummed
+// frames. A heap snapshot, the kind that users take, cuts it into chunks, which successive snapshots share if they are equal.
+
 func corrupt(format string, args ...any) error {
 	return message.Errorf(message.Corrupt, "invalid Raft snapshot of a company: "+format, args...)
 }
@@ -20,7 +23,8 @@ type writer struct {
 	stream  *image.Stream // the same as out, for a heap snapshot; otherwise nil
 	scratch []byte
 	err     error
-	// keys, if it is set, is called in place of writing the rows of the keys.
+	// keys, if it is set, is called in place of writing the rows of the keys. A heap snapshot sets it, to store the keys as a
+	// separate tree of chunks (heapsnapshot.go).
 	keys func()
 }
 
@@ -35,7 +39,7 @@ func writeFrames(out io.Writer, write func(*writer)) (int64, error) {
 	return frames.End()
 }
 
-// mark ends an element of the state. The stream prefers to cut chunks at such boundaries.
+// mark ends an element of the state. A heap snapshot prefers to cut chunks at such boundaries, and a Raft snapshot ignores them.
 func (w *writer) mark() {
 	if w.stream != nil {
 		w.stream.Mark()
@@ -151,7 +155,7 @@ func (r *reader) txn() (t message.Txn) {
 	return t
 }
 
-// end reads the last frame.
+// end verifies that the stream ends here, and returns the reader's first error.
 func (r *reader) end() error {
 	if r.err == nil {
 		r.check(r.in.End())

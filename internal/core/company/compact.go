@@ -14,6 +14,9 @@ import (
 // Compaction returns the gaps between values to the company. A value of a page or more has its pages to itself, so it never moves:
 // the free pages around it are cut out of its arena. Smaller values move into new arenas that they fill. docs/design/memory.md has
 // the design.
+// c.tables.space tracks the gaps, which are the free ranges inside the arenas. Its Len counts them, Free is their total size, and
+// Whole is the part of that in entirely free pages. StoredSize is the memory of a key and its value together.
+//
 //
 // The leader plans a pass over the company (Compaction), and logs it as a series of short steps, each a COMPACT request.
 //
@@ -37,12 +40,13 @@ const (
 	scanKeys  = 2048      // how many keys are scanned while the company cannot apply entries
 )
 
-// gapLimit is the free space in the arenas at which a pass is due.
+// gapLimit is the free space in the arenas at which a pass is due. A configured threshold, if there is one, replaces the formula.
 func (c *Company) gapLimit() uint64 {
 	return cmp.Or(uint64(c.thresholds.CompactionBytes), max(arenaSize, c.InTables()/gapShare))
 }
 
-// NeedsCompaction reports, in constant time, whether the leader should begin a pass.
+// NeedsCompaction reports, in constant time, whether the leader should begin a pass. A company that is frozen for a snapshot would
+// refuse the steps.
 func (c *Company) NeedsCompaction() bool {
 	return c.freeze.token == 0 && c.tables.space.Free() >= c.gapLimit()
 }
@@ -51,12 +55,13 @@ func (c *Company) NeedsCompaction() bool {
 // the company, for a short read; entries may be applied between two such calls. If view stops calling its argument, the pass ends.
 func Compaction(view func(func(*Company))) iter.Seq[*message.Message] {
 	return func(yield func(*message.Message) bool) {
-		var gaps int // bounds the trimming while writers keep leaving new gaps
-		var step uint32
+		var gaps int    // bounds the trimming while writers keep leaving new gaps
+		var step uint32 // the StoredSize of the keys that one step names
 		view(func(c *Company) {
 			gaps = c.tables.space.Len()
 			step = cmp.Or(uint32(c.thresholds.CompactionBytes), stepBytes)
 		})
+		// holds evaluates a condition on the company's present state.
 		holds := func(condition func(*Company) bool) (ok bool) {
 			view(func(c *Company) { ok = condition(c) })
 			return ok
@@ -76,7 +81,7 @@ func Compaction(view func(func(*Company))) iter.Seq[*message.Message] {
 			return
 		}
 		for all := listSmallValues(view); len(all) > 0; {
-			m := message.New(message.COMPACT)
+			m := message.New(message.COMPACT) // its CheckKey items only carry the keys, and check nothing
 			for size := uint32(0); size < step && len(all) > 0; all = all[1:] {
 				m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: []byte(all[0].key)})
 				size += all[0].storedSize
@@ -149,8 +154,8 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 	all = slices.CompactFunc(all, func(a, b movedValue) bool { return a.At == b.At }) // a key that is named twice moves once
 
 	// Find the whole pages that moving the values would vacate. Each value is widened by the gaps next to it.
-	var size, stored, vacated uint64
-	var run block.Extent // adjacent values and gaps, within the pages of these values
+	var size, stored, vacated uint64 // the footprints of the values, their StoredSize, and the bytes of the vacated pages
+	var run block.Extent             // adjacent values and gaps, within the pages of these values
 	for _, v := range all {
 		from, to := v.At, v.Extent().End()
 		if gap, ok := c.tables.space.Contains(from - 1); ok {
@@ -170,6 +175,7 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 	}
 	vacated += run.Pages().Size
 
+	// The vacated pages must exceed the pages of the new arena by the minimum gain.
 	newPages := (size + pageMask) &^ pageMask
 	if vacated <= newPages+stored/minGain {
 		return nil
@@ -177,7 +183,7 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 	return all
 }
 
-// compact applies COMPACT. Without keys, it trims the largest gaps.
+// compact applies COMPACT. With keys, it moves their values. Without keys, it cuts the largest runs of free pages out of the arenas.
 func (c *Company) compact(_ *entry, m *message.Message) Result {
 	if len(m.Data) > 0 {
 		c.moveValues(c.valuesToMove(m))
@@ -210,8 +216,8 @@ func (c *Company) moveValues(all []movedValue) {
 
 		c.pages.Zero(c.off(old.Addr), old.Size)
 		c.checkArenas(c.tables.space.Give(old))
-		gap, _ := c.tables.space.Contains(old.Addr)
-		c.trimArenas(gap.Pages())
+		gap, _ := c.tables.space.Contains(old.Addr) // the old space, merged with the gaps around it
+		c.trimArenas(gap.Pages())                   // release the gap's whole pages
 
 		v.At = at
 		at += message.Addr(old.Size)

@@ -72,8 +72,8 @@ type Company struct {
 	space      *block.Space           // the free addresses of the window
 	records    ordered.Tree[record]   // the extents that are not free, by address
 	links      ordered.Tree[*txnLink] // the transactions of spanning allocations and reservations, by address
-	linksByTxn ordered.Tree[*txnLink]
-	pages      *pagestore.Store // the bytes of allocations and values
+	linksByTxn ordered.Tree[*txnLink] // the same links, by transaction
+	pages      *pagestore.Store       // the bytes of allocations and values
 	leases     *leases.Table
 	maps       ordered.Tree[*message.Mapping] // by address; the values are immutable
 	runs       ordered.Tree[*run]             // by node and number
@@ -153,6 +153,7 @@ func (c *Company) Status() Status { return c.StatusIn(message.KeyCostsFormat) }
 // StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
 	return Status{
+		// c.used includes whole arenas. Their free pages take no memory, so only the part of the keys' cost beyond them is added.
 		Used:        c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()),
 		Capacity:    c.cfg.Capacity,
 		LargestFree: c.largestAllocation(format),
@@ -189,7 +190,7 @@ func (c *Company) extent(r record) Extent {
 		x.State, x.Home = message.Reserved, 0
 		return x
 	}
-	if r.linked() {
+	if r.linked() { // a reservation, or an extent of an allocation that spans companies
 		t := c.linkAt(r.at)
 		x.Txn = t.txn
 		x.Home = t.start
@@ -247,6 +248,7 @@ func (p Pending) Key() PendingKey { return PendingKey{p.Txn, p.State} }
 // Pending lists the unfinished transactions, each kind in order of ID. The leader drives them to completion.
 func (c *Company) Pending() []Pending {
 	var all []Pending
+	// The three kinds are the reserved or freeing extents, the prepared transactions, and the commit decisions.
 	ordered.Ascend(c.linksByTxn, func(t *txnLink) bool {
 		if r, _ := c.recordAt(t.at); r.state == message.Reserved || r.state == message.Freeing {
 			all = append(all, Pending{

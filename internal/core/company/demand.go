@@ -13,7 +13,7 @@ import (
 const valueSlack = 3
 
 // Demand is what a key with a value of this size adds to the argument of SpaceForValues. It allows for the longest key. The key's cost
-// is divided by valueSlack, rounding up, because SpaceForValues multiplies the whole sum by it.
+// (its bytes and keyOverhead) is divided by valueSlack, rounding up, because SpaceForValues multiplies the whole sum by it.
 func Demand(size int) uint64 {
 	return block.Footprint(uint64(size)) + (keyOverhead+message.MaxKey+valueSlack-1)/valueSlack
 }
@@ -31,7 +31,7 @@ func SpaceFor(m *message.Message) uint64 {
 	switch m.Op {
 	case message.MALLOC, message.RESERVE:
 		return m.Size + 2*message.PageSize // the extra pages allow for rounding to whole pages
-	case message.RUN:
+	case message.RUN: // preallocates up to Count blocks
 		q := m.RunRequest()
 		count := min(q.Count, message.WindowSize/message.PageSize)
 		return count * (block.Footprint(q.BlockSize) + 2*message.PageSize)
@@ -42,7 +42,7 @@ func SpaceFor(m *message.Message) uint64 {
 		return 0
 	case message.BATCH:
 		return batchSpace(m)
-	case message.CAPACITY:
+	case message.CAPACITY: // a lower capacity can take away all free space
 		return message.WindowSize
 	case message.CHANGE, message.PREPARE:
 		items, _ := message.ParseItems(m.Data)
@@ -51,7 +51,7 @@ func SpaceFor(m *message.Message) uint64 {
 			switch x := &items[i]; x.Kind {
 			case message.SetKey:
 				values += Demand(keyupdate.MaxSize(x))
-			case message.EditKey:
+			case message.EditKey: // the size of the edited document is not known here
 				values += Demand(message.MaxValue)
 			}
 		}

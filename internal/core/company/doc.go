@@ -19,6 +19,9 @@
 //   - A session is the lifetime of one process of a node. Its number increases with every start. Leases and runs belong to sessions.
 //   - A run is a set of small blocks that the company preallocates for a node, which then hands them out to clients by itself.
 //   - The company's clock is the sum of the elapsed times that leaders record in the entries, so all owners agree on it.
+//   - A mapping is an allocation that programs have mapped into their memory. Pages that they may hold are lent to them (a loan).
+//   - A prepared transaction has passed its checks here, and holds locks until its home decides whether it commits.
+//   - A table's slots can move to another company. The table's placement record, which is a key too, says where each slot is.
 //   - Format N is the cluster's data format, which `upgrade` raises. Each entry is applied by the rules of the format that it records,
 //     so that a replay gives the same results. A comparison with a constant such as message.TagsFormat selects between such rules.
 //
@@ -29,7 +32,10 @@
 //
 // A check that returns a *Result returns nil if the request may proceed, and otherwise the refusal. An address inside the window has
 // two shorter forms: off is its distance from the window's base in bytes, and a uint32 named at is that distance in units of 16 bytes.
-// Constants whose names begin with "planted" are false, except in builds that inject bugs (plant.go).
+// The counter Company.tables.newest is the highest version that the company has issued for any key. A label such as KEYS2 names an
+// invariant, which a comment cites at the code that upholds it. Company.log feeds the operation log that users see, not the Raft
+// log. A read puts the index of the last applied entry into its reply (Result.Index), also into most refusals. Constants whose
+// names begin with "planted" are false, except in builds that inject bugs (plant.go).
 //
 // # Entry points
 //

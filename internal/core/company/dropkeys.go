@@ -35,7 +35,7 @@ func checkDropKeys(m *message.Message, items []message.Item) *Result {
 	return nil
 }
 
-// dropKeys applies a DropKeys whose request has been admitted. It needs no space (KEYS2).
+// dropKeys applies x, a DropKeys for the range [x.Key, x.Last), after its request has passed its checks. It needs no space (KEYS2).
 func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result {
 	// The client may ask to keep the deletions out of the change feed, which watchers read. Only a dropped table allows that.
 	quiet := x.Value == message.DropQuietly && c.isDropped(x.Key)
@@ -45,8 +45,9 @@ func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result
 		expected := min(c.tables.keys.Count(x.Key, x.Last), message.MaxItems)
 		e.Keys = slices.Grow(e.Keys, int(expected))
 	}
-	maxKeyBytes = cmp.Or(uint64(c.thresholds.DropKeyBytes), maxKeyBytes)
+	maxKeyBytes = cmp.Or(uint64(c.thresholds.DropKeyBytes), maxKeyBytes) // a configured threshold replaces both limits
 
+	// DeleteFirst calls the function for each key that it deletes, and returns the space of their values.
 	deleted, values := c.tables.keys.DeleteFirst(x.Key, x.Last, maxKeyBytes, func(key []byte, k keytree.Entry) {
 		c.tables.keyBytes -= keyCost(key)
 		if !quiet {
@@ -58,7 +59,7 @@ func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result
 	}
 
 	if deleted > 0 {
-		c.tables.dropped.Note(x.Key, e.index)
+		c.tables.dropped.Note(x.Key, e.index) // tells later reads when keys were last removed
 		c.logKey(e, m, x.Key[:message.TableID], 0)
 	}
 	return WithView(Result{}, message.DropKeysReply{Deleted: uint64(deleted), Left: c.tables.keys.Count(x.Key, x.Last)})

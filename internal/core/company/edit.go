@@ -56,7 +56,8 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	keepHash := e.format >= message.DedupFormat && m.Low == 1
 	skipHash := e.NoWaiter && !keepHash
 
-	// next is the merged document. The error of the merge is reported only after the checks, below.
+	// next is the merged document, or nil if the document already has the edit. The error of the merge is reported only after the
+	// checks, below. done builds the reply to a successful edit.
 	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, skipHash)
 	done := func(version uint64) Result {
 		reply := message.ChangeReply{Applied: true, Version: version, HasHash: keepHash}
@@ -68,7 +69,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	if err == nil && next == nil { // a duplicate (EDIT1), whose checks passed when it was first applied
 		return done(version)
 	}
-	c.tables.mergeBuf = next
+	c.tables.mergeBuf = next // the next edit reuses the memory
 
 	// A failed check takes precedence over a failed merge.
 	for i := range items {
@@ -88,8 +89,9 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	x.Data = next
 
 	// Each edit adds to the document's history, so even a removal can make the stored document larger. A full company accepts such an
-	// edit if the content does not grow. That exemption ends once the reserve is exceeded, because history must not fill the arenas
-	// that locks have opened beyond it: KEYS5.
+	// edit if the content does not grow: noNewContent tells placeNow so. The pages for that come from the reserve, a margin beyond
+	// the capacity. Locks may exceed even the reserve (KEYS5). Once it is exceeded, edits lose their exemption, so that history
+	// cannot fill the space that was opened for locks.
 	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
 	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) {
 		noNewContent = nil
@@ -123,7 +125,8 @@ func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
 	return k.Version, c.tables.readBuf
 }
 
-// restoreReport rebuilds the report of an edit, which a stored reply omits, if the document still remembers the edit.
+// restoreReport rebuilds the report of an edit, which a stored reply omits, if the document still remembers the edit. m is a retry,
+// and r is its stored reply, whose Data gets the report. It does nothing for other requests.
 func (c *Company) restoreReport(m *message.Message, r *Result) {
 	if m.Op != message.CHANGE || r.Code != message.Done || !m.Txn.IsZero() {
 		return

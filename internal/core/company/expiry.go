@@ -25,7 +25,7 @@ func (c *Company) NextDeadline() uint64 { return c.tables.keys.NextDeadline() }
 func (c *Company) expires() bool {
 	found := c.NextDeadline() != 0
 	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
-		found = found || p.time != 0
+		found = found || p.time != 0 // a transaction has a time only if one of its items has a TTL
 		return !found
 	})
 	return found
@@ -59,8 +59,9 @@ func (c *Company) extendKey(x *message.Item) {
 	}
 }
 
-// expiryBlocker returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. The range lock of a listing does not
-// count, because it relies on no key, and the listing's own reads wait until expired keys are removed.
+// expiryBlocker returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. A listing of keys locks its range
+// only to exclude writers (readsNothing). That lock does not count, because it relies on no key, and the listing's own reads wait
+// until expired keys are removed.
 func (c *Company) expiryBlocker(key string) (p *preparedTxn) {
 	// Look among the locks on single keys first, and then among the locks on ranges, which are ordered by their start.
 	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(l keyLock) bool {
@@ -117,8 +118,8 @@ func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) 
 		return nil
 	}
 
-	// Finding overdue keys walks the ranges, so the budget must allow the request first. The work is charged here only if the request
-	// is refused, because admit charges a request that proceeds.
+	// Finding overdue keys walks the ranges, so the entry's work budget (budget.go) must allow the request first. The work is
+	// charged here only if the request is refused, because a request that proceeds is charged later, with its checks.
 	work, refused := c.checkBudget(e, items)
 	if refused != nil {
 		return refused
@@ -160,7 +161,7 @@ func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
 
 // removeExpired removes a key that exists, and reports expiry as the cause in its KeyChange.
 func (c *Company) removeExpired(e *entry, key []byte) {
-	c.setKeyAs(e, &message.Item{Kind: message.DropKey, Key: key}, 0, 0)
+	c.setKeyAs(e, &message.Item{Kind: message.DropKey, Key: key}, 0, 0) // a removal needs no address and no new version
 	e.Keys[len(e.Keys)-1].Cause = message.CauseExpired
 }
 
@@ -194,7 +195,7 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 
 	if r.Value > 0 {
 		c.log(e, m, 0, 0)
-		c.noteChange(m.Op, 0)
+		c.noteChange(m.Op, 0) // for viewers of the heap; log does that only for an operation with an address
 	}
 	return r
 }
@@ -203,7 +204,7 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 // prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 	maxKeys := limit * c.reapBatch()
-	// A frozen company refuses REAP, so there is no point in sending one, unless the freeze has a deadline.
+	// A company that is frozen for a snapshot refuses REAP, so there is no point in sending one, unless the freeze has a deadline.
 	if c.freeze.token != 0 {
 		if c.freeze.until == 0 {
 			return nil
@@ -236,12 +237,13 @@ func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
 		return nil
 	}
 
-	// Read has no clock, so add the times to its reply.
+	// Read has no clock, so add the times to its reply: the time that is left for a GET, and the present time for a SCAN, whose
+	// rows have deadlines.
 	a := c.Read(m)
 	switch {
 	case m.Op == message.GET && Deadline(a) != 0:
 		got := a.GetReply()
-		got.Live = false // Live and the deadline share the field Token, so the view may have mistaken one for the other
+		got.Live = false // Read put the deadline into Token, which the view also decodes as the flag Live
 		got.LeftMS = Deadline(a) - now
 		message.Set(a, got)
 	case m.Op == message.SCAN && c.NextDeadline() != 0:

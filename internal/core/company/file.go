@@ -8,6 +8,9 @@ import (
 
 // A mapping can be a POSIX shared memory object (message.File). Such an object is resized in place, so it is created with free
 // addresses after it, and other allocations use those addresses last.
+//
+// Here "File" always means such an object. A mapping has its File's attributes, such as the size that programs see. Its members are
+// the nodes whose programs use it, and the pages that those programs may hold are lent to them (mapping.go).
 
 // followsFile reports whether a is the first page after a File. takeAddresses avoids such pages, which the File needs to grow.
 func (c *Company) followsFile(a message.Addr) bool {
@@ -15,7 +18,8 @@ func (c *Company) followsFile(a message.Addr) bool {
 	return x != nil && x.File != nil
 }
 
-// fileStep applies MapCreate, which allocates one page for a new, empty File, and MapChange. m.Value is the step.
+// fileStep applies two steps of MAP, which m.Value selects. MapCreate allocates one page for a new, empty File, and MapChange
+// changes an existing one. s is the decoded data of m.
 func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Result {
 	if s.File == nil || s.Member.Node >= message.MaxNodes {
 		return *wrong("MAP at %s lacks the attributes of the shared memory object, or names an invalid node", m.Address)
@@ -31,7 +35,7 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 	if !c.fits(e, message.PageSize) {
 		return c.outOfMemory(e, message.PageSize)
 	}
-	a, ok := c.space.TakeWithHeadroom(c.cfg.Capacity)
+	a, ok := c.space.TakeWithHeadroom(c.cfg.Capacity) // one page, with free addresses after it to grow into
 	if !ok {
 		return c.outOfMemory(e, message.PageSize)
 	}
@@ -65,7 +69,7 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	maxFootprint := oldFootprint + next.Size&^pageMask
 	grows := newFootprint > oldFootprint
 	switch {
-	case coherence.Exhausted(old): // the mapping's remaining epochs are reserved for its members to leave
+	case coherence.Exhausted(old): // each change uses up an epoch number, and the last ones are reserved for the members to leave
 		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`",
 			x.Address, x.Address)
 	case grows && !c.fits(e, newFootprint-oldFootprint), x.Scratch() && x.Size > x.Reserve:
@@ -103,6 +107,7 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	return c.storeFile(e, m, x)
 }
 
+// storeFile stores a new or changed mapping, and reports the change.
 func (c *Company) storeFile(e *entry, m *message.Message, x *message.Mapping) Result {
 	e.Mapped = true
 	c.maps.ReplaceOrInsert(x)

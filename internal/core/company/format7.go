@@ -11,8 +11,13 @@ import (
 // From data format 7 on, a company keeps more about past requests: which replies it has evicted (package evicted), the version that
 // each ended transaction issued, and the versions of live documents that a leader may have lost (liveLog).
 //
-// A Raft snapshot stores all of that in one section, which this file writes and reads. A heap snapshot omits the section: released
-// clients must be able to read heap snapshots, and a restore discards the history that the section describes.
+// Two terms are used below. A horizon is the time up to which replies may be gone, so that retries of older requests must be
+// refused. A gap is a range of versions, between Before and Version, that a leader issued from its memory and may not have
+// logged.
+//
+// A Raft snapshot stores these records in one section. This file has two small methods for the horizons, and then the code that writes
+// and reads the section. A heap snapshot omits the section: released clients must be able to read heap snapshots, and a restore
+// discards the history that the section describes.
 
 // RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys. ok is false before format 7.
 func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
@@ -20,7 +25,8 @@ func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
 	return set.Replies.Window(c.clock), set.Keys.Window(c.clock), c.clients.format7
 }
 
-// NoteLostReplies is called after a recovery, which may have lost any recent reply (EVICTED5).
+// NoteLostReplies is called after a recovery, which may have lost any recent reply. It moves the horizon for recoveries to the
+// present (EVICTED5).
 func (c *Company) NoteLostReplies() {
 	if c.clients.format7 { // otherwise the Raft snapshot would not carry the horizon to the other replicas
 		c.clients.evicted.Recovery = evicted.Horizon(c.clock + 1) // a Horizon is a time plus 1, so that 0 can mean none
@@ -30,6 +36,7 @@ func (c *Company) NoteLostReplies() {
 // writeFormat7 writes the section. It has no counts or IDs for clients and ended transactions: it extends the lists that the snapshot
 // has written earlier, in the same order.
 func (s *Snapshot) writeFormat7(w *writer) {
+	// For each client: the horizon when it was added, the hash of its idempotency key, and the ID of its attempt.
 	for _, c := range s.clients {
 		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))
 	}
@@ -40,6 +47,8 @@ func (s *Snapshot) writeFormat7(w *writer) {
 		return w.err == nil
 	})
 
+	// The term of the leader that last wrote documents back, that leader's gap, which is still open, and the gaps of earlier
+	// leaders.
 	w.num(s.live.term, s.live.open.Before, s.live.open.Version, uint64(len(s.live.lost)))
 	for _, x := range s.live.lost {
 		w.num(x.Before, x.Version)
@@ -47,6 +56,7 @@ func (s *Snapshot) writeFormat7(w *writer) {
 }
 
 // loadFormat7 reads what writeFormat7 wrote. The clients and the ended transactions must be loaded already.
+// The arguments of r.num are the largest valid value and a name for error messages.
 func (c *Company) loadFormat7(r *reader) {
 	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
 		x := e.Value.(*client)

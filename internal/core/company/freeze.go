@@ -50,7 +50,7 @@ func (c *Company) checkFreeze(m *message.Message) *Result {
 	case message.SNAP, message.TERM, message.RELEASE, message.EXPIRE:
 		return nil
 	case message.MAP:
-		if m.Value == message.MapJoin || m.Value == message.MapExpire || m.Value == message.MapReturn {
+		if m.Value == message.MapJoin || m.Value == message.MapExpire || m.Value == message.MapReturn { // Value is the step
 			return nil
 		}
 		usesPages := m.Value == message.MapLend || m.Value == message.MapSave || m.Value == message.MapChange
@@ -58,10 +58,11 @@ func (c *Company) checkFreeze(m *message.Message) *Result {
 			return nil
 		}
 	case message.LEASE:
-		if m.Flags&message.Exclusive == 0 {
+		if m.Flags&message.Exclusive == 0 { // a lease only for reading
 			return nil
 		}
 	case message.COMMITPREPARED, message.ABORT, message.OUTCOME, message.FINISH:
+		// A transaction that has a link would free an extent here, which is a visible change.
 		if _, allocates := c.linkOf(m.Txn); !allocates {
 			return nil
 		}
@@ -104,11 +105,11 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 			c.prepared.Len(), c.cfg.ID)
 
 	case m.Value == message.SnapCapture || m.Value == message.SnapCaptureHeld:
-		if m.Value == message.SnapCapture {
+		if m.Value == message.SnapCapture { // SnapCaptureHeld leaves the company frozen
 			c.freeze = writeFreeze{}
 		}
 		cut := Moment{m.Token, c.capture()}
-		cut.oneStream = e.format < message.KeyChunksFormat
+		cut.oneStream = e.format < message.KeyChunksFormat // older formats store the keys inline, not as a separate tree
 		e.Cuts = append(e.Cuts, cut)
 		c.log(e, m, 0, 0)
 	}
@@ -118,8 +119,8 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 }
 
 // checkWriteBacks refuses a freeze while a lease holder or a mapping may have newer bytes than the company: HOLD2. A freeze
-// without a deadline (m.Length is 0) is for a restore, which frees every allocation. That also requires that no mapping has a member
-// present (MAP3).
+// without a deadline (m.Length is 0) is for a restore, which frees every allocation. It is therefore also refused while any mapping
+// is attended, which means that a node is still using it (MAP3).
 func (c *Company) checkWriteBacks(m *message.Message) *Result {
 	for _, x := range c.Mappings() {
 		if m.Length == 0 && x.Attended() {
@@ -127,6 +128,7 @@ func (c *Company) checkWriteBacks(m *message.Message) *Result {
 		}
 	}
 
+	// In the whole window, programs may hold pages only for reading, and no lease may be a write-back lease.
 	window := uint64(c.cfg.Limit - c.cfg.Base)
 	if refused := c.checkLoans(m.Op, 0, window, message.LentToRead); refused != nil {
 		return refused

@@ -16,7 +16,7 @@ import (
 // MapSource is what a heapmap.Map is built from: a company's extents at one instant.
 type MapSource struct {
 	figures heapmap.Map             // the totals, without the ranges
-	extents *Company                // has only the configuration, the records, their links and their names
+	extents *Company                // a partial copy, with only the configuration, the records, their links and their names
 	heads   map[message.Addr][]byte // the first bytes of each block, if the heap is small
 }
 
@@ -53,6 +53,7 @@ func (c *Company) heads() map[message.Addr][]byte {
 	ordered.Ascend(c.records, func(r record) bool {
 		if r.isAllocation() {
 			m := message.New(message.READ)
+			// The READ names no caller, and fails in the cases above, so they need no checks here.
 			m.Address = c.addr(r.at)
 			m.Size = min(c.backed(r), heapmap.HeadSize)
 			if a := c.Read(m); a.Status == message.Done {
@@ -81,10 +82,11 @@ func (s *MapSource) Map() heapmap.Map {
 		if tag.At < r.at {
 			tag = c.nextName(r.at)
 		}
-		if tag.At == r.at && tag.Wait == waitNone {
+		if tag.At == r.at && tag.Wait == waitNone { // a name is shown only once the directory has confirmed it
 			x.Name = tag.Name
 		}
-		if r.state != message.Tabled { // TableBytes begins as all stored bytes; without the blocks, the tables remain
+		// TableBytes begins as all stored bytes. Subtracting every record that is not an arena leaves the bytes of the tables.
+		if r.state != message.Tabled {
 			m.TableBytes = remaining(m.TableBytes, c.backed(r))
 		}
 
@@ -111,15 +113,15 @@ func (c *Company) nextName(from uint32) nameTag {
 func (c *Company) rangeOf(r record) heapmap.Range {
 	x := heapmap.Range{Address: c.addr(r.at), Length: block.Footprint(r.size)}
 	switch {
-	case r.state == message.Tabled:
+	case r.state == message.Tabled: // an arena
 		x.ArenaBytes = x.Length
-	case r.state == message.Reserved || !r.live():
+	case r.state == message.Reserved || !r.live(): // a block that has no owner yet
 		x.ReservedBytes = x.Length
 	default:
 		x.State = r.state
 		x.Blocks = 1
 		x.BlockBytes = c.backed(r)
-		if r.linked() {
+		if r.linked() { // the allocation spans companies
 			link := c.linkAt(r.at)
 			x.Home, x.Parts = link.start, link.blocks
 		}

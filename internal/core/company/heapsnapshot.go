@@ -22,7 +22,7 @@ type SnapshotRoot = image.Company
 // ParseSnapshotRoot decodes a SnapshotRoot.
 func ParseSnapshotRoot(p image.Piece) (SnapshotRoot, error) { return image.ParseCompany(p) }
 
-// StoredCapacity returns the capacity that a company had, which its held pages did not exceed. It reads only the start of in.
+// StoredCapacity returns the capacity in a company's encoded state, rounded up to whole pages. It reads only the start of in.
 func StoredCapacity(in io.Reader, id message.CompanyID) (uint64, error) {
 	c, r := New(Config{ID: id}), &reader{in: frame.NewReader(in)}
 	c.loadHead(r)
@@ -73,7 +73,8 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, cache *ChunkCache, root *Sn
 		w.err = cmp.Or(w.err, err)
 	}
 
-	// The subtree of keys interrupts the stream, so the state has three parts: before the keys, the keys, and after them.
+	// The subtree of keys interrupts the stream, so the state has three parts: before the keys, the keys, and after them. writeState
+	// calls w.keys when it reaches the keys. oneStream selects the layout of format 5, in which they stay in the stream.
 	if !s.oneStream && s.keys.Len() > 0 {
 		root.Keys = uint64(s.keys.Len())
 		w.keys = func() {
@@ -111,7 +112,8 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 		return &p
 	}
 
-	// The runs are gone, so their open blocks become ordinary allocations, and their other blocks are freed.
+	// The runs are gone, so their open blocks, which a node may have handed out, become ordinary allocations. The blocks before
+	// x.next already are. Those from x.end on were never opened and are freed, as are those that a client has freed (dropped).
 	p.records = ordered.Clone(p.records)
 	ordered.Ascend(s.runs, func(x *run) bool {
 		for i, at := range x.blocks[x.next:] {
@@ -136,7 +138,7 @@ func (s *Snapshot) omitScratch() {
 			s.records = ordered.Clone(s.records)
 			s.tags = s.tags.clone()
 			s.records.Delete(record{at: uint32(off / message.Alignment)})
-			s.tags.End(uint32(off / message.Alignment))
+			s.tags.End(uint32(off / message.Alignment)) // removes its name
 			s.pages = s.pages.Without(off/message.PageSize, uint64(x.Pages()))
 		}
 		return true

@@ -29,7 +29,8 @@ func (c *Company) get(m *message.Message) *message.Message {
 	var x Result
 	k, found := c.tables.keys.Find(m.Data)
 	if !found {
-		// The reply for an absent key has a version too, which separates the key's past versions from its future ones.
+		// The reply for an absent key has a version too, which separates the key's past versions from its future ones. A watcher
+		// uses it to tell which changes are news.
 		newest, index := c.absentVersion(m.Data)
 		x = WithView(Result{Index: index}, message.GetReply{Newest: newest})
 	} else {
@@ -58,9 +59,9 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	x := &items[0]
 	a := (&Result{Index: c.index}).Answer(m)
 
-	// A table that is being dropped refuses scans, except those of the client that drops it, which must find the remaining keys. The
-	// byte after the table's ID selects a key space, such as the users' keys. Only that client ends its range at the space 0xff,
-	// which follows all real ones.
+	// A table that is being dropped refuses scans, except those of the client that drops it, which must find the remaining keys.
+	// That client is recognized by the end of its range, x.Last. The byte after the table's ID selects a key space, such as the
+	// users' keys, and only that client ends its range at the space 0xff, which follows all real ones.
 	const afterAllSpaces = 0xff
 	withinTable := len(x.Key) > message.TableID && len(x.Last) > message.TableID && x.Last[message.TableID] != afterAllSpaces
 	if withinTable && c.isDropped(x.Key) {

@@ -21,7 +21,8 @@ import (
 //	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve. From format 8 on, the
 //	    change that crosses it still completes.
 //	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see moveExempt.
-//	KEYS5  From format 8 on, so is a change that only coordinates. The number and size of such keys bound it: see onlyCoordinates.
+//	KEYS5  From format 8 on, so is a change that only sets a lock or a pager's progress note. The number and size of such keys
+//	    bound the excess: see onlyCoordinates.
 //
 // All figures derive from the keys, the arenas and the prepared transactions, so a replica that loads a snapshot has the same.
 
@@ -51,7 +52,8 @@ func keyCost[K string | []byte](key K) uint64 {
 // reserveSize is how far the pages may exceed the capacity: KEYS3.
 func (c *Company) reserveSize() uint64 { return max(c.cfg.Capacity/reserveShare, minReserve) }
 
-// inUse returns the memory of the keys and of the pages that hold data. Free pages inside arenas are zero, so they take none.
+// inUse returns the memory of the keys (keyBytes) and of the pages that hold data. The entirely free pages inside arenas
+// (Space.Whole) are zero, so they take none.
 func (c *Company) inUse() uint64 { return c.pageBytes() - c.tables.space.Whole() + c.tables.keyBytes }
 
 // leftByKeys is how many more bytes of pages the keys allow. Without keys, the other checks of the capacity are the stricter ones.
@@ -105,7 +107,8 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 // exempt, which may be nil, reports whether the change is to be accepted although it grows the data. It is called only if the change
 // does not fit.
 func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]message.Addr, *Result) {
-	// First, try to place the values within the capacity. Before format 6, there is no other way.
+	// First, try to place the values within the capacity (pageBudget). Before format 6, there is no other way. failed is the item
+	// whose value did not fit, or nil.
 	places, failed := c.placeValues(items, c.fitsPages, nil)
 	if e.format < message.KeyCostsFormat {
 		if failed != nil {
@@ -132,21 +135,24 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 
 	// The company is full. Start again, and decide how far the change may exceed the capacity.
 	c.unplace(items, places)
-	// The reserve bounds only the pages, so the keys need a bound of their own. Without one, a client could keep growing the edit
-	// history of documents, which is exempt, and then replace it with keys in changes whose net growth is zero.
+	// The reserve bounds only the pages, so the keys need a bound of their own. Without one, a client could add keys forever. It
+	// would grow the edit history of a document, which a full company allows, and then delete the document and add keys of the same
+	// size in one change, whose net growth is zero.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
 	grows := g.total() > 0 || tooManyKeys
 	unlimited := func(uint64) bool { return true }
 	fits := c.fitsReserve // decides whether a new arena may be opened: KEYS3
 	switch {
-	case moveExempt(items): // KEYS4
+	case moveExempt(items): // KEYS4: a step of moving a table's slots between companies
 		fits = unlimited
 	case e.format >= message.LockReserveFormat && c.onlyCoordinates(items): // KEYS5
 		fits = unlimited
 	case grows && (exempt == nil || !exempt()):
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
 	case e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize):
-		fits = unlimited // with their padding, the values of one transaction can exceed the whole reserve
+		// The reserve still has space for one arena, so this is the change that may cross it (KEYS3). With their padding, the values
+		// of one transaction can exceed the whole reserve.
+		fits = unlimited
 	}
 
 	// A value overwrites the present one if it is no larger, and no other item changes the same key.
@@ -211,6 +217,7 @@ func contentSize(stored []byte) int {
 func (c *Company) shrinkValue(from, to block.Extent) {
 	c.freeValue(block.Extent{Addr: to.End(), Size: from.Size - to.Size})
 
+	// The arena can shrink only if the freed range reaches its end.
 	r, ok := c.recordContaining(to.End())
 	free, isFree := c.tables.space.Contains(to.End())
 	arena := c.extentOf(r)
@@ -229,6 +236,7 @@ func (c *Company) verifyKeyCosts() (err error) {
 		sum += keyCost(key)
 	}
 
+	// A prepared transaction is charged for the keys that it will set. p.places has one address for each value that needs space.
 	ordered.Ascend(c.prepared, func(p *preparedTxn) bool {
 		items, _ := message.ParseItems(p.data) // verifyChanges has checked them
 		_, changes := c.growthOf(items)

@@ -22,7 +22,7 @@ func (c *Company) Layout() *Layout {
 	}
 }
 
-// Space summarizes the layout. It walks all records, and may run concurrently with Apply.
+// Space summarizes which addresses are in use, for drawing. It walks all records, and may run concurrently with Apply.
 func (l *Layout) Space() message.Layout {
 	// The summary covers as many addresses as the capacity, or up to the end of the last record if that is further.
 	span := message.PageSize + l.cfg.Capacity // the first page is never allocated

@@ -33,7 +33,7 @@ func pagesOf(off, n uint64) (first, pages uint64) {
 
 // checkWritable refuses a change of n bytes at off that a mapping, a prepared transaction or a lease forbids: LEASE2, LEASE3.
 func (c *Company) checkWritable(m *message.Message, off, n uint64) *Result {
-	if refused := c.checkLoans(m.Op, off, n, message.NotLent); refused != nil {
+	if refused := c.checkLoans(m.Op, off, n, message.NotLent); refused != nil { // programs may not even have a copy
 		return refused
 	}
 	return c.checkLocksAndLeases(m, off, n)
@@ -41,7 +41,7 @@ func (c *Company) checkWritable(m *message.Message, off, n uint64) *Result {
 
 // checkLocksAndLeases is checkWritable without the check of mappings.
 func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result {
-	if refused := c.checkByteLocks(m, off, n, true); refused != nil {
+	if refused := c.checkByteLocks(m, off, n, true); refused != nil { // true: the request changes the bytes
 		return refused
 	}
 	if m.Token == 0 && c.leases.Len() == 0 {
@@ -64,7 +64,7 @@ func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result
 
 // checkReadable refuses a read if a mapping, or a lease holder other than the reader, may have newer bytes: LEASE6.
 func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
-	if refused := c.checkLoans(m.Op, off, m.Size, message.LentToRead); refused != nil {
+	if refused := c.checkLoans(m.Op, off, m.Size, message.LentToRead); refused != nil { // programs may have read-only copies
 		return refused
 	}
 	if c.leases.Len() == 0 {
@@ -75,7 +75,7 @@ func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
 	return c.checkLeases(m.Op, first, pages, func(l leases.Lease) bool { return l.WriteBack && l.Token != m.Token })
 }
 
-// checkLeases returns a refusal with the pages' range and the leases on them for which forbids is true, or nil if there are none.
+// checkLeases refuses op if the pages have a lease for which forbids returns true. The refusal lists those leases.
 func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(leases.Lease) bool) *Result {
 	var conflicts []leases.Lease
 	for l := range c.leases.Overlapping(first, pages) {
@@ -139,7 +139,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
 	}
-	off, _, refused := c.locate(m, max(m.Size, 1))
+	off, _, refused := c.locate(m, max(m.Size, 1)) // checks that the bytes are allocated
 	if refused != nil {
 		return *refused
 	}
@@ -204,6 +204,8 @@ func (c *Company) leaseRefusal(m *message.Message, want leases.Lease, out leases
 			c.cfg.ID, c.leases.Len())
 	}
 
+	// Without a conflicting lease, the request itself is invalid. Otherwise the obstacle is a lease of the same node: one of a later
+	// session, one that the new lease would not cover, or one that allows more than the new lease.
 	if len(out.Conflicts) == 0 {
 		return *wrong("a lease of %d ms for node %s on %s cannot be", want.Length, want.Node, at)
 	}
@@ -273,7 +275,7 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 		out = append(out, c.leaseMessage(l))
 	}
 
-	// A mapping that programs are using is listed as a lease too.
+	// A mapping that programs are using (it is attended) is listed as a lease too.
 	ordered.AscendFrom(c.maps, &message.Mapping{Address: c.pageAddr(first)}, func(x *message.Mapping) bool {
 		afterStart := x.Address > c.pageAddr(first) || x.Token >= token
 		if x.Attended() && afterStart {
@@ -297,7 +299,8 @@ func (c *Company) AllLeases() []leases.Lease {
 	return all
 }
 
-// leaseList serves LEASES. The reply's Value and Token are the address and token at which to continue, or 0 at the end.
+// leaseList serves LEASES, which lists up to m.Value leases from m.Address and m.Token on. The reply's Value and Token are the
+// address and token at which to continue, or 0 at the end.
 func (c *Company) leaseList(m *message.Message) *message.Message {
 	n := c.rowLimit(m.Value)
 	all := c.Leases(m.Address, m.Token, int(n)+1) // one more than the reply holds, to learn where the list continues

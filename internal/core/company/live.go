@@ -39,9 +39,10 @@ type liveLog struct {
 	lost []versionGap // gaps of earlier terms, oldest first; snapshots share the array
 }
 
-// notePageOut records a PAGEOUT from the leader of term, and the versions that it reserved.
+// notePageOut records a PAGEOUT from the leader of term, and the versions that it reserved: those above reserved.After, up to
+// reserved.Last. q.Written is the version up to which that leader has now written back all changes.
 func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved message.PageOutReply) {
-	if term != l.term {
+	if term != l.term { // a new leader: what its predecessor has not written back may be lost
 		if l.open.Before+1 < l.open.Version { // the previous leader's gap is not empty
 			excess := max(0, len(l.lost)+1-maxGaps)
 			l.lost = append(slices.Clip(l.lost[excess:]), l.open) // Clip forces a copy, because snapshots share the array
@@ -57,7 +58,8 @@ func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved me
 	}
 }
 
-// noteArrival records a document that has moved here. Another company issued its versions, so they must not count as lost.
+// noteArrival records a document that has moved here. Another company issued its versions, so they must not count as lost. It
+// therefore forgets the gaps that begin below the document's version, and raises the start of the open one.
 func (l *liveLog) noteArrival(version uint64) {
 	overlaps := func(x versionGap) bool { return x.Before < version }
 	if slices.ContainsFunc(l.lost, overlaps) {
@@ -66,7 +68,8 @@ func (l *liveLog) noteArrival(version uint64) {
 	l.open.Before = max(l.open.Before, version)
 }
 
-// AppendGaps appends a feed row without a key for each range of versions that an earlier leader may have lost.
+// AppendGaps appends to rows, which watchers read, a row without a key for each range of versions that an earlier leader may have
+// lost.
 func (c *Company) AppendGaps(rows []byte) []byte {
 	for _, x := range c.live.lost {
 		rows = message.AppendFeedRow(rows, &message.FeedRow{Before: x.Before, Version: x.Version})
@@ -113,7 +116,7 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 		reserved.Last = c.tables.newest
 	}
 
-	if c.clients.format7 {
+	if c.clients.format7 { // gaps are tracked from data format 7 on
 		if slices.ContainsFunc(outcomes, func(outcome byte) bool { return outcome != PagedOut }) {
 			q.Written = 0 // a row has failed, so the log does not have all changes up to that version after all
 		}
@@ -171,7 +174,8 @@ func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 		return rows
 	}
 
-	// This walk only reports the versions that Renumber assigns below. It stops when neither list takes more rows.
+	// This walk only reports the versions that Renumber assigns below: to watchers in e.Keys, and to the leader in rows. MoreKeys
+	// says that e.Keys is incomplete. The walk stops when neither list takes more.
 	e.MoreKeys = e.MoreKeys || uint64(len(e.Keys))+count > maxRenewalChanges
 	version := last
 	c.tables.keys.Range(from, before, func(key []byte, k keytree.Entry) bool {
@@ -190,7 +194,8 @@ func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 	return rows
 }
 
-// Version returns a key's version, or 0 if it is absent. free is true if the key belongs here and no transaction has locked it.
+// Version returns a key's version, or 0 if it is absent. free is true if the key has not moved to another company, and no prepared
+// transaction has locked it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
 	k, _ := c.tables.keys.Find(key)
 	// A removal conflicts with every lock on the key, so asking whether one would be allowed finds them all.

@@ -5,8 +5,9 @@ import (
 	"dmalloc/message"
 )
 
-// A leader answers changes of live documents from its memory. From format 6 on it logs those replies in the same PAGEOUT row as the
-// document, and they join the deduplication table. So either a change and its reply both survive the leader, or neither does.
+// Live documents are those that the leader changes in its memory, and writes back to the log later with PAGEOUT (live.go). It also
+// answers those changes from its memory. From format 6 on it logs the replies in the same PAGEOUT row as the document, and they join
+// the deduplication table. So either a change and its reply both survive the leader, or neither does.
 
 // LiveAnswer is the outcome of a request that changes a live document.
 type LiveAnswer struct {
@@ -61,9 +62,10 @@ func cutAnswers(row *message.FeedRow) ([]*message.Message, bool) {
 // storeLiveAnswers adds the replies that a leader gave from memory to the deduplication table.
 func (c *Company) storeLiveAnswers(e *entry, answers []*message.Message) {
 	for _, a := range answers {
+		// These are the steps of applyOnce: find the client's window of stored replies, and drop those that it has acknowledged.
 		w := c.clients.touch(a.Client, c.clock)
 		c.clients.advanceLow(w, a.Low)
-		if w.covers(a.Seq) {
+		if w.covers(a.Seq) { // in particular, the client has not acknowledged this reply meanwhile
 			r := Result{Code: a.Status, Text: a.Text, Value: a.Value, Length: a.Length, Size: a.Size, Index: e.index}
 			c.clients.noteAttempt(a.Attempt)
 			c.clients.store(w, newStoredReply(c.cfg.ID, a.Seq, &r))
@@ -83,11 +85,12 @@ func (c *Company) Answered(m *message.Message) bool {
 
 	w := known.Value.(*client).w
 	_, stored := w.replies.find(m.Seq)
-	return stored || m.Seq < w.low
+	return stored || m.Seq < w.low // the client has acknowledged the replies below low
 }
 
-// RepeatedReport rebuilds the report of an edit from its stored reply and the current document. If the document has
-// forgotten the edit, the report lacks its rows, and it is nil if no hash was stored either.
+// RepeatedReport rebuilds the report of an edit, which tells the client what the edit did, for a retry. first is the stored reply to
+// the first attempt, and stored and version are the current document. A document remembers only its recent edits. If it has
+// forgotten this one, the report lacks its rows, and it is nil if first has no hash of the document either.
 func RepeatedReport(first message.ChangeReply, stored []byte, version uint64, edit []byte) []byte {
 	if first.HasHash {
 		return document.RepeatedReport(stored, edit, first.Hash)

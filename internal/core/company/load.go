@@ -16,7 +16,8 @@ import (
 // section that the version introduced is empty. The versions are named for what they lack (snapshot.go): version > beforeLeases means
 // that the snapshot has leases, and version == beforeMaps that its newest section is the one that precedes mappings.
 //
-// The reader keeps its first error, and then returns zeros, so most steps need not check for errors.
+// The reader keeps its first error, and then returns zeros, so most steps need not check for errors. The arguments of r.num are the
+// largest valid value and a name for error messages.
 func Load(in io.Reader, cfg Config) (*Company, error) {
 	c := New(cfg)
 	r := &reader{in: frame.NewReader(in)}
@@ -26,7 +27,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	links := c.loadLinks(r)
 	c.loadRecords(r, version, links)
 	if r.err == nil {
-		r.check(c.space.Raise(high))
+		r.check(c.space.Raise(high)) // high is the end of the highest extent that was ever allocated
 	}
 	c.loadClients(r, version)
 	c.loadEnded(r)
@@ -58,6 +59,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 		}
 	}
 
+	// Format 6 has added deadlines of keys, and tags. c.expires reports whether there are any deadlines.
 	if r.err == nil && version <= beforeFormat6 && c.expires() {
 		r.fail("version %d does not allow deadlines", version)
 	}
@@ -79,7 +81,7 @@ func Load(in io.Reader, cfg Config) (*Company, error) {
 	if err := c.verifyStructure(); err != nil {
 		return nil, corrupt("inconsistent state: %v", err)
 	}
-	c.loadPlacements()
+	c.loadPlacements() // the placement records are values of keys, so this needs the pages
 	return c, nil
 }
 
@@ -91,6 +93,7 @@ func (c *Company) loadFreeze(r *reader, version uint64) {
 	}
 	customAcks := r.num(1, "custom acks flag") == 1
 
+	// The version is too high if this is its newest section, and the section is empty.
 	versionTooHigh := version == beforeChanges && c.freeze.token == 0 && !customAcks
 	flagMissing := c.customAcks && !customAcks // a record or a reply that was loaded earlier has a setting
 	if r.err == nil && (versionTooHigh || flagMissing) {
@@ -143,7 +146,7 @@ func (c *Company) maxRecords() uint64 { return uint64(c.cfg.Limit-c.cfg.Base) / 
 func (c *Company) loadLinks(r *reader) map[uint32]*txnLink {
 	links := map[uint32]*txnLink{}
 	txns := map[message.Txn]bool{}
-	next := uint64(0)
+	next := uint64(0) // the lowest position that the next link may have
 	for range r.num(c.maxRecords(), "number of transaction links") {
 		t := &txnLink{txn: r.txn()}
 		at := r.num(c.maxRecords(), "address of a transaction link")
@@ -216,6 +219,7 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 			return
 		}
 
+		// Only a linked record has a link, and only the link of a home lists blocks.
 		t := links[x.at]
 		hasLink := t != nil
 		hasBlocks := hasLink && len(t.blocks) > 0
@@ -249,6 +253,7 @@ func (r record) validInSnapshot() bool {
 	return r.state != message.Freeing // only a home can be freeing
 }
 
+// loadClients reads the deduplication table: the clients, least recently used first, each with its stored replies.
 func (c *Company) loadClients(r *reader, version uint64) {
 	for range r.num(MaxClients, "number of clients") {
 		var id message.ClientID
@@ -264,7 +269,7 @@ func (c *Company) loadClients(r *reader, version uint64) {
 			return
 		}
 
-		w := c.clients.touch(id, lastSeen)
+		w := c.clients.touch(id, lastSeen) // adds the client, and returns its window of replies
 		w.low = low
 		for next := uint64(0); n > 0; n-- {
 			seq, answer := loadReply(r, version) // seq is relative to low
@@ -385,6 +390,7 @@ func (c *Company) loadRuns(r *reader, version uint64) {
 		}
 	}
 
+	// For each node, read the latest session whose runs have been settled (ended).
 	for n := r.num(message.MaxNodes, "number of settled nodes"); n > 0 && r.err == nil; n-- {
 		s := settledSession{
 			node:    message.NodeID(r.num(message.MaxNodes-1, "a settled node")),

@@ -56,7 +56,8 @@ func (c *Company) Mappings() (all []*message.Mapping) {
 	return all
 }
 
-// Needs reports whether a request needs the contents of a mapping in its range. A heap snapshot omits the heaps of jobs.
+// Needs reports whether an operation needs the contents of a mapping in its range. All do, except that a heap snapshot (SNAP) omits
+// scratch mappings, which are the heaps of jobs.
 func Needs(op message.Op, x *message.Mapping) bool { return op != message.SNAP || !x.Scratch() }
 
 // checkLoans refuses access to n bytes at off if any has a stronger loan than maxLoan: MAP1. The refusal has their range.
@@ -65,6 +66,8 @@ func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan)
 		return nil
 	}
 
+	// Walk backward from the last byte of the range, through the mappings that may overlap it. RecallSatisfied reports whether none
+	// of the units has a loan that is stronger than maxLoan.
 	a := c.cfg.Base + message.Addr(off)
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
@@ -128,7 +131,8 @@ func parseMapStep(e *entry, m *message.Message, s *message.MapStep) bool {
 	return len(m.Data) <= maxStep && json.Unmarshal(m.Data, s) == nil
 }
 
-// mapStep applies MAP. Its Value is the step.
+// mapStep applies MAP. Its Value is the step: a member joins or leaves, its lease expires, units are lent or returned, written pages
+// are saved, or the mapping is opened, closed or unlinked. MapAccept accepts the loss of the pages that absent members held.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
 	if !parseMapStep(e, m, &s) {
@@ -161,9 +165,10 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 
 	e.Mapped = true
 	c.maps.ReplaceOrInsert(x)
-	if m.Value != message.MapLend && m.Value != message.MapReturn {
+	if m.Value != message.MapLend && m.Value != message.MapReturn { // the operation log omits the changes of loans
 		c.log(e, m, x.Address, x.Size)
 	}
+	// A mapping ends when no member is present. One that was just opened, or whose losses were just accepted, waits for members.
 	if m.Value != message.MapOpen && m.Value != message.MapAccept && !x.Attended() {
 		c.endMapping(e, x)
 	}
@@ -192,7 +197,7 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	switch {
 	case !ok || r.state != message.Allocated || !r.live():
 		return fail(c.nothingAt(m.Op, m.Address))
-	case r.size < message.PageSize || r.mark != noMark:
+	case r.size < message.PageSize || r.mark != noMark: // a marked block still belongs to a run of small blocks
 		return nil, wrong("the allocation at %s has %s and no page of its own, so it cannot be mapped; allocate at least 4KiB, or use map NAME SIZE",
 			c.addr(r.at), message.SizeText(r.size))
 	case r.isHome:
@@ -211,7 +216,7 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 	off := c.off(x.Address)
 	switch {
 	case m.Value == message.MapExpire:
-		return c.checkTerm(m)
+		return c.checkTerm(m) // a leader decides that a lease has expired, so it must still be the leader
 	case m.Value == message.MapJoin && !x.Attended(): // a transaction may be about to free it
 		return c.checkByteLocks(m, off, x.Size, false)
 	case coherence.Discards(x, m.Value, s): // the heap of a job is closed without being saved, so its loans do not matter
@@ -258,8 +263,9 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }
 
-// endMapping ends a mapping without members, unless one may return, or the mapping has to remember lost pages or a File. If a program
-// has unlinked the mapping, its allocation is freed too, and neither lost pages nor a File keep it.
+// endMapping removes a mapping that has no member present. It keeps the mapping if a member is awaited, which means that it may
+// return. It also keeps it to remember the pages that were never saved, or the attributes of a shared memory object (File). If a
+// program has unlinked the mapping, these last two do not count, and the allocation is freed too.
 func (c *Company) endMapping(e *entry, x *message.Mapping) {
 	if len(x.Awaited) > 0 {
 		return
@@ -271,7 +277,7 @@ func (c *Company) endMapping(e *entry, x *message.Mapping) {
 
 	if x.Unlinked == "" {
 		c.maps.Delete(x)
-	} else if c.freeze.token == 0 {
+	} else if c.freeze.token == 0 { // nothing may be freed while the company is frozen for a snapshot
 		// Freeing the allocation also removes the mapping. A refusal is ignored: if a lease prevents the FREE, `maps` still lists
 		// the mapping.
 		c.free(e, &message.Message{Op: message.FREE, Address: x.Address})
@@ -299,7 +305,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 		size := 0
 		ordered.AscendFrom(c.maps, &message.Mapping{Address: m.Address}, func(x *message.Mapping) bool {
 			full := size > message.MaxData-maxMapping
-			hasFirst := m.Value == message.MapsFirst && size > 0
+			hasFirst := m.Value == message.MapsFirst && size > 0 // MapsFirst asks for only one mapping
 			if full || hasFirst {
 				a.Value = uint64(x.Address)
 				return false

@@ -33,17 +33,18 @@ func (c *Company) isReferral(e *entry, m *message.Message) bool {
 	return !pending
 }
 
-// malloc applies MALLOC. If m.Data has a name for the allocation, the result is provisional: see tag.go.
+// malloc applies MALLOC. If m.Data has a name for the allocation, the reply is Retry until the directory has granted the name
+// (tag.go).
 func (c *Company) malloc(e *entry, m *message.Message) Result {
-	// An earlier attempt of a named allocation may be waiting for its name. Look for it in every format, unlike hasName: a new leader
-	// may log the retry before it learns of an upgrade.
+	// An earlier attempt of a named allocation may be waiting for its name. hasName is false in entries of older formats, so it
+	// is not used for this search: a new leader may log the retry before it learns of an upgrade.
 	if len(m.Data) > 0 {
 		if p, ok := c.tags.PendingFor(m); ok {
 			return c.awaitName(p.At)
 		}
 	}
 	if hasName(e, m) {
-		if answer := c.admitNamed(m); answer != nil {
+		if answer := c.admitNamed(m); answer != nil { // the name is invalid, or too many names are pending
 			return *answer
 		}
 	}
@@ -58,7 +59,7 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 
 	r := record{at: c.at(a), state: message.Allocated, acks: c.requestedAcks(m), size: m.Size}
 	if hasName(e, m) {
-		return c.prepareNamed(e, m, r, nil)
+		return c.prepareNamed(e, m, r, nil) // inserts the record, but keeps it invisible; nil says that it has no link
 	}
 	c.insertRecord(r, nil)
 	c.logChange(e, m, a, m.Size)
@@ -81,6 +82,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 			message.Quote(string(m.Data)), m.Address)
 	}
 
+	// The address must be the start of an allocation. A record that is not live has no owner, so it counts as free.
 	r, ok := c.recordContaining(m.Address)
 	if !ok || !r.live() {
 		if m.Address < c.space.High() { // below the highest address ever allocated, so this is probably a double free
@@ -97,13 +99,15 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 			m.Address, message.SizeText(r.size), start)
 	}
 
-	if r.state == message.Allocated {
+	if r.state == message.Allocated { // not yet Freeing: a mapping, a lease or a prepared transaction may still use it
 		if refused := c.checkFreeable(m, c.off(start), block.Footprint(c.backed(r))); refused != nil {
 			return *refused
 		}
 	}
 
-	if r.mark == open { // a block of a run that its node has not claimed
+	// An open block belongs to a run, and its node has not yet reported whether it handed the block out. FREE waits a while for that
+	// report. After that it erases the block, but the run keeps the address.
+	if r.mark == open {
 		if refused := c.checkReportOverdue(r); refused != nil {
 			return *refused
 		}
@@ -122,7 +126,7 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 	t := c.linkAt(r.at)
 	if r.state == message.Allocated {
 		r.state = message.Freeing
-		c.tags.End(r.at)
+		c.tags.End(r.at) // removes its name
 		c.records.ReplaceOrInsert(r)
 		c.pages.Zero(c.off(start), t.blocks[0].Size)
 		c.logChange(e, m, start, r.size)
@@ -132,7 +136,8 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 
 // nothingAt returns the refusal for an address that is in no user allocation. It names the preceding allocation.
 func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
-	// A transaction that allocates a reserved block may have committed at its home already.
+	// A prepared transaction that allocates a reserved block may have committed at its home already. The address would then be in an
+	// allocation, so the client is told to wait for that transaction instead.
 	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved {
 		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, false); refused != nil {
 			return *refused
@@ -142,7 +147,7 @@ func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
 	// The hint describes the nearest record at or before a.
 	hint := "allocate first, or list the allocations with t"
 	ordered.DescendFrom(c.records, record{at: c.at(a)}, func(r record) bool {
-		if r.state == message.Tabled && uint64(a-c.addr(r.at)) < r.size {
+		if r.state == message.Tabled && uint64(a-c.addr(r.at)) < r.size { // a is in an arena
 			hint = "tables keep their values there; read and change them with kv"
 		}
 		if r.state == message.Allocated && r.live() {
@@ -163,10 +168,10 @@ func (c *Company) locate(m *message.Message, n uint64) (uint64, message.Acks, *R
 	}
 
 	start := c.addr(r.at)
-	into := uint64(m.Address - start)
+	into := uint64(m.Address - start)   // the offset in the record
 	part := m.Flags&message.PartOf != 0 // the request is for a part of an allocation whose home is another company
 	switch {
-	case part && (!r.linked() || r.isAllocation() || c.linkAt(r.at).txn != m.Txn):
+	case part && (!r.linked() || r.isAllocation() || c.linkAt(r.at).txn != m.Txn): // the record is not that transaction's part
 		return fail(refuse(message.NotAllocated, "%s is not behind a part of transaction %s; ask the home again where the bytes are",
 			m.Address, m.Txn))
 	case part && r.state == message.Reserved:

@@ -5,7 +5,7 @@ import "dmalloc/internal/core/company/ordered"
 // Memory reports how much of its owner's memory a company uses, in bytes.
 type Memory struct {
 	Pages  uint64 // resident pages
-	Left   uint64 // the running total of the pages that the company has left to snapshots, by copying or dropping them
+	Left   uint64 // the running total of the pages that the company has copied or dropped while a snapshot might still hold them
 	Tables uint64 // an estimate of the rest: keys, allocations, free space, transactions, clients and their replies, leases
 }
 

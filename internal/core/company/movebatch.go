@@ -13,6 +13,7 @@ import (
 //
 // Here a record is a table's placement record (slots.Record), which says which company owns each slot. A step is a transaction that
 // sets a new record, and then has MoveKeys items. Each removes the keys of its range that the new record assigns to another company.
+// A range is [Key, Last), and the keys that one step moves are a batch. The read OUTBOUND plans a batch, and later returns its keys.
 
 const (
 	// planScan is the number of keys, moving or not, after which a batch ends. All of them are locked while it moves.
@@ -29,7 +30,8 @@ const (
 // isMove reports whether an item is a MoveKeys.
 func isMove(x message.Item) bool { return x.Kind == message.MoveKeys }
 
-// splitMove returns the record that items set and the MoveKeys after it. r is nil if the items do not have that form.
+// splitMove returns the record that items set and the MoveKeys items after it, which are the ranges. r is nil if the items do not
+// have that form.
 func splitMove(items []message.Item) (r *slots.Record, ranges []message.Item) {
 	at := slices.IndexFunc(items, isMove)
 	if at < 1 || len(items)-at > maxMoveRanges {
@@ -60,9 +62,12 @@ func keyLeaves(source message.CompanyID, r *slots.Record, key []byte) bool {
 	return slots.Placed(key) && r.Owner(key) != source
 }
 
-// planMove returns the first key after a batch within the limits of the OUTBOUND request m, or no key if the batch can have all.
-// A batch has at least one key. A mirrored document has a sync note, which is a second key with the same suffix, and a batch separates
-// the two only if they do not fit into a message together. maxScan limits the keys that are examined, whether they move or not.
+// planMove chooses where the next batch ends, within the limits of the OUTBOUND request m. It returns the first key after the batch,
+// or nil if all remaining keys fit. A batch has at least one key. maxScan limits the keys that are examined, whether they move or
+// not.
+//
+// A mirrored document has a second key with the same suffix, the note that stores its replication state. The two are adjacent in
+// the order of the move, and a batch separates them only if they do not fit into a message together.
 func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, maxScan int) []byte {
 	items, _ := message.ParseItems(m.Data) // the company has checked them
 	r, ranges := splitMove(items)
@@ -80,7 +85,7 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 				entries = append(entries, keyEntry{string(key), k})
 				n++
 			}
-			return n <= maxScan+maxMoveRanges
+			return n <= maxScan+maxMoveRanges // a few more than maxScan, because a batch may continue past it to include a note
 		})
 	}
 	slices.SortFunc(entries, func(a, b keyEntry) int {
@@ -102,7 +107,7 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 			if size+cost > fetchBytes { // the key cannot join the batch, even to stay with its document
 				return key
 			}
-			// A document and its note stay in one batch.
+			// A document and its note stay in one batch. Adjoins reports whether two keys are such a pair.
 			previous := slots.PositionOf(entries[i-1].key)
 			if !slots.PositionOf(k.key).Adjoins(previous) {
 				return key
@@ -125,7 +130,7 @@ type moveBatch struct {
 	Reply  message.OutboundReply
 }
 
-// Add adds the keys that leave the range of a MoveKeys. It reports whether they all fit.
+// Add adds the keys that leave the range of a MoveKeys. value reads a key's value. Add reports whether all of the keys fit.
 func (b *moveBatch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.Entry) []byte) bool {
 	fits := true
 	tree.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {

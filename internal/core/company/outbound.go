@@ -39,9 +39,11 @@ func (Config) checkOutbound(m *message.Message) *Result {
 	return checkMove(m, items)
 }
 
-// stampMove returns the encoded items to store in a prepared transaction, which for most is just a copy of data. In a move, it sets
-// the Value of each MoveKeys to the company's newest version or its index, whichever is greater. That number becomes keyLock.newest,
-// with which absentVersion caps what reads report while the range is locked. Being in the items, it also survives in snapshots.
+// stampMove returns the encoded items to store in a prepared transaction. Unless the transaction is a move, that is a copy of data.
+//
+// In a move, it stamps each MoveKeys with an upper bound on the versions issued so far: it sets the item's Value to the company's
+// newest version or its index, whichever is greater. The lock on the range takes the stamp as keyLock.newest, for absentVersion. The
+// stamp is stored in the items so that it survives in snapshots.
 func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)
@@ -65,7 +67,7 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 func (c *Company) absentVersion(key []byte) (version, index uint64) {
 	version, index = c.tables.newest, c.index
 	c.rangeLocks(string(key), string(key)+"\x00", func(l keyLock) bool {
-		if l.changes {
+		if l.changes { // a range that is locked for a change is being moved, so stampMove has set l.newest
 			version = min(version, l.newest)
 			index = min(index, l.newest)
 		}
@@ -91,10 +93,11 @@ func (c *Company) rangeLocks(from, before string, f func(keyLock) bool) {
 
 // moveOut performs a MoveKeys: it removes the keys of the range that the table's new placement record assigns to another company.
 func (c *Company) moveOut(e *entry, x *message.Item) {
-	r := c.placementOf(x.Key) // the preceding item has set it: see checkMove
+	r := c.placementOf(x.Key) // the table's new record, which the preceding item has set: see checkMove
 	var gone []message.Item   // collected first, because the index must not change during Range
 	c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
-		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's space.
+		// A mover commits only when no key is locked. If a faulty one did not wait, a locked key stays, because a prepared
+		// transaction may still need its space.
 		if keyLeaves(c.cfg.ID, r, key) && !c.isLocked(string(key)) {
 			gone = append(gone, message.Item{Kind: message.DropKey, Key: slices.Clone(key), Version: k.Version})
 		}
@@ -142,7 +145,8 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 	batch := moveBatch{
 		Source: c.cfg.ID,
 		Record: r,
-		Reply:  message.OutboundReply{Newest: max(c.tables.newest, c.index)},
+		// Newest is an upper bound on the versions that this company has issued.
+		Reply: message.OutboundReply{Newest: max(c.tables.newest, c.index)},
 	}
 	for _, x := range ranges {
 		// Refuse while an earlier transaction still has a lock on a key that leaves.

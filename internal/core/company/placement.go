@@ -40,11 +40,14 @@ func (c *Company) notePlacement(key, value []byte) {
 		c.tables.placements = map[string]*slots.Record{}
 	}
 	c.tables.placements[id] = r
-	c.tables.dropped.Note(key, c.index) // a key that is absent before and after may have existed in another company meanwhile
+	// Count the new record as a removal, so that a read-only transaction notices it: a key that is absent here before and after may
+	// have existed in another company meanwhile.
+	c.tables.dropped.Note(key, c.index)
 }
 
-// staleRecord reports whether a CHANGE sets a record that was computed for another generation of this company. Checking the old
-// record's version is not enough: where there is none, the version is 0 both before and after a restore.
+// staleRecord reports whether a CHANGE sets a record that was computed for another generation of this company, that is, before a
+// restore or a recovery. Checking the old record's version is not enough: where there is none, the version is 0 both before and
+// after.
 func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item) bool {
 	if e.format < message.SlotMovesFormat || m.Index == 0 { // without an Index, the request names no generation
 		return false
@@ -81,11 +84,11 @@ func (c *Company) redirectTarget(key []byte, route uint64) message.CompanyID {
 		return 0
 	}
 
-	owner := message.CompanyID(min(route, message.MaxCompany))
+	owner := message.CompanyID(min(route, message.MaxCompany)) // without a record, the original company
 	if r != nil {
 		owner = r.Owner(key)
 	}
-	if owner == c.cfg.ID || c.isDropped(key) {
+	if owner == c.cfg.ID || c.isDropped(key) { // any company can refuse a request for a dropped table
 		return 0
 	}
 	return owner
@@ -105,8 +108,8 @@ func (c *Company) missesCompanies(x *message.Item) bool {
 	}
 
 	wholeTable := x.Kind == message.CheckKeys || x.Kind == message.DropKeys || (x.Changes() && slots.IsMarker(x.Key))
-	// In such an item, Route is the number of companies that the client asks; 0 stands for those that the table began with. Span is
-	// the number that it has to ask by now.
+	// In such an item, Route is the number of companies that the client asks. If it is 0, the client asks those that the table began
+	// with (r.Companies). r.Span is the number that it has to ask by now.
 	return wholeTable && r.Span() > max(int(x.Route), r.Companies)
 }
 
@@ -158,7 +161,7 @@ func (c *Company) redirectRead(m *message.Message, items []message.Item) *messag
 	return r.Answer(m)
 }
 
-// Misrouted reports whether the company would redirect a request with these items.
+// Misrouted reports whether the company would redirect a read with these items.
 func (c *Company) Misrouted(items []message.Item) bool { return c.redirect(message.SCAN, items) != nil }
 
 // forgetDropped removes the record of a table whose marker the items have set to dropped. No key can move any more.

@@ -52,6 +52,7 @@ func (c *Company) short() *Snapshot {
 		return c.capture()
 	}
 	late := *s
+	// Keep the old contents, but claim the present position in the log.
 	late.index = c.index
 	late.clock = c.clock
 	late.leader = c.leader

@@ -33,7 +33,7 @@ func (c *Company) Read(m *message.Message) *message.Message {
 
 // read serves READ.
 func (c *Company) read(m *message.Message) *message.Message {
-	if isPageFill(m) {
+	if isPageFill(m) { // a lease holder fetches whole pages for its cache
 		return c.fillPages(m)
 	}
 
@@ -49,7 +49,7 @@ func (c *Company) read(m *message.Message) *message.Message {
 	a := (&Result{Address: m.Address, Size: m.Size, Index: c.index}).Answer(m)
 	a.Data = make([]byte, m.Size)
 	c.pages.ReadAt(off, a.Data)
-	if c.pageLocks.Len() > 0 {
+	if c.pageLocks.Len() > 0 { // list the prepared transactions that may already have changed the bytes
 		c.markBytesInDoubt(a, off)
 	}
 	return a
@@ -61,7 +61,7 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	x := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r)}
 	allocated := ok && r.state == message.Allocated && r.live()
 	switch {
-	case !allocated || uint64(m.Address-x.Address) >= r.size:
+	case !allocated || uint64(m.Address-x.Address) >= r.size: // no allocation, or only its padding
 		x = c.nothingAt(m.Op, m.Address)
 	case r.isHome:
 		x.Txn = c.linkAt(r.at).txn
@@ -75,7 +75,8 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	return a
 }
 
-// rowLimit returns the most rows for the reply to a TABLE or LEASES that asks for n.
+// rowLimit returns the most rows for the reply to a TABLE or LEASES that asks for n. 0 asks for MaxTable, and a configured threshold
+// may replace that limit.
 func (c *Company) rowLimit(n uint64) uint64 {
 	return min(cmp.Or(n, MaxTable), cmp.Or(uint64(c.thresholds.ReplyRows), MaxTable))
 }
@@ -124,7 +125,8 @@ func (c *Company) table(m *message.Message) *message.Message {
 		a.Data = append(data, ']')
 	}
 
-	// The request may also ask how many parts this company stores for the allocations of another home.
+	// The request may also ask how many parts this company stores for the allocations of another home. It names that home in a
+	// block, and gets the count in the block's Size.
 	if len(m.Blocks) > 0 {
 		home := m.Blocks[0].Company
 		a.Blocks = []message.Block{{Company: home, Size: c.countParts(home)}}

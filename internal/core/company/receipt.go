@@ -13,6 +13,8 @@ import (
 )
 
 // This file implements receipts (section 18 of package message), which prove that a change is a leaf of the company's Merkle tree.
+// The company has one tree for each generation, which is the time between two restores or recoveries. A tree's origin names its
+// cluster, company and generation, and a checkpoint is a tree's origin, size and root hash.
 //
 //	RECEIPT1  A change has a leaf if and only if it was applied and its request asked for a receipt. A retry gets the same leaf.
 //	RECEIPT2  A generation's tree begins with the last root of the previous generation's tree, if that had leaves.
@@ -33,7 +35,8 @@ type ReceiptLeaf struct {
 	Hashes     []translog.Hash // numbered from translog.First(Number) on
 }
 
-// addReceipt appends the leaf for a change, and returns the leaf's number plus one.
+// addReceipt appends the leaf for the change m, whose result is r. It returns the leaf's number plus one, so that 0 can mean no
+// leaf.
 func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 	now := translog.Origin{Cluster: c.cfg.Cluster, Company: c.cfg.ID, Generation: message.GenerationOf(e.index)}
 	// After a restore or a recovery, begin a new tree. In the same cluster, its first leaf records how the previous tree ended.

@@ -39,7 +39,8 @@ func (r record) isAllocation() bool {
 	return (r.state == message.Allocated || r.state == message.Freeing) && r.live()
 }
 
-// live reports whether the extent may have an owner. Preallocated, dropped and unconfirmed blocks have none.
+// live reports whether the extent may have an owner. An ordinary extent has one, and so may an open block of a run, which its
+// node is allowed to hand out. The other blocks of runs have none, nor has a block that waits for its name.
 func (r record) live() bool { return r.mark == noMark || r.mark == open }
 
 // addr converts a record's position into an address.
@@ -113,7 +114,8 @@ func (c *Company) blocks(r record) []message.Block {
 	return []message.Block{singleBlock(c.cfg.ID, c.addr(r.at), r.size)}
 }
 
-// requestedAcks returns the acks setting that m requests for its allocation, and notes if it is not the default.
+// requestedAcks returns the acks setting (how many owners must have a change before the reply) that m requests for its allocation.
+// If it is not the default, it sets customAcks, which selects a snapshot version that can store such settings.
 func (c *Company) requestedAcks(m *message.Message) message.Acks {
 	a := m.Acks()
 	c.customAcks = c.customAcks || a != message.AcksDefault
@@ -127,6 +129,7 @@ func (c *Company) insertRecord(r record, t *txnLink) {
 	}
 	c.records.ReplaceOrInsert(r)
 
+	// Update the totals. Only a home has unbacked addresses: those whose bytes other companies store.
 	n := c.backed(r)
 	c.used += n
 	c.charged += block.Footprint(n)
@@ -142,7 +145,7 @@ func (c *Company) putLink(t *txnLink) {
 	c.linksByTxn.ReplaceOrInsert(t)
 }
 
-// removeRecord deletes a record, zeroes the bytes that are backed here, and frees its addresses.
+// removeRecord deletes a record with its mapping, name and link, zeroes the bytes that are backed here, and frees its addresses.
 func (c *Company) removeRecord(r record) {
 	if c.maps.Len() > 0 {
 		c.maps.Delete(&message.Mapping{Address: c.addr(r.at)})
@@ -176,7 +179,7 @@ func (c *Company) removeRecord(r record) {
 // (file.go). The caller has checked the capacity.
 func (c *Company) takeAddresses(size uint64) (message.Addr, bool) {
 	a, ok := c.space.TakeAvoiding(block.Footprint(size), c.followsFile)
-	if plantedOverlap && ok {
+	if plantedOverlap && ok { // an injected bug: the second half of the extent stays free
 		half := (block.Footprint(size) / 2) &^ (message.Alignment - 1)
 		_ = c.space.Give(block.Extent{Addr: a + message.Addr(half), Size: half})
 	}

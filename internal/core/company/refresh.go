@@ -14,7 +14,7 @@ const refreshRowOverhead = 32
 func (c *Company) refresh(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // checkItems has validated them
 	x := Result{Index: c.index}
-	limit := int(min(m.Size, message.MaxData)) // 0 asks for versions without values
+	limit := int(min(m.Size, message.MaxData)) // the size that the client allows for the reply; 0 asks for versions without values
 
 	// Find how many items fit into the reply. The first may exceed limit.
 	entries := make([]keytree.Entry, 0, len(items))
@@ -36,12 +36,14 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 
 	a := x.Answer(m)
 	a.Data = make([]byte, 0, size)
+	// Encode the rows. An absent key has the zero entry, and so version 0.
 	for i, k := range entries {
 		row := message.RefreshRow{Item: uint64(i), Version: k.Version}
 		switch {
-		case c.checkKeyLocks(&message.Message{}, &items[i]) != nil: // only its home knows whether the transaction has committed
+		case c.checkKeyLocks(&message.Message{}, &items[i]) != nil:
+			// A prepared transaction will change the key, and only its home knows whether it has committed.
 			row.Alone = true
-		case c.redirectTarget(items[i].Key, uint64(items[i].Route)) != 0: // a GET gets the redirect
+		case c.redirectTarget(items[i].Key, uint64(items[i].Route)) != 0: // the key has moved; a GET tells the client where
 			row.Alone = true
 		case k.Version == items[i].Value:
 			continue

@@ -17,7 +17,8 @@ import (
 //	        or closes open ones that the node did not need.
 //	SETTLE  ends a run, or all runs of a node's session, and frees the blocks that were not handed out.
 //
-// In all three, the message's Final is the node.
+// In all three, the message's Final is the node. A block is claimed once the node has reported handing it out, and the messages call
+// the number of such blocks Allocated. The blocks of a run are thus in three groups: claimed, open, and not yet opened (closed).
 
 // mark is the state of a block of a run. Ordinary records have noMark.
 type mark uint8
@@ -111,14 +112,14 @@ func (c *Company) setMark(e *entry, r record, to mark) {
 		c.count++
 	} else if wasAllocation && !isAllocation {
 		c.count--
-		c.tags.End(r.at)
+		c.tags.End(r.at) // removes its name
 	}
 	e.Changed = append(e.Changed, c.addr(r.at))
 }
 
 // checkRun validates the arguments of RUN, CLAIM and SETTLE.
 func (Config) checkRun(m *message.Message) *Result {
-	run, claim := m.RunRequest(), m.ClaimRequest()
+	run, claim := m.RunRequest(), m.ClaimRequest() // all three operations have the session in the same field
 	if m.Final >= message.MaxNodes || run.Session == 0 {
 		return wrong("%s for node %s in session %d: only a node has runs, in the session that it is in", m.Op, m.Final, run.Session)
 	}
@@ -133,7 +134,7 @@ func (Config) checkRun(m *message.Message) *Result {
 		}
 	case message.CLAIM:
 		validRange := claim.Allocated <= claim.End && claim.End <= message.MaxRun
-		if claim.Run == 0 || m.Index == 0 || !validRange {
+		if claim.Run == 0 || m.Index == 0 || !validRange { // Index numbers the node's CLAIMs, from 1
 			return wrong("CLAIM of run %d says that %d blocks are handed out, and opens %d", claim.Run, claim.Allocated, claim.End)
 		}
 	}
@@ -172,7 +173,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		x.blocks = append(x.blocks, r.at)
 	}
 
-	// Give back the blocks that do not fit into the reply.
+	// The reply lists the blocks in at most message.MaxBlocks extents. Give back the last blocks until they fit.
 	slices.Sort(x.blocks)
 	for n := len(x.blocks); n > 0 && len(c.runExtents(x)) > message.MaxBlocks; n-- {
 		r, _ := c.recordAt(x.blocks[n-1])
@@ -278,7 +279,7 @@ func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (
 	advanced.next = n
 	advanced.end = end
 	advanced.lastReport = c.clock
-	if n == len(advanced.blocks) {
+	if n == len(advanced.blocks) { // all blocks are claimed, so the run is over
 		c.runs.Delete(x)
 	} else {
 		c.runs.ReplaceOrInsert(&advanced)
@@ -295,6 +296,7 @@ func (c *Company) checkClosable(e *entry, m *message.Message, x *run, end int) *
 		}
 	}
 
+	// The check of leases applies only to blocks that have been written to.
 	if c.leases.Len() == 0 {
 		return nil
 	}
@@ -344,7 +346,7 @@ func (x *run) clampAllocated(reported uint64) int {
 // settle applies SETTLE, which ends one run, or all runs of a node up to a session. Value is the number of bytes freed.
 func (c *Company) settle(e *entry, m *message.Message) Result {
 	q := m.ClaimRequest()
-	if q.Run == 0 {
+	if q.Run == 0 { // no single run is named
 		return c.settleSessions(e, m)
 	}
 
@@ -366,6 +368,8 @@ func (c *Company) settleSessions(e *entry, m *message.Message) Result {
 	for _, b := range m.Blocks {
 		reported[b.RunCount().Run] = b.RunCount().Allocated
 	}
+	// allocated returns how many blocks of a run count as handed out. q.Counted says that the request has the counts, which cover
+	// only the runs of q.Session.
 	allocated := func(x *run) int {
 		n, ok := reported[x.number]
 		switch {
@@ -419,7 +423,8 @@ func (c *Company) claimFromFree(e *entry, m *message.Message) {
 	}
 }
 
-// checkReportOverdue refuses to free an open block while its node can be expected to report on it: RUN7.
+// checkReportOverdue refuses to free an open block until its node's report is overdue. Until then the node can be expected to report
+// whether it has handed the block out: RUN7.
 func (c *Company) checkReportOverdue(r record) *Result {
 	if x := c.runAt(r.at); x != nil && c.clock-x.lastReport <= runSilenceTimeout {
 		return new(refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again",

@@ -14,7 +14,8 @@ import (
 const magic = "dmalloc company\n"
 
 // The versions of the snapshot encoding. They are not the cluster's data formats. Each is named for the first feature that it lacks,
-// and a company writes it as long as the condition on its line and those above it hold.
+// and a company writes the lowest one for which the condition on its line and those above it hold. So a test such as
+// version > beforeRuns means that the encoding has the section for runs.
 const (
 	snapshotVersion = 8
 	beforeFormat7   = 7 // the company has applied no entry of format 7
@@ -32,7 +33,7 @@ type Snapshot struct {
 	index      uint64
 	clock      uint64
 	leader     leaderInfo
-	highWater  message.Addr
+	highWater  message.Addr // the end of the highest extent that was ever allocated
 	records    ordered.Tree[record]
 	links      ordered.Tree[*txnLink]
 	clients    []client
@@ -67,6 +68,7 @@ func (c *Company) Snapshot() *Snapshot {
 	return c.capture()
 }
 
+// capture is Snapshot without the injected bug. A heap snapshot uses it directly.
 func (c *Company) capture() *Snapshot {
 	s := &Snapshot{
 		live:       c.live,
@@ -104,11 +106,12 @@ func (c *Company) capture() *Snapshot {
 // End releases the snapshot. Without it, an owner with a page arena keeps the snapshot's pages until garbage collection.
 func (s *Snapshot) End() { s.pages.End() }
 
-// ForNewLog resets the snapshot's indexes so that it can start a new log. It keeps the leader, because later terms are greater. It also
-// advances the newest key version to the start of the next generation, which is in the high bits of versions and log indexes.
+// ForNewLog resets the snapshot's indexes so that it can start a new Raft log, as after a recovery. It keeps the leader, because
+// later terms are greater. It also advances the newest key version to the start of the next generation. (A generation is the time
+// between two restores or recoveries. Its number is in the high bits of versions and log indexes.)
 func (s *Snapshot) ForNewLog() *Snapshot {
 	s.index, s.leader.index = 0, 0
-	if s.newest != 0 { // lost entries may have used any later version of that generation, which can be ahead of the log's
+	if s.newest != 0 { // the lost entries may have issued any later version of its generation, so skip them all
 		s.newest = (message.GenerationOf(s.newest) + 1) << message.IndexBits
 	}
 	return s
@@ -137,13 +140,14 @@ func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	})
 }
 
-// Tree computes the snapshot's checksums. It reads every byte and may run concurrently with Apply.
+// Tree computes the checksums with which replicas are compared. It reads every byte, and tells meter how many. It may run
+// concurrently with Apply.
 func (s *Snapshot) Tree(meter Meter) (*SumTree, error) {
 	writeState := func(hash io.Writer) (int64, error) { return writeFrames(hash, s.writeState) }
 	return newSumTree(s.index, writeState, s.pages.All(), meter)
 }
 
-// writeState writes everything but the pages.
+// writeState writes everything but the pages. Each call of w.mark tells a heap snapshot where it may best cut its chunks.
 func (s *Snapshot) writeState(w *writer) {
 	defer w.mark()
 
@@ -152,7 +156,7 @@ func (s *Snapshot) writeState(w *writer) {
 		s.version(),
 		uint64(s.cfg.ID), uint64(s.cfg.Base), uint64(s.cfg.Limit), s.cfg.Capacity,
 		s.index, s.clock,
-		s.leader.term, uint64(s.leader.node+1), s.leader.index,
+		s.leader.term, uint64(s.leader.node+1), s.leader.index, // plus 1, so that message.NoNode is 0
 		uint64(s.highWater),
 	)
 	w.mark()
@@ -344,7 +348,7 @@ func (s *Snapshot) writeClients(w *writer) {
 	w.num(uint64(len(s.clients)))
 	for _, c := range s.clients {
 		w.bytes(c.id[:])
-		if plantedForget {
+		if plantedForget { // an injected bug: no replies are written
 			w.num(c.lastSeen, c.w.low, 0)
 			continue
 		}

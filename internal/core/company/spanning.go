@@ -11,6 +11,10 @@ import (
 //
 // A participant that is left waiting asks the home with OUTCOME. After a FREE at the home, DROP frees each part, and FINISH frees the
 // home's addresses. ABORT, OUTCOME and FINISH also serve the transactions of change.go, which have no link.
+//
+// A request that finds no link therefore looks in c.prepared, which has the transactions that wait here for their home's
+// decision, and in c.decided, which has those that have committed with their home here. c.ended remembers the transactions that
+// are over.
 
 // txnEnded returns the refusal for a request of a transaction that has ended.
 func txnEnded(m *message.Message) Result {
@@ -53,7 +57,9 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) && !plantedRevive {
 		return txnEnded(m)
 	}
-	if m.Index != 0 && c.fromOtherGeneration(e, m) { // without an Index, the request names no generation
+	// After a restore or a recovery, the reserved parts may be gone. m.Index says in which generation the client began, unless it
+	// is 0.
+	if m.Index != 0 && c.fromOtherGeneration(e, m) {
 		return txnEnded(m)
 	}
 	if t, ok := c.linkOf(m.Txn); ok {
@@ -92,7 +98,7 @@ func (c *Company) commit(e *entry, m *message.Message) Result {
 	r := record{at: c.at(a), state: message.Allocated, isHome: true, acks: c.requestedAcks(m), size: m.Size}
 	t := &txnLink{txn: m.Txn, at: r.at, company: c.cfg.ID, start: a, blocks: blocks}
 	if hasName(e, m) {
-		return c.prepareNamed(e, m, r, t)
+		return c.prepareNamed(e, m, r, t) // inserts the record, but keeps it invisible until the directory grants the name
 	}
 	c.insertRecord(r, t)
 	c.logChange(e, m, a, m.Size)
@@ -190,7 +196,7 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	if !r.isHome {
 		return *wrong("company %s holds a part of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, t.company)
 	}
-	if r.mark == unconfirmed { // the outcome depends on the directory
+	if r.mark == unconfirmed { // the allocation waits for its name, and is aborted if the directory refuses that
 		return c.awaitName(r.at)
 	}
 	x := c.commitResult(r)

@@ -5,6 +5,7 @@ import "dmalloc/block"
 // Stored returns the bytes that allocations, keys and values take. Unlike Status.Used it leaves out the gaps between values, which
 // new values can fill, so it falls when keys move away.
 func (c *Company) Stored() uint64 {
+	// c.used includes whole arenas, so their free space is subtracted. keyBytes is the memory of the keys.
 	return remaining(c.used, c.tables.space.Free()) + c.tables.keyBytes
 }
 

@@ -39,7 +39,7 @@ type sumLeaf struct {
 	sum    [sha256.Size]byte
 }
 
-// Meter is told of each piece of data that is hashed. Its error ends the computation.
+// Meter is called with the size of each piece of data before it is hashed. If it returns an error, the computation ends.
 type Meter func(bytes int) error
 
 type meteredHash struct {

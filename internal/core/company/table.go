@@ -28,7 +28,7 @@ type keyLock struct {
 	changes      bool   // the transaction changes the keys, and does not only check them
 	owner        *preparedTxn
 	readsNothing bool   // the range only excludes writers, for a listing
-	newest       uint64 // for a range that moves: the company's newest version or index when it was locked
+	newest       uint64 // for a range that moves to another company: an upper bound on the versions issued when it was locked
 }
 
 // keyLockLess orders locks by their keys, and then by transaction. A lock without an owner is a search key, and precedes its equals.
@@ -101,8 +101,8 @@ func (c *Company) allocValue(n uint64, fits func(size uint64) bool) (message.Add
 func (c *Company) openArena(size uint64) (message.Addr, bool) {
 	a, ok := c.takeAddresses(size)
 	if ok {
-		c.insertRecord(record{at: c.at(a), state: message.Tabled, size: size}, nil)
-		c.checkArenas(c.tables.space.Give(block.Extent{Addr: a, Size: size})) // the whole arena is free space for values
+		c.insertRecord(record{at: c.at(a), state: message.Tabled, size: size}, nil) // Tabled is the state of an arena
+		c.checkArenas(c.tables.space.Give(block.Extent{Addr: a, Size: size}))       // the whole arena is free space for values
 		c.tables.arenaBytes += size
 	}
 	return a, ok
@@ -200,7 +200,8 @@ func (c *Company) placeValues(
 
 // placeNow finds space for the values of changes that are applied in this entry, as opposed to prepared. It has a shortcut for the
 // common put: if the only change replaces a value with one of the same footprint, the value keeps its address. Otherwise it calls
-// place.
+// place (keyspace.go), which also checks the capacity. exempt, which may be nil, reports whether a full company must accept the
+// change.
 func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (places []message.Addr, refused *Result) {
 	var only *message.Item
 	for i := range items {
@@ -270,7 +271,8 @@ func (c *Company) validateKeyItem(m *message.Message, i int, x *message.Item) *R
 		}
 		reason = "has another version"
 	case message.CheckKeys:
-		// Data is a hash of the keys and versions that the client has read in the range.
+		// Data is a hash of the keys and versions that the client has read in the range. The check also fails if the table has
+		// since spread to companies that the client has not read.
 		if !c.missesCompanies(x) && bytes.Equal(keytree.Digest(c.tables.keys, x), x.Data) {
 			return nil
 		}
@@ -311,7 +313,8 @@ type KeyChange struct {
 	Value    []byte // nil after an edit. Like Edit, it belongs to the entry
 }
 
-// setKey applies an item that changes keys. at is the address that place reserved for the value.
+// setKey applies an item that changes keys: it sets or removes a key, replaces its deadline (ExtendKey), or removes the keys that
+// have moved to another company (MoveKeys). at is the address that place reserved for the value.
 func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	switch {
 	case x.Kind == message.ExtendKey:
@@ -322,9 +325,11 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 		return
 	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company, and keeps its version
 		c.tables.newest = max(c.tables.newest, x.Version)
+
+		// If the key is a document of a namespace, its version must not be mistaken for one that a leader here has lost (live.go).
 		r := c.placementOf(x.Key)
 		inNamespace := r != nil && r.Namespace != ""
-		if c.clients.format7 && inNamespace && slots.Placed(x.Key) { // a document, whose version must not count as lost here
+		if c.clients.format7 && inNamespace && slots.Placed(x.Key) {
 			c.live.noteArrival(x.Version)
 		}
 		c.setKeyAs(e, x, at, x.Version)
@@ -342,11 +347,11 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 	var found bool
 	if x.Kind == message.DropKey {
 		old, found = c.tables.keys.Delete(x.Key)
-		c.tables.dropped.Note(x.Key, e.index)
+		c.tables.dropped.Note(x.Key, e.index) // tells later reads when keys were last removed
 	} else {
 		c.tables.keyBytes += keyCost(x.Key)
 		if len(x.Data) > 0 {
-			if at == inPlace {
+			if at == inPlace { // the value overwrites the present one
 				old, _ = c.tables.keys.Find(x.Key)
 				at = old.At
 			}
@@ -393,7 +398,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 // logKey is log for a change of a key. It shares the string of the KeyChange, if there is one, to save an allocation.
 func (c *Company) logKey(e *entry, m *message.Message, key []byte, size uint64) {
 	c.log(e, m, 0, size)
-	c.noteChange(m.Op, 0)
+	c.noteChange(m.Op, 0) // for viewers of the heap; log does that only for an operation with an address
 	if n := len(e.Keys); n > 0 && e.Keys[n-1].Key == string(key) {
 		e.Log[len(e.Log)-1].StoredKey = e.Keys[n-1].Key
 	} else {
@@ -478,7 +483,7 @@ func keyConflict(p *preparedTxn) *Result {
 
 // Renew gives all keys new versions, greater than after and than any earlier version. It is called after a restore or a recovery,
 // when a key may have an older value again. Watchers still see versions grow, and no reader mistakes the value for one that it has
-// read. For the same reason, the pages of mappings are marked as lost.
+// read. For the same reason, orphanMaps marks the pages of mappings as lost.
 func (c *Company) Renew(after uint64) {
 	c.orphanMaps(after)
 	if c.tables.newest != 0 { // otherwise no key was ever set, and the snapshot keeps the format without tables
@@ -566,6 +571,7 @@ func (c *Company) verifyTables() (err error) {
 		return true
 	})
 
+	// Every value is in an arena. Add up their footprints, and then those of the values that prepared transactions have reserved.
 	c.tables.keys.All(func(_ []byte, k keytree.Entry) bool {
 		if k.Size() > 0 {
 			values += block.Footprint(k.Size())

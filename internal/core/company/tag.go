@@ -15,6 +15,9 @@ import (
 // the company issues a pending tag, its leader asks the directory for the name, and a TAG entry confirms or rejects the tag. Until
 // then, the request gets a provisional reply, Retry. tagtable.go has the states of a tag.
 //
+// A tag's Wait says why it is pending, and is waitNone once the tag is live. Its At is the position of its allocation. An ended
+// tag is remembered until the directory has purged its name.
+//
 //	TAG1  A tag identifies one use of a name. It is never reused, and it ends in the log entry that frees the allocation.
 //	TAG2  An allocation that was requested with a name is invisible until TAG confirms it. Snapshots of the heap omit it.
 //	TAG3  The entry that confirms or rejects a pending tag also stores the reply to the original request.
@@ -84,7 +87,8 @@ func hasName(e *entry, m *message.Message) bool {
 	return len(m.Data) > 0 && e.format >= message.TagsFormat
 }
 
-// admitNamed returns the result of a request that must not get a tag, because it is invalid, has one already, or must wait.
+// admitNamed returns nil if a request may get a tag for the name in m.Data. Otherwise it returns the request's result: the name is
+// invalid, an earlier attempt already has a pending tag, or too many tags are pending.
 func (c *Company) admitNamed(m *message.Message) *Result {
 	if m.Client == (message.ClientID{}) || message.CheckName(string(m.Data)) != nil {
 		return wrong("%s has an invalid name or no client ID; a named allocation needs both", m.Op)
@@ -101,7 +105,7 @@ func (c *Company) admitNamed(m *message.Message) *Result {
 	return nil
 }
 
-// prepareNamed stores r as an invisible allocation (TAG2).
+// prepareNamed stores r, with its link t if that is not nil, as an invisible allocation (TAG2), and issues its pending tag.
 func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *txnLink) Result {
 	r.mark = unconfirmed
 	c.insertRecord(r, t)
@@ -149,7 +153,7 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 		// The remaining steps refer to existing tags. A restore brings back tags that had ended, so a step from before it is refused.
 		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again",
 			c.cfg.ID)
-	case m.Value == message.TagDecide && !isTransient(m.Status):
+	case m.Value == message.TagDecide && !isTransient(m.Status): // an answer such as Busy decides nothing
 		c.decideNamed(e, m)
 		return Result{}
 	case m.Value == message.TagEnd:
@@ -224,7 +228,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		// The allocation existed before it was to be named, so it stays either way.
 	case m.Status == message.Done:
 		answer = c.confirmNamed(e, p, r)
-	default:
+	default: // the name was rejected, so the allocation is freed
 		if r.isHome { // OUTCOME now reports an abort, which releases the reservations in other companies
 			c.ended.add(c.linkAt(r.at).txn, c.clock)
 		}
@@ -232,7 +236,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
 
-	// Store the final reply to the original request.
+	// Store the final reply to the original request, where its retry finds it, unless the client has stopped waiting for it.
 	answer = WithView(answer, message.AllocReply{Size: answer.Size, Tag: p.ID})
 	answer.Index = e.index
 	w := c.clients.touch(p.Request.Client, c.clock)
@@ -289,7 +293,8 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 	return a
 }
 
-// TagState reports the state of the tag that n, an entry of the directory, refers to.
+// TagState reports the state of the tag that n, an entry of the directory, refers to. The state is TagUndecided if the tag is
+// pending, or if a prepared transaction may have freed its allocation.
 func (c *Company) TagState(n message.Name) message.TagState {
 	x, ok := c.tagAt(n.Address)
 	otherName := n.Name != "" && n.Name != x.Name // a cluster that has been rolled back issues tags again
@@ -315,7 +320,8 @@ func (c *Company) TagState(n message.Name) message.TagState {
 }
 
 // Frees lists the addresses that m asks to free, and predicts from the current state whether it can succeed. It lists nothing for a
-// repeated request, which changes nothing. The leader needs this for names that have no tag.
+// repeated request, which changes nothing. The leader needs this to remove the names that the directory still has from format 5,
+// because they have no tag that would end with the allocation.
 func (c *Company) Frees(format int, m *message.Message) (addresses []message.Addr, possible bool) {
 	if e, ok := c.clients.byID[m.Client]; ok {
 		w := e.Value.(*client).w
@@ -406,6 +412,7 @@ func (c *Company) loadTags(r *reader) {
 		next = uint64(x.At) + 1
 	}
 
+	// Each pending name refers to a tag that was just loaded as live, and makes it pending again.
 	var lastRequest message.Txn
 	for n := r.num(maxPendingTags, "number of pending names"); n > 0 && r.err == nil; n-- {
 		p := pendingTag{Request: r.txn()}

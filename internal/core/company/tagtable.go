@@ -28,9 +28,9 @@ type tagWait uint8
 
 const (
 	waitNone       tagWait = iota // the tag is live
-	waitAllocating                // it was requested together with its allocation, which is invisible until then
+	waitAllocating                // it was requested together with its allocation, which is invisible until the name is granted
 	waitNaming                    // it was requested for an existing allocation
-	waitAdopting                  // it is for a name that the directory has from format 5
+	waitAdopting                  // it is for a name that the directory already has from format 5, which had no tags
 )
 
 // nameTag is the name of an allocation.

@@ -7,8 +7,9 @@ import (
 
 // An update is a SetKey whose result depends on the key's present state: an increment, or a put that keeps the deadline.
 
-// admitUpdates charges a transaction to its entry and evaluates its checks. It then turns updates into plain SetKey items, so that
-// everything afterward treats them as puts. If the last item is an increment, it returns that item's reply without the version.
+// admitUpdates charges a transaction to its entry's work budget and evaluates its checks, which is what admit does. It then turns
+// updates into plain SetKey items, so that everything afterward treats them as puts. If the last item is an increment, it returns
+// that item's reply, which still lacks the version.
 func (c *Company) admitUpdates(e *entry, m *message.Message, items []message.Item) (*message.IncrementReply, *Result) {
 	if refused := c.admit(e, m, items); refused != nil {
 		return nil, refused
@@ -27,7 +28,9 @@ func (c *Company) admitUpdates(e *entry, m *message.Message, items []message.Ite
 // admitPrepared is admitUpdates for a PREPARE. It returns the encoded items for the prepared transaction to store, with the updates
 // resolved. Their results stay valid until the commit, because their keys stay locked.
 func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.Item) (data []byte, refused *Result) {
-	if isRangeLock(e, items) { // it checks no key, and must not be refused because of other transactions' locks
+	// A transaction that only locks a range for a listing checks no key, and must not be refused because of other transactions'
+	// locks.
+	if isRangeLock(e, items) {
 		return m.Data, nil
 	}
 
@@ -37,6 +40,7 @@ func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.It
 		return m.Data, refused
 	}
 
+	// Resolving an update can lengthen its item, so the size is checked again.
 	data = keyupdate.Encode(items)
 	overOldLimit := len(data) > message.MaxData && e.format < message.LargeTransactionsFormat
 	if len(data) > message.MaxTxBytes || overOldLimit {

@@ -20,8 +20,8 @@ func (c *Company) Verify() error {
 	return c.verifyPlacement()
 }
 
-// verifyStructure checks the invariants that no request can break, so a snapshot that breaks one is corrupt. Placement is not
-// among them: a faulty mover must not make a company unloadable.
+// verifyStructure checks the invariants that no request can break, so a snapshot that breaks one is corrupt. That each key is in the
+// company that owns its slot (verifyPlacement) is not among them: a faulty move of slots must not make a company unloadable.
 func (c *Company) verifyStructure() error {
 	if c.defect != nil {
 		return c.defect
@@ -60,8 +60,9 @@ func defect(format string, args ...any) error {
 
 // verifyRecords checks COMPANY1 and COMPANY2.
 func (c *Company) verifyRecords() (err error) {
-	// Compute the company's counters again from the records. taken is the sum of the extents' footprints, arenas is the part of
-	// charged that arenas take, and held is the bytes of the pages that hold backed bytes.
+	// Compute the company's counters used, charged and count again from the records: the requested bytes that are backed here, their
+	// footprints, and the allocations. taken is the sum of the footprints of whole extents, arenas is the part of charged that
+	// arenas take, and held is the bytes of the pages that hold backed bytes.
 	var taken, used, charged, arenas, count, held uint64
 	paged := c.cfg.firstAddr() // the end of the last page that was counted
 	last := c.cfg.firstAddr()  // the end of the previous record
@@ -200,6 +201,7 @@ func (c *Company) verifyZeros() error {
 		copy(page, p)
 		from := c.cfg.Base + message.Addr(off)
 		to := from + message.PageSize
+		// clearBlock clears a record's bytes in the copy. It returns whether later records may be in the page too.
 		clearBlock := func(r record) bool {
 			holdsData := r.state == message.Allocated || r.state == message.Part || r.state == message.Tabled
 			if !holdsData || !r.live() {
@@ -213,7 +215,7 @@ func (c *Company) verifyZeros() error {
 			}
 			return end < to
 		}
-		if r, ok := c.recordContaining(from); ok {
+		if r, ok := c.recordContaining(from); ok { // it may start before the page, so ascend would miss it
 			clearBlock(r)
 		}
 		c.ascend(from, clearBlock)

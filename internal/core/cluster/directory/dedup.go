@@ -13,6 +13,9 @@ import (
 // replies to recent requests, by client ID and sequence number, and answers a duplicate with the stored reply. These replies
 // form the deduplication window. When a reply is evicted, package evicted keeps a small trace of it, so that a late duplicate is
 // refused instead of being applied again.
+//
+// A client can also store a reply of its own choice, with RECORD. It does so for a request with an idempotency key, to keep the
+// outcome or the result of a lookup for the request's retries.
 
 const (
 	// The bounds of the deduplication window. When one is exceeded, the oldest reply is evicted.
@@ -100,9 +103,10 @@ type dedup struct {
 	size    int // total size of the replies
 	garbage int // size of the evicted replies that the backing array of Answers still holds
 
-	extended bool // the data format is 7 or newer, so evictions are recorded
-	byClient bool // the data format is 8 or newer, so a request without an Attempt is recorded by its client ID (EVICTED6)
-	evicted  evicted.Set
+	// State.Apply sets extended and byClient from the cluster's data format.
+	extended bool        // the data format is 7 or newer, so evictions are recorded
+	byClient bool        // the data format is 8 or newer, so a request without an Attempt is recorded by its client ID (EVICTED6)
+	evicted  evicted.Set // the traces of the evicted replies
 }
 
 // advance moves the clock, and evicts expired replies.
@@ -131,7 +135,7 @@ func (x *dedup) add(a *storedReply) {
 func (x *dedup) evict() {
 	a := x.Answers[0]
 	delete(x.byID, a.id())
-	if x.byClient && a.Key == 0 && a.Attempt == 0 {
+	if x.byClient && a.Key == 0 && a.Attempt == 0 { // an older sender, which states no Attempt
 		x.evicted.Add(evicted.OfClient(a.Client), a.Clock, x.Clock)
 	} else if x.extended {
 		x.evicted.Add(message.Attempt{Key: a.Key, ID: a.Attempt}, a.Clock, x.Clock)
@@ -169,7 +173,7 @@ func (x *dedup) load(w *window) (err error) {
 
 // refusesAsEvicted reports whether m may be a duplicate of a request whose reply has been evicted.
 func (x *dedup) refusesAsEvicted(m *message.Message) bool {
-	if x.evicted.Refuses(m.Attempt, x.evicted.Replies, x.Clock) {
+	if x.evicted.Refuses(m.Attempt, x.evicted.Replies, x.Clock) { // by the age and the idempotency key that m states
 		return true
 	}
 	return x.byClient && x.evicted.RefusesClient(m)
@@ -178,13 +182,14 @@ func (x *dedup) refusesAsEvicted(m *message.Message) bool {
 // applyOnce applies m, or returns the stored result if m is a duplicate.
 func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
 	hasID := m.Client != (message.ClientID{}) && m.Seq != 0
-	if s.d.Format() < message.DedupFormat || !hasID || leaderStep(m) {
+	if s.d.Format() < message.DedupFormat || !hasID || leaderStep(m) { // a leader's steps for names are safe to repeat
 		return apply()
 	}
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
 		return a.result(s.d)
 	}
 
+	// There is no stored reply. Compute one, with the companies that it depends on, and store it below.
 	var r company.Result
 	var b basis
 	switch {
@@ -199,7 +204,8 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 		if r.Code == message.Busy || r.Code == message.Stale || r.Code == message.Retry {
 			return r // nothing was done, and the same request may succeed later
 		}
-		// Attempts with the same idempotency key may differ. The reply repeats the token and data of the one that was applied.
+		// Attempts with the same idempotency key may differ. A request that has a Token gets back the token and the data of the
+		// attempt that was applied.
 		if m.Token != 0 && r.Code == message.Done {
 			r.Token, r.Data = m.Token, m.Data
 		}
@@ -234,8 +240,9 @@ func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
 }
 
-// record returns the reply that a RECORD asks to store, and the companies that this reply depends on. The meaning of the
-// request's Subject depends on its step: it is an error code for RecordRefusal, and a company for RecordLookup.
+// record returns the reply that a RECORD asks to store, and the companies that this reply depends on. The request's step says what
+// is stored: the result in m.Data, a refusal with that text, the present description of the table that m.Data names, or the result
+// of a lookup. Its Subject is the error code for RecordRefusal, and the company that was asked for RecordLookup.
 func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
 	q := m.RecordRequest()
 	switch code := message.Code(q.Subject); q.Step {

@@ -16,11 +16,11 @@ import (
 // State is the directory's state machine.
 type State struct {
 	d     *message.Directory // copy-on-write, because readers and snapshots retain it
-	index uint64
-	dedup dedup
-	names nameIndex
+	index uint64             // of the last applied entry
+	dedup dedup              // the stored replies
+	names nameIndex          // all names, from format 6 on
 
-	programs Programs // not replicated
+	programs Programs // the data format that each node's binary supports; not replicated
 }
 
 // New returns the state for the cluster's initial directory, which all owners compute identically.
@@ -37,6 +37,7 @@ func (s *State) Current() *message.Directory { return s.d }
 // Apply applies one Raft entry.
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
+	// Adopt the format's rules for recording evicted replies, and advance the clock by which stored replies expire.
 	if s.d.Format() >= message.DedupFormat {
 		s.dedup.extended = s.d.Format() >= message.AttemptFormat
 		s.dedup.byClient = s.d.Format() >= message.ClientTombstonesFormat
@@ -71,14 +72,14 @@ func (s *State) execute(m *message.Message) company.Result {
 
 	d.Epoch++ // DIRECTORY1
 	if d.Settings.Signed {
-		recordMembers(d)
+		recordMembers(d) // signed registers need to know in which epochs each node was a member
 	}
 	if why := tooLarge(s.d, d, m.Op); why.Code != message.Done {
 		return why
 	}
 
 	s.d = d
-	s.reindex(before, m)
+	s.reindex(before, m) // an upgrade, a restore or a recovery also changes the name index
 	s.programs = s.programs.after(m)
 	return result
 }
@@ -110,7 +111,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 			return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", q.Epoch, d.Epoch) // DIRECTORY6
 		}
 		if q.Planned {
-			return beginRegisterChange(d, m.Data, q.Planned, anyRegisterEpoch)
+			return beginRegisterChange(d, m.Data, q.Planned, anyRegisterEpoch) // its epoch has been checked above
 		}
 		return beginRegisterChange(d, m.Data, q.Planned, q.Epoch)
 	case message.REGRECOVER:
@@ -156,8 +157,9 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return removeSnapshot(d, string(m.Data))
 	case message.RESTORE:
 		if m.Value == message.RestoreCancel {
-			// Success raises the epoch, which invalidates every restore that was planned earlier. If the request names the undo
-			// snapshot of the restore in progress, it also reports that this restore has ended.
+			// Canceling a restore needs no change of its own: success raises the epoch, which invalidates every restore that was
+			// planned earlier. A restore that was applied remains in d.Restoring until its registers are written. If the request
+			// names its undo snapshot, which was taken just before it, the request reports that this restore has ended.
 			minGeneration, undoID := m.Length, string(m.Data)
 			raiseMinGeneration(d, minGeneration)
 			if d.Restoring != nil && d.Restoring.Undo.ID == undoID {
@@ -206,7 +208,7 @@ func changeNode(d *message.Directory, m *message.Message) company.Result {
 	if m.Op == message.BOOT {
 		r := boot(n, req)
 		if r.Code == message.Done && d.Format() >= message.TransactionsFormat { // older programs would not store these fields
-			n.Signs = req.Signs
+			n.Signs = req.Signs // its public key
 			setZone(d, n, req.Zone)
 		}
 		if r.Code == message.Done && d.Settings.Signed {
@@ -217,7 +219,8 @@ func changeNode(d *message.Directory, m *message.Message) company.Result {
 	return retire(d, n, req.Incarnation)
 }
 
-// boot records a node's start, and refuses a node whose files are stale (DIRECTORY3).
+// boot records a node's start, and refuses a node whose files are stale (DIRECTORY3). n is the node as the directory has it, and req
+// is what the node says about itself. Boot counts the starts of the node's present incarnation.
 func boot(n *message.Node, req message.Node) company.Result {
 	if n.Gone {
 		return nodeRemoved(n)
@@ -233,7 +236,7 @@ func boot(n *message.Node, req message.Node) company.Result {
 		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, req.Boot, n.Boot, n.ID)
 	}
 
-	n.Lost = n.Lost && duplicate // a new start shows that a node that was given up is back
+	n.Lost = n.Lost && duplicate // Lost marks a node that a user has given up; a new start shows that it is back
 	n.Boot = req.Boot
 	n.Address = req.Address
 	n.HTTP = req.HTTP
@@ -267,8 +270,8 @@ type Snapshot struct {
 // stored is the JSON part of a snapshot: the directory's fields and, from format 6 on, a few more.
 type stored struct {
 	*message.Directory
-	Dedup  *window                                `json:"dedup,omitempty"`
-	Fences map[message.CompanyID]message.TagFence `json:"fences,omitempty"`
+	Dedup  *window                                `json:"dedup,omitempty"`  // the stored replies
+	Fences map[message.CompanyID]message.TagFence `json:"fences,omitempty"` // which tags may still claim a name: DIRECTORY23
 	// Indexed is the number of names that follow the JSON.
 	Indexed int `json:"indexed,omitempty"`
 }
@@ -351,7 +354,7 @@ func Load(r io.Reader) (*State, error) {
 	}
 	s := &State{d: body.Directory, index: binary.LittleEndian.Uint64(head[4:]), names: newNameIndex(body.Names)}
 	maps.Copy(s.names.fences, body.Fences)
-	if s.d.MoreNames {
+	if s.d.MoreNames { // the JSON lists only some names, so the index follows it
 		if err := s.names.load(r, body.Indexed); err != nil {
 			return nil, err
 		}

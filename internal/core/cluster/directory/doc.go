@@ -36,11 +36,15 @@
 //   - tag: a number that a company issues for one use of a name. See namesteps.go.
 //   - span: the companies that a table may use, which are those with the lowest IDs.
 //   - namespace: a table whose values are documents.
+//   - generation: a counter of a company, which each restore or recovery raises.
+//   - incarnation: a counter of a node, which grows each time that it starts again without its disk.
 //   - program: a version of the dmalloc binary. Owners may run different ones, and must still reach the same state. That is why
 //     newer behavior depends on the data format, and why the texts of stored refusals never change.
 //
 // Most functions return a company.Result. Its zero value means success, and any Code other than Done is a refusal. A function
-// that only checks something is called as in "if why := check(); why.Code != message.Done { return why }".
+// that only checks something is called as in "if why := check(); why.Code != message.Done { return why }". The most common one is
+// lacks(d, feature, format), which refuses unless the cluster has at least that data format. errorOf turns a refusal into an error.
+// ring.SetCapacities divides the nodes' memory among their companies, so it follows each change of owners or memory.
 //
 // # Invariants
 //

@@ -15,11 +15,11 @@ import (
 
 // nameIndex maps every name to its address and tag, from format 6 on (see namesteps.go). It is not part of the directory value,
 // because every node and client copies that value, and there can be very many names. The value lists only some of them, in
-// Directory.Names (DIRECTORY22).
+// Directory.Names, and sets MoreNames if that is not all of them (DIRECTORY22).
 type nameIndex struct {
 	entries ordered.Tree[message.Name]
 	fences  map[message.CompanyID]message.TagFence // which of each company's tags may still claim a name (DIRECTORY23)
-	changed []string                               // the names whose entries the current message has changed
+	changed []string                               // the names that put and remove have changed, until publish takes them
 }
 
 func newNameIndex(all []message.Name) nameIndex {
@@ -78,7 +78,7 @@ func (s *State) publish() bool {
 		_, ok := findName(d.Names, name)
 		return ok
 	}
-	overflowing := count > message.MaxListedNames && d.MoreNames
+	overflowing := count > message.MaxListedNames && d.MoreNames // there are too many names, and the value already says so
 	if overflowing && !slices.ContainsFunc(changed, listed) {
 		return false
 	}
@@ -126,13 +126,13 @@ func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
 	case !HasTags(s.d): // this format has no index
 	case !HasTags(before), m.Op == message.RESTORE && m.Value != message.RestoreCancel: // an upgrade to tags, or a restore
-		s.names = newNameIndex(s.d.Names)
+		s.names = newNameIndex(s.d.Names) // after a restore, the companies' leaders load the names that this list lacks
 	case m.Op == message.RECOVER:
 		// The surviving replica may have lost the latest changes of names. Remove the tagged entries of the recovered company;
 		// its leader loads them again with NameLoad.
 		var lost []message.Name
 		for i, c := range s.d.Companies {
-			if c.Generation == before.Companies[i].Generation {
+			if c.Generation == before.Companies[i].Generation { // not the recovered company
 				continue
 			}
 			delete(s.names.fences, c.ID)
@@ -150,7 +150,8 @@ func (s *State) reindex(before *message.Directory, m *message.Message) {
 	}
 }
 
-// readNames answers NAMES.
+// readNames answers NAMES, which lists the entries from a name on. The reply also lets the client judge the list: it has the sum
+// of the companies' generations, and says whether names are still being loaded after a restore or a recovery.
 func (s *State) readNames(m *message.Message) *message.Message {
 	from, limit := string(m.Data), m.Value
 	if limit == 0 || limit > message.MaxNameBatch {

@@ -12,6 +12,10 @@ import (
 // records a move of some slots from one company to another. The directory only tracks the move; the nodes copy the keys. One
 // step begins the move, and another ends it and updates the slot map. A move can also be canceled in between, in which case its
 // end leaves the map unchanged.
+//
+// In a message.Table, Slots is the slot map, Move is the move in progress, and Moves counts the moves that have begun. Companies is
+// the number of companies that the table began with, and Span the number that it may use by now, or 0 if it has never moved. Both
+// numbers include the directory.
 
 // CanMoveSlots returns an error if the cluster's data format does not support TABLEMOVE.
 func CanMoveSlots(d *message.Directory) error {
@@ -78,12 +82,12 @@ func beginMove(d *message.Directory, t *message.Table, m message.SlotMove) compa
 		return refuse(message.InvalidArgument, "invalid move of table %s: it needs two different companies of the heap, and ascending slots that the first one has", t.Name)
 	}
 
-	span := max(t.Reach(), int(m.To)+1)
+	span := max(t.Reach(), int(m.To)+1) // Reach is the table's present span, even if it has never moved
 	t.Move = &m
 	t.Moves = m.ID
 	t.Span = span
-	t.Legacy = false
-	d.KeysMoved = true
+	t.Legacy = false   // see markLegacy
+	d.KeysMoved = true // from now on, older clients cannot take or restore snapshots (dropsSlotMaps)
 	return company.Result{}
 }
 
@@ -143,7 +147,7 @@ func restorePlacements(d *message.Directory) company.Result {
 
 // dropsSlotMaps refuses a snapshot or a restore from a client that predates slot maps, and so has left them out (DIRECTORY21).
 func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
-	copiesTables := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply)
+	copiesTables := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply) // KEEP adds a snapshot
 	clientKnowsSlots := m.Size == message.KnowsSlots
 	if !copiesTables || !d.KeysMoved || clientKnowsSlots {
 		return company.Result{}

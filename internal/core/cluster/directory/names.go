@@ -8,6 +8,8 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the checks and the upgrade of the cluster's data format, and the names of allocations in the formats before 6.
+
 // Latest is the newest format that this program supports.
 const Latest = message.LatestFormat
 
@@ -97,8 +99,8 @@ func upgrade(d *message.Directory, to uint64) company.Result {
 	case to > Latest:
 		return refuse(message.Unsupported, "this program keeps formats up to %d, and %d was asked for; install the newer program on every host first", Latest, to)
 	case to > uint64(d.Format()):
-		markLegacy(d, int(to))
-		d.Raised = int(to)
+		markLegacy(d, int(to)) // notes the tables that older clients may be using
+		d.Raised = int(to)     // from now on, d.Format returns it
 	}
 	return company.Result{Value: uint64(d.Format())}
 }

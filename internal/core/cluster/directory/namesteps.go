@@ -22,12 +22,16 @@ import (
 //	NameAdopt   adds the tag to an entry from format 5
 //	NameSelect  finds the entry that a user's request to remove a name applies to
 //	NamePurge   removes one entry whose tag has ended
-//	NameSync    removes several such entries, and stores a fence against late claims of ended tags
+//	NameSync    removes several such entries, and stores the company's fence (see below)
 //	NameLoad    adds a company's entries again after a restore or a recovery, while the company is marked Unindexed
+//
+// A fence keeps a delayed NameClaim from adding an entry whose tag has ended and been purged. It has the last tag that the company
+// had issued, and those that were still pending. No other tag up to that one may claim a name.
 
 // leaderStep reports whether m is a step that leaders may repeat freely, which is any of the above except NameSelect. Its reply
 // is not stored, because a burst of new names would push other requests out of the deduplication window.
 func leaderStep(m *message.Message) bool {
+	// The steps up to NameRemove are those of format 5, and the ones above follow them.
 	return m.Op == message.NAME && m.Value > message.NameRemove && m.Value != message.NameSelect
 }
 
@@ -41,7 +45,7 @@ func (s *State) nameStep(m *message.Message) company.Result {
 		r = s.changeEntry(m)
 	}
 
-	s.publish()
+	s.publish() // replaces s.d if the short list of names in the directory value has changed
 	if s.d != before {
 		s.d.Epoch++ // DIRECTORY1; s.d may be modified here, because it is a new copy that no reader has seen yet
 		r.Value = s.d.Epoch
@@ -105,7 +109,7 @@ func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 		return company.Result{} // a duplicate
 	case n.Tag <= fence.Last && !slices.Contains(fence.Pending, n.Tag): // the tag is no longer pending (DIRECTORY23)
 		return refuse(message.Stale, "company %s has already decided on the name %s; nothing was changed", home, n.Name)
-	case s.d.Reindexing():
+	case s.d.Reindexing(): // some company is Unindexed, and may yet load this name
 		return reindexing()
 	case taken && (old.Tag != 0 || old.Address != n.Address): // only an untagged entry for the same address may be replaced
 		r := refuse(message.Taken, "%s is the name of %s already; choose another name, or take it away with name rm %s", n.Name, old.Address, n.Name)
@@ -178,7 +182,7 @@ func (s *State) applyReport(m *message.Message) company.Result {
 	case unindexed: // NameSync must wait until loading has finished, because a NameLoad could bring back what it purges
 		return reindexing()
 	default: // NameSync
-		if report.Fence.Index > s.names.fences[report.Company].Index {
+		if report.Fence.Index > s.names.fences[report.Company].Index { // the fence is from a later point in the company's log
 			s.names.fences[report.Company] = report.Fence
 		}
 		for _, n := range report.Names {
@@ -193,14 +197,14 @@ func (s *State) applyReport(m *message.Message) company.Result {
 func (s *State) load(report message.NameReport) (r company.Result) {
 	for _, n := range report.Names {
 		switch old, taken := s.names.get(n.Name); {
-		case old == n || message.CheckName(n.Name) != nil:
-		case taken && (old.Tag != 0 || old.Address != n.Address):
+		case old == n || message.CheckName(n.Name) != nil: // a duplicate, or an invalid name
+		case taken && (old.Tag != 0 || old.Address != n.Address): // only an untagged entry for the same address may be replaced
 			r.Data = message.AppendName(r.Data, n)
 		default:
 			s.names.put(n)
 		}
 	}
-	if report.Complete {
+	if report.Complete { // the company has sent its last names
 		s.d = s.d.Clone()
 		s.d.Company(report.Company).Unindexed = false
 	}
@@ -209,7 +213,7 @@ func (s *State) load(report message.NameReport) (r company.Result) {
 
 // dropsNames refuses a snapshot or a restore from a client that predates the index, and so has recorded only the listed names (DIRECTORY22).
 func dropsNames(d *message.Directory, m *message.Message) company.Result {
-	// A restore records names too, because it adds its undo snapshot.
+	// KEEP adds a snapshot. A restore records names too, because it adds a snapshot of the heap that it replaces.
 	recordsNames := m.Op == message.KEEP || (m.Op == message.RESTORE && m.Value == message.RestoreApply)
 	clientKnowsIndex := m.Size == message.KnowsIndex
 	if !recordsNames || clientKnowsIndex {

@@ -74,8 +74,8 @@ func setResources(d *message.Directory, n *message.Node, req message.Node) compa
 	return company.Result{}
 }
 
-// setNeeds records how many bytes each company uses, as data says, and divides the nodes' memory among the companies
-// accordingly.
+// setNeeds applies NEEDS. It records how many bytes each company uses, as data says, and divides the nodes' memory among the
+// companies accordingly.
 func setNeeds(d *message.Directory, data []byte) company.Result {
 	if why := lacks(d, "dividing memory by need", message.NeedsFormat); why.Code != message.Done {
 		return why
@@ -138,6 +138,7 @@ func finishRemoval(d *message.Directory, id uint64) company.Result {
 			return refuse(message.Busy, "node %s is still an owner of company %s", n.ID, c.ID)
 		}
 	}
+	// While the registers move, both their present and their next members store them.
 	onNode := func(m message.Member) bool { return m.Node == n.ID }
 	if slices.ContainsFunc(d.Registers.Members, onNode) || slices.ContainsFunc(d.Registers.Next, onNode) {
 		return refuse(message.Busy, "node %s still stores registers", n.ID)

@@ -28,17 +28,18 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 	}
 
 	n.Incarnation = incarnation
-	n.Boot = 0
+	n.Boot = 0 // the new incarnation counts its starts from the beginning
 	for i := range d.Companies {
 		replaceLostReplica(&d.Companies[i], n.ID)
 	}
-	moveRegisters(d, n)
+	moveRegisters(d, n) // the registers must be copied to the new incarnation too
 	ring.SetCapacities(d)
 	return company.Result{}
 }
 
 // replaceLostReplica adds a joining replica on a node that has lost its disk, if the node is to remain an owner of c.
 func replaceLostReplica(c *message.Company, id message.NodeID) {
+	// A lost replica that was joining is unlisted at once. A lost voter stays listed until Raft has removed it.
 	rejoin := false
 	var replaces uint64 // the replica on another node that the new one replaces, or 0
 	kept := c.Owners[:0]
@@ -102,7 +103,7 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 
 	// While a change is in progress, the only possible move is one that cancels the join.
 	cancelsJoin := from != nil && from.Joining && !from.Leaving
-	if c.Changing() && !cancelsJoin {
+	if c.Changing() && !cancelsJoin { // Changing: some owner is joining or leaving
 		return refuse(message.Busy, "a membership change is already in progress in company %s; try again when it has finished", c.ID) // DIRECTORY6
 	}
 	if m.Node == message.NoNode {
@@ -143,8 +144,9 @@ func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) 
 	return company.Result{}
 }
 
-// finishOwnerChange applies REPLACE. Either a joining replica has become a voter, or a replica was removed without a replacement.
-// A new voter takes the list position of the replica that it replaces, and so inherits the role of preferred leader.
+// finishOwnerChange applies REPLACE. Either the joining replica move.Replica has become a voter, or it was removed without a
+// replacement. move.Voters has the replicas that Raft now counts as voters, as the company's leader reports them. A new voter takes
+// the list position of the replica that it replaces. The first owner is the preferred leader, so it can inherit that role.
 func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	c := d.Company(move.Company)
 	if c == nil {
@@ -221,7 +223,7 @@ func unlistReplica(d *message.Directory, c *message.Company, replica uint64, vot
 
 	c.Owners = slices.DeleteFunc(c.Owners, func(o message.Owner) bool { return o.Replica == replica })
 	for i := range c.Owners {
-		if c.Owners[i].Instead == replica {
+		if c.Owners[i].Instead == replica { // it was joining to replace the removed one, and now only adds an owner
 			c.Owners[i].Instead = 0
 		}
 	}

@@ -21,9 +21,9 @@ func raiseMinGeneration(d *message.Directory, generation uint64) {
 }
 
 // recoverFrom starts a company's next generation (DIRECTORY11) with a single owner: a new replica that starts from the state of
-// the named one. It drops the other owners and any membership change in progress. The request is refused if the directory has
-// changed since it was planned, so a duplicate has no effect. The directory cannot tell whether the majority is lost; the caller
-// must have checked.
+// the replica m.From on the node m.Node. It drops the other owners and any membership change in progress. The request is refused
+// if the directory has changed since it was planned, so a duplicate has no effect. The directory cannot tell whether the majority
+// is lost; the caller must have checked.
 func recoverFrom(d *message.Directory, data []byte) company.Result {
 	var m message.Move
 	if err := json.Unmarshal(data, &m); err != nil {
@@ -55,6 +55,7 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 	c.Image = ""             // this generation does not start from a snapshot
 	c.Unindexed = HasTags(d) // its names must be loaded into the index again
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
+	// The founder's From tells its node which old replica to take the state from.
 	c.Founders = []message.Founder{{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation, From: m.From}}
 	c.Next++
 	ring.SetCapacities(d)

@@ -12,6 +12,10 @@ import (
 // The nodes that store registers are called members. Changing them takes two log entries. The first sets Registers.Next, and
 // from then on every operation needs a quorum of both the old and the new members. When the values have been copied, REGDONE
 // makes Next the members. Each step raises the register epoch. This file also has the list of job modules.
+//
+// A user may give up members that will never return, so that a change no longer needs them. Registers.Lost lists them until that
+// change ends. Node.Lost marks their nodes, to which the planner then gives no replicas. A layout is the number of replicas for
+// each register and the way they are spread; NextLayout is set while that changes (replicas.go).
 
 // anyRegisterEpoch is the expectedEpoch that turns off the check in beginRegisterChange.
 const anyRegisterEpoch = 0
@@ -54,7 +58,7 @@ func beginRegisterChange(d *message.Directory, data []byte, planned bool, expect
 
 	setNext(&d.Registers, next)
 	for _, id := range nodes {
-		d.Node(id).Lost = false
+		d.Node(id).Lost = false // a node that is chosen as a member is no longer given up
 	}
 	if !planned {
 		omitted := func(n message.Node) bool { return !n.Gone && !slices.Contains(nodes, n.ID) }
@@ -82,6 +86,7 @@ func setNext(r *message.Registers, next []message.Member) {
 	}
 	r.Epoch++
 	r.Next = next
+	// A target member is not given up, and without a change in progress, no member is.
 	r.Lost = slices.DeleteFunc(r.Lost, func(m message.Member) bool { return slices.Contains(targetMembers(r), m) })
 	if next == nil {
 		r.Lost = nil
@@ -102,6 +107,7 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 
 	all := slices.Concat(r.Members, r.Next, r.Lost)
 	const planned = true // a recovery does not count as a user's permanent choice of members
+	// If Next is empty afterward, the nodes are the present members, and there is nothing to recover.
 	if why := beginRegisterChange(d, data, planned, anyRegisterEpoch); why.Code != message.Done || len(r.Next) == 0 {
 		return why
 	}
@@ -113,7 +119,7 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 		if !slices.Contains(r.Next, m) && !slices.Contains(r.Lost, m) {
 			r.Lost = append(r.Lost, m)
 			n := d.Node(m.Node)
-			n.Lost = n.Lost || n.Incarnation == m.Incarnation
+			n.Lost = n.Lost || n.Incarnation == m.Incarnation // unless the node has since returned with a new disk
 		}
 	}
 	return company.Result{}
@@ -149,8 +155,8 @@ func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	return company.Result{}
 }
 
-// discardOutsideMembers voids what every node outside the register members has stored (DIRECTORY24). That includes former members,
-// because they may not have deleted their shards yet.
+// discardOutsideMembers voids what every node outside the register members has stored (DIRECTORY24), by recording the present epoch
+// for it in Discarded. That includes former members, because they may not have deleted their shards yet.
 func discardOutsideMembers(d *message.Directory) {
 	r := &d.Registers
 	for _, n := range d.Nodes {
@@ -177,7 +183,7 @@ func moveRegisters(d *message.Directory, n *message.Node) {
 
 	before := r.Epoch
 	setNext(r, next)
-	sameChange := len(r.Next) > 0 && r.Epoch == before
+	sameChange := len(r.Next) > 0 && r.Epoch == before // a change is in progress, and setNext has not restarted it
 	onNode := func(m message.Member) bool { return m.Node == n.ID }
 	if sameChange && slices.ContainsFunc(r.Members, onNode) {
 		r.Epoch++ // what was read from the lost disk no longer counts, so copying must start over

@@ -18,7 +18,7 @@ func CanSetReplicas(d *message.Directory) error {
 // It only sets the targets, toward which the planner then moves. needs is the data of a NEEDS, which is applied with it.
 func setReplicas(d *message.Directory, owners, registers uint64, needs []byte) company.Result {
 	inRange := min(owners, registers) >= 1 && max(owners, registers) <= message.MaxReplicas
-	suitsSigned := registers == signed.MinReplicas || registers == signed.MaxReplicas
+	suitsSigned := registers == signed.MinReplicas || registers == signed.MaxReplicas // signed registers allow only these two
 	if !inRange || (d.Settings.Signed && !suitsSigned) {
 		return refuse(message.InvalidArgument, "the cluster cannot have %d replicas per company and %d per register", owners, registers)
 	}
@@ -49,7 +49,8 @@ func beginLayoutChange(d *message.Directory, data []byte, epoch uint64) company.
 // it. So if the layouts differ for any signer, the old one is kept in Former, for checking older values.
 func finishLayoutChange(d *message.Directory) {
 	r := &d.Registers
-	old, next := r.Layout(), r.Target()
+	old, next := r.Layout(), r.Target() // the present layout, and the one that the change leads to
+	// A signer is a node that is or was a member of signed registers, and its site is its zone and host.
 	differs := func(s message.Signer) bool {
 		return old.Replicas != next.Replicas || old.Site(s.Node) != next.Site(s.Node)
 	}

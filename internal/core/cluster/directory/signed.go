@@ -28,7 +28,7 @@ func signer(d *message.Directory, m message.Member) *message.Signer {
 
 // recordKey records the public key of a node that has started. A member's key never changes (DIRECTORY17).
 func recordKey(d *message.Directory, n *message.Node) company.Result {
-	key, err := translog.PublicOf(n.Signs)
+	key, err := translog.PublicOf(n.Signs) // parses the key, which the node has sent as text
 	if err != nil {
 		return refuse(message.InvalidArgument, "node %s cannot keep signed registers: %v", n.ID, err)
 	}
@@ -44,7 +44,7 @@ func recordKey(d *message.Directory, n *message.Node) company.Result {
 func recordMembers(d *message.Directory) {
 	r := &d.Registers
 	for _, m := range r.Members {
-		signer(d, m)
+		signer(d, m) // only adds the entry if it is missing
 	}
 	for i := range d.Signers {
 		// Epochs alternates between joining and leaving, so append one if the recorded membership is no longer right.
@@ -57,7 +57,7 @@ func recordMembers(d *message.Directory) {
 // tooFew refuses to put signed registers on fewer nodes than they have replicas, because they would tolerate fewer Byzantine
 // replicas than configured.
 func tooFew(d *message.Directory, nodes int, advice string) company.Result {
-	if r := ring.FullMembers(d); d.Settings.Signed && nodes < r {
+	if r := ring.FullMembers(d); d.Settings.Signed && nodes < r { // r is the number of replicas of a register
 		return refuse(message.InvalidArgument, "signed registers need %d nodes, and only %d would keep them; nothing was done; %s", r, nodes, advice)
 	}
 	return company.Result{}
@@ -80,7 +80,7 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 	switch {
 	case step == message.KeyRegister && !listed:
 		return listWriter(d, w)
-	case step == message.KeyUnregister && listed && !banned:
+	case step == message.KeyUnregister && listed && !banned: // a banned writer stays listed, because its entry is the ban
 		d.Writers = slices.Delete(d.Writers, at, at+1)
 	case step == message.KeyBan && !banned:
 		if _, shut := countWriters(d); shut >= message.MaxWriters {
@@ -100,8 +100,9 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 	return company.Result{}
 }
 
-// listWriter adds a writer's key. A node's key replaces that node's previous one. If the list is full, the oldest client's key is
-// evicted; that client registers it again when it next writes.
+// listWriter adds a writer's key. A writer is a client or, if its Node is set, a node. A node's key replaces that node's previous
+// one, unless that is banned. If the list is full, the oldest client's key is evicted; that client registers it again when it
+// next writes.
 func listWriter(d *message.Directory, w message.Writer) company.Result {
 	sameNode := func(x message.Writer) bool { return w.Node != nil && x.Node != nil && *x.Node == *w.Node }
 	if i := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return sameNode(x) && x.ShutOut }); i >= 0 {

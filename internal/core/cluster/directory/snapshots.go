@@ -12,6 +12,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the list of heap snapshots, their schedule, and restores. It also has the choice of a master.
+//
+// A restore takes two steps. One log entry restarts all companies from the snapshot. The registers are not in any company, so the
+// client then writes them separately, and Directory.Restoring is set meanwhile.
+
 const (
 	idBytes = 32 // length of a snapshot ID
 	// minScheduleMS is the shortest interval between scheduled snapshots.
@@ -19,7 +24,7 @@ const (
 )
 
 // CanSnapRegisters returns an error if the cluster's format has no registers in snapshots. Older programs may then run in the
-// cluster, and they cannot read such a manifest.
+// cluster, and they cannot read a snapshot that has them.
 func CanSnapRegisters(d *message.Directory) error {
 	return errorOf(lacks(d, "registers in snapshots", message.BackupsFormat))
 }
@@ -31,9 +36,11 @@ func FinishesRestores(d *message.Directory) bool {
 	return d.Format() >= message.RestoringFormat && !d.Settings.Signed
 }
 
-// PauseToken returns the token with which a client that is about to restore asks the nodes, by polling them with KEPT, to delay
-// the operations of YieldsToRestore. The token is derived from Directory.Fence, which every restore changes, so the pause ends
-// when the restore commits. Its two lowest bits are 0, which distinguishes it from the token of a write freeze.
+// PauseToken returns the token with which a client that is about to restore asks the nodes to delay the operations of
+// YieldsToRestore. The client repeats that request, in KEPT messages, for as long as it needs the pause.
+//
+// The token is derived from Directory.Fence, a number that every restore changes, so the pause ends when the restore commits. Its
+// two lowest bits are 0, which distinguishes it from the token of a write freeze.
 func PauseToken(d *message.Directory) uint64 { return d.Fence() << 2 }
 
 // YieldsToRestore reports whether op is an application's change of the directory that should wait while a restore is being
@@ -117,12 +124,15 @@ func removeSnapshot(d *message.Directory, id string) company.Result {
 		return refuse(message.Missing, "there is no snapshot %s; snap ls lists them", message.Quote(id))
 	}
 	d.Snapshots = slices.Delete(d.Snapshots, i, i+1)
-	if d.Restoring != nil && d.Restoring.Undo.Undoes == id { // the restore in progress reads this snapshot, so it cannot finish now
+	// Undo.Undoes is the snapshot that the restore in progress reads. Without it, that restore cannot finish.
+	if d.Restoring != nil && d.Restoring.Undo.Undoes == id {
 		d.Restoring = nil
 	}
 	return company.Result{}
 }
 
+// setSchedule applies SCHEDULE. A schedule takes a snapshot every EveryMS, or is off if that is 0, and keeps the last Keep of
+// them. If To is set, it also writes them as files to that directory.
 func setSchedule(d *message.Directory, data []byte) company.Result {
 	var s message.Schedule
 	if err := json.Unmarshal(data, &s); err != nil {
@@ -174,6 +184,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	for _, c := range d.Companies {
 		raiseMinGeneration(d, c.Generation+1)
 	}
+	// The next generations are computed from the state before restoreOne changes it.
 	old := d.Clone()
 	d.VersionFloor = max(d.VersionFloor, d.MinGeneration<<message.IndexBits) // above every version of an earlier generation
 	for i, x := range r.Companies {
@@ -187,8 +198,9 @@ func restore(d *message.Directory, data []byte) company.Result {
 		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
 			return why
 		}
-		// The registers are written after this entry, and d.Restoring is set until someone reports that they have been. For
-		// signed registers only the client can do so. An older client, which sends no MinGeneration, never would.
+		// The registers are written after this entry, with the timestamp RegisterTS, and d.Restoring is set until someone reports
+		// that they have been. For signed registers only the client can do so. An older client, which sends no MinGeneration, never
+		// would.
 		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
 		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}
@@ -204,13 +216,14 @@ func restore(d *message.Directory, data []byte) company.Result {
 		// If the request has only some of the names, the rest must be loaded from the companies that start from the snapshot.
 		d.Companies[i+1].Unindexed = HasTags(d) && r.MoreNames && x.Image != ""
 	}
+	// A namespace that the restore removes counts as dropped: DIRECTORY16.
 	for i := range before {
 		if d.Table(before[i].Name) == nil {
 			recordFormerNamespace(d, &before[i])
 		}
 	}
 	ring.SetCapacities(d)
-	return restorePlacements(d)
+	return restorePlacements(d) // checks the slot maps of the restored tables
 }
 
 // restoreOne starts a new generation of one company, with new replicas on the founders that x names. It creates the company if
@@ -235,10 +248,10 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 		c.Generation, c.Restored = generation, generation
 	}
 	if d.Format() >= message.NeedsFormat {
-		c.Need = x.Need
+		c.Need = x.Need // the memory that its restored data takes
 	}
-	c.Image = x.Image
-	c.Tree = x.Tree
+	c.Image = x.Image // names the company's part of the snapshot; empty if the company starts without data
+	c.Tree = x.Tree   // the receipt tree that the new generation continues
 
 	c.Owners = nil
 	c.Founders = nil

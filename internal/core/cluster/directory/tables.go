@@ -26,12 +26,14 @@ func maxTableText(d *message.Directory) int {
 	return message.MaxTableText
 }
 
-// CanPack reports whether the cluster may start tables in fewer companies than it has.
+// CanPack reports whether the cluster may start tables in fewer companies than it has, which is called packing.
 func CanPack(d *message.Directory) bool {
 	return d.Settings.Packed && d.Format() >= message.PackedTablesFormat
 }
 
-// addTable creates a table, or gives an existing one a newer value type (DIRECTORY15).
+// addTable applies TABLEADD, which creates a table, or gives an existing one a newer value type (DIRECTORY15). In the request,
+// Key is the kind of the keys, and Types has the one type of the values. A stored table lists every type that it has had, the
+// newest last.
 func addTable(d *message.Directory, data []byte) company.Result {
 	var req message.Table
 	if err := json.Unmarshal(data, &req); err != nil || len(req.Types) != 1 {
@@ -48,6 +50,7 @@ func addTable(d *message.Directory, data []byte) company.Result {
 		return refuse(message.InvalidArgument, "%s cannot be the name of a table: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(req.Name), message.MaxNameLen)
 	}
 
+	// Parse the kind of the keys and the type, and store both in their normal form, so that they can be compared as text.
 	kind, err := tables.ParseKey(req.Key)
 	if err != nil {
 		return refuse(message.CodeOf(err), "%s", err.Error())
@@ -90,6 +93,7 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	if id, err := hex.DecodeString(req.ID); err != nil || len(id) != tableIDSize {
 		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(req.ID))
 	}
+	// Locks are keys with a reserved table ID, in the formats that support them.
 	if CanLock(d) == nil && strings.EqualFold(req.ID, hex.EncodeToString([]byte(message.LockTable))) {
 		return refuse(message.InvalidArgument, "the table ID %s is reserved for locks; choose another ID", req.ID)
 	}
@@ -106,13 +110,13 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 
 	// Choose the companies that the table starts in. req.Companies becomes their number, including the directory. A packed table
 	// starts only in those that are in use, and a re-created namespace gets its original ones (DIRECTORY16).
-	clearPlacement(&req)
-	pack := req.Companies == message.PackTable && CanPack(d)
+	clearPlacement(&req)                                     // a new table has not moved, whatever the request says
+	pack := req.Companies == message.PackTable && CanPack(d) // in the request, Companies can only ask for packing
 	req.Companies = len(d.Companies)
 	if pack {
 		req.Companies = int(slices.Max(packing.InUse(d))) + 1
 	}
-	sameName := func(x message.Former) bool { return x.Name == req.Name }
+	sameName := func(x message.Former) bool { return x.Name == req.Name } // d.Former lists the dropped namespaces
 	if i := slices.IndexFunc(d.Former, sameName); i >= 0 && req.Pager != nil {
 		req.Companies = d.Former[i].Companies
 	}
@@ -120,7 +124,7 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 	return company.Result{}
 }
 
-// alterTable gives a table a newer value type or another pager.
+// alterTable gives the existing table x the newer value type t, or another pager.
 func alterTable(d *message.Directory, x *message.Table, req message.Table, t *tables.Type) company.Result {
 	last := x.Types[len(x.Types)-1]
 	if req.Key != x.Key {
@@ -135,7 +139,7 @@ func alterTable(d *message.Directory, x *message.Table, req message.Table, t *ta
 
 	old, err := tables.ParseType(last)
 	if err == nil {
-		err = t.Extends(old)
+		err = t.Extends(old) // the new type must accept every value of the old one
 	}
 	if err != nil {
 		return refuse(message.Taken, "the table %s is there with another type: %s", x.Name, err.Error())
@@ -185,6 +189,7 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // keys have moved that the client does not know of (DIRECTORY21)
 		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
 	}
+	// Generations is the sum of the companies' generations as the client saw it. Older clients send none.
 	if d.Format() >= message.DropGenerationsFormat && req.Generations != nil && *req.Generations != d.Generations() {
 		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
 	}

@@ -7,7 +7,8 @@ import (
 )
 
 // Claim decides as which node an empty data directory joins, after [Next] has returned [Join]. d is the cluster's
-// current directory, and record is nil if the cluster's nodes have none.
+// current directory, and record is nil if the cluster's nodes have none. self and address are this node's report and address, and
+// now has the peers' answers.
 //
 // It returns the member that last had this node's address: that member has lost its disk, and returns as a new
 // incarnation. If there is no such member, it returns [message.NoNode], and the node joins under a new ID. If wait is not
@@ -19,7 +20,7 @@ func Claim(self Report, address string, now Survey, record *Record, d *message.D
 		}
 		return n.Address
 	}
-	answers := func(id message.NodeID) bool {
+	answers := func(id message.NodeID) bool { // the member with this ID has replied, so it has not lost its disk
 		return slices.ContainsFunc(now, func(a Answer) bool {
 			return a.Report != nil && a.Report.Cluster != "" && a.Report.Node.ID == id
 		})
@@ -28,7 +29,7 @@ func Claim(self Report, address string, now Survey, record *Record, d *message.D
 	members := d.Present()
 	id = message.NoNode
 	for _, n := range members {
-		// A joining node sends its nonce as its Key.
+		// A joining node sends its nonce as its Key. Boot and Incarnation are 0 until it has started as a member.
 		if n.Key == self.Nonce && n.Boot == 0 && n.Incarnation == 0 {
 			return message.NoNode, "" // this node was already admitted, but stopped before it stored its ID; joining again returns it
 		}

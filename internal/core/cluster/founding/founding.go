@@ -112,6 +112,8 @@ func Next(self Report, address string, now Survey) Step {
 		}
 	}
 
+	// The first node creates the cluster, once every node has answered and has seen the same nonces. A Step without an Action is
+	// Wait.
 	switch {
 	case len(silent) > 0:
 		return Step{Why: "a new cluster needs all of its nodes, but " + unanswered(silent)}
@@ -166,7 +168,7 @@ func enter(self Report, members []Answer) Step {
 // hasRun reports whether any member knows of a start of the node. An empty directory that has the node's nonce is then
 // an old copy.
 func hasRun(id message.NodeID, members []Answer) bool {
-	started := func(n message.Node) bool { return n.ID == id && (n.Boot > 0 || n.Incarnation > 0 || n.Gone) }
+	started := func(n message.Node) bool { return n.ID == id && (n.Boot > 0 || n.Incarnation > 0 || n.Gone) } // Boot counts starts
 	return slices.ContainsFunc(members, func(a Answer) bool {
 		return started(a.Report.Node) || slices.ContainsFunc(a.Report.Known, started)
 	})

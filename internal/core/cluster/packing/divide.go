@@ -22,9 +22,9 @@ type Space struct {
 	ID         message.CompanyID
 	Bytes      uint64
 	Capacity   uint64
-	Nodes      []message.NodeID
-	Leaderless bool // it recently had no leader, so its free space is unknown
-	DiskAlarm  string
+	Nodes      []message.NodeID // its owners
+	Leaderless bool             // it recently had no leader, so its free space is unknown
+	DiskAlarm  string           // says that an owner's disk is nearly full, or is empty
 }
 
 // Sort puts the companies with the most free space first.
@@ -51,7 +51,8 @@ func Divide(size uint64, spaces []Space) []message.Block {
 	return levelBlocks(size, spaces)
 }
 
-// fewestKeeping returns how many of the first spaces it takes to hold size and keep 1/fraction of each free; 0 if all are too few.
+// fewestKeeping returns how many of the first spaces it takes to hold size, and keep 1/fraction of each one's capacity free. It
+// returns 0 if even all of them do not suffice.
 func fewestKeeping(size uint64, spaces []Space, fraction uint64) int {
 	for n := 1; n <= len(spaces); n++ {
 		if keepsHeadroom(size, spaces[:n], fraction) {
@@ -78,7 +79,8 @@ func levelBlocks(size uint64, spaces []Space) []message.Block {
 	pages := func(i int) uint64 { return spaces[i].Bytes / message.PageSize }
 	need := size/message.PageSize + min(size%message.PageSize, 1) // in pages, rounded up
 
-	// Add spaces until they hold enough, and the next one has no more free space than they would be left with.
+	// Add spaces until they hold enough, and the next one has no more free space than they would be left with. sum is the free pages
+	// of the first n.
 	n, sum := 0, uint64(0)
 	for n < len(spaces) {
 		enough := n > 0 && sum >= need

@@ -24,7 +24,7 @@ type Estimates struct {
 
 	d         *message.Directory
 	companies map[message.CompanyID]estimate
-	sets      []message.CompanyID // caches ownerSets(d)
+	sets      []message.CompanyID // for each company, the lowest ID among those with the same owners; computed on demand
 }
 
 // estimate is what a client believes about one company.
@@ -66,6 +66,7 @@ func (e *Estimates) Choose(size uint64, except map[message.CompanyID]bool, now t
 			e.sets = ownerSets(e.d)
 		}
 		var taken [message.MaxCompany + 1]int // how many companies of each set of owners have been considered
+		// inUse is called in ID order, and accepts the first Widened+1 companies of each set that are healthy and have headroom.
 		inUse := func(id message.CompanyID, x estimate) bool {
 			if now.Before(x.avoidUntil) || x.bytes-size < x.others+e.d.Companies[id].Capacity/packedHeadroom {
 				return false
@@ -142,7 +143,8 @@ func (e *Estimates) Set(id message.CompanyID, bytes uint64) {
 	e.companies[id] = estimate{bytes: bytes, avoidUntil: e.companies[id].avoidUntil}
 }
 
-// Report records the free space that a company has added to a reply.
+// Report records the free space that a company has added to a reply. If that is less than the estimate, the difference counts as
+// taken by others.
 func (e *Estimates) Report(id message.CompanyID, bytes uint64) {
 	if e.Repeatable {
 		return
@@ -153,7 +155,7 @@ func (e *Estimates) Report(id message.CompanyID, bytes uint64) {
 	e.companies[id] = x
 }
 
-// Took records an allocation.
+// Took records that this client has allocated size bytes.
 func (e *Estimates) Took(id message.CompanyID, size uint64) {
 	x := e.companies[id]
 	x.bytes -= min(x.bytes, max(size, message.Alignment))

@@ -16,7 +16,7 @@ type Times struct {
 	Textbook bool
 }
 
-// IdleStep returns how often an idle replica needs a Step. One that is awake needs a Step every Tick.
+// IdleStep returns how often the caller must call Replica.Step for an idle replica. One that is awake needs a call every Tick.
 func (t Times) IdleStep() time.Duration { return time.Duration(t.Election) * t.Tick / 3 }
 
 // IdleInterval returns the interval between idle heartbeats.
@@ -42,7 +42,7 @@ type Beat struct{ Leader, Term, Commit uint64 }
 // Follower is a replica to which a leader sends heartbeats.
 type Follower struct {
 	Replica  uint64
-	Beat     Beat   // the last one
+	Beat     Beat   // the last Raft heartbeat that was sent to it
 	sent     uint64 // the leader's tick count at that heartbeat
 	answered bool   // it has replied since the last request for a reply
 }
@@ -58,9 +58,9 @@ type Replica struct {
 
 	last         Beat          // the last Raft heartbeat that arrived
 	sinceLeader  int           // ticks since the last message from the leader
-	leaderGoneAt time.Duration // when the leader starts to count as gone; 0 for never
+	leaderGoneAt time.Duration // set by LeaderDisconnected: when Step is to treat the leader as gone; 0 for never
 
-	stretch   float64 // the factor by which the interval between ticks exceeds Times.Tick
+	stretch   float64 // the factor by which the interval between ticks exceeds Times.Tick; see SetTimeout
 	progress  float64 // the fraction of that interval that has passed since the last tick
 	elections int     // elections since there last was a leader
 	lastTerm  uint64  // the term of the last of those elections
@@ -97,7 +97,8 @@ func (r *Replica) Election(term uint64) {
 	}
 }
 
-// tickDue advances by one Times.Tick, and reports whether that completes a stretched tick.
+// tickDue advances by one Times.Tick, and reports whether Raft is to get a tick now. Its ticks are further apart than that by the
+// factor stretch, and by a backoff that doubles with each failed election.
 func (r *Replica) tickDue() bool {
 	backoff := 1 << min(max(0, r.elections-freeElections), maxDoublings)
 	r.progress += 1 / (r.stretch * float64(backoff))
@@ -175,7 +176,7 @@ func (r *Replica) Heartbeat(b Beat) {
 // caller must tell the leader so (QUIESCE1).
 func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, object bool) {
 	object = !follows || b != r.last
-	beat = object || !r.idle
+	beat = object || !r.idle // a follower that stays idle gets no ticks, so its timeout needs no reset
 	r.Heard()
 	r.lastIdleBeat = now
 	r.idle = !object && r.waiting == 0
@@ -249,6 +250,7 @@ func (r *Replica) leaderSilent(now time.Duration) bool {
 // Step advances the time to now, and returns the ticks and idle heartbeats that are due. leads says whether the replica is the
 // leader.
 func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
+	// An idle replica wakes if its role has changed, or if it is a follower whose leader has fallen silent.
 	roleChanged := leads != r.leads
 	if r.idle && (roleChanged || (!leads && r.leaderSilent(now))) {
 		d.Ticks = r.Work(now)
@@ -258,6 +260,7 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 		r.elections = 0
 	}
 
+	// An idle leader sends its heartbeats. Everything else happens only when a replica that is awake is due a tick.
 	switch {
 	case r.idle && leads && passed.IdleInterval:
 		return r.idleBeat(now)
@@ -267,7 +270,8 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 		return r.becomeIdle(now)
 	}
 
-	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads { // QUIESCE5
+	// The tick is delivered. If the leader's connection has closed, the ticks up to the election timeout come with it: QUIESCE5.
+	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads {
 		r.leaderGoneAt = 0
 		d.Ticks += r.catchUp(r.times.Election)
 	}
@@ -310,7 +314,8 @@ func (r *Replica) idleBeat(now time.Duration) Due {
 		}
 		r.followers[i].answered = false
 	}
-	if r.idleBeats > askEvery && 2*answers < len(r.followers) { // the first request has no earlier answers to count
+	// With the leader itself, half of the followers are a majority. The first request has no earlier answers to count.
+	if r.idleBeats > askEvery && 2*answers < len(r.followers) {
 		r.Work(now)
 	}
 	return Due{IdleHeartbeats: r.followers, Ask: true}

@@ -25,6 +25,7 @@ func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
 		return nil, ""
 	}
 
+	// Equal shares, or those from the recorded needs, do not suffice. Try dividing the memory by the present usage.
 	why = fmt.Sprintf("company %s uses %s, but its capacity would be %s", c.ID, message.RoughSize(used[c.ID]), message.RoughSize(c.Capacity))
 	next = placementOf(next) // a copy, in which to try the needs
 	SetNeeds(next, used)

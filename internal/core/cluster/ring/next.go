@@ -111,16 +111,18 @@ type planner struct {
 	waiting   int                    // how many of those add an owner on a stopped node, and so transfer nothing
 	position  map[message.NodeID]int // by node, its index on the circle
 
+	// admit (space.go) uses the next three to decide whether a new replica fits on its node.
 	measure  func() Usage               // Liveness.Used
 	measured bool                       // measure has been called
 	used     Usage                      // the result of measure
-	unplaced map[message.CompanyID]bool // the companies that need a new replica, for which no node has space
+	unplaced map[message.CompanyID]bool // set by place: the companies that need a new replica, for which no node has space
 }
 
 func newPlanner(d *message.Directory, b Liveness) *planner {
 	b = b.withDefaults()
 	dead := func(id message.NodeID) bool {
-		return b.Dead(id) || (d.Nodes[id].Lost && b.Away(id)) // a Lost node is one that a user has given up
+		// A node that a user has given up (Lost) counts as dead as soon as it is unreachable.
+		return b.Dead(id) || (d.Nodes[id].Lost && b.Away(id))
 	}
 	p := &planner{
 		d:         d,
@@ -257,7 +259,7 @@ func (p *planner) choose(c *message.Company, instead uint64) (message.NodeID, bo
 
 // chooseFrom is like choose, but considers only the given nodes.
 func (p *planner) chooseFrom(nodes []message.NodeID, c *message.Company, instead uint64) (message.NodeID, bool) {
-	others := p.sites(c, instead)
+	others := p.sites(c, instead) // the zones and hosts of the owners that stay
 	taken := c.OwnerNodes()
 	better := func(a, b message.NodeID) bool {
 		return cmp.Or(
@@ -307,9 +309,9 @@ func (p *planner) moveOf(c *message.Company, to message.NodeID, from uint64) Cha
 	return Change{Op: message.MOVE, Move: message.Move{Company: c.ID, Node: to, From: from, Epoch: p.d.Epoch}}
 }
 
-// place returns the change that gives c a new replica on the best node with space for it. instead is as in choose. If there are
-// candidates, but none has the space, place marks c as unplaced. As long as some candidate is up, it does not fall back to nodes
-// that are down.
+// place returns the change that gives c a new replica on the best node with space for it. instead is as in choose. by says
+// whether the change is automatic, and must leave headroom, or was requested by a user. If there are candidates, but none has the
+// space, place marks c as unplaced. As long as some candidate is up, it does not fall back to nodes that are down.
 func (p *planner) place(c *message.Company, instead uint64, by origin) (Change, bool) {
 	best, exists := p.choose(c, instead)
 	if !exists || p.unplaced[c.ID] {
@@ -321,7 +323,7 @@ func (p *planner) place(c *message.Company, instead uint64, by origin) (Change, 
 		candidates = slices.DeleteFunc(candidates, p.down)
 	}
 	for exists {
-		change, fits := p.admit(p.moveOf(c, best, instead), by)
+		change, fits := p.admit(p.moveOf(c, best, instead), by) // the MOVE, or a NEEDS that makes space for it
 		if fits {
 			return change, true
 		}
@@ -385,6 +387,7 @@ func (p *planner) shouldCancelJoin(c *message.Company, o message.Owner) bool {
 		return addsOwner && hasAlternative && !p.down(alternative)
 	}
 
+	// The node is excluded. Only a join that replaces a lost replica on the same node may continue.
 	old := c.Owner(replaces)
 	changesNode := old != nil && old.Node != o.Node
 	return hasAlternative || changesNode || addsOwner || p.d.Nodes[o.Node].Leaving
@@ -399,6 +402,7 @@ func (p *planner) replace() (Change, bool) {
 		return Change{}, false
 	}
 
+	// Replace the owners on dead nodes first, and then those on leaving ones. A company changes one owner at a time.
 	all := p.byRisk()
 	leaving := func(n message.NodeID) bool { return p.d.Nodes[n].Leaving }
 	for _, lost := range []func(message.NodeID) bool{p.dead, leaving} {
@@ -461,7 +465,7 @@ func (p *planner) replaceOwner(c *message.Company, o message.Owner) (Change, boo
 // additions are requested. Otherwise they are automatic.
 func (p *planner) originOfAdditions() origin {
 	failed := func(n message.Node) bool { return !n.Gone && p.dead(n.ID) }
-	if p.d.Replicas == 0 || slices.ContainsFunc(p.d.Nodes, failed) {
+	if p.d.Replicas == 0 || slices.ContainsFunc(p.d.Nodes, failed) { // Replicas is 0 until a user sets it
 		return automatic
 	}
 	return requested
@@ -492,8 +496,8 @@ func (p *planner) moveRegisters() (Change, bool) {
 		return Change{}, false
 	}
 
-	wanted := r.Members // the members that the registers have, or are moving to
-	if len(r.Next) > 0 {
+	wanted := r.Members  // the members that the registers have, or are moving to
+	if len(r.Next) > 0 { // a reconfiguration is in progress
 		wanted = r.Next
 		if !slices.ContainsFunc(r.Next, func(m message.Member) bool { return p.dead(m.Node) }) {
 			return Change{}, false
@@ -511,9 +515,10 @@ func (p *planner) moveRegisters() (Change, bool) {
 	return Change{Op: message.REGCHANGE, Nodes: nodes, Epoch: p.d.Epoch}, !same
 }
 
-// registerNodes returns the nodes that should store the registers: all usable nodes or, if a user chose the members, those that
-// are not leaving. During a reconfiguration every operation also needs a quorum of the new members, so dead ones are dropped. If
-// none remain, the registers stay on the current members.
+// registerNodes returns the nodes that should store the registers: all usable nodes or, if a user chose the members (Chosen),
+// those of now that are not leaving. now has the members that the registers have or are moving to. During a reconfiguration every
+// operation also needs a quorum of the new members, so dead ones are dropped. If none remain, the registers stay on the current
+// members.
 func (p *planner) registerNodes(now []message.Member) []message.NodeID {
 	if !p.d.Chosen {
 		return p.usable
@@ -531,6 +536,7 @@ func (p *planner) registerNodes(now []message.Member) []message.NodeID {
 
 // padSigned adds nodes until signed registers have their full number of replicas. A dead member is better than smaller quorums.
 func (p *planner) padSigned(nodes []message.NodeID) []message.NodeID {
+	// The candidates are, in order: the usable nodes, the next and the present members, and any node that stays in the cluster.
 	all := func(message.NodeID) bool { return true }
 	more := slices.Concat(p.usable, p.staying(p.d.Registers.Next, all), p.staying(p.d.Registers.Members, all))
 	for _, n := range p.d.Nodes {
@@ -564,6 +570,9 @@ func (p *planner) balance() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
+	// A relocation is a possible move of the replica from, of company c, to the node to. Its gap is how many more companies the old
+	// node owns than the new one, and its gain is by how much it reduces Crowding.
+	//
 	// skews reports whether a move is bad for the balance of preferred leaders. If the old node has more of them than the new
 	// one, it is best to move a replica that is a preferred leader. Otherwise it is best to move one that is not.
 	skews := func(r relocation) bool {
@@ -579,6 +588,7 @@ func (p *planner) balance() (Change, bool) {
 		)
 	}
 
+	// List the moves that would even out the load.
 	var all []relocation
 	for i := range p.d.Companies {
 		c := &p.d.Companies[i]
@@ -594,6 +604,7 @@ func (p *planner) balance() (Change, bool) {
 		}
 	}
 
+	// Take the best one for which the target has space.
 	for len(all) > 0 {
 		best := slices.MinFunc(all, bestFirst)
 		change, fits := p.admit(p.moveOf(best.c, best.to, best.from.Replica), automatic)
@@ -612,7 +623,7 @@ func (p *planner) balance() (Change, bool) {
 // addCompany waits if too few nodes are reachable, or if their other companies cannot spare the memory for the new one.
 func (p *planner) addCompany() (Change, bool) {
 	s := p.d.Settings
-	usual := Companies(s.Nodes, s.Memory)
+	usual := Companies(s.Nodes, s.Memory) // the default number for the cluster's initial size
 	wanted := min(Companies(len(p.usable), s.Memory)+s.Companies-usual, message.MaxCompany)
 	if s.Learn || len(p.d.Companies)-1 >= wanted || p.moves > 0 {
 		return Change{}, false

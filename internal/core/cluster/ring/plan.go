@@ -56,6 +56,7 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		}
 	}
 
+	// All nodes store registers, from register epoch 1 on. Signed registers also record in which epochs each node is a member.
 	if s.RegisterReplicas <= 0 {
 		s.RegisterReplicas = RegisterReplicas
 	}
@@ -72,6 +73,7 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		}
 	}
 
+	// The directory gets the first nodes of the circle, and each other company a run of consecutive ones.
 	around := circle(d.Nodes)
 	d.Companies = append(d.Companies, company(0, around[:min(DirectoryOwners, nodes)]))
 	replicas := max(0, min(max(s.Replicas, 1), nodes))
@@ -96,8 +98,9 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	return d
 }
 
-// spreadFounders spreads each company's initial owners over zones and hosts (RING7). around is the circle. If no company is
-// Misplaced on the circle, only the directory's owners may change. The preferred leaders never change.
+// spreadFounders spreads each company's initial owners over zones and hosts (RING7). around is the circle. A company is Misplaced if
+// other owners would better survive the loss of a zone or host. If none is, only the directory's owners may change. The preferred
+// leaders never change.
 func spreadFounders(d *message.Directory, around []message.NodeID) {
 	ignoreNone := func(message.NodeID) bool { return false }
 	size := directorySize(d, d.Settings.Replicas, ignoreNone)
@@ -109,6 +112,7 @@ func spreadFounders(d *message.Directory, around []message.NodeID) {
 		return
 	}
 
+	// Choose all owners again, except for the leaders. load counts the replicas that each node has been given so far.
 	load := make([]int, len(around))
 	for _, c := range companies {
 		load[c.Owners[0].Node]++

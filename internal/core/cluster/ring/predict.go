@@ -55,7 +55,7 @@ func exhaust(d *message.Directory, b Liveness, rules ...rule) *message.Directory
 
 // withMovesFinished returns a copy of d in which no membership change is in progress.
 func withMovesFinished(d *message.Directory) *message.Directory {
-	d = placementOf(d)
+	d = placementOf(d) // a copy whose companies may be changed
 	for i := range d.Companies {
 		c := &d.Companies[i]
 		c.Owners = finalOwners(c)
@@ -78,7 +78,7 @@ func complete(d *message.Directory, change Change) {
 	at := slices.IndexFunc(c.Owners, func(o message.Owner) bool { return o.Replica == change.Move.From })
 	added := message.Owner{Node: change.Move.Node, Replica: c.Next}
 	switch {
-	case at < 0:
+	case at < 0: // the move only adds a replica
 		c.Owners = append(c.Owners, added)
 	case added.Node == message.NoNode:
 		c.Owners = slices.Delete(c.Owners, at, at+1)
@@ -97,6 +97,7 @@ func Unplaced(d *message.Directory, b Liveness) []message.CompanyID {
 	for { // terminates by RING5
 		p := newPlanner(d, b)
 		p.unplaced = unplaced // repairs only add replicas to nodes, so a company that did not fit need not be tried again
+		// Repair what can be repaired. If some company did not fit, see whether removing or moving other replicas makes space.
 		change, ok := p.replace()
 		if !ok && len(unplaced) > 0 {
 			change, ok = p.first((*planner).trim, (*planner).balance)
@@ -115,7 +116,7 @@ func Unplaced(d *message.Directory, b Liveness) []message.CompanyID {
 // prefers. It returns 0 if the nodes already have enough. It is much faster than Unplaced, but it does not try other nodes, so
 // less memory may suffice.
 func MemoryToReplace(d *message.Directory, b Liveness) uint64 {
-	wanted := withHeadroom(b.Used())
+	wanted := withHeadroom(b.Used()) // the capacities with which no company would be nearly full
 	var largest uint64
 	for _, bytes := range wanted {
 		largest = max(largest, bytes)
@@ -125,7 +126,7 @@ func MemoryToReplace(d *message.Directory, b Liveness) uint64 {
 	}
 
 	next := exhaust(d, b, (*planner).replace)
-	_, why := Fit(d, next, wanted)
+	_, why := Fit(d, next, wanted) // why is empty if the data fits
 	if why == "" {
 		return 0
 	}

@@ -16,8 +16,8 @@ func Shard(r message.RegisterID) int {
 	return int(mix(r.Address^uint64(r.Space)*0x9e3779b97f4a7c15) >> (64 - 10)) // the top 10 bits select one of the 1024 shards
 }
 
-// Replicas returns the members that store a shard, highest weight first. As in Owners, the weight depends only on the node ID, so
-// a node's new incarnation takes the place of its old one. members must not contain a node twice.
+// Replicas returns the l.Replicas members that store a shard, highest rendezvous weight first. As in Owners, the weight depends
+// only on the node ID, so a node's new incarnation takes the place of its old one. members must not contain a node twice.
 func Replicas(shard int, members []message.Member, l message.RegisterLayout) []message.Member {
 	key := mix(uint64(shard))
 	node := func(m message.Member) message.NodeID { return m.Node }
@@ -32,7 +32,7 @@ func Replicas(shard int, members []message.Member, l message.RegisterLayout) []m
 // Placement holds the replicas of every shard in one register configuration. It is immutable.
 type Placement struct {
 	Epoch  uint64
-	groups [Shards][][]message.Member
+	groups [Shards][][]message.Member // by shard: see Placement.Groups
 }
 
 // Place computes the placement for a configuration.
@@ -44,10 +44,11 @@ func Place(r message.Registers) *Placement {
 	return p
 }
 
-// Groups computes the result of Placement.Groups for a single shard.
+// Groups computes the replicas of a single shard. They are one group or, if a reconfiguration changes them, the old and the new
+// group.
 func Groups(r message.Registers, shard int) [][]message.Member {
 	groups := [][]message.Member{Replicas(shard, r.Members, r.Layout())}
-	if len(r.Next) > 0 {
+	if len(r.Next) > 0 { // the registers are moving to the members Next, with the layout Target
 		if next := Replicas(shard, r.Next, r.Target()); !slices.Equal(groups[0], next) {
 			groups = append(groups, next)
 		}

@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up. If needs is not nil, the
-// caller must record it before the removal; see [Fit].
+// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up. If needs is not nil, the data
+// fits only after the memory is divided by need, so the caller must record needs with NEEDS before the removal; see [Fit].
 func CheckRemoval(
 	d *message.Directory,
 	id message.NodeID,
@@ -23,7 +23,7 @@ func CheckRemoval(
 		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
 	case n.Gone:
 		return nil, message.Errorf(message.NoSuchNode, "node %s has already left the cluster", id)
-	case n.Leaving:
+	case n.Leaving: // its removal has begun already
 		return nil, nil
 	case len(others) == 0:
 		return nil, message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last remaining node, so no other node can take over its data; stop the cluster instead", id)
@@ -59,7 +59,7 @@ func checkEachMove(d *message.Directory, id message.NodeID, running func(message
 		Down: func(n message.NodeID) bool { return !running(n) },
 		Used: func() Usage { return used },
 	}
-	for _, c := range Unplaced(withLeaving(d, id), beliefs) {
+	for _, c := range Unplaced(withLeaving(d, id), beliefs) { // the companies whose new replica would fit nowhere
 		if slices.Contains(owned(d, id), c) {
 			return fmt.Sprintf("company %s uses %s, which does not fit on any other running node", c, message.RoughSize(used[c]))
 		}
@@ -89,6 +89,7 @@ func Removal(d *message.Directory, id message.NodeID) message.Removal {
 		r.Text = fmt.Sprintf("node %s will leave once the other nodes have all their copies", id)
 	}
 
+	// CompanyFactor is the replication factor. In a cluster with a replica on every node, fewer owners are expected.
 	if want, have := CompanyFactor(d), len(stayingWithout(d, id)); have < want && !OnEveryNode(d.Settings) {
 		r.Note = fmt.Sprintf("only %d nodes remain, so companies have %d owners instead of %d until you add a node", have, have, want)
 	}

@@ -74,7 +74,7 @@ func (p *planner) separate() (Change, bool) {
 			if full[s.to] {
 				continue
 			}
-			change, fits := p.admit(p.moveOf(c, s.to, s.from.Replica), automatic)
+			change, fits := p.admit(p.moveOf(c, s.to, s.from.Replica), automatic) // checks that the target has space
 			if fits {
 				return change, true
 			}
@@ -85,7 +85,8 @@ func (p *planner) separate() (Change, bool) {
 }
 
 // separations lists the moves that reduce a company's Crowding, the best first. It lists none unless all owners are up. Uneven
-// load costs capacity, so a replica moves to a busier node only if the company is Misplaced.
+// load costs capacity, so a replica moves to a busier node only if the company is Misplaced, which means that other owners would
+// better survive the loss of a zone or host.
 func (p *planner) separations(c *message.Company, targets []message.NodeID) (all []relocation) {
 	owners := c.OwnerNodes()
 	unavailable := func(n message.NodeID) bool { return p.away(n) || !p.isUsable[n] }

@@ -15,6 +15,7 @@ func CheckReplicas(
 	running func(message.NodeID) bool,
 	used Usage,
 ) (needs Usage, err error) {
+	// Excluding NoNode excludes none, so up has all nodes that stay in the cluster and are running.
 	up := slices.DeleteFunc(stayingWithout(d, message.NoNode), func(id message.NodeID) bool { return !running(id) })
 	switch {
 	case n < 1 || n > message.MaxReplicas:
@@ -23,7 +24,7 @@ func CheckReplicas(
 		return nil, message.Errorf(message.InvalidArgument, "with --learn, every node has a replica; add or remove nodes instead")
 	case n > len(up):
 		return nil, message.Errorf(message.InvalidArgument, "each needs a running node, and the cluster has %d; add or restart nodes first", len(up))
-	case d.Chosen && n > len(d.Registers.Members):
+	case d.Chosen && n > len(d.Registers.Members): // Chosen: a user has chosen the nodes that store the registers
 		return nil, message.Errorf(message.InvalidArgument, "the registers are confined to %d of the nodes; give them more with `reg spread` first", len(d.Registers.Members))
 	}
 
@@ -52,7 +53,8 @@ func (p *planner) trim() (Change, bool) {
 
 	absent := func(n message.NodeID) bool { return !p.isUsable[n] || p.down(n) || p.away(n) }
 	unreliable := func(o message.Owner) bool { return p.excluded(o.Node) || p.down(o.Node) }
-	for _, c := range p.byRisk() {
+	for _, c := range p.byRisk() { // the companies that have a majority
+		// Compare with the full replication factor, which the number of usable nodes does not limit here.
 		if c.Changing() || len(c.Owners) <= wantedAmong(p.d, c.ID, message.MaxReplicas) {
 			continue
 		}
@@ -65,8 +67,8 @@ func (p *planner) trim() (Change, bool) {
 				compareBool(p.away(a.Node), p.away(b.Node)),
 				compareBool(unreliable(a), unreliable(b)),
 				cmp.Compare(p.crowding(c, a.Node, a.Replica), p.crowding(c, b.Node, b.Replica)),
-				compareBool(a != c.Owners[0], b != c.Owners[0]), // the preferred leader stays
-				cmp.Compare(p.cost(c, a.Node), p.cost(c, b.Node)),
+				compareBool(a != c.Owners[0], b != c.Owners[0]),   // the preferred leader stays
+				cmp.Compare(p.cost(c, a.Node), p.cost(c, b.Node)), // by load, or for the directory by position on the circle
 			)
 		})
 		return p.move(c, message.NoNode, worst.Replica)
@@ -98,13 +100,13 @@ func (p *planner) cancelTrim() (Change, bool) {
 // are spread only once the operator has run `replicas` or set a zone.
 func RegistersIgnoreSites(d *message.Directory) bool {
 	breaksOlderClients := d.Settings.Signed || d.Settings.Acks == "all"
-	unconfigured := d.Replicas == 0 && len(d.Registers.Sites) == 0
+	unconfigured := d.Replicas == 0 && len(d.Registers.Sites) == 0 // `replicas` was never run, and sites are not in use yet
 	hasZone := func(n message.Node) bool { return n.Zone != "" }
 	return breaksOlderClients && unconfigured && !slices.ContainsFunc(d.Nodes, hasZone)
 }
 
-// WantedLayout returns the layout that the registers should have. It has sites only if they can affect the placement, because older
-// clients do not know them.
+// WantedLayout returns the layout that the registers should have: the number of replicas, and the sites of the nodes by which
+// these are spread. It has sites only if they can affect the placement, because older clients do not know them.
 func WantedLayout(d *message.Directory) message.RegisterLayout {
 	l := message.RegisterLayout{Replicas: cmp.Or(d.RegisterReplicas, d.Registers.Replicas)}
 	var all, present []Site
@@ -117,7 +119,7 @@ func WantedLayout(d *message.Directory) message.RegisterLayout {
 
 	// Sites matter only if some nodes, but not all, share a zone or a host.
 	sharesWithSome := func(s Site) bool {
-		zone, host := sharing(s, present)
+		zone, host := sharing(s, present) // the nodes in its zone and on its host, including itself
 		someShareZone := 1 < zone && zone < len(present)
 		someShareHost := 1 < host && host < len(present)
 		return someShareZone || someShareHost
@@ -135,7 +137,7 @@ func (p *planner) layOutRegisters() (Change, bool) {
 	r := p.d.Registers // a copy
 	want := WantedLayout(p.d)
 	signed := p.d.Settings.Signed
-	if len(r.Members) == 0 || len(r.Next) > 0 || want.Equal(r.Layout()) {
+	if len(r.Members) == 0 || len(r.Next) > 0 || want.Equal(r.Layout()) { // no registers, a change in progress, or nothing to do
 		return Change{}, false
 	}
 	if signed && len(r.Members) < want.Replicas {

@@ -39,7 +39,7 @@ const (
 )
 
 // admit decides whether the planner may propose a MOVE or a FOUND that gives nodes another replica (RING8). It returns that change,
-// or the NEEDS that must precede it.
+// or the NEEDS that must precede it. NEEDS divides the nodes' memory by the companies' usage, which can make space.
 func (p *planner) admit(change Change, by origin) (Change, bool) {
 	if p.measure == nil { // without Liveness.Used, all data is assumed to fit
 		return change, true
@@ -47,6 +47,7 @@ func (p *planner) admit(change Change, by origin) (Change, bool) {
 	if by == automatic && p.stopsWrites(change) {
 		return Change{}, false
 	}
+	// A new replica takes a share of its node's memory. The usage matters only if that lowers some company's capacity.
 	next := during(p.d, change)
 	if !lowersCapacity(p.d, next) {
 		return change, true
@@ -67,8 +68,8 @@ func (p *planner) admit(change Change, by origin) (Change, bool) {
 		return change, true
 	}
 
-	// The change fits only after NEEDS has been recorded, and is then planned again. Check that it will pass at that point.
-	// Otherwise two changes could keep replacing each other's needs forever.
+	// The change fits only after NEEDS has been recorded, and is then planned again. Check that it will pass at that point, with no
+	// company short of capacity. Otherwise two changes could keep replacing each other's needs forever.
 	recorded := placementOf(p.d)
 	SetNeeds(recorded, needs)
 	if shortfall(recorded, during(recorded, change), wanted) != nil {

@@ -71,7 +71,7 @@ func exposure(d *message.Directory, voters []message.NodeID) (grade int) {
 		sites[i] = d.Site(n)
 	}
 	for _, s := range sites {
-		zone, host := sharing(s, sites)
+		zone, host := sharing(s, sites) // including this voter; losing half of the voters or more costs the majority
 		if 2*host >= len(sites) {
 			grade |= 1
 		}
@@ -90,7 +90,7 @@ func Misplaced(d *message.Directory, voters, nodes []message.NodeID) bool {
 
 // directoryOwners returns the number of replicas that the directory should have, if there are enough nodes.
 func directoryOwners(d *message.Directory) int {
-	// Only a node that was admitted after the cluster's creation has a Key.
+	// Only a node that was admitted after the cluster's creation has a Key. Boot counts its starts.
 	neverStarted := func(id message.NodeID) bool { return d.Nodes[id].Key != 0 && d.Nodes[id].Boot == 0 }
 	return directorySize(d, CompanyFactor(d), neverStarted)
 }

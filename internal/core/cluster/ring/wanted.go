@@ -10,7 +10,8 @@ import (
 // for learning (--learn) that began with a replica on every node.
 func OnEveryNode(s message.Settings) bool { return s.Learn && s.Replicas >= s.Nodes }
 
-// CompanyFactor returns the current replication factor of the companies. Settings.Replicas is only its initial value.
+// CompanyFactor returns the current replication factor of the companies. Settings.Replicas is only its initial value, which
+// Directory.Replicas replaces once a user has set that.
 //
 // It guides the planner and the reports. Neither Plan nor an operation in the directory's log may depend on it: older versions
 // of dmalloc do not have this rule, and must reach the same state.
@@ -31,7 +32,8 @@ func RegisterFactor(d *message.Directory) int {
 	return r.Replicas
 }
 
-// FullMembers returns the number of members that registers need to have all their replicas, now and after a pending change.
+// FullMembers returns the number of members that registers need to have all their replicas. It is the larger of the number of
+// replicas after any change in progress, and the number that a user has asked for.
 func FullMembers(d *message.Directory) int {
 	return max(d.Registers.Target().Replicas, d.RegisterReplicas)
 }
@@ -49,7 +51,7 @@ func Wanted(d *message.Directory, id message.CompanyID) int {
 
 // wantedAmong returns the target replica count of a company if the given number of nodes can own it.
 func wantedAmong(d *message.Directory, id message.CompanyID, nodes int) int {
-	if id == 0 && !OnEveryNode(d.Settings) {
+	if id == 0 && !OnEveryNode(d.Settings) { // the directory has its own number of owners, but at least as many as a company
 		return min(max(directoryOwners(d), CompanyFactor(d)), nodes)
 	}
 	return min(max(CompanyFactor(d), 1), nodes, message.MaxReplicas)

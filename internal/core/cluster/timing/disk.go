@@ -24,7 +24,8 @@ type Disk struct {
 	overdueUntil time.Duration    // until this time, a sync counts as overdue
 }
 
-// Begin records the start of a sync that Raft waits for.
+// Begin records the start of a sync that Raft waits for. Begin and End only track the syncs in progress; Add records their
+// durations.
 func (d *Disk) Begin(now time.Duration) { d.running = append(d.running, now) }
 
 // End records the end of the sync that began at the given time.
@@ -36,7 +37,7 @@ func (d *Disk) End(began time.Duration) {
 // Add records the duration of a sync of the log.
 func (d *Disk) Add(took time.Duration) {
 	d.lastWrite = took
-	d.AddProbe(took)
+	d.AddProbe(took) // stores the sample, which lastWrite now does not limit
 }
 
 // AddProbe records the duration of a probe: a sync whose only purpose is to test an idle disk. The log's direct writes can be
@@ -57,7 +58,7 @@ func (d *Disk) Usual() time.Duration {
 	return sorted[len(sorted)/2]
 }
 
-// current returns the time to allow for the syncs in progress (TIMING3).
+// current returns the time to allow for the syncs in progress: the usual time, or more while one is overdue (TIMING3).
 func (d *Disk) current(now time.Duration) time.Duration {
 	usual := d.Usual()
 	elapsed := time.Duration(0)

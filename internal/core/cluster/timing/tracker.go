@@ -78,7 +78,7 @@ type Tracker struct {
 
 	self      message.NodeID
 	peers     []peer        // indexed by node ID; this node's own entry has the result of its last Step
-	announced Report        // the last report that was sent
+	announced Report        // the report that Step last found due, and that Reports sends
 	distance  time.Duration // see Distance
 }
 
@@ -103,6 +103,7 @@ func (t *Tracker) Receive(now time.Duration, from message.NodeID, r Report) {
 	}
 
 	p := &t.peers[from]
+	// The report echoes when this node sent an earlier one, and says how long the peer held that before it replied.
 	trip := now - r.Echo - r.Held
 	if r.Echo > 0 && r.Echo <= now && trip < MaxTimeout {
 		if r.Echo != p.last.Echo { // reports that queued up while this node was paused count once
@@ -121,19 +122,20 @@ func (t *Tracker) Disconnected(id message.NodeID) { t.peer(id).echoed = 0 }
 func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (due bool) {
 	own := Report{Sent: now, Sync: t.Disk.Usual(), CurrentSync: t.Disk.current(now)}
 
-	// These functions return the timeouts that this node needs in order to form a majority with the peer p. The slower of the
-	// two disks counts, but an overdue sync on only one of them counts only as far as tolerated allows.
+	// These functions return the timeouts that this node needs in order to form a majority with the peer p. The slower of the two
+	// disks counts. There is one exception: tolerated returns 0 for a disk that alone is so slow that nobody should wait for it.
 	usualTimeout := func(p *peer) time.Duration {
 		return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync, p.last.Sync)))
 	}
 	currentTimeout := func(p *peer) time.Duration {
 		sync := p.last.Sync
-		if p.current(now) {
+		if p.current(now) { // add the peer's overdue sync: if it is tolerated, or as far as this node's disk is as slow
 			sync = max(sync, tolerated(p.last.CurrentSync, own.Sync), min(p.last.CurrentSync, own.CurrentSync))
 		}
 		return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync, p.last.Sync)))
 	}
 
+	// Take the longest timeouts, and the longest round trip, that a majority of any of this node's companies needs.
 	t.distance = 0
 	for i := range d.Companies {
 		if c := &d.Companies[i]; owns(c, t.self) {
@@ -232,6 +234,7 @@ func (t *Tracker) Reports(
 		r := t.announced
 		r.Echo = p.last.Sent
 		r.Held = now - p.arrived
+		// Unlike roundTrip, this accepts a single sample.
 		distant := p.alive(now) && len(p.roundTrips) > 0 && slices.Min(p.roundTrips) >= farRoundTrip
 		r.Subscribes = distant || slices.Contains(partners, n.ID) || suspected(n.ID)
 		subscribed := p.last.Subscribes && r.Held < silentAfter

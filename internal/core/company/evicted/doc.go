@@ -3,8 +3,8 @@
 //
 // A request describes itself in a message.Attempt: how long ago it was first sent (its age), a hash of its idempotency key, and an ID
 // that is random for each attempt. One attempt may consist of several messages, its steps. A tombstone records the key and the ID of
-// an attempt whose replies were evicted. The low byte of the ID is a hash of the caller, so that one busy caller cannot push out the
-// tombstones of the others.
+// an attempt whose replies were evicted. The caller is the party on whose behalf requests are sent, identified by a name. The low
+// byte of the ID is a hash of that name, so that one busy caller cannot push out the tombstones of the others.
 //
 //	a retry that states its age ─▶ refused if it is at least as old as the newest evicted reply (the horizon)
 //	any retry with a key        ─▶ refused if another attempt with that key has left a tombstone

@@ -22,7 +22,8 @@ const (
 	transit = 1000
 	// callers is the number of queues. Callers whose hashes collide share one.
 	callers = 256
-	// several, with a caller in its low byte, is an ID that stands for more than one attempt. No real attempt has it.
+	// several is a reserved attempt ID, which stands for more than one attempt. Its low byte is left free for the caller. No real
+	// attempt has it, so a tombstone with this ID refuses every attempt.
 	several = math.MaxUint32 &^ (callers - 1)
 
 	headSize      = 24 // bytes of the three encoded horizons
@@ -38,12 +39,13 @@ func AtMostOnce(op message.Op) bool {
 		message.RESERVE, message.COMMIT, message.PREPARE:
 		return true
 	}
+	// So does any operation that clients may send to the directory.
 	return op.Spec().Target == message.ToDirectory && op.Spec().From == message.FromAnyone
 }
 
 // Allocates reports whether m is an allocation that any company could serve.
 func Allocates(m *message.Message) bool {
-	batchOfMallocs := m.Op == message.BATCH && m.Value == uint64(message.MALLOC)
+	batchOfMallocs := m.Op == message.BATCH && m.Value == uint64(message.MALLOC) // Value is the operation of a batch's elements
 	return m.Op == message.MALLOC || m.Op == message.RESERVE || batchOfMallocs
 }
 
@@ -53,8 +55,8 @@ func KeyOf(id message.ClientID) uint64 {
 	return binary.LittleEndian.Uint64(sum[:]) | 1 // 0 would mean no key
 }
 
-// Timed is the caller of all requests that state their age. Their tombstones only guard against a wrong age, so they are evicted
-// first.
+// Timed is used in place of the caller's hash by all requests that state their age. The age normally suffices to refuse their
+// retries, and their tombstones only guard against a wrong one, so these are evicted first.
 const Timed = 0
 
 // CallerOf returns the hash of a caller's name. It is between 1 and 255, and so never Timed.
@@ -74,7 +76,7 @@ func Join(first, next message.Attempt) message.Attempt {
 	case next.Key == 0:
 		return first
 	case first.Key != 0 && first.ID != next.ID:
-		next.ID = several | max(first.ID%callers, next.ID%callers)
+		next.ID = several | max(first.ID%callers, next.ID%callers) // max prefers a real caller to Timed
 	}
 	return next
 }
@@ -82,7 +84,7 @@ func Join(first, next message.Attempt) message.Attempt {
 // Horizon is 1 more than the time at which an evicted reply was last used. It is 0 if none was evicted.
 type Horizon uint64
 
-// Window returns for how long replies are known to be kept.
+// Window returns for how many milliseconds replies are known to be kept: the time since the horizon, and at most their lifetime.
 func (h Horizon) Window(clock uint64) uint64 {
 	if h == 0 {
 		return lifetime
@@ -102,8 +104,8 @@ type tally struct{ count, attempts uint32 }
 
 // Set is what is known about the evicted replies of one table. The zero value is empty.
 type Set struct {
-	Replies  Horizon // of the table
-	Keys     Horizon // of the tombstones that are not Timed
+	Replies  Horizon // of the replies that the table has evicted
+	Keys     Horizon // of the tombstones that were removed in turn, except the Timed ones
 	Recovery Horizon // of the replies that the last recovery may have lost
 
 	queues [][]tombstone // by caller, oldest first; only appended to and cut at the front, so clones share the arrays
@@ -187,10 +189,11 @@ func (s *Set) Expire(clock uint64) {
 	}
 }
 
-// Refuses reports whether a request without a stored reply may have had one. since is s.Replies, or its value when the table began
-// to keep the request's client.
+// Refuses reports whether a request without a stored reply may have had one. since is the horizon that applies to the request. It is
+// s.Replies if the table does not have the request's client, and otherwise the value that s.Replies had when the client was added.
 func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 	// since-1 is when the newest evicted reply was last used. A request that was first sent no later may have had its reply evicted.
+	// An Age of 0 means that the request states none.
 	if a.Age != 0 && since != 0 && uint64(a.Age)+transit >= clock-uint64(since-1) { // EVICTED1
 		return true
 	}
@@ -234,8 +237,9 @@ func (s *Set) predatesRecovery(a message.Attempt, clock uint64) bool {
 	return s.Recovery != 0 && a.Age != 0 && uint64(a.Age) >= clock-uint64(s.Recovery-1)
 }
 
-// leavesCompany reports whether the effect of a request can reach another company: a transaction's decision is applied there, and
-// all keys except locks can move there. Other effects are lost together with their replies, so those requests may run again.
+// leavesCompany reports whether the effect of a request can reach another company, and so outlive this company's loss of the reply.
+// That is so for the commit of a transaction with other participants (m.Txn), and for changes of keys, all of which can move to
+// another company unless they are locks. Other effects are lost together with their replies, so those requests may run again.
 func leavesCompany(m *message.Message) bool {
 	if m.Op != message.CHANGE {
 		return m.Op == message.BATCH && m.Value == uint64(message.CHANGE)

@@ -47,6 +47,7 @@ func (c *checker) check(n *node, depth int, generation uint64) {
 		c.broken = "KEYTREE3: a node's deadline is not the earliest below it"
 	}
 
+	// Check the order of the keys. In an inner node, each key is the separator at which its child begins, so it is checked first.
 	for i := 0; i < n.keys.len() && c.broken == ""; i++ {
 		c.key = n.keys.appendKey(c.key[:0], i)
 		order := bytes.Compare(c.last, c.key)

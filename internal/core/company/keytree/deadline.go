@@ -13,7 +13,7 @@ func (n *node) deadlineAt(i int) uint64 {
 	return n.children[i].deadline
 }
 
-// earliest computes the node's deadline.
+// earliest computes the node's deadline, which is the earliest among its entries or children.
 func (n *node) earliest() (deadline uint64) {
 	for i := range n.keys.len() {
 		deadline = earlier(deadline, n.deadlineAt(i))
@@ -37,7 +37,8 @@ func (t *Tree) NextDeadline() uint64 { return t.root.deadline }
 // Overdue calls f for the keys that have expired at now, by deadline and then by key, until f returns false. The key is valid only
 // during the call, and f must not change the tree.
 func (t *Tree) Overdue(now uint64, f func(key []byte, e Entry) bool) {
-	// This is a best-first search. The queue holds overdue entries and subtrees, and a subtree at its head is replaced by its own.
+	// This is a best-first search. The queue holds overdue entries, and subtrees that contain one. When a subtree reaches the
+	// head, it is replaced by its overdue entries or children.
 	var due queue
 	var key []byte
 	const pathBits = 64 // the root's path is empty, so all bits of candidate.path are still unused
@@ -71,7 +72,7 @@ type candidate struct {
 // one and call heap.Fix, and read the head before they call heap.Pop.
 type queue []candidate
 
-// expand adds the overdue entries or children of n, which is at the given path.
+// expand adds the overdue entries or children of n. path is the path to n, whose low shift bits are unused.
 func (q *queue) expand(n *node, now, path uint64, shift int) {
 	const positionBits = 6 // for maxKeys positions
 	shift = max(shift-positionBits, 0)

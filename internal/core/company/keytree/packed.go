@@ -87,6 +87,7 @@ func (p *packed) insert(i int, key []byte) {
 		p.assign(p.repack(0, p.len(), commonLength(key, p.prefix())))
 	}
 
+	// Insert the key's suffix and its bound, and move the later bounds by its length.
 	suffix, at := key[p.bounds[0]:], p.bounds[i]
 	step := growStep * max(len(suffix), 4) / 2 // if data must grow, make space for growStep/2 suffixes like this one
 	p.data = reserve(p.data, len(suffix), step)
@@ -102,7 +103,8 @@ func (p *packed) remove(i, end int) {
 	from, to := p.bounds[i], p.bounds[end]
 	n := end - i
 	p.data = append(p.data[:from], p.data[to:]...)
-	if len(p.data) > inlineBytes && len(p.data) < cap(p.data)/3 { // release an array that is mostly unused
+	// Release an array that is mostly unused. Data of up to inlineBytes may be part of the leaf's own allocation, and stays.
+	if len(p.data) > inlineBytes && len(p.data) < cap(p.data)/3 {
 		p.data = slices.Clone(p.data)
 	}
 
@@ -117,11 +119,12 @@ func (p *packed) slice(from, to int) packed {
 	return p.repack(from, to, len(p.prefix())+commonLength(p.suffix(from), p.suffix(to-1)))
 }
 
-// repack copies the keys from one position up to another, with a prefix of the given length.
+// repack copies the keys from one position up to another, with a common prefix of the given length. That may be shorter than the
+// present prefix, whose end then moves into each suffix, or longer, if those keys share more.
 func (p *packed) repack(from, to, length int) packed {
 	prefix := p.prefix()
-	kept := min(length, len(prefix)) // of the old prefix
-	moved := length - kept           // from each suffix into the prefix
+	kept := min(length, len(prefix)) // the bytes of the old prefix that stay in the new one
+	moved := length - kept           // the bytes that move from each suffix into the prefix
 	// Each suffix grows by as many bytes as the prefix shrinks, or the other way around.
 	size := length + int(p.bounds[to]-p.bounds[from]) + (to-from)*(len(prefix)-length)
 

@@ -47,13 +47,14 @@ func (t *Tree) HasOverdue(from, before []byte, now uint64) bool {
 }
 
 func (n *node) hasOverdue(from, before []byte, now uint64) bool {
-	first, end := n.span(from, before)
+	first, end := n.span(from, before) // the entries or children that overlap the range
 	for i := first; i < end; i++ {
 		deadline := n.deadlineAt(i)
 		if deadline == 0 || deadline > now {
 			continue
 		}
-		// A child's overdue key may be outside the range, so the search descends. Only the first and last child need the bounds.
+		// A child's overdue key may be outside the range, so the search descends. Only the first and last child need the bounds, so
+		// for the others, the function only passes nil, which is no bound.
 		if n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now) {
 			return true
 		}
@@ -92,12 +93,14 @@ func (t *Tree) DeleteFirst(
 	})
 
 	// Then delete them, a leaf at a time. The later keys move up, so the next one to delete always has the same rank.
+	// t.own copies a node that a snapshot shares, so that it may be changed.
 	first := t.rank(from)
 	for left := deleted; left > 0; {
 		left -= t.deleteRun(t.own(&t.root), first, left)
 		t.collapseRoot()
 	}
 
+	// The values were collected in the order of their keys. Sorting them by address lets more of them be joined.
 	slices.SortFunc(values, func(a, b block.Extent) int { return cmp.Compare(a.Addr, b.Addr) })
 	joined := values[:0]
 	for _, x := range values {

@@ -35,7 +35,9 @@ func (s Source) read(buffer []byte, e Entry) []byte {
 	return value
 }
 
-// Scan fills in a, the reply to the SCAN m of the range x. stop is where the reply ends, or nil if it covers the range.
+// Scan fills in a, the reply to the SCAN m. The item x has the range, [x.Key, x.Last), and in Size the most keys to return. The
+// mode in m.Value asks for rows, with or without values, or for a count. stop is where the reply ends, or nil if it covers the
+// range.
 func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (stop []byte) {
 	mode := message.ScanMode(m.Value)
 	if mode > message.ScanCount { // the client sees from the reply that this source does not support the mode
@@ -57,12 +59,13 @@ func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (st
 		More:     stop != nil,
 		Count:    count,
 		RowBytes: uint64(len(a.Data)),
-		NowMS:    a.ScanPage().NowMS,
+		NowMS:    a.ScanPage().NowMS, // keep a time that the caller has set
 	})
 	return stop
 }
 
-// Total fills in a, the reply to a SCAN with message.ScanTotal. lastDrop is [DropLog.Last] for the range.
+// Total fills in a, the reply to a SCAN with message.ScanTotal, which counts all keys of the range. The reply also has lastDrop, the
+// index of the last log entry that may have removed one of them ([DropLog.Last]).
 func (t *Tree) Total(x *message.Item, lastDrop uint64, a *message.Message) {
 	a.Data = binary.LittleEndian.AppendUint64(nil, lastDrop)
 	count := t.Count(x.Key, x.Last)
@@ -79,7 +82,7 @@ func (s Source) listRows(
 	budget uint64,
 ) (count uint64, stop []byte) {
 	var value []byte
-	last := bytes.Clone(x.Key)
+	last := bytes.Clone(x.Key) // the key of the last row
 	s.Range(x.Key, x.Last, func(key []byte, e Entry) bool {
 		// The size of the reply never ends it before the second row.
 		replyFull := count > 1 && (len(a.Data) > scanBytes || count == s.MaxRows)
@@ -109,10 +112,10 @@ func (s Source) listRows(
 	return count, stop
 }
 
-// Digest returns what a CheckKeys item must have as its Data.
+// Digest returns the hash of the keys and versions in the range of a CheckKeys item. The check passes if its Data is the same.
 func Digest(t *Tree, x *message.Item) []byte { return tally(t.Range, x).Digest }
 
-// tally counts and hashes the first x.Size keys of a range.
+// tally counts and hashes the first x.Size keys of a range, which keys walks. t.Next is the key after them, if there is one.
 func tally(keys func(from, before []byte, f func([]byte, Entry) bool), x *message.Item) (t message.Tally) {
 	var row []byte
 	sum, limit := sha256.New(), x.Size

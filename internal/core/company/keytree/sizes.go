@@ -19,9 +19,10 @@ func (s Sizes) Of(src image.Source, root image.Name) (uint64, error) {
 	return s.below(Open(src, root), root, 0)
 }
 
-// size returns the bytes of users' keys and values in a leaf.
+// size returns the bytes of users' keys and values in a parsed chunk. Only a leaf has keys, so it is 0 for a list.
 func (p *parsed) size() (sum uint64) {
 	for i, key := range p.keys {
+		// A key begins with its table's ID and a byte for the key space. TableKeys is the space of the users' keys.
 		isTableKey := len(key) > message.TableID && key[message.TableID] == message.TableKeys
 		if isTableKey && !bytes.HasPrefix(key, []byte(message.LockTable)) {
 			sum += uint64(len(key[message.TableID+1:])) + p.entries[i].Size() // without the table's ID and the byte of the key space
@@ -52,7 +53,7 @@ func (s Sizes) below(tree *Stored, name image.Name, depth int) (sum uint64, _ er
 	if len(s) >= maxSizes {
 		clear(s)
 	}
-	if p.children != nil {
+	if p.children != nil { // only lists are cached
 		s[name] = sum
 	}
 	return sum, nil

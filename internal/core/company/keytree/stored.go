@@ -22,7 +22,7 @@ type Stored struct {
 	src    image.Source
 	root   image.Name
 	cache  map[image.Name]*parsed
-	cached int // bytes
+	cached int // the size of the chunks in the cache, in bytes
 }
 
 // parsed is a list, or a leaf with at least one row.
@@ -73,7 +73,8 @@ func (r *reading) read(name image.Name, depth int) (more bool, err error) {
 	}
 
 	for rest := p.children[first:]; len(rest) > 0; rest = rest[1:] {
-		// The more leaves a caller has read, the more it is likely to read.
+		// Fetch the next children together, so that read finds them in the cache. The more leaves a caller has read, the more it is
+		// likely to read.
 		prefetch := min(len(rest), max(r.leaves, 1), maxFetch)
 		if _, err := r.get(rest[:prefetch], depth+1); err != nil {
 			return false, err
@@ -127,7 +128,8 @@ func (s *Stored) childFor(list *parsed, key []byte, depth int) (int, error) {
 	return low, nil
 }
 
-// get returns the first of some chunks. If it has to fetch that one, it fetches the others with it.
+// get returns the chunk names[0], which is at the given depth. If that is not in the cache, it fetches and caches the others with
+// it.
 func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 	if depth > maxDepth {
 		return nil, corrupt("the lists are nested too deeply")
@@ -157,7 +159,7 @@ func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 }
 
 // LeafKeys returns the keys in a chunk, or nil if it does not have the form of a leaf. They point into the chunk.
-// size is the leaf's part of Sizes.Of.
+// size is the bytes of the users' keys and values among them, as in Sizes.Of.
 func LeafKeys(piece image.Piece) (keys [][]byte, entries []Entry, size uint64) {
 	if p, err := parse(piece); err == nil {
 		return p.keys, p.entries, p.size()

@@ -17,8 +17,8 @@ type node struct {
 	entries    []Entry
 	children   []*node
 	generation uint64 // in which the node or one below it last changed
-	deadline   uint64 // KEYTREE3; 0 if there is none
-	count      int    // KEYTREE6; only in an inner node
+	deadline   uint64 // the earliest of the keys below it (KEYTREE3); 0 if there is none
+	count      int    // the number of keys below it (KEYTREE6); only in an inner node
 }
 
 func (n *node) isLeaf() bool { return n.children == nil }
@@ -71,7 +71,7 @@ func (n *node) bytes() int {
 	return leafBlockBytes
 }
 
-// part returns a new node with the elements [from, to) of n.
+// part returns a new node with the elements [from, to) of n, and adds its memory to t.bytes.
 func (t *Tree) part(n *node, from, to int) (part *node) {
 	if n.isLeaf() {
 		part = t.newLeaf(n.keys.slice(from, to), n.entries[from:to])
@@ -93,9 +93,9 @@ func (t *Tree) part(n *node, from, to int) (part *node) {
 // Tree maps keys to entries. Its methods keep no key that is passed to them. Those that change nothing may run concurrently.
 type Tree struct {
 	root       *node
-	len, bytes int
+	len, bytes int // the number of keys, and the memory of all nodes; code that changes a node subtracts its size and adds it again
 	version
-	found position // of the last FindForPut; zero once keys have been added or removed since
+	found position // where the last FindForPut found its key, for Put; zero once keys have been added or removed since
 
 	fanout     int    // a node is split when it has this many keys
 	chunkBytes uint64 // the average size of a leaf chunk: see leafBytes
@@ -111,9 +111,9 @@ type position struct {
 	i    int
 }
 
-// version identifies a state of a tree. Each snapshot ends a generation.
+// version identifies a state of a tree, and is unrelated to the version of a key. Each snapshot ends a generation.
 type version struct {
-	origin     *byte // tells trees apart
+	origin     *byte // a unique pointer, which a tree shares only with its snapshots
 	generation uint64
 }
 
@@ -243,8 +243,8 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 	return old, replaced, at
 }
 
-// split divides child i of a node. inserted is the position in that child that was just changed. If the child is a leaf whose last key
-// has just been inserted, the keys probably arrive in order, and the left leaf keeps as many as it may.
+// split divides child i of a node, normally in half. inserted is the position in that child that was just changed. If the child is a
+// leaf whose last key has just been inserted, the keys probably arrive in order, so the left leaf keeps as many as it may.
 func (t *Tree) split(parent *node, i, inserted int) {
 	full := parent.children[i]
 	count := full.keys.len()
@@ -341,7 +341,7 @@ func (t *Tree) merge(parent *node, i int) {
 	t.bytes += parent.bytes() + left.bytes()
 
 	if left.keys.len() >= t.fanout {
-		t.split(parent, i, 0)
+		t.split(parent, i, 0) // 0 is not the last position, so the split is even
 	}
 }
 
@@ -396,7 +396,8 @@ func (n *node) span(from, before []byte) (first, end int) {
 	return first, end
 }
 
-// only drops a bound for the children that it cannot affect.
+// only returns bound if it applies, and otherwise nil, which is no bound. Among the children that overlap a range, its start applies
+// only to the first, and its end only to the last.
 func only(applies bool, bound []byte) []byte {
 	if applies {
 		return bound
@@ -407,7 +408,7 @@ func only(applies bool, bound []byte) []byte {
 // unchanged reports whether the keys in [from, before) are certainly the same as in an earlier snapshot. They are if no leaf that
 // overlaps the range has changed in a later generation.
 func (t *Tree) unchanged(since version, from, before []byte) bool {
-	isAncestor := since.origin == t.origin && since.generation <= t.generation
+	isAncestor := since.origin == t.origin && since.generation <= t.generation // since is an earlier state of this same tree
 	return isAncestor && t.root.unchanged(since.generation, from, before)
 }
 

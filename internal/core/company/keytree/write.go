@@ -25,7 +25,7 @@ const (
 
 // Written remembers the chunks that Write produced last. Its zero value means that there are none.
 type Written struct {
-	version version
+	version version // the state of the tree that was written
 	root    *chunk
 }
 
@@ -66,15 +66,15 @@ func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
 type builder struct {
 	tree    *Tree
 	sink    image.Sink
-	since   version
+	since   version    // the state of the tree in the previous Write
 	rows    []byte     // of the open leaf
 	lastKey []byte     // of the open leaf
 	open    [][]*chunk // open[i] has the chunks of level i that are in no list yet
 	err     error
 }
 
-// update adds the keys that an old chunk's range has now. If they are unchanged and a chunk of its level begins here, the rules
-// would produce the old chunk again, so it is reused: KEYTREE4.
+// update adds the keys that are now in the range of an old chunk, [from, old.before). If they are unchanged and a chunk of its level
+// begins here, the rules would produce the old chunk again, so it is reused: KEYTREE4.
 func (b *builder) update(old *chunk, from []byte) {
 	if b.err != nil {
 		return
@@ -83,7 +83,7 @@ func (b *builder) update(old *chunk, from []byte) {
 	reusable := old.complete && b.atBoundary(old.level) && b.tree.unchanged(b.since, from, old.before)
 	if reusable {
 		var stored bool
-		stored, b.err = b.sink.Have(old.name)
+		stored, b.err = b.sink.Have(old.name) // the sink may no longer have the chunk
 		if stored && b.err == nil {
 			b.add(old)
 			return
@@ -136,7 +136,7 @@ func (b *builder) endLeaf(complete bool) {
 	b.add(c)
 }
 
-// add appends a chunk to the open list above it.
+// add appends a chunk to the open list above it, and ends that list if the rules say so.
 func (b *builder) add(c *chunk) {
 	for len(b.open) <= c.level {
 		b.open = append(b.open, nil)
@@ -183,6 +183,7 @@ func (b *builder) finish() *chunk {
 	if len(b.rows) > 0 {
 		b.endLeaf(false)
 	}
+	// End the open list at each level, from the bottom up, until the top level has a single chunk.
 	for level := 0; b.err == nil; level++ {
 		if level == len(b.open)-1 && len(b.open[level]) == 1 {
 			return b.open[level][0]

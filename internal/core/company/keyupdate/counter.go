@@ -22,7 +22,8 @@ const (
 	cborLong     = 24
 )
 
-// Add adds delta to a stored value, and returns the sum both as it is stored and as a number: KEYUPDATE2.
+// Add adds delta to a stored value, and returns the sum both as it is stored and as a number: KEYUPDATE2. form says how the table
+// stores integers: as decimal digits, as those digits in a CBOR text, or as a CBOR integer.
 func Add(form message.CounterForm, stored []byte, exists bool, delta int64) (value []byte, sum int64, err error) {
 	var n int64
 	if exists {
@@ -54,7 +55,7 @@ func decode(form message.CounterForm, b []byte) (n int64) {
 	case form == message.CounterText:
 		n, _ = strconv.ParseInt(string(b[1:]), 10, 64) // the digits follow the one byte of the CBOR head
 	default: // a CBOR integer
-		if len(b) == 1 {
+		if len(b) == 1 { // a small argument is in the first byte, and a larger one follows it
 			n = int64(b[0] &^ cborNegative)
 		}
 		for _, next := range b[1:] {

@@ -16,7 +16,7 @@ type changeTable struct {
 
 // changeTracker creates a changeTable on the first call to Changed, because maintaining one adds a small cost to every write.
 type changeTracker struct {
-	now   uint64
+	now   uint64 // the time from SetIndex
 	table atomic.Pointer[changeTable]
 }
 

@@ -115,19 +115,19 @@ type Moment struct {
 // Moment returns the point at which the snapshot was taken.
 func (s *Snapshot) Moment() Moment { return s.at }
 
-// Since counts the existing pages among the n pages starting at page i. Both i and n must be multiples of 32. If same is true and
-// the count equals the count at moment then, the range has not changed since then. The caller must compare the counts, because a chunk
-// that has lost all of its pages is removed, and leaves no record of that change.
+// Since counts the existing pages among the n pages starting at page i, and reports in same that none of them has a change recorded
+// after the moment then. Both i and n must be multiples of groupPages. The range is unchanged only if, in addition, the count equals
+// the count at that moment: a chunk that has lost all of its pages is removed, and leaves no record of that change.
 func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 	same = s.at.store == then.store && then.gen <= s.at.gen
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {
-		c, in := s.top[i/chunkPages], i%chunkPages
-		step := min(end-i, chunkPages-in)
+		c, in := s.top[i/chunkPages], i%chunkPages // page i has the position in within the chunk c
+		step := min(end-i, chunkPages-in)          // the pages of the range that are in this chunk
 		i += step
 
 		switch {
 		case c == nil:
-		case step == chunkPages:
+		case step == chunkPages: // the whole chunk, whose generation is that of its last change
 			count += uint64(c.count)
 			same = same && c.gen < then.gen
 		default:
@@ -339,7 +339,7 @@ func (s *Store) extend(k uint64) {
 // the whole page. The result is a slice because slicing an array pointer reads from it as a nil check, and reading new memory before
 // writing it costs two page faults instead of one.
 func (s *Store) mutable(i uint64, whole bool) []byte {
-	s.markChanged(i)
+	s.markChanged(i) // for Changed (changes.go)
 	c, in := s.chunk(i), i%chunkPages
 	old := c.pages[in]
 	if c.owns(in) && old != nil {

@@ -22,7 +22,7 @@ func (p Place) Last() bool {
 	return n > 0 && p.Whole.Blocks[n-1].Company == p.Company
 }
 
-// Address directs m to this place.
+// Address directs m to this place. A request for a part must name the allocation's transaction, and have the flag PartOf.
 func (p Place) Address(m *message.Message) {
 	m.Address = p.Backing
 	m.Txn = p.Txn
@@ -78,7 +78,8 @@ func (l *Lists) Find(a message.Addr) (Place, bool) {
 	return Place{}, false
 }
 
-// Learn caches the blocks of an allocation. It ignores a list whose blocks are not contiguous.
+// Learn caches the blocks of an allocation that txn has created. It ignores an allocation without a transaction, which does not span
+// companies, and a list whose blocks are not contiguous.
 func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 	if len(blocks) == 0 || txn.IsZero() {
 		return

@@ -99,8 +99,8 @@ func (s *entryOrder[S]) find(id string) int {
 	return s.hint
 }
 
-// do applies a change to an entry, and reports whether it was applicable. at is the result of find for the entry, and n is the
-// number of the change's own entry.
+// do applies the change c, and reports whether it was applicable. at is the position of the entry that c names, as find returns
+// it. n is the number for the new entry that an insertion or a modification carries.
 func (s *entryOrder[S]) do(c *Change, at int, n int32) bool {
 	missing := at < 0
 	if missing != (c.Kind == Insert) { // an insertion needs a new ID, and all other changes need an existing one
@@ -184,7 +184,7 @@ func replay(d *Document, changes []Change, g *guard) *Document {
 		}
 		at := s.find(c.Entry.ID)
 		s.do(c, at, int32(existing+i))
-		if !g.step(len(s.order)) {
+		if !g.step(len(s.order)) { // the guard's limit is exceeded, or its caller has given up
 			break
 		}
 	}
@@ -215,12 +215,14 @@ func annotate(changes []Change, on *Document, g *guard) []Change {
 		return &changes[int(n)-existing].Entry
 	}
 	s := newEntryOrder(existing, len(changes), on.Keyed, func(n int32) string { return entry(n).ID })
+	// note records what the writer saw, unless the change says so already.
 	note := func(c *Change, was string) {
 		if c.Was == "" {
 			c.Was = was
 		}
 	}
 
+	// Replay the changes, so that each is annotated with the state that the earlier ones have left.
 	for i := range noted {
 		c := &noted[i]
 		switch c.Kind {

@@ -9,7 +9,7 @@ package document
 // new changes.
 func Commit(older, newer *Document, id string) *Document { return commit(older, newer, id, nil) }
 
-// commit is Commit under a guard.
+// commit is Commit under a guard, which may be nil.
 func commit(older, newer *Document, id string, g *guard) *Document {
 	x := *newer
 	x.ChangesID = id
@@ -28,8 +28,8 @@ func commit(older, newer *Document, id string, g *guard) *Document {
 // isAhead reports whether the document has changes that the cluster may not have.
 func (d *Document) isAhead() bool { return d.ChangesID != "" || len(d.Changes) > 0 }
 
-// Rebase applies the pending changes of newer to older, which comes from the cluster. id is used if the changes have to be
-// recomputed.
+// Rebase applies the pending changes of newer, the local copy, to older, a state that comes from the cluster and lacks them. id
+// becomes the ID of the second layer of changes, if there is one, because that layer has to be recomputed.
 func Rebase(newer, older *Document, id string) *Document { return rebase(newer, older, id, nil) }
 
 // rebase is Rebase under a guard.
@@ -64,10 +64,10 @@ func MarkSynced(d *Document, id string) *Document {
 	switch {
 	case !d.isAhead():
 		return d
-	case d.Base == nil && d.ChangesID == id:
+	case d.Base == nil && d.ChangesID == id: // the only layer is acknowledged
 		x.Changes = nil
 		x.ChangesID = ""
-	case d.Base != nil && d.Base.ChangesID == id:
+	case d.Base != nil && d.Base.ChangesID == id: // the first layer is acknowledged, and the second remains
 		x.Base = nil
 	default:
 		return d

@@ -43,7 +43,7 @@ func diff(from, to *Document, g *guard) []Change {
 	for i := range same {
 		modify(&a[i], &b[i])
 	}
-	var places []int32 // the new positions of the common entries, in their old order
+	var places []int32 // the new positions of the common entries (those in both parts), in their old order
 	for i := range oldPart {
 		at, stays := newPosition[oldPart[i].ID]
 		if !stays {
@@ -58,8 +58,9 @@ func diff(from, to *Document, g *guard) []Change {
 	}
 	changes = append(changes, modified...)
 
-	// Moves: rank the common entries by their new positions, and sort that permutation. Each step of the sort is one move.
-	common := slices.Sorted(slices.Values(places))
+	// Moves: rank the common entries by their new positions, and sort that permutation. Each step of the sort is one move. A keyed
+	// document is sorted by ID, so it has none.
+	common := slices.Sorted(slices.Values(places)) // by rank, the position in newPart
 	if !from.Keyed {
 		ranks := make([]int32, len(newPart))
 		for rank, at := range common {
@@ -68,8 +69,8 @@ func diff(from, to *Document, g *guard) []Change {
 		for i, at := range places {
 			places[i] = ranks[at]
 		}
-		greedyLimit := 8 * len(places) // MaxChangeList depends on this
-		for _, m := range moves(places, greedyLimit, g) {
+		greedyLimit := 8 * len(places)                    // MaxChangeList depends on this
+		for _, m := range moves(places, greedyLimit, g) { // m is the rank of a moved entry, and so its target among the common ones
 			changes = append(changes, Change{Kind: Move, Index: same + int(m), Entry: Entry{ID: newPart[common[m]].ID}})
 		}
 	}

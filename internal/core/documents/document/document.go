@@ -206,7 +206,7 @@ func invalid(format string, args ...any) *message.Error {
 	return message.Errorf(message.InvalidArgument, format, args...)
 }
 
-// invalidID validates an id, a link or a sig outside the state machine.
+// invalidID returns an error if s cannot be an ID, a link or a sig. It is for callers outside a company's replicated state machine.
 func invalidID(field, s string) error {
 	switch {
 	case len(s) > MaxID:
@@ -217,8 +217,8 @@ func invalidID(field, s string) error {
 	return nil
 }
 
-// wrongID is like invalidID, but for MergeTo, which runs in the state machine. Companies store the texts of its errors, so they
-// must never change. Package refusal rewords them for display.
+// wrongID makes the same checks as invalidID, but for MergeTo, which runs in that state machine. Companies store the texts of its
+// errors, so they must never change. Package refusal rewords them for display.
 func wrongID(field, s string) error {
 	switch {
 	case len(s) > MaxID:

@@ -85,7 +85,8 @@ func AppendEdit(b []byte, e *Edit) []byte {
 	return b
 }
 
-// ParseEdit is the inverse of AppendEdit. The entry bodies alias b.
+// ParseEdit is the inverse of AppendEdit. The entry bodies alias b. The parser's id reads any short text, and after an error the
+// parser returns zeros, so its failure is checked only at the end.
 func ParseEdit(b []byte) (*Edit, error) {
 	p := parser{b: b, text: string(b)}
 	v := p.byte()
@@ -142,8 +143,8 @@ func tooManyChanges(n uint64) error {
 	return invalid("the edit has %d changes, and %d are the most; make several edits of it, or put the whole document", n, MaxChanges)
 }
 
-// bounds returns an error if the edit is invalid for every document. The node that receives an edit calls Check, which also
-// parses the bodies.
+// bounds returns an error if the edit is invalid for every document. It does not parse the bodies; Check does, and the node that
+// receives an edit calls that. wrongID, below, returns an error for a text that is too long or not UTF-8.
 func (e *Edit) bounds() error {
 	switch {
 	case e.ID == "" || len(e.ID) > MaxEditID || !utf8.ValidString(e.ID):

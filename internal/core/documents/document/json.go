@@ -114,7 +114,8 @@ func (c *Change) appendJSON(b []byte) []byte {
 	return append(b, ']')
 }
 
-// MarshalJSON encodes {"change":["M",…],"entry":{…}}, with link instead of entry for a change of a link.
+// MarshalJSON encodes a conflict as {"change":["M",…],"entry":{…}}: the change, and the content that it found. A change of a link
+// has link instead of entry. "refused" is added if the change was not applied.
 func (m Met) MarshalJSON() ([]byte, error) {
 	b := m.Change.appendJSON([]byte(`{"change":`))
 	if m.Change.Kind == SetHead || m.Change.Kind == SetNext {

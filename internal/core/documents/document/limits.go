@@ -32,7 +32,8 @@ var (
 	entrySize    = quota{MaxContent, fmt.Sprintf("the entry is too large: it exceeds the document limit of %d bytes; split it across several documents", MaxContent)}
 )
 
-// fits reports whether n is within q, and fails the walk if not. A nil quota is unlimited.
+// fits reports whether n is within q. If not, the walker, which reads the JSON, fails with the quota's error. A nil quota is
+// unlimited.
 func (w *walker) fits(q *quota, n int) bool {
 	if q != nil && n > q.left && !w.unlimited {
 		w.fail("%s", q.refusal)
@@ -50,8 +51,9 @@ func (w *walker) spend(q *quota, n int) bool {
 // pollEvery is the number of steps between two polls of a guard. A step takes a few microseconds at most.
 const pollEvery = 128
 
-// guard bounds the work of a tool. A change or a move costs time in proportion to the number of entries, so the guard limits that
-// number, and polls whether the caller still waits. A nil guard allows everything.
+// guard bounds the work of a Tool, which runs a function of this package on input from outside. A change or a move costs time in
+// proportion to the number of entries, so the guard limits that number. It also polls stop, which returns an error once the
+// caller no longer waits. A nil guard allows everything.
 type guard struct {
 	stop  func() error
 	steps int

@@ -53,7 +53,7 @@ func RepeatedReport(stored, edit []byte, hash uint32) []byte {
 	var rows []byte
 	if e, err := ParseEdit(edit); err == nil && stored != nil {
 		if f, err := parseFrame(stored); err == nil {
-			rows, _, _ = findEdit(f.history, e.ID)
+			rows, _, _ = findEdit(f.history, e.ID) // nil if the edit has left the history
 		}
 	}
 	return appendReport(hash, 1, rows)
@@ -93,18 +93,20 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	return r, nil
 }
 
-// merger applies an edit to a stored document, without decoding the entries. The stored entries have the numbers 0 to
-// len(ends)-1 in its entryOrder, and higher numbers refer to the entries of the edit's changes.
+// merger applies an edit to a stored document, without decoding the entries. It only rearranges their numbers, in entryOrder.order.
+// The stored entries have the numbers 0 to len(ends)-1, and the entry of change i has the number len(ends)+i.
 type merger struct {
+	// frame is the stored document. Its ends has the offset at which each entry ends, and forgotten is the version up to which edits
+	// may be missing from its history.
 	*frame
 	*entryOrder[[]byte]
 	edit           *Edit
-	summary        historySummary
-	skipHash       bool   // the report needs no hash
-	maybeDuplicate bool   // the edit may duplicate one that has left the history
-	rows           []byte // of the report
+	summary        historySummary // what addEdit needs in order to extend the history
+	skipHash       bool           // the report needs no hash
+	maybeDuplicate bool           // the edit may duplicate one that has left the history
+	rows           []byte         // of the report
 
-	quoted map[subject]bool // the entries and links whose content the report has included since it outgrew maxReports
+	quoted map[subject]bool // the entries and links whose content the report has included since it became large: see quote
 }
 
 // subject is an entry or a link of the stored document.
@@ -130,6 +132,7 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 		return nil, nil, err
 	}
 
+	// Start from the stored document. If there is none, an edit without a base version creates the one that e.Of names.
 	m := merger{edit: e, skipHash: quiet, frame: &frame{Document: Document{ID: e.Of}}}
 	switch {
 	case stored != nil:
@@ -147,7 +150,7 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 
 	m.entryOrder = newEntryOrder(len(m.ends), len(e.Changes), m.Keyed, m.idOf)
 	firstRows, known, summary := findEdit(m.history, e.ID)
-	if known {
+	if known { // a duplicate, which gets the rows of its first report
 		return nil, appendReport(m.sum(), 1, firstRows), nil
 	}
 
@@ -174,8 +177,9 @@ func (m *merger) row(kind byte, i int) {
 	m.rows = binary.AppendUvarint(append(m.rows, kind), uint64(i))
 }
 
-// conflict handles change i, which found the content was that its writer had not seen. It reports the conflict, and returns
-// whether to apply the change. A change with neither a base version nor an annotation is unconditional.
+// conflict handles change i, which found content that its writer had not seen. was is that content, encoded. conflict adds it to the
+// report, and returns whether to apply the change. The later writer normally wins. If the edit may be a duplicate, the change is
+// refused, unless it is unconditional: it has neither a base version nor an annotation (Was) of what its writer saw.
 func (m *merger) conflict(i int, kind byte, was []byte) (apply bool) {
 	c := &m.edit.Changes[i]
 	unconditional := c.Was == "" && m.edit.Rev == 0
@@ -192,9 +196,9 @@ func (m *merger) conflict(i int, kind byte, was []byte) (apply bool) {
 
 // quote adds a row to the report with was, the entry or link that change i found.
 //
-// Once the report is larger than maxReports, it includes each entry or link only once more, and lists further refused changes of
-// it as dropped. A report is therefore never much larger than the document. The history does not store such a large report, so
-// this limit does not affect replicated state (DOCUMENT6).
+// The history stores reports of up to maxReports bytes. Once the report is larger, it includes each entry or link only once more,
+// and lists further refused changes of it as dropped. A report is therefore never much larger than the document. The history does
+// not store such a large report, so this limit does not affect replicated state (DOCUMENT6).
 func (m *merger) quote(kind byte, i int, was []byte) {
 	c := &m.edit.Changes[i]
 	s := subject{entry: c.Entry.ID}
@@ -230,7 +234,7 @@ func (m *merger) change(i int) {
 		return
 	}
 
-	at := m.find(c.Entry.ID)
+	at := m.find(c.Entry.ID)                                         // the entry's position, or -1
 	if c.Kind != Move && at >= 0 && int(m.order[at]) < len(m.ends) { // it was there before this edit
 		current := m.entry(m.order[at])
 		sig := string(sigOf(current))
@@ -242,7 +246,7 @@ func (m *merger) change(i int) {
 			return
 		}
 	}
-	if !m.do(c, at, int32(len(m.ends)+i)) {
+	if !m.do(c, at, int32(len(m.ends)+i)) { // the entry is missing, or an insertion's ID is taken
 		m.row(rowDropped, i)
 	}
 }
@@ -281,6 +285,7 @@ func (m *merger) sum() uint32 {
 
 // finish encodes the new document and the report.
 func (m *merger) finish(to []byte, version uint64) (next, report []byte, err error) {
+	// Add the edit to the history, which is returned in two parts.
 	record := editRecord{id: []byte(m.edit.ID), before: version, report: m.rows}
 	history, latest, forgotten := addEdit(m.history, m.summary, m.forgotten, record)
 
@@ -289,6 +294,7 @@ func (m *merger) finish(to []byte, version uint64) (next, report []byte, err err
 	next = appendHead(next, &m.Document, forgotten, history, latest, len(m.order))
 	head := len(next)
 
+	// Append the entries in their new order.
 	for i := 0; i < len(m.order); {
 		n := int(m.order[i])
 		if n >= len(m.ends) {

@@ -69,7 +69,7 @@ func (w *walker) document(isBase bool) *Document {
 		case "entries":
 			d.Entries = w.entries()
 		case "__changes":
-			d.Changes = w.changes(listCount, nil)
+			d.Changes = w.changes(listCount, nil) // limits the number of changes, and the size of each entry separately
 		case "__changes_id":
 			d.ChangesID = w.text(name)
 		case "__base":
@@ -116,7 +116,7 @@ func (w *walker) entries() (all []Entry) {
 	case '{': // keyed by ID, as is allowed for documents of type hash
 		w.object(func(name string) {
 			var id string
-			_ = json.Unmarshal([]byte(name), &id)
+			_ = json.Unmarshal([]byte(name), &id) // cannot fail: name is a valid JSON string, with its quotes
 			w.checkID("_id", id, w.at)
 			add(id)
 		})
@@ -144,6 +144,7 @@ func (w *walker) entry(id string, size *quota) (e Entry) {
 	w.depth = 0
 	w.size = size
 
+	// The members other than _id and _sig form the body.
 	var body []byte
 	w.object(func(name string) {
 		switch name {
@@ -165,7 +166,7 @@ func (w *walker) entry(id string, size *quota) (e Entry) {
 
 	w.depth = outer
 	w.size = nil
-	if body != nil && w.fits(size, len(body)) {
+	if body != nil && w.fits(size, len(body)) { // fits only tests the quota, and spend below also reduces it
 		e.Body = append(body, '}')
 	}
 	w.spend(size, e.size())
@@ -183,7 +184,8 @@ func (e *Entry) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// changes reads a list of up to count changes. Their entries are charged to size.
+// changes reads a list of changes, whose number the quota count limits. Their entries are charged to size, which may be nil: see
+// entry.
 func (w *walker) changes(count quota, size *quota) (all []Change) {
 	if w.peek() != '[' {
 		w.expectNull("changes", "an array")
@@ -246,7 +248,7 @@ func (w *walker) part(c *Change, i int, size *quota) {
 	case i > c.parts():
 		w.fail("a %s change has too many elements", c.Kind)
 	case i == 1 && c.parts() == 3: // the position of an insertion or a move
-		w.peek()
+		w.peek() // skips white space, so that an error points at the value
 		from := w.at
 		n, err := strconv.ParseUint(string(w.skip()), 10, 64)
 		if err != nil {
@@ -322,7 +324,7 @@ func ParseRequest(b []byte) (*Edit, error) {
 
 // rev reads a version: digits, with quotes or without, or "GENERATION:NUMBER".
 func (w *walker) rev() uint64 {
-	w.peek()
+	w.peek() // skips white space, so that an error points at the value
 	from := w.at
 	s := string(w.skip())
 	if len(s) > 2 && s[0] == '"' {

@@ -61,7 +61,7 @@ func sign(e *Entry, old map[string]*Entry, draw func() string) {
 	case e.Sig == "":
 		e.Sig = newSig(e, draw())
 	case e.hasGeneratedSig() && !e.verified(), changedUnderSig(e, old[e.ID]):
-		e.Sig = newSig(e, e.Sig)
+		e.Sig = newSig(e, e.Sig) // the old sig is the seed, so the new one needs no randomness
 	}
 }
 
@@ -86,7 +86,7 @@ func markEdited(d, was *Document) *Document {
 // Check returns an error if the document cannot be stored. Unlike Put, it parses the entry bodies, which Go programs can set
 // freely.
 func (d *Document) Check() error {
-	if err := d.bounds(); err != nil {
+	if err := d.bounds(); err != nil { // the IDs, sigs and sizes
 		return refusal.RewordError(err)
 	}
 	for i := range d.Entries {
@@ -125,7 +125,7 @@ func (e *Entry) checkBody() error {
 		if name == `"_id"` || name == `"_sig"` {
 			w.fail("the field %s belongs in Entry.ID or Entry.Sig, not in the body", name)
 		}
-		scratch = w.value(scratch[:0])
+		scratch = w.value(scratch[:0]) // reading the value checks its depth, and that it has no duplicate members
 	})
 	if w.err != nil {
 		return invalid("the body of entry %s: %v", message.Quote(e.ID), w.err)

@@ -25,7 +25,8 @@ const (
 // Stored is a document as a company stores it, with a history of recent edits for deduplication.
 type Stored struct {
 	Document
-	// Forgotten is the version up to which edits may be missing from the history. 0 stands for the current version.
+	// Forgotten is the version up to which edits may be missing from the history. It is 0 until the first edit, which sets it to
+	// the version that the document has then.
 	Forgotten uint64
 	history   []byte
 }
@@ -74,7 +75,7 @@ func parseFrame(b []byte) (*frame, error) {
 	f.history = p.take(p.count(maxHistory))
 	n := p.count(MaxEntries)
 	f.entries = b[p.at:]
-	f.ends = p.spans(n)
+	f.ends = p.spans(n) // skips the entries, and notes where each ends
 	if p.failed || p.at < len(b) || flags > flagKeyed {
 		return nil, message.Errorf(message.Corrupt, "a stored document is damaged: its %d bytes do not end where its %d entries do", len(b), n)
 	}
@@ -195,7 +196,8 @@ type historySummary struct {
 	before  uint64 // the document's version before the second record's edit
 }
 
-// findEdit looks up an edit in a history. If it is absent, findEdit also returns a summary of the history.
+// findEdit looks up an edit in a history. If it is absent, findEdit also returns a summary of the history. It decodes the same
+// records as editRecords, and stops at a damaged one.
 func findEdit(history []byte, id string) (report []byte, known bool, p historySummary) {
 	for at := 0; at < len(history); p.edits++ {
 		from := at

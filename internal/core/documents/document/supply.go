@@ -32,7 +32,7 @@ func SignByContent(d *Document) *Document {
 
 	for i := range x.Entries {
 		// The nonce is derived from the body too, which makes a collision of two sigs unlikely.
-		if e := &x.Entries[i]; e.Sig == "" {
+		if e := &x.Entries[i]; e.Sig == "" { // a generated sig is a nonce, followed by a checksum of the entry
 			e.Sig = newSig(e, string(normalBody(e.Body)))
 		}
 	}
@@ -58,5 +58,5 @@ func KeepSigs(d, was *Document) *Document {
 			*e = *o
 		}
 	}
-	return markEdited(&x, was)
+	return markEdited(&x, was) // gives new sigs to the entries whose body has changed under the old one
 }

@@ -41,6 +41,7 @@ func Tools() []Tool {
 			Gives: "changes",
 			Does:  "print the changes that turn FROM into TO",
 			run: func(f *toolRun) []byte {
+				// markEdited gives new sigs to entries whose bodies were edited by hand, because diff compares only sigs.
 				from, to := f.two("from", "to")
 				return AppendChanges(nil, diff(from, markEdited(to, from), &f.guard))
 			},
@@ -127,9 +128,9 @@ func (t *Tool) RunUntil(in map[string]Input, draw func() string, stop func() err
 
 // toolRun holds the inputs of a running tool, and the first error.
 type toolRun struct {
-	in   map[string]Input
-	draw func() string
-	guard
+	in    map[string]Input
+	draw  func() string
+	guard // limits the work; its err is the run's first error
 }
 
 func (f *toolRun) fail(name string, err error) {
@@ -142,7 +143,7 @@ func (f *toolRun) fail(name string, err error) {
 // such as the JSON output of a command. If it has a member named in wrappers, parse reads only that member. Earlier names take
 // precedence.
 func (f *toolRun) read(name string, parse func(*walker), wrappers ...string) bool {
-	if !f.poll() {
+	if !f.poll() { // an earlier error, or the caller has given up
 		return false
 	}
 	b, err := decodeValid(f.in[name].Text)

@@ -48,7 +48,7 @@ func (w *walker) fail(format string, args ...any) {
 	}
 }
 
-// peek skips white space and returns the next byte.
+// peek skips white space and returns the next byte. It is also called only to skip the white space.
 func (w *walker) peek() byte {
 	for w.b[w.at] <= ' ' {
 		w.at++
@@ -137,7 +137,7 @@ func shortName(name string) string {
 // name reads the name of a member, with its quotes.
 func (w *walker) name() string {
 	// Fast path: a name without a backslash ends at the next quote.
-	end := bytes.IndexByte(w.b[w.at+1:], '"') + w.at + 2
+	end := bytes.IndexByte(w.b[w.at+1:], '"') + w.at + 2 // just after that quote
 	if name := w.b[w.at:end]; bytes.IndexByte(name, '\\') < 0 {
 		w.at = end
 		return string(name)
@@ -147,7 +147,7 @@ func (w *walker) name() string {
 
 // value appends the next value to b without white space.
 func (w *walker) value(b []byte) []byte {
-	if !w.fits(w.size, len(b)) {
+	if !w.fits(w.size, len(b)) { // stop as soon as the entry is too large
 		return b
 	}
 	switch w.peek() {
@@ -180,7 +180,7 @@ func (w *walker) value(b []byte) []byte {
 func (w *walker) skip() []byte {
 	w.peek()
 	from := w.at
-	for open := 0; ; {
+	for open := 0; ; { // open counts the lists and objects that have begun and not ended
 		switch w.b[w.at] {
 		case '"':
 			for w.at++; w.b[w.at] != '"'; w.at++ {
