@@ -48,8 +48,8 @@ func From(ctx context.Context) *Fence {
 // ErrReplaced ends a command. Its code is TooOld, because no client retries that code by itself.
 var ErrReplaced = message.Errorf(message.TooOld, "the heap was restored, or a company recovered, while the request was running, so it has stopped, and its changes may be gone; check the data before you repeat it")
 
-// Check is called before each request, with the directory d from which the request is planned. It returns ErrReplaced if a company
-// that has replied is in a newer generation by now. It also keeps d, with which Accept judges the reply. f may be nil.
+// Check is called before each request, with the directory d from which the request is planned. It returns ErrReplaced if a
+// company that has replied is in a newer generation by now. It also keeps d, with which Accept judges the reply. f may be nil.
 func (f *Fence) Check(d *message.Directory) error {
 	if f == nil {
 		return nil

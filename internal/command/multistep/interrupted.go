@@ -26,9 +26,9 @@ func HadNoEffect(err error) bool {
 }
 
 // Interrupted rewords the timeout, outage or cancellation that stopped one step of a longer change. That step's "nothing was changed"
-// is not true of the whole change, so Interrupted replaces those words with state, a phrase such as OutcomeUnknown. The codes Busy,
-// Leased and PagerUnavailable also promise that nothing was changed, so it replaces them with Unavailable or Timeout. Other errors,
-// and nil, are returned unchanged.
+// is not true of the whole change, so Interrupted replaces those words with state, a phrase such as OutcomeUnknown. The codes
+// Busy, Leased and PagerUnavailable also promise that nothing was changed, so it replaces them with Unavailable or Timeout. Other
+// errors, and nil, are returned unchanged.
 func Interrupted(err error, state string) error {
 	code := message.CodeOf(err)
 	if code == message.Canceled || errors.Is(err, context.Canceled) {

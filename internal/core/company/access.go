@@ -6,7 +6,8 @@ import (
 )
 
 // This file guards protected memory (section 21 of package message), which holds a running program's code, stacks and environment.
-// The mapping of such memory admits only two kinds of callers (message.Caller): admins, and the Unix user who started the program.
+// The mapping of such memory admits only two kinds of callers (message.Caller): admins, and the Unix user who started the
+// program.
 //
 //	ACCESS1  Only a caller that the mapping admits may read, change, map or free protected memory. The refusal precedes every other
 //	    check of the state, so it recalls no page, and says nothing about the contents.

@@ -67,8 +67,8 @@ func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) 
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
 
-	// The test counts only earlier requests, so the first request of an entry always proceeds. A configured threshold, if there is
-	// one, replaces maxEntryWork.
+	// The test counts only earlier requests, so the first request of an entry always proceeds. A configured threshold, if there
+	// is one, replaces maxEntryWork.
 	if c.usage().work >= cmp.Or(uint64(c.thresholds.EntryWorkBytes), maxEntryWork) {
 		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
 		return 0, &r

@@ -27,11 +27,12 @@ func pageLockLess(a, b pageLock) bool {
 	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
 }
 
-// anyPage is a page number beyond every window. A lock that is indexed under it may concern any page, so every search includes it.
+// anyPage is a page number beyond every window. A lock that is indexed under it may concern any page, so every search includes
+// it.
 const anyPage = 1 << 62
 
-// lockedPages returns the pages under which the lock of an item is indexed. An item that allocates or frees a large block is indexed
-// only once, under anyPage, because the block may have millions of pages.
+// lockedPages returns the pages under which the lock of an item is indexed. An item that allocates or frees a large block is
+// indexed only once, under anyPage, because the block may have millions of pages.
 func (c *Company) lockedPages(x *message.Item) (first, pages uint64) {
 	wholeBlock := x.Kind == message.TakeBlock || x.Kind == message.FreeBlock
 	if wholeBlock && x.Size > maxPreparedBlock {

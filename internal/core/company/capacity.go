@@ -26,7 +26,8 @@ func remaining(limit, used uint64) uint64 { return limit - min(limit, used) }
 // pagesLeft is how many bytes of pages may still come into use, if keys are ignored.
 func (c *Company) pagesLeft() uint64 { return remaining(c.pageBudget(), c.pageBytes()) }
 
-// bytesLeft is how much of the capacity is not allocated, if keys are ignored. c.charged is the sum of the footprints backed here.
+// bytesLeft is how much of the capacity is not allocated, if keys are ignored. c.charged is the sum of the footprints backed
+// here.
 func (c *Company) bytesLeft() uint64 { return remaining(c.cfg.Capacity, c.charged) }
 
 // fitsPages reports whether an extent fits into the capacity, if keys are ignored. Its footprint must fit into the bytes that are

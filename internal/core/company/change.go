@@ -39,8 +39,8 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		if c.ended.has(m.Txn) || c.fromOtherGeneration(e, m) {
 			return txnEnded(m)
 		}
-		// If the transaction is also prepared here, its locks do not block its own CHANGE. That CHANGE could remove a value that the
-		// prepared part plans to overwrite where it is (inPlace), so the combination is refused.
+		// If the transaction is also prepared here, its locks do not block its own CHANGE. That CHANGE could remove a value that
+		// the prepared part plans to overwrite where it is (inPlace), so the combination is refused.
 		if p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn}); prepared && slices.Contains(p.places, inPlace) {
 			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s",
 				m.Txn, c.cfg.ID, p.home)
@@ -204,8 +204,8 @@ func (c *Company) validateItems(format int, m *message.Message, items []message.
 	return nil
 }
 
-// findOverlap searches blocks, which has the indexes of the items that allocate or free, sorted by address. It returns the position
-// at which x would be inserted, and the index of the earliest of those items that has bytes in common with x, or -1.
+// findOverlap searches blocks, which has the indexes of the items that allocate or free, sorted by address. It returns the
+// position at which x would be inserted, and the index of the earliest of those items that has bytes in common with x, or -1.
 func findOverlap(items []message.Item, blocks []int, x *message.Item) (position, item int) {
 	from := sort.Search(len(blocks), func(i int) bool { // the first block that ends after the start of x
 		b := &items[blocks[i]]
@@ -616,8 +616,8 @@ func (f Config) isOtherCompany(id uint64) bool {
 	return id != 0 && id <= message.MaxCompany && id != uint64(f.ID)
 }
 
-// loadChanges reads the keys, the prepared transactions and the decisions from a Raft snapshot, as Snapshot.writeChanges wrote them.
-// In all load functions, the arguments of r.num are the largest valid value and a name for error messages.
+// loadChanges reads the keys, the prepared transactions and the decisions from a Raft snapshot, as Snapshot.writeChanges wrote
+// them. In all load functions, the arguments of r.num are the largest valid value and a name for error messages.
 func (c *Company) loadChanges(r *reader) {
 	c.loadKeys(r)
 	c.tables.dropped.Loaded = c.index // a snapshot does not say when keys were removed, so assume that it was just now

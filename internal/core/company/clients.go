@@ -101,8 +101,8 @@ func (s *clients) noteAttempt(a message.Attempt) {
 	}
 
 	c.attempt = evicted.Join(c.attempt, a) // keeps the key, and notes whether more than one attempt has used it
-	// Join ignores an attempt without an idempotency key. Keep its ID anyway: evict can then tell the client from an older sender,
-	// whose Attempt is empty, and leaves no tombstone for it.
+	// Join ignores an attempt without an idempotency key. Keep its ID anyway: evict can then tell the client from an older
+	// sender, whose Attempt is empty, and leaves no tombstone for it.
 	if s.byClient && c.attempt.ID == 0 {
 		c.attempt.ID = a.ID
 	}

@@ -45,8 +45,8 @@ func (c *Company) gapLimit() uint64 {
 	return cmp.Or(uint64(c.thresholds.CompactionBytes), max(arenaSize, c.InTables()/gapShare))
 }
 
-// NeedsCompaction reports, in constant time, whether the leader should begin a pass. A company that is frozen for a snapshot would
-// refuse the steps.
+// NeedsCompaction reports, in constant time, whether the leader should begin a pass. A company that is frozen for a snapshot
+// would refuse the steps.
 func (c *Company) NeedsCompaction() bool {
 	return c.freeze.token == 0 && c.tables.space.Free() >= c.gapLimit()
 }
@@ -183,7 +183,8 @@ func (c *Company) valuesToMove(m *message.Message) []movedValue {
 	return all
 }
 
-// compact applies COMPACT. With keys, it moves their values. Without keys, it cuts the largest runs of free pages out of the arenas.
+// compact applies COMPACT. With keys, it moves their values. Without keys, it cuts the largest runs of free pages out of the
+// arenas.
 func (c *Company) compact(_ *entry, m *message.Message) Result {
 	if len(m.Data) > 0 {
 		c.moveValues(c.valuesToMove(m))

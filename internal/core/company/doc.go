@@ -32,10 +32,10 @@
 //
 // A check that returns a *Result returns nil if the request may proceed, and otherwise the refusal. An address inside the window has
 // two shorter forms: off is its distance from the window's base in bytes, and a uint32 named at is that distance in units of 16 bytes.
-// The counter Company.tables.newest is the highest version that the company has issued for any key. A label such as KEYS2 names an
-// invariant, which a comment cites at the code that upholds it. Company.log feeds the operation log that users see, not the Raft
-// log. A read puts the index of the last applied entry into its reply (Result.Index), also into most refusals. Constants whose
-// names begin with "planted" are false, except in builds that inject bugs (plant.go).
+// The counter Company.tables.newest is the highest version that the company has issued for any key. A label such as KEYS2 names
+// an invariant, which a comment cites at the code that upholds it. Company.log feeds the operation log that users see, not the
+// Raft log. A read puts the index of the last applied entry into its reply (Result.Index), also into most refusals. Constants
+// whose names begin with "planted" are false, except in builds that inject bugs (plant.go).
 //
 // # Entry points
 //

@@ -35,7 +35,8 @@ func checkDropKeys(m *message.Message, items []message.Item) *Result {
 	return nil
 }
 
-// dropKeys applies x, a DropKeys for the range [x.Key, x.Last), after its request has passed its checks. It needs no space (KEYS2).
+// dropKeys applies x, a DropKeys for the range [x.Key, x.Last), after its request has passed its checks. It needs no space
+// (KEYS2).
 func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result {
 	// The client may ask to keep the deletions out of the change feed, which watchers read. Only a dropped table allows that.
 	quiet := x.Value == message.DropQuietly && c.isDropped(x.Key)

@@ -89,9 +89,9 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	x.Data = next
 
 	// Each edit adds to the document's history, so even a removal can make the stored document larger. A full company accepts such an
-	// edit if the content does not grow: noNewContent tells placeNow so. The pages for that come from the reserve, a margin beyond
-	// the capacity. Locks may exceed even the reserve (KEYS5). Once it is exceeded, edits lose their exemption, so that history
-	// cannot fill the space that was opened for locks.
+	// edit if the content does not grow: noNewContent tells placeNow so. The pages for that come from the reserve, a margin
+	// beyond the capacity. Locks may exceed even the reserve (KEYS5). Once it is exceeded, edits lose their exemption, so that
+	// history cannot fill the space that was opened for locks.
 	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
 	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) {
 		noNewContent = nil
@@ -125,8 +125,8 @@ func (c *Company) valueOf(key []byte) (version uint64, value []byte) {
 	return k.Version, c.tables.readBuf
 }
 
-// restoreReport rebuilds the report of an edit, which a stored reply omits, if the document still remembers the edit. m is a retry,
-// and r is its stored reply, whose Data gets the report. It does nothing for other requests.
+// restoreReport rebuilds the report of an edit, which a stored reply omits, if the document still remembers the edit. m is a
+// retry, and r is its stored reply, whose Data gets the report. It does nothing for other requests.
 func (c *Company) restoreReport(m *message.Message, r *Result) {
 	if m.Op != message.CHANGE || r.Code != message.Done || !m.Txn.IsZero() {
 		return

@@ -204,7 +204,8 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 // prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 	maxKeys := limit * c.reapBatch()
-	// A company that is frozen for a snapshot refuses REAP, so there is no point in sending one, unless the freeze has a deadline.
+	// A company that is frozen for a snapshot refuses REAP, so there is no point in sending one, unless the freeze has a
+	// deadline.
 	if c.freeze.token != 0 {
 		if c.freeze.until == 0 {
 			return nil

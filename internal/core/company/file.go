@@ -9,8 +9,8 @@ import (
 // A mapping can be a POSIX shared memory object (message.File). Such an object is resized in place, so it is created with free
 // addresses after it, and other allocations use those addresses last.
 //
-// Here "File" always means such an object. A mapping has its File's attributes, such as the size that programs see. Its members are
-// the nodes whose programs use it, and the pages that those programs may hold are lent to them (mapping.go).
+// Here "File" always means such an object. A mapping has its File's attributes, such as the size that programs see. Its members
+// are the nodes whose programs use it, and the pages that those programs may hold are lent to them (mapping.go).
 
 // followsFile reports whether a is the first page after a File. takeAddresses avoids such pages, which the File needs to grow.
 func (c *Company) followsFile(a message.Addr) bool {

@@ -15,9 +15,9 @@ import (
 // refused. A gap is a range of versions, between Before and Version, that a leader issued from its memory and may not have
 // logged.
 //
-// A Raft snapshot stores these records in one section. This file has two small methods for the horizons, and then the code that writes
-// and reads the section. A heap snapshot omits the section: released clients must be able to read heap snapshots, and a restore
-// discards the history that the section describes.
+// A Raft snapshot stores these records in one section. This file has two small methods for the horizons, and then the code that
+// writes and reads the section. A heap snapshot omits the section: released clients must be able to read heap snapshots, and a
+// restore discards the history that the section describes.
 
 // RetryWindows returns for how many milliseconds the company has kept replies and idempotency keys. ok is false before format 7.
 func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {

@@ -119,8 +119,8 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 }
 
 // checkWriteBacks refuses a freeze while a lease holder or a mapping may have newer bytes than the company: HOLD2. A freeze
-// without a deadline (m.Length is 0) is for a restore, which frees every allocation. It is therefore also refused while any mapping
-// is attended, which means that a node is still using it (MAP3).
+// without a deadline (m.Length is 0) is for a restore, which frees every allocation. It is therefore also refused while any
+// mapping is attended, which means that a node is still using it (MAP3).
 func (c *Company) checkWriteBacks(m *message.Message) *Result {
 	for _, x := range c.Mappings() {
 		if m.Length == 0 && x.Attended() {

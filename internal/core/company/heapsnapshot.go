@@ -73,8 +73,9 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, cache *ChunkCache, root *Sn
 		w.err = cmp.Or(w.err, err)
 	}
 
-	// The subtree of keys interrupts the stream, so the state has three parts: before the keys, the keys, and after them. writeState
-	// calls w.keys when it reaches the keys. oneStream selects the layout of format 5, in which they stay in the stream.
+	// The subtree of keys interrupts the stream, so the state has three parts: before the keys, the keys, and after them.
+	// writeState calls w.keys when it reaches the keys. oneStream selects the layout of format 5, in which they stay in the
+	// stream.
 	if !s.oneStream && s.keys.Len() > 0 {
 		root.Keys = uint64(s.keys.Len())
 		w.keys = func() {

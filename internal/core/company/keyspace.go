@@ -136,8 +136,8 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	// The company is full. Start again, and decide how far the change may exceed the capacity.
 	c.unplace(items, places)
 	// The reserve bounds only the pages, so the keys need a bound of their own. Without one, a client could add keys forever. It
-	// would grow the edit history of a document, which a full company allows, and then delete the document and add keys of the same
-	// size in one change, whose net growth is zero.
+	// would grow the edit history of a document, which a full company allows, and then delete the document and add keys of the
+	// same size in one change, whose net growth is zero.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
 	grows := g.total() > 0 || tooManyKeys
 	unlimited := func(uint64) bool { return true }
@@ -150,8 +150,8 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	case grows && (exempt == nil || !exempt()):
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
 	case e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize):
-		// The reserve still has space for one arena, so this is the change that may cross it (KEYS3). With their padding, the values
-		// of one transaction can exceed the whole reserve.
+		// The reserve still has space for one arena, so this is the change that may cross it (KEYS3). With their padding, the
+		// values of one transaction can exceed the whole reserve.
 		fits = unlimited
 	}
 

@@ -204,8 +204,8 @@ func (c *Company) leaseRefusal(m *message.Message, want leases.Lease, out leases
 			c.cfg.ID, c.leases.Len())
 	}
 
-	// Without a conflicting lease, the request itself is invalid. Otherwise the obstacle is a lease of the same node: one of a later
-	// session, one that the new lease would not cover, or one that allows more than the new lease.
+	// Without a conflicting lease, the request itself is invalid. Otherwise the obstacle is a lease of the same node: one of a
+	// later session, one that the new lease would not cover, or one that allows more than the new lease.
 	if len(out.Conflicts) == 0 {
 		return *wrong("a lease of %d ms for node %s on %s cannot be", want.Length, want.Node, at)
 	}

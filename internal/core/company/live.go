@@ -194,8 +194,8 @@ func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
 	return rows
 }
 
-// Version returns a key's version, or 0 if it is absent. free is true if the key has not moved to another company, and no prepared
-// transaction has locked it.
+// Version returns a key's version, or 0 if it is absent. free is true if the key has not moved to another company, and no
+// prepared transaction has locked it.
 func (c *Company) Version(key []byte) (version uint64, free bool) {
 	k, _ := c.tables.keys.Find(key)
 	// A removal conflicts with every lock on the key, so asking whether one would be allowed finds them all.

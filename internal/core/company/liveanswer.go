@@ -5,9 +5,9 @@ import (
 	"dmalloc/message"
 )
 
-// Live documents are those that the leader changes in its memory, and writes back to the log later with PAGEOUT (live.go). It also
-// answers those changes from its memory. From format 6 on it logs the replies in the same PAGEOUT row as the document, and they join
-// the deduplication table. So either a change and its reply both survive the leader, or neither does.
+// Live documents are those that the leader changes in its memory, and writes back to the log later with PAGEOUT (live.go). It
+// also answers those changes from its memory. From format 6 on it logs the replies in the same PAGEOUT row as the document, and
+// they join the deduplication table. So either a change and its reply both survive the leader, or neither does.
 
 // LiveAnswer is the outcome of a request that changes a live document.
 type LiveAnswer struct {
@@ -88,8 +88,8 @@ func (c *Company) Answered(m *message.Message) bool {
 	return stored || m.Seq < w.low // the client has acknowledged the replies below low
 }
 
-// RepeatedReport rebuilds the report of an edit, which tells the client what the edit did, for a retry. first is the stored reply to
-// the first attempt, and stored and version are the current document. A document remembers only its recent edits. If it has
+// RepeatedReport rebuilds the report of an edit, which tells the client what the edit did, for a retry. first is the stored reply
+// to the first attempt, and stored and version are the current document. A document remembers only its recent edits. If it has
 // forgotten this one, the report lacks its rows, and it is nil if first has no hash of the document either.
 func RepeatedReport(first message.ChangeReply, stored []byte, version uint64, edit []byte) []byte {
 	if first.HasHash {

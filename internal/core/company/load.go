@@ -16,8 +16,8 @@ import (
 // section that the version introduced is empty. The versions are named for what they lack (snapshot.go): version > beforeLeases means
 // that the snapshot has leases, and version == beforeMaps that its newest section is the one that precedes mappings.
 //
-// The reader keeps its first error, and then returns zeros, so most steps need not check for errors. The arguments of r.num are the
-// largest valid value and a name for error messages.
+// The reader keeps its first error, and then returns zeros, so most steps need not check for errors. The arguments of r.num are
+// the largest valid value and a name for error messages.
 func Load(in io.Reader, cfg Config) (*Company, error) {
 	c := New(cfg)
 	r := &reader{in: frame.NewReader(in)}

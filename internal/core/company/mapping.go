@@ -56,8 +56,8 @@ func (c *Company) Mappings() (all []*message.Mapping) {
 	return all
 }
 
-// Needs reports whether an operation needs the contents of a mapping in its range. All do, except that a heap snapshot (SNAP) omits
-// scratch mappings, which are the heaps of jobs.
+// Needs reports whether an operation needs the contents of a mapping in its range. All do, except that a heap snapshot (SNAP)
+// omits scratch mappings, which are the heaps of jobs.
 func Needs(op message.Op, x *message.Mapping) bool { return op != message.SNAP || !x.Scratch() }
 
 // checkLoans refuses access to n bytes at off if any has a stronger loan than maxLoan: MAP1. The refusal has their range.
@@ -66,8 +66,8 @@ func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan)
 		return nil
 	}
 
-	// Walk backward from the last byte of the range, through the mappings that may overlap it. RecallSatisfied reports whether none
-	// of the units has a loan that is stronger than maxLoan.
+	// Walk backward from the last byte of the range, through the mappings that may overlap it. RecallSatisfied reports whether
+	// none of the units has a loan that is stronger than maxLoan.
 	a := c.cfg.Base + message.Addr(off)
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
@@ -131,8 +131,9 @@ func parseMapStep(e *entry, m *message.Message, s *message.MapStep) bool {
 	return len(m.Data) <= maxStep && json.Unmarshal(m.Data, s) == nil
 }
 
-// mapStep applies MAP. Its Value is the step: a member joins or leaves, its lease expires, units are lent or returned, written pages
-// are saved, or the mapping is opened, closed or unlinked. MapAccept accepts the loss of the pages that absent members held.
+// mapStep applies MAP. Its Value is the step: a member joins or leaves, its lease expires, units are lent or returned, written
+// pages are saved, or the mapping is opened, closed or unlinked. MapAccept accepts the loss of the pages that absent members
+// held.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
 	if !parseMapStep(e, m, &s) {

@@ -105,8 +105,8 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 		}
 	}
 
-	// An open block belongs to a run, and its node has not yet reported whether it handed the block out. FREE waits a while for that
-	// report. After that it erases the block, but the run keeps the address.
+	// An open block belongs to a run, and its node has not yet reported whether it handed the block out. FREE waits a while for
+	// that report. After that it erases the block, but the run keeps the address.
 	if r.mark == open {
 		if refused := c.checkReportOverdue(r); refused != nil {
 			return *refused
@@ -136,8 +136,8 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 
 // nothingAt returns the refusal for an address that is in no user allocation. It names the preceding allocation.
 func (c *Company) nothingAt(op message.Op, a message.Addr) Result {
-	// A prepared transaction that allocates a reserved block may have committed at its home already. The address would then be in an
-	// allocation, so the client is told to wait for that transaction instead.
+	// A prepared transaction that allocates a reserved block may have committed at its home already. The address would then be in
+	// an allocation, so the client is told to wait for that transaction instead.
 	if r, ok := c.recordContaining(a); ok && r.state == message.Reserved {
 		if refused := c.checkByteLocks(&message.Message{Op: op}, c.off(a), 1, false); refused != nil {
 			return *refused

@@ -13,7 +13,8 @@ import (
 //
 // Here a record is a table's placement record (slots.Record), which says which company owns each slot. A step is a transaction that
 // sets a new record, and then has MoveKeys items. Each removes the keys of its range that the new record assigns to another company.
-// A range is [Key, Last), and the keys that one step moves are a batch. The read OUTBOUND plans a batch, and later returns its keys.
+// A range is [Key, Last), and the keys that one step moves are a batch. The read OUTBOUND plans a batch, and later returns its
+// keys.
 
 const (
 	// planScan is the number of keys, moving or not, after which a batch ends. All of them are locked while it moves.
@@ -62,9 +63,9 @@ func keyLeaves(source message.CompanyID, r *slots.Record, key []byte) bool {
 	return slots.Placed(key) && r.Owner(key) != source
 }
 
-// planMove chooses where the next batch ends, within the limits of the OUTBOUND request m. It returns the first key after the batch,
-// or nil if all remaining keys fit. A batch has at least one key. maxScan limits the keys that are examined, whether they move or
-// not.
+// planMove chooses where the next batch ends, within the limits of the OUTBOUND request m. It returns the first key after the
+// batch, or nil if all remaining keys fit. A batch has at least one key. maxScan limits the keys that are examined, whether they
+// move or not.
 //
 // A mirrored document has a second key with the same suffix, the note that stores its replication state. The two are adjacent in
 // the order of the move, and a batch separates them only if they do not fit into a message together.

@@ -39,11 +39,12 @@ func (Config) checkOutbound(m *message.Message) *Result {
 	return checkMove(m, items)
 }
 
-// stampMove returns the encoded items to store in a prepared transaction. Unless the transaction is a move, that is a copy of data.
+// stampMove returns the encoded items to store in a prepared transaction. Unless the transaction is a move, that is a copy of
+// data.
 //
 // In a move, it stamps each MoveKeys with an upper bound on the versions issued so far: it sets the item's Value to the company's
-// newest version or its index, whichever is greater. The lock on the range takes the stamp as keyLock.newest, for absentVersion. The
-// stamp is stored in the items so that it survives in snapshots.
+// newest version or its index, whichever is greater. The lock on the range takes the stamp as keyLock.newest, for absentVersion.
+// The stamp is stored in the items so that it survives in snapshots.
 func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)

@@ -40,8 +40,8 @@ func (c *Company) notePlacement(key, value []byte) {
 		c.tables.placements = map[string]*slots.Record{}
 	}
 	c.tables.placements[id] = r
-	// Count the new record as a removal, so that a read-only transaction notices it: a key that is absent here before and after may
-	// have existed in another company meanwhile.
+	// Count the new record as a removal, so that a read-only transaction notices it: a key that is absent here before and after
+	// may have existed in another company meanwhile.
 	c.tables.dropped.Note(key, c.index)
 }
 
@@ -108,8 +108,8 @@ func (c *Company) missesCompanies(x *message.Item) bool {
 	}
 
 	wholeTable := x.Kind == message.CheckKeys || x.Kind == message.DropKeys || (x.Changes() && slots.IsMarker(x.Key))
-	// In such an item, Route is the number of companies that the client asks. If it is 0, the client asks those that the table began
-	// with (r.Companies). r.Span is the number that it has to ask by now.
+	// In such an item, Route is the number of companies that the client asks. If it is 0, the client asks those that the table
+	// began with (r.Companies). r.Span is the number that it has to ask by now.
 	return wholeTable && r.Span() > max(int(x.Route), r.Companies)
 }
 

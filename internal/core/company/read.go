@@ -75,8 +75,8 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	return a
 }
 
-// rowLimit returns the most rows for the reply to a TABLE or LEASES that asks for n. 0 asks for MaxTable, and a configured threshold
-// may replace that limit.
+// rowLimit returns the most rows for the reply to a TABLE or LEASES that asks for n. 0 asks for MaxTable, and a configured
+// threshold may replace that limit.
 func (c *Company) rowLimit(n uint64) uint64 {
 	return min(cmp.Or(n, MaxTable), cmp.Or(uint64(c.thresholds.ReplyRows), MaxTable))
 }

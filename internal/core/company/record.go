@@ -114,8 +114,8 @@ func (c *Company) blocks(r record) []message.Block {
 	return []message.Block{singleBlock(c.cfg.ID, c.addr(r.at), r.size)}
 }
 
-// requestedAcks returns the acks setting (how many owners must have a change before the reply) that m requests for its allocation.
-// If it is not the default, it sets customAcks, which selects a snapshot version that can store such settings.
+// requestedAcks returns the acks setting (how many owners must have a change before the reply) that m requests for its
+// allocation. If it is not the default, it sets customAcks, which selects a snapshot version that can store such settings.
 func (c *Company) requestedAcks(m *message.Message) message.Acks {
 	a := m.Acks()
 	c.customAcks = c.customAcks || a != message.AcksDefault

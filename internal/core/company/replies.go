@@ -63,8 +63,8 @@ func newStoredReply(here message.CompanyID, seq uint64, r *Result) storedReply {
 	return a
 }
 
-// singleBlock returns the only block of an allocation that does not span companies. Behind, the address at which a block is stored,
-// is then the block's own.
+// singleBlock returns the only block of an allocation that does not span companies. Behind, the address at which a block is
+// stored, is then the block's own.
 func singleBlock(here message.CompanyID, a message.Addr, size uint64) message.Block {
 	return message.Block{Address: a, Size: size, Company: here, Behind: a}
 }

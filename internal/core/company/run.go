@@ -17,8 +17,9 @@ import (
 //	        or closes open ones that the node did not need.
 //	SETTLE  ends a run, or all runs of a node's session, and frees the blocks that were not handed out.
 //
-// In all three, the message's Final is the node. A block is claimed once the node has reported handing it out, and the messages call
-// the number of such blocks Allocated. The blocks of a run are thus in three groups: claimed, open, and not yet opened (closed).
+// In all three, the message's Final is the node. A block is claimed once the node has reported handing it out, and the messages
+// call the number of such blocks Allocated. The blocks of a run are thus in three groups: claimed, open, and not yet opened
+// (closed).
 
 // mark is the state of a block of a run. Ordinary records have noMark.
 type mark uint8
@@ -423,8 +424,8 @@ func (c *Company) claimFromFree(e *entry, m *message.Message) {
 	}
 }
 
-// checkReportOverdue refuses to free an open block until its node's report is overdue. Until then the node can be expected to report
-// whether it has handed the block out: RUN7.
+// checkReportOverdue refuses to free an open block until its node's report is overdue. Until then the node can be expected to
+// report whether it has handed the block out: RUN7.
 func (c *Company) checkReportOverdue(r record) *Result {
 	if x := c.runAt(r.at); x != nil && c.clock-x.lastReport <= runSilenceTimeout {
 		return new(refuse(message.Busy, "node %s has not yet reported whether it allocated %s; nothing was changed; try again",

@@ -326,7 +326,8 @@ func (c *Company) setKey(e *entry, x *message.Item, at message.Addr) {
 	case x.Kind == message.SetKey && x.Version != 0: // the key arrives from another company, and keeps its version
 		c.tables.newest = max(c.tables.newest, x.Version)
 
-		// If the key is a document of a namespace, its version must not be mistaken for one that a leader here has lost (live.go).
+		// If the key is a document of a namespace, its version must not be mistaken for one that a leader here has lost
+		// (live.go).
 		r := c.placementOf(x.Key)
 		inNamespace := r != nil && r.Namespace != ""
 		if c.clients.format7 && inNamespace && slots.Placed(x.Key) {

@@ -87,8 +87,8 @@ func hasName(e *entry, m *message.Message) bool {
 	return len(m.Data) > 0 && e.format >= message.TagsFormat
 }
 
-// admitNamed returns nil if a request may get a tag for the name in m.Data. Otherwise it returns the request's result: the name is
-// invalid, an earlier attempt already has a pending tag, or too many tags are pending.
+// admitNamed returns nil if a request may get a tag for the name in m.Data. Otherwise it returns the request's result: the name
+// is invalid, an earlier attempt already has a pending tag, or too many tags are pending.
 func (c *Company) admitNamed(m *message.Message) *Result {
 	if m.Client == (message.ClientID{}) || message.CheckName(string(m.Data)) != nil {
 		return wrong("%s has an invalid name or no client ID; a named allocation needs both", m.Op)

@@ -20,8 +20,8 @@ func (c *Company) Verify() error {
 	return c.verifyPlacement()
 }
 
-// verifyStructure checks the invariants that no request can break, so a snapshot that breaks one is corrupt. That each key is in the
-// company that owns its slot (verifyPlacement) is not among them: a faulty move of slots must not make a company unloadable.
+// verifyStructure checks the invariants that no request can break, so a snapshot that breaks one is corrupt. That each key is in
+// the company that owns its slot (verifyPlacement) is not among them: a faulty move of slots must not make a company unloadable.
 func (c *Company) verifyStructure() error {
 	if c.defect != nil {
 		return c.defect
@@ -60,9 +60,9 @@ func defect(format string, args ...any) error {
 
 // verifyRecords checks COMPANY1 and COMPANY2.
 func (c *Company) verifyRecords() (err error) {
-	// Compute the company's counters used, charged and count again from the records: the requested bytes that are backed here, their
-	// footprints, and the allocations. taken is the sum of the footprints of whole extents, arenas is the part of charged that
-	// arenas take, and held is the bytes of the pages that hold backed bytes.
+	// Compute the company's counters used, charged and count again from the records: the requested bytes that are backed here,
+	// their footprints, and the allocations. taken is the sum of the footprints of whole extents, arenas is the part of charged
+	// that arenas take, and held is the bytes of the pages that hold backed bytes.
 	var taken, used, charged, arenas, count, held uint64
 	paged := c.cfg.firstAddr() // the end of the last page that was counted
 	last := c.cfg.firstAddr()  // the end of the previous record

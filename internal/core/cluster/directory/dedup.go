@@ -240,9 +240,9 @@ func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
 }
 
-// record returns the reply that a RECORD asks to store, and the companies that this reply depends on. The request's step says what
-// is stored: the result in m.Data, a refusal with that text, the present description of the table that m.Data names, or the result
-// of a lookup. Its Subject is the error code for RecordRefusal, and the company that was asked for RecordLookup.
+// record returns the reply that a RECORD asks to store, and the companies that this reply depends on. The request's step says
+// what is stored: the result in m.Data, a refusal with that text, the present description of the table that m.Data names, or the
+// result of a lookup. Its Subject is the error code for RecordRefusal, and the company that was asked for RecordLookup.
 func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
 	q := m.RecordRequest()
 	switch code := message.Code(q.Subject); q.Step {

@@ -219,8 +219,8 @@ func changeNode(d *message.Directory, m *message.Message) company.Result {
 	return retire(d, n, req.Incarnation)
 }
 
-// boot records a node's start, and refuses a node whose files are stale (DIRECTORY3). n is the node as the directory has it, and req
-// is what the node says about itself. Boot counts the starts of the node's present incarnation.
+// boot records a node's start, and refuses a node whose files are stale (DIRECTORY3). n is the node as the directory has it, and
+// req is what the node says about itself. Boot counts the starts of the node's present incarnation.
 func boot(n *message.Node, req message.Node) company.Result {
 	if n.Gone {
 		return nodeRemoved(n)

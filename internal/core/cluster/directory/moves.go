@@ -13,9 +13,9 @@ import (
 // step begins the move, and another ends it and updates the slot map. A move can also be canceled in between, in which case its
 // end leaves the map unchanged.
 //
-// In a message.Table, Slots is the slot map, Move is the move in progress, and Moves counts the moves that have begun. Companies is
-// the number of companies that the table began with, and Span the number that it may use by now, or 0 if it has never moved. Both
-// numbers include the directory.
+// In a message.Table, Slots is the slot map, Move is the move in progress, and Moves counts the moves that have begun. Companies
+// is the number of companies that the table began with, and Span the number that it may use by now, or 0 if it has never moved.
+// Both numbers include the directory.
 
 // CanMoveSlots returns an error if the cluster's data format does not support TABLEMOVE.
 func CanMoveSlots(d *message.Directory) error {

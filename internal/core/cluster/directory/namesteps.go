@@ -25,8 +25,8 @@ import (
 //	NameSync    removes several such entries, and stores the company's fence (see below)
 //	NameLoad    adds a company's entries again after a restore or a recovery, while the company is marked Unindexed
 //
-// A fence keeps a delayed NameClaim from adding an entry whose tag has ended and been purged. It has the last tag that the company
-// had issued, and those that were still pending. No other tag up to that one may claim a name.
+// A fence keeps a delayed NameClaim from adding an entry whose tag has ended and been purged. It has the last tag that the
+// company had issued, and those that were still pending. No other tag up to that one may claim a name.
 
 // leaderStep reports whether m is a step that leaders may repeat freely, which is any of the above except NameSelect. Its reply
 // is not stored, because a burst of new names would push other requests out of the deduplication window.

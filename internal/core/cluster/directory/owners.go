@@ -145,8 +145,8 @@ func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) 
 }
 
 // finishOwnerChange applies REPLACE. Either the joining replica move.Replica has become a voter, or it was removed without a
-// replacement. move.Voters has the replicas that Raft now counts as voters, as the company's leader reports them. A new voter takes
-// the list position of the replica that it replaces. The first owner is the preferred leader, so it can inherit that role.
+// replacement. move.Voters has the replicas that Raft now counts as voters, as the company's leader reports them. A new voter
+// takes the list position of the replica that it replaces. The first owner is the preferred leader, so it can inherit that role.
 func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	c := d.Company(move.Company)
 	if c == nil {

@@ -155,8 +155,8 @@ func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	return company.Result{}
 }
 
-// discardOutsideMembers voids what every node outside the register members has stored (DIRECTORY24), by recording the present epoch
-// for it in Discarded. That includes former members, because they may not have deleted their shards yet.
+// discardOutsideMembers voids what every node outside the register members has stored (DIRECTORY24), by recording the present
+// epoch for it in Discarded. That includes former members, because they may not have deleted their shards yet.
 func discardOutsideMembers(d *message.Directory) {
 	r := &d.Registers
 	for _, n := range d.Nodes {

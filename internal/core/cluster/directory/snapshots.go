@@ -199,8 +199,8 @@ func restore(d *message.Directory, data []byte) company.Result {
 			return why
 		}
 		// The registers are written after this entry, with the timestamp RegisterTS, and d.Restoring is set until someone reports
-		// that they have been. For signed registers only the client can do so. An older client, which sends no MinGeneration, never
-		// would.
+		// that they have been. For signed registers only the client can do so. An older client, which sends no MinGeneration,
+		// never would.
 		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
 		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}

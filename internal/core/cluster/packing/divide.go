@@ -79,8 +79,8 @@ func levelBlocks(size uint64, spaces []Space) []message.Block {
 	pages := func(i int) uint64 { return spaces[i].Bytes / message.PageSize }
 	need := size/message.PageSize + min(size%message.PageSize, 1) // in pages, rounded up
 
-	// Add spaces until they hold enough, and the next one has no more free space than they would be left with. sum is the free pages
-	// of the first n.
+	// Add spaces until they hold enough, and the next one has no more free space than they would be left with. sum is the free
+	// pages of the first n.
 	n, sum := 0, uint64(0)
 	for n < len(spaces) {
 		enough := n > 0 && sum >= need

@@ -58,8 +58,8 @@ func divide(pages uint64, companies []*message.Company) {
 	for _, c := range companies {
 		share := pages / equals
 		if fits {
-			// least is the company's need plus its part of the headroom. If an equal share is smaller, the company gets least, and
-			// the others divide the rest.
+			// least is the company's need plus its part of the headroom. If an equal share is smaller, the company gets least,
+			// and the others divide the rest.
 			if least := neededPages(c) * (needed + headroom) / needed; least > share {
 				share = least
 				pages -= least

@@ -32,8 +32,8 @@
 //   - dead, down, away: three degrees of a node's unavailability; see Liveness.
 //   - usable node: one that has started, and is not dead, leaving, gone or given up.
 //   - final owners: the owners that a company will have when its current membership change has finished.
-//   - joining, leaving: an owner that is being added as a Raft learner, or is being removed. The field Instead of a joining owner is
-//     the replica that it replaces. A company is Changing while it has such an owner.
+//   - joining, leaving: an owner that is being added as a Raft learner, or is being removed. The field Instead of a joining owner
+//     is the replica that it replaces. A company is Changing while it has such an owner.
 //   - members: the nodes that store registers.
 //
 // Company 0 is the directory, which uses no share of memory. Replica ID 0 means "no replica".

@@ -570,8 +570,8 @@ func (p *planner) balance() (Change, bool) {
 	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
-	// A relocation is a possible move of the replica from, of company c, to the node to. Its gap is how many more companies the old
-	// node owns than the new one, and its gain is by how much it reduces Crowding.
+	// A relocation is a possible move of the replica from, of company c, to the node to. Its gap is how many more companies the
+	// old node owns than the new one, and its gain is by how much it reduces Crowding.
 	//
 	// skews reports whether a move is bad for the balance of preferred leaders. If the old node has more of them than the new
 	// one, it is best to move a replica that is a preferred leader. Otherwise it is best to move one that is not.

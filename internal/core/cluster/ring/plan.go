@@ -98,9 +98,9 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	return d
 }
 
-// spreadFounders spreads each company's initial owners over zones and hosts (RING7). around is the circle. A company is Misplaced if
-// other owners would better survive the loss of a zone or host. If none is, only the directory's owners may change. The preferred
-// leaders never change.
+// spreadFounders spreads each company's initial owners over zones and hosts (RING7). around is the circle. A company is Misplaced
+// if other owners would better survive the loss of a zone or host. If none is, only the directory's owners may change. The
+// preferred leaders never change.
 func spreadFounders(d *message.Directory, around []message.NodeID) {
 	ignoreNone := func(message.NodeID) bool { return false }
 	size := directorySize(d, d.Settings.Replicas, ignoreNone)

@@ -68,8 +68,8 @@ func (p *planner) admit(change Change, by origin) (Change, bool) {
 		return change, true
 	}
 
-	// The change fits only after NEEDS has been recorded, and is then planned again. Check that it will pass at that point, with no
-	// company short of capacity. Otherwise two changes could keep replacing each other's needs forever.
+	// The change fits only after NEEDS has been recorded, and is then planned again. Check that it will pass at that point, with
+	// no company short of capacity. Otherwise two changes could keep replacing each other's needs forever.
 	recorded := placementOf(p.d)
 	SetNeeds(recorded, needs)
 	if shortfall(recorded, during(recorded, change), wanted) != nil {

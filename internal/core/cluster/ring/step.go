@@ -36,8 +36,8 @@ type Members struct {
 	Lost    map[uint64]bool           // members whose disk is lost
 }
 
-// NextStep returns the next step for a company whose leader is the replica self. c has the owners that the directory lists, and now
-// the members that Raft has. caughtUp reports whether a learner has the log, and down whether a node is believed dead.
+// NextStep returns the next step for a company whose leader is the replica self. c has the owners that the directory lists, and
+// now the members that Raft has. caughtUp reports whether a learner has the log, and down whether a node is believed dead.
 //
 //	replace a live replica           join, catch up, promote, remove, record
 //	replace a dead one or lost disk  join, catch up, remove, promote, record

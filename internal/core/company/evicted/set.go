@@ -189,8 +189,9 @@ func (s *Set) Expire(clock uint64) {
 	}
 }
 
-// Refuses reports whether a request without a stored reply may have had one. since is the horizon that applies to the request. It is
-// s.Replies if the table does not have the request's client, and otherwise the value that s.Replies had when the client was added.
+// Refuses reports whether a request without a stored reply may have had one. since is the horizon that applies to the request. It
+// is s.Replies if the table does not have the request's client, and otherwise the value that s.Replies had when the client was
+// added.
 func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 	// since-1 is when the newest evicted reply was last used. A request that was first sent no later may have had its reply evicted.
 	// An Age of 0 means that the request states none.
@@ -237,9 +238,10 @@ func (s *Set) predatesRecovery(a message.Attempt, clock uint64) bool {
 	return s.Recovery != 0 && a.Age != 0 && uint64(a.Age) >= clock-uint64(s.Recovery-1)
 }
 
-// leavesCompany reports whether the effect of a request can reach another company, and so outlive this company's loss of the reply.
-// That is so for the commit of a transaction with other participants (m.Txn), and for changes of keys, all of which can move to
-// another company unless they are locks. Other effects are lost together with their replies, so those requests may run again.
+// leavesCompany reports whether the effect of a request can reach another company, and so outlive this company's loss of the
+// reply. That is so for the commit of a transaction with other participants (m.Txn), and for changes of keys, all of which can
+// move to another company unless they are locks. Other effects are lost together with their replies, so those requests may run
+// again.
 func leavesCompany(m *message.Message) bool {
 	if m.Op != message.CHANGE {
 		return m.Op == message.BATCH && m.Value == uint64(message.CHANGE)

@@ -14,8 +14,8 @@ type DropLog struct {
 // Note records that the log entry with an index has removed a key.
 func (d *DropLog) Note(key []byte, index uint64) { d.at[int(key[0])%len(d.at)] = index }
 
-// Last returns the index of the last entry that removed a key that the check x covers, or of a later entry. x checks either one key,
-// or the range [x.Key, x.Last). now is the index of the company's last applied entry.
+// Last returns the index of the last entry that removed a key that the check x covers, or of a later entry. x checks either one
+// key, or the range [x.Key, x.Last). now is the index of the company's last applied entry.
 func (d *DropLog) Last(x *message.Item, now uint64) uint64 {
 	// A restore may have removed any key. It begins a new generation of the company, which is in the high bits of the index.
 	generationStart := now >> message.IndexBits << message.IndexBits

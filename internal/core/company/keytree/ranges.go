@@ -53,8 +53,8 @@ func (n *node) hasOverdue(from, before []byte, now uint64) bool {
 		if deadline == 0 || deadline > now {
 			continue
 		}
-		// A child's overdue key may be outside the range, so the search descends. Only the first and last child need the bounds, so
-		// for the others, the function only passes nil, which is no bound.
+		// A child's overdue key may be outside the range, so the search descends. Only the first and last child need the bounds,
+		// so for the others, the function only passes nil, which is no bound.
 		if n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now) {
 			return true
 		}

@@ -64,8 +64,8 @@ func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (st
 	return stop
 }
 
-// Total fills in a, the reply to a SCAN with message.ScanTotal, which counts all keys of the range. The reply also has lastDrop, the
-// index of the last log entry that may have removed one of them ([DropLog.Last]).
+// Total fills in a, the reply to a SCAN with message.ScanTotal, which counts all keys of the range. The reply also has lastDrop,
+// the index of the last log entry that may have removed one of them ([DropLog.Last]).
 func (t *Tree) Total(x *message.Item, lastDrop uint64, a *message.Message) {
 	a.Data = binary.LittleEndian.AppendUint64(nil, lastDrop)
 	count := t.Count(x.Key, x.Last)

@@ -73,8 +73,8 @@ func (r *reading) read(name image.Name, depth int) (more bool, err error) {
 	}
 
 	for rest := p.children[first:]; len(rest) > 0; rest = rest[1:] {
-		// Fetch the next children together, so that read finds them in the cache. The more leaves a caller has read, the more it is
-		// likely to read.
+		// Fetch the next children together, so that read finds them in the cache. The more leaves a caller has read, the more it
+		// is likely to read.
 		prefetch := min(len(rest), max(r.leaves, 1), maxFetch)
 		if _, err := r.get(rest[:prefetch], depth+1); err != nil {
 			return false, err

@@ -243,8 +243,8 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 	return old, replaced, at
 }
 
-// split divides child i of a node, normally in half. inserted is the position in that child that was just changed. If the child is a
-// leaf whose last key has just been inserted, the keys probably arrive in order, so the left leaf keeps as many as it may.
+// split divides child i of a node, normally in half. inserted is the position in that child that was just changed. If the child
+// is a leaf whose last key has just been inserted, the keys probably arrive in order, so the left leaf keeps as many as it may.
 func (t *Tree) split(parent *node, i, inserted int) {
 	full := parent.children[i]
 	count := full.keys.len()
@@ -396,8 +396,8 @@ func (n *node) span(from, before []byte) (first, end int) {
 	return first, end
 }
 
-// only returns bound if it applies, and otherwise nil, which is no bound. Among the children that overlap a range, its start applies
-// only to the first, and its end only to the last.
+// only returns bound if it applies, and otherwise nil, which is no bound. Among the children that overlap a range, its start
+// applies only to the first, and its end only to the last.
 func only(applies bool, bound []byte) []byte {
 	if applies {
 		return bound

@@ -73,8 +73,8 @@ type builder struct {
 	err     error
 }
 
-// update adds the keys that are now in the range of an old chunk, [from, old.before). If they are unchanged and a chunk of its level
-// begins here, the rules would produce the old chunk again, so it is reused: KEYTREE4.
+// update adds the keys that are now in the range of an old chunk, [from, old.before). If they are unchanged and a chunk of its
+// level begins here, the rules would produce the old chunk again, so it is reused: KEYTREE4.
 func (b *builder) update(old *chunk, from []byte) {
 	if b.err != nil {
 		return

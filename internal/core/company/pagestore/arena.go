@@ -23,8 +23,8 @@ type Arena interface {
 // minPrefetch is the fewest contiguous pages for which Arena.Ahead is called.
 const minPrefetch = 4
 
-// prefetch tells the arena that up to n pages, starting at page i, are about to be read. top is the list of chunks in which to find
-// them. The tracker, defined below, is nil for a store without an arena.
+// prefetch tells the arena that up to n pages, starting at page i, are about to be read. top is the list of chunks in which to
+// find them. The tracker, defined below, is nil for a store without an arena.
 func (b *tracker) prefetch(top []*chunk, i, n uint64) {
 	if b == nil || n < minPrefetch {
 		return
@@ -139,8 +139,8 @@ func (b *tracker) noSnapshots() bool {
 	return len(b.snapshots) == 0
 }
 
-// drop disposes of a page that the store has stopped using in generation gen. own means that no snapshot shares the page. Otherwise
-// it is retired, which keeps it until the snapshots that may reference it have ended.
+// drop disposes of a page that the store has stopped using in generation gen. own means that no snapshot shares the page.
+// Otherwise it is retired, which keeps it until the snapshots that may reference it have ended.
 func (b *tracker) drop(p *data, gen uint64, own bool) {
 	if !own {
 		b.mu.Lock()

@@ -115,9 +115,9 @@ type Moment struct {
 // Moment returns the point at which the snapshot was taken.
 func (s *Snapshot) Moment() Moment { return s.at }
 
-// Since counts the existing pages among the n pages starting at page i, and reports in same that none of them has a change recorded
-// after the moment then. Both i and n must be multiples of groupPages. The range is unchanged only if, in addition, the count equals
-// the count at that moment: a chunk that has lost all of its pages is removed, and leaves no record of that change.
+// Since counts the existing pages among the n pages starting at page i, and reports in same that none of them has a change
+// recorded after the moment then. Both i and n must be multiples of groupPages. The range is unchanged only if, in addition, the
+// count equals the count at that moment: a chunk that has lost all of its pages is removed, and leaves no record of that change.
 func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 	same = s.at.store == then.store && then.gen <= s.at.gen
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {

@@ -78,8 +78,8 @@ func (l *Lists) Find(a message.Addr) (Place, bool) {
 	return Place{}, false
 }
 
-// Learn caches the blocks of an allocation that txn has created. It ignores an allocation without a transaction, which does not span
-// companies, and a list whose blocks are not contiguous.
+// Learn caches the blocks of an allocation that txn has created. It ignores an allocation without a transaction, which does not
+// span companies, and a list whose blocks are not contiguous.
 func (l *Lists) Learn(blocks []message.Block, txn message.Txn) {
 	if len(blocks) == 0 || txn.IsZero() {
 		return

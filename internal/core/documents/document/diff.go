@@ -58,8 +58,8 @@ func diff(from, to *Document, g *guard) []Change {
 	}
 	changes = append(changes, modified...)
 
-	// Moves: rank the common entries by their new positions, and sort that permutation. Each step of the sort is one move. A keyed
-	// document is sorted by ID, so it has none.
+	// Moves: rank the common entries by their new positions, and sort that permutation. Each step of the sort is one move. A
+	// keyed document is sorted by ID, so it has none.
 	common := slices.Sorted(slices.Values(places)) // by rank, the position in newPart
 	if !from.Keyed {
 		ranks := make([]int32, len(newPart))

@@ -20,8 +20,8 @@
 //   - history: the IDs and reports of the last edits, which are stored with a document so that retries are recognized.
 //   - report: the outcome of an edit: the new hash, the conflicts, and the changes that were skipped.
 //   - guard: an optional limit on the work of a function, for input from outside (limits.go).
-//   - walker: the reader of JSON that is known to be valid (walk.go). It and parser, the reader of the binary encodings (bytes.go),
-//     keep their first error, so callers check for it once, at the end.
+//   - walker: the reader of JSON that is known to be valid (walk.go). It and parser, the reader of the binary encodings
+//     (bytes.go), keep their first error, so callers check for it once, at the end.
 //
 // # Invariants
 //

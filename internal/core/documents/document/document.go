@@ -206,7 +206,8 @@ func invalid(format string, args ...any) *message.Error {
 	return message.Errorf(message.InvalidArgument, format, args...)
 }
 
-// invalidID returns an error if s cannot be an ID, a link or a sig. It is for callers outside a company's replicated state machine.
+// invalidID returns an error if s cannot be an ID, a link or a sig. It is for callers outside a company's replicated state
+// machine.
 func invalidID(field, s string) error {
 	switch {
 	case len(s) > MaxID:

@@ -93,11 +93,11 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	return r, nil
 }
 
-// merger applies an edit to a stored document, without decoding the entries. It only rearranges their numbers, in entryOrder.order.
-// The stored entries have the numbers 0 to len(ends)-1, and the entry of change i has the number len(ends)+i.
+// merger applies an edit to a stored document, without decoding the entries. It only rearranges their numbers, in
+// entryOrder.order. The stored entries have the numbers 0 to len(ends)-1, and the entry of change i has the number len(ends)+i.
 type merger struct {
-	// frame is the stored document. Its ends has the offset at which each entry ends, and forgotten is the version up to which edits
-	// may be missing from its history.
+	// frame is the stored document. Its ends has the offset at which each entry ends, and forgotten is the version up to which
+	// edits may be missing from its history.
 	*frame
 	*entryOrder[[]byte]
 	edit           *Edit
@@ -177,9 +177,9 @@ func (m *merger) row(kind byte, i int) {
 	m.rows = binary.AppendUvarint(append(m.rows, kind), uint64(i))
 }
 
-// conflict handles change i, which found content that its writer had not seen. was is that content, encoded. conflict adds it to the
-// report, and returns whether to apply the change. The later writer normally wins. If the edit may be a duplicate, the change is
-// refused, unless it is unconditional: it has neither a base version nor an annotation (Was) of what its writer saw.
+// conflict handles change i, which found content that its writer had not seen. was is that content, encoded. conflict adds it to
+// the report, and returns whether to apply the change. The later writer normally wins. If the edit may be a duplicate, the change
+// is refused, unless it is unconditional: it has neither a base version nor an annotation (Was) of what its writer saw.
 func (m *merger) conflict(i int, kind byte, was []byte) (apply bool) {
 	c := &m.edit.Changes[i]
 	unconditional := c.Was == "" && m.edit.Rev == 0
