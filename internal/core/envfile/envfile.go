@@ -26,7 +26,7 @@ var lineEndings = strings.NewReplacer("\r\n", "\n", "\r", "\n")
 
 // Parse returns the assignments of a file in order. After a syntax error, it returns those that precede it.
 func Parse(file []byte) (all []Entry, err error) {
-	file, err = text.Decode(file)
+	file, err = text.Decode(file) // converts to UTF-8 without a byte-order mark (ENVFILE3)
 	if err != nil {
 		return nil, err
 	}

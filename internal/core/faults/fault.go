@@ -54,7 +54,7 @@ type Lie uint8
 
 const (
 	Old    Lie = iota + 1 // acknowledges writes, but returns the previous value
-	Other                 // returns a forged value with a higher tag
+	Other                 // returns a forged value with a higher tag, so that it looks newer than the true one
 	Split                 // returns a forged value, an old value and the true value in turn
 	Silent                // does not reply
 )
@@ -78,7 +78,7 @@ type Fault struct {
 	Groups  [][]message.NodeID // Partition: two or more, disjoint. OneWay: the first cannot reach the second
 	Node    message.NodeID     // the affected node; for Slow and Drop, one end of the link
 	Other   message.NodeID     // the other end of Slow and Drop
-	By      time.Duration      // Slow, DiskSlow, Clock
+	By      time.Duration      // Slow, DiskSlow: the delay. Clock: the offset
 	Loss    float64            // Drop, DropReplies: percent, above 0
 	Lie     Lie                // Lying
 	Company message.CompanyID  // Hold

@@ -89,6 +89,7 @@ func (p *parser) fail(code message.Code, format string, args ...any) {
 	}
 }
 
+// node parses the ID of an existing node. A number that is too large to parse counts as a node that does not exist.
 func (p *parser) node(word string) message.NodeID {
 	n, err := message.ParseNumber(word)
 	switch {

@@ -145,6 +145,7 @@ func (s *Set) UnmarshalJSON(b []byte) error {
 		return message.Errorf(message.InvalidArgument, "read the saved faults: found %d, but the limit is %d", len(k.Faults), MaxFaults)
 	}
 
+	// The IDs must increase, and none may be above the last one assigned.
 	before := uint64(0)
 	for _, f := range k.Faults {
 		if f.ID <= before || f.ID > k.Last {

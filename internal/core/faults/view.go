@@ -52,7 +52,7 @@ func (s Set) For(node message.NodeID, nodes int) View {
 			if f.Node == node {
 				v.DropReplies = 1 - (1-v.DropReplies)*(1-f.Loss/100) // a reply arrives only if neither fault drops it
 			}
-		case Hold:
+		case Hold: // it affects every node
 			v.Hold = &f.Company
 		case DiskFull:
 			v.DiskFull = v.DiskFull || f.Node == node
@@ -83,8 +83,8 @@ func (s Set) For(node message.NodeID, nodes int) View {
 
 // addPartition cuts the links on which partition f prevents node from sending.
 func (v *View) addPartition(f Fault, node message.NodeID, nodes int) {
-	own := slices.IndexFunc(f.Groups, func(g []message.NodeID) bool { return slices.Contains(g, node) })
-	onlyReceives := f.Kind == OneWay && own > 0 // only the frames of the first group are lost
+	own := slices.IndexFunc(f.Groups, func(g []message.NodeID) bool { return slices.Contains(g, node) }) // the node's group
+	onlyReceives := f.Kind == OneWay && own > 0                                                          // only the frames of the first group are lost
 	if own < 0 || onlyReceives {
 		return
 	}
@@ -107,7 +107,7 @@ func (v *View) addLinkFault(f Fault, node message.NodeID, nodes int) {
 	} else if f.Node != node {
 		return
 	}
-	if int(other) >= nodes {
+	if int(other) >= nodes { // the cluster has no such node
 		return
 	}
 

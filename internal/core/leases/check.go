@@ -12,9 +12,10 @@ func (t *Table) Check() (err error) {
 		return internalError("LEASE23: %d leases exist, but the limit is %d", t.byToken.Len(), MaxLeases)
 	}
 
+	// All yields the leases by first page, so a lease overlaps an earlier one exactly if it starts before that one's End.
 	n := 0
-	var anyEnd, exclusiveEnd uint64 // highest End so far of all leases, and of exclusive ones
-	ends := map[message.NodeID]uint64{}
+	var anyEnd, exclusiveEnd uint64     // highest End so far of all leases, and of exclusive ones
+	ends := map[message.NodeID]uint64{} // the End of each node's latest lease so far
 	sessions := map[message.NodeID]uint64{}
 	for l := range t.All() {
 		n++
@@ -49,12 +50,13 @@ func (t *Table) Check() (err error) {
 	return t.pages.check()
 }
 
-// check verifies the search order, the heap order and the end fields of the tree.
+// check verifies the tree, which is a treap: each child is on the correct side of its parent, and has no higher priority. It also
+// verifies each node's end, which is the highest End in its subtree.
 func (t *tree) check() error {
 	if t == nil {
 		return nil
 	}
-	n := *t
+	n := *t // update modifies its receiver, so recompute end in a copy
 	if n.update().end != t.end {
 		return internalError("the interval tree should end at page %d, but records %d", n.end, t.end)
 	}

@@ -31,7 +31,8 @@ func (l Lease) Touches(first, pages uint64) bool { return l.First < first+pages 
 // Covers reports whether the lease covers every page of the range.
 func (l Lease) Covers(first, pages uint64) bool { return l.First <= first && first+pages <= l.End() }
 
-// Message converts the lease to its wire form. It leaves LeftMS zero, because only the leader knows the remaining time.
+// Message converts the lease to its wire form. base is the first address of the company's window. Message leaves LeftMS zero,
+// because only the leader knows the remaining time.
 func (l Lease) Message(company message.CompanyID, base message.Addr) message.Lease {
 	mode := "r"
 	if l.Exclusive {

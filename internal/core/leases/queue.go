@@ -8,7 +8,7 @@ const MaxWaiting = 1024
 // Queue holds the requests that wait for leases to end, in arrival order. A leader has one for each company, and starts with an
 // empty one in each term.
 type Queue struct {
-	next    uint64
+	next    uint64 // the ID of the request that entered last
 	waiting []waiter
 }
 

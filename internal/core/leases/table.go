@@ -11,7 +11,7 @@ import (
 // Table holds the leases of a company.
 type Table struct {
 	last    uint64 // highest token issued
-	pages   *tree
+	pages   *tree  // by first page and token, to find the leases on a range of pages
 	byToken ordered.Tree[Lease]
 	byNode  ordered.Tree[Lease] // by node, session and token
 }
@@ -35,6 +35,7 @@ func New() *Table {
 
 // Clone returns an independent copy of the table in constant time.
 func (t *Table) Clone() *Table {
+	// The nodes of pages are immutable, so both tables can share them.
 	return &Table{t.last, t.pages, ordered.Clone(t.byToken), ordered.Clone(t.byNode)}
 }
 
@@ -66,8 +67,8 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	}
 
 	// The node's newest session fences its older ones (LEASE22).
-	var out Outcome // its Code is Done, the zero value, until a check fails
-	endOfNode := Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}
+	var out Outcome                                                                     // its Code is Done, the zero value, until a check fails
+	endOfNode := Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64} // sorts after all leases of the node
 	ordered.DescendFrom(t.byNode, endOfNode, func(l Lease) bool {
 		if l.Node == want.Node && l.Session > want.Session {
 			out = Outcome{Code: message.Fenced, Conflicts: []Lease{l}}
@@ -91,7 +92,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 			return out
 		case l.Node == want.Node:
 			own = append(own, l)
-			want.Length = max(want.Length, l.Length)
+			want.Length = max(want.Length, l.Length) // the new lease is never shorter than one that it replaces
 		case (l.Exclusive || want.Exclusive) && len(out.Conflicts) < MaxConflicts:
 			out.Code = message.Leased
 			out.Conflicts = append(out.Conflicts, l)
@@ -105,6 +106,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 		return out
 	}
 
+	// Nothing is in the way, so grant the lease.
 	for _, l := range own {
 		t.remove(l)
 	}

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// The leader ends a lease by proposing an EXPIRE entry. It may do so once the lease's time has run out, or once the holder has
+// confirmed that it no longer uses the lease. To get that confirmation early, it sends REVOKE to the holder.
+
 // RetryInterval is the retry interval for REVOKE and EXPIRE.
 const RetryInterval = 200 * time.Millisecond
 
@@ -43,7 +46,8 @@ func (w *Timers) Granted(l Lease, now time.Duration) {
 	w.leases[l.Token] = &watched{Lease: l, since: now, applied: true, revokedAt: never, proposedAt: never}
 }
 
-// Restored records that a snapshot with these leases has replaced the state. The timers of new leases start now.
+// Restored records that a snapshot with these leases has replaced the state. Known leases keep their timers, and the timers of
+// the others start now.
 func (w *Timers) Restored(leases []Lease, now time.Duration) {
 	next := make(map[uint64]*watched, len(leases))
 	for _, l := range leases {
@@ -67,7 +71,8 @@ func (w *Timers) BecameLeader(leases []Lease, now time.Duration) {
 	}
 }
 
-// SteppedDown records that this owner is no longer the leader.
+// SteppedDown records that this owner is no longer the leader. It forgets what it sent and heard as the leader, but the timers
+// keep running.
 func (w *Timers) SteppedDown() {
 	w.leads = false
 	for _, x := range w.leases {
@@ -140,7 +145,7 @@ func (w *Timers) Next(now time.Duration) (time.Duration, bool) {
 		if x.released {
 			at = now
 		}
-		next = min(next, max(at, x.proposedAt+RetryInterval))
+		next = min(next, max(at, x.proposedAt+RetryInterval)) // an EXPIRE that was just proposed is not repeated at once
 	}
 	return max(0, next-now), true
 }

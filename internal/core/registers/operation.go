@@ -57,13 +57,13 @@ type Operation struct {
 	writer  message.ClientID // a write's Tag.Writer
 	op      uint64           // a write's Tag.Op
 
-	kind       Kind     // of the current phase; zero before Start
-	replies    []Reply  // accepted in the current phase, one per replica (REGISTER5)
-	replyBuf   [3]Reply // initial storage for replies; few registers have more than three replicas
-	needValues bool     // ask every replica for the value, whatever its size
-	tag        message.Tag
-	value      []byte
-	chosen     bool // tag is the write's final tag (REGISTER3)
+	kind       Kind        // of the current phase; zero before Start
+	replies    []Reply     // accepted in the current phase, one per replica (REGISTER5)
+	replyBuf   [3]Reply    // initial storage for replies; few registers have more than three replicas
+	needValues bool        // ask every replica for the value, whatever its size
+	tag        message.Tag // what the operation has read, or is going to store
+	value      []byte      // the value that belongs to tag
+	chosen     bool        // tag is the write's final tag (REGISTER3)
 	rounds     int
 	done       bool
 	err        error
@@ -121,7 +121,7 @@ func (o *Operation) Step(r Reply) []Request {
 		return nil
 	}
 	o.replies = append(o.replies, r)
-	if o.missing(o.kind, anyReply) > 0 {
+	if o.missing(o.kind, anyReply) > 0 { // the phase needs more replies for a quorum
 		return nil
 	}
 	return o.next()
@@ -208,7 +208,7 @@ func (o *Operation) Waiting() []message.Member {
 
 // beginFirst starts the first phase that the operation still needs.
 func (o *Operation) beginFirst() []Request {
-	lacksOldOrNew := o.purpose == copying && len(o.call.Groups) != 2
+	lacksOldOrNew := o.purpose == copying && len(o.call.Groups) != 2 // a copy needs the old group and the new one
 	if o.call.Groups.empty() || lacksOldOrNew {
 		return o.fail(message.Unavailable, "%s has no replicas in epoch %d; wait for nodes to join", o.call.Register, o.call.Epoch)
 	}
@@ -268,7 +268,8 @@ func (o *Operation) writeBack() []Request {
 	hasNewest := func(r *Reply) bool { return r.Tag == newest.Tag }
 
 	neverWritten := newest.Tag.IsZero()
-	stored := neverWritten || o.missing(Put, hasNewest) == 0 // no write-back is needed
+	// No write-back is needed if the replicas with the newest tag would already be enough acknowledgments for a Put.
+	stored := neverWritten || o.missing(Put, hasNewest) == 0
 	nothingToCopy := stored && o.purpose == copying
 	needsValue := !neverWritten && !nothingToCopy
 	if needsValue && !newest.HasValue {

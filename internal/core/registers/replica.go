@@ -53,6 +53,7 @@ func (r *Replica) serves(epoch uint64) bool {
 	if epoch != r.Config.Epoch && !r.wrong(noFence) {
 		return false
 	}
+	// During a membership change, Members are the old members and Next the new ones.
 	isMember := slices.Contains(r.Config.Members, r.Self) || slices.Contains(r.Config.Next, r.Self)
 	return isMember || r.wrong(noFence)
 }
@@ -123,5 +124,5 @@ func (q Request) Wants(size uint64) bool {
 	return q.Kind == Get && (q.MaxValueSize == math.MaxUint64 || size <= q.MaxValueSize)
 }
 
-// wrong reports whether a test has planted the bug v.
+// wrong reports whether a test has planted the bug v, either in this replica or in the whole process.
 func (r *Replica) wrong(v variant) bool { return (r.planted | planted).has(v) }

@@ -76,11 +76,11 @@ var planted variants
 func (o *Operation) wrongNeed(k Kind, group, n int) (int, bool) {
 	last := len(o.call.Groups) - 1
 	switch {
-	case o.planted.has(newOnly) && o.purpose != copying && group < last:
+	case o.planted.has(newOnly) && o.purpose != copying && group < last: // nothing is needed from the old group
 		return 0, true
 	case o.planted.has(copyFromOne) && o.purpose == copying && k == Get && group == 0:
 		return 1, true
-	case o.purpose == copying:
+	case o.purpose == copying: // the remaining variants do not affect a copy
 		return 0, false
 	case o.planted.has(writeToOne) && o.purpose == writing && k == Put,
 		o.planted.has(writeBackToOne) && o.purpose == reading && k == Put:
@@ -118,7 +118,7 @@ func (o *Operation) wrongTag(t message.Tag) message.Tag {
 
 // wrongWriteBack replaces the write-back of a read, and reports whether a planted variant applies.
 func (o *Operation) wrongWriteBack() ([]Request, bool) {
-	agree := 0
+	agree := 0 // the replies that have the newest tag
 	for _, r := range o.replies {
 		if r.Tag == o.tag {
 			agree++
@@ -150,7 +150,7 @@ func (o *Operation) wrongResend() ([]Request, bool) {
 		o.chosen = false
 		return o.beginFirst(), true
 	case o.planted.has(quorumOfAlive):
-		o.suspected = o.Waiting()
+		o.suspected = o.Waiting() // a replica that has not replied by the time of a resend counts as dead
 		if len(o.replies) > 0 && o.missing(o.kind, anyReply) == 0 {
 			return o.next(), true
 		}

@@ -7,6 +7,10 @@ import (
 	"dmalloc/message"
 )
 
+// A client that gets no reply sends its request again, and must then get the outcome of the first attempt (LIVE4). This file keeps
+// those outcomes until the log has them. An answer (company.LiveAnswer) is the stored form of a reply. Client and Seq identify its
+// request, and Low says that the client had received the replies to all of its requests with a Seq below Low.
+
 const (
 	// maxUnlogged limits the bytes of replies that wait for the write-back of one document, because they must fit in one message
 	// with it. Beyond this limit, changes wait for the write-back.
@@ -20,15 +24,15 @@ const (
 // unlogged holds the replies to one document's changes that are not in the log yet, oldest first.
 type unlogged struct {
 	all   []company.LiveAnswer
-	sent  int // how many of them are in the row in flight
-	bytes int
+	sent  int // the first this many are in the write-back in flight; NextWriteBack sets it
+	bytes int // bounds the encoded size of all
 }
 
 // add appends an answer. It drops the same client's answers whose sequence numbers are below a.Low, because the client has
 // received those and will not retry them.
 func (u *unlogged) add(a company.LiveAnswer) {
 	kept := u.all[:0]
-	sent := u.sent
+	sent := u.sent // as it was before the loop, which lowers u.sent for each sent answer that it drops
 	for i, old := range u.all {
 		if old.Client != a.Client || old.Seq >= a.Low {
 			kept = append(kept, old)
@@ -56,7 +60,7 @@ func (u *unlogged) logged() {
 func (u *unlogged) find(m *message.Message) (company.LiveAnswer, bool) {
 	for _, a := range u.all {
 		switch {
-		case a.Client != m.Client:
+		case a.Client != m.Client: // another client's answer says nothing about m
 		case a.Seq == m.Seq:
 			return a, true
 		case m.Seq < a.Low:
@@ -79,6 +83,7 @@ type recent struct {
 	order []requestID // the oldest first
 }
 
+// add stores a, and drops the oldest answer if there are already maxRecent.
 func (r *recent) add(a company.LiveAnswer) {
 	if r.byID == nil {
 		r.byID = map[requestID]company.LiveAnswer{}
@@ -109,7 +114,7 @@ func (s *Set) remember(d *doc, m, reply *message.Message) {
 	case m.Client == (message.ClientID{}): // a request without a client cannot be recognized again
 	case s.LogAnswers && d.answers.bytes < maxUnlogged:
 		d.answers.add(a)
-		s.enqueue(d)
+		s.enqueue(d) // the answer needs a write-back even if the document has not changed
 	default:
 		s.recent.add(a)
 	}
@@ -132,7 +137,8 @@ func (s *Set) Repeat(m *message.Message, x *message.Item, first company.LiveAnsw
 	a.Value = first.Value
 	a.Length = first.Length
 	a.Size = first.Size
-	a.Index = s.clock
+	a.Index = s.clock // the version as of which the reply is valid
+	// The reply to an edit carries a report of its conflicts. That is not stored with the answer, so rebuild it from the document.
 	if d := s.docs[string(x.Key)]; x.Kind == message.EditKey && first.Code == message.Done {
 		a.Data = company.RepeatedReport(a.ChangeReply(), d.value, d.version, x.Data)
 	}

@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// A request is a list of items, each of which modifies one key or checks its version. A CHANGE is handled in two steps: Plan
+// computes its effect without changing a document, the caller confirms that it is still the leader, and Accept applies the effect.
+// The Index of a reply is the Set's clock, which is the version as of which the reply is valid.
+
 // Change returns the index of the item that sets, removes or edits a document. ok is false unless there is exactly one, and all
 // others are version checks, which is all that a Set supports.
 func Change(items []message.Item) (at int, ok bool) {
@@ -33,13 +37,13 @@ func Change(items []message.Item) (at int, ok bool) {
 
 // Step is the planned effect of a request.
 type Step struct {
-	Answer   *message.Message
-	MustWait bool   // the request must wait for the next write-back, which reserves versions and flushes replies
-	Space    uint64 // what Set.Space may be after Accept; 0 if the step stores nothing
+	Answer   *message.Message // the reply; nil if MustWait is set
+	MustWait bool             // the request must wait for the next write-back, which reserves versions and flushes replies
+	Space    uint64           // what Set.Space may be after Accept; 0 if the step stores nothing
 
-	doc     *doc // nil if there is nothing to accept
-	m       *message.Message
-	changes bool // the document changes; otherwise only the reply is remembered
+	doc     *doc             // nil if there is nothing to accept
+	m       *message.Message // the request
+	changes bool             // the document changes; otherwise only the reply is remembered
 	kind    message.ItemKind
 	value   []byte // the new stored encoding
 	edit    []byte // for the change feed
@@ -56,9 +60,10 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 	}
 
 	step := Step{doc: d, m: m}
-	next := x.Data
-	var report []byte
+	next := x.Data    // the document's new value; for an edit, the merge below replaces it
+	var report []byte // for an edit: the new hash and the conflicts, which go to the client
 	var mergeErr error
+	// done and refuse complete the step with its reply.
 	done := func(version uint64) Step {
 		a := m.Answer(message.Done, "")
 		reply := message.ChangeReply{Applied: true, Version: version}
@@ -77,6 +82,7 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		return step
 	}
 
+	// Merge an edit before the checks, to recognize a duplicate. An error of the merge is reported only if the checks hold.
 	if x.Kind == message.EditKey {
 		next, report, mergeErr = document.Merge(d.value, d.version, x.Data)
 		if mergeErr == nil && next == nil { // a duplicate edit, whose checks held when it was first applied
@@ -84,7 +90,7 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		}
 	}
 
-	// Evaluate the checks. The Value of a CheckKey is the version that the key must have.
+	// Evaluate the checks. The Value of a CheckKey is the version that the key must have, or ExistingVersion if any will do.
 	for i := range items {
 		y := &items[i]
 		if y.Kind != message.CheckKey {
@@ -95,7 +101,7 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		if !holds {
 			a := m.Answer(message.Conflict, "a key was modified after the transaction read it; nothing was changed; read it again")
 			a.Index = s.clock
-			message.Set(a, message.CheckFailure{Check: uint64(i + 1)})
+			message.Set(a, message.CheckFailure{Check: uint64(i + 1)}) // names the failed item, counted from 1
 			return refuse(a)
 		}
 	}
@@ -105,23 +111,24 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		return refuse(m.Fail(mergeErr))
 	case x.Kind == message.DropKey && d.version == 0: // the document does not exist
 		return done(0)
-	case d.full && x.Kind != message.DropKey:
+	case d.full && x.Kind != message.DropKey: // the document's last write-back found no space
 		return refuse(m.Answer(message.OutOfMemory, "the document's company is out of space; nothing was changed; delete other documents, free allocations or add nodes"))
 	case s.Left() == 0: // the reserved versions are used up
 		return Step{MustWait: true}
 	}
 
+	// The document changes. A removal leaves step.version 0.
 	step.changes = true
 	step.kind = x.Kind
 	step.value = next
 	if x.Kind != message.DropKey {
 		step.version = s.clock + 1
-		step.Space = company.SpaceForValues(s.waiting + s.sending + footprint(next))
+		step.Space = company.SpaceForValues(s.waiting + s.sending + footprint(next)) // the dirty values, and the new one
 	}
 	if x.Kind == message.EditKey {
 		step.edit = x.Data
 	}
-	done(step.version)
+	done(step.version)              // sets step.Answer
 	step.Answer.Index = s.clock + 1 // the clock after Accept
 	return step
 }
@@ -140,7 +147,7 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 	if step.doc == nil {
 		return nil
 	}
-	s.remember(step.doc, step.m, step.Answer)
+	s.remember(step.doc, step.m, step.Answer) // also a refusal, so that a retry gets the same reply (LIVE4)
 	if !step.changes {
 		return nil
 	}
@@ -154,7 +161,7 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 		Edit:    step.edit,
 	}
 	if step.kind != message.EditKey {
-		step.value = bytes.Clone(step.value) // it aliases the message
+		step.value = bytes.Clone(step.value) // it aliases the request, whereas the value of an edit was built by Merge
 	}
 	s.update(step.doc, step.version, step.value)
 	return r
@@ -163,7 +170,7 @@ func (s *Set) Accept(step *Step) *message.FeedRow {
 // Look answers a LOOK that only checks versions. The Value of each item is the version that its key must have, or 0 if the key
 // must not exist. version supplies the versions of keys that are not in the Set.
 func (s *Set) Look(m *message.Message, items []message.Item, version func(key []byte) uint64) *message.Message {
-	absent := slices.ContainsFunc(items, func(x message.Item) bool { return x.Value == 0 })
+	expectsAbsentKey := slices.ContainsFunc(items, func(x message.Item) bool { return x.Value == 0 })
 	for i := range items {
 		if s.versionOf(items[i].Key, version) != items[i].Value {
 			a := m.Answer(message.Conflict, "a key was modified after it was read; read it again")
@@ -176,7 +183,7 @@ func (s *Set) Look(m *message.Message, items []message.Item, version func(key []
 	a := m.Answer(message.Done, "")
 	// An equal version proves that a key is unchanged. But an absent key may have been created and removed in between, so the
 	// reply says as of which version it was absent.
-	if absent {
+	if expectsAbsentKey {
 		a.Index = s.clock
 	}
 	return a

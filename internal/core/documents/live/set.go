@@ -16,17 +16,17 @@ type Set struct {
 	lru        list.List // of docs, least recently used first
 	clock      uint64    // at least the last version issued
 	maxVersion uint64    // the last version that may be issued
-	bytes      int
+	bytes      int       // the memory that the documents use
 
-	queue    []*doc // the dirty documents
+	queue    []*doc // the dirty documents, in the order in which they became dirty
 	queued   uint64 // total number of additions to the queue
 	settled  uint64 // total number of removals from it
 	inFlight int    // length of the queue's prefix that is being written back
 
-	waiting uint64 // footprints of the values in the queue
-	sending uint64 // footprints of the values in flight, which may be older than those in the queue
+	waiting uint64 // the space that the values in the queue will need in the company; see footprint
+	sending uint64 // the same for the values in flight, which may be older than those in the queue
 
-	recent recent
+	recent recent // the replies that cannot go to the log
 	// LogAnswers is set if the cluster's format lets rows carry replies. Otherwise, replies are lost with the Set.
 	LogAnswers bool
 }
@@ -34,14 +34,14 @@ type Set struct {
 // doc is a cached document, or a record of its absence.
 type doc struct {
 	key       string
-	version   uint64   // 0 if it does not exist
-	logged    uint64   // its version in the log
-	value     []byte   // the stored encoding; immutable
-	sent      uint64   // the version in its last write-back
-	uncertain []uint64 // versions whose write-back has an unknown outcome, so the log may have one of them instead of logged
-	full      bool     // its last write-back failed, because the company had no space for it
-	dirty     bool     // it is in the queue
-	answers   unlogged
+	version   uint64        // 0 if it does not exist
+	logged    uint64        // its version in the log
+	value     []byte        // the stored encoding; immutable
+	sent      uint64        // the version in its last write-back
+	uncertain []uint64      // versions whose write-back has an unknown outcome, so the log may have one of them instead of logged
+	full      bool          // its last write-back failed, because the company had no space for it
+	dirty     bool          // it is in the queue
+	answers   unlogged      // the replies to its changes that the log does not have yet
 	element   *list.Element // its place in Set.lru
 }
 
@@ -133,17 +133,19 @@ func (s *Set) Shrink(limit int) {
 	}
 }
 
+// forget evicts d, which must not be in the queue.
 func (s *Set) forget(d *doc) {
 	s.lru.Remove(d.element)
 	delete(s.docs, d.key)
 	s.bytes -= d.size()
 }
 
-// NextWriteBack returns documents that are not in the log yet, the oldest changes first: up to limit bytes, and at least one
-// document. The caller reports the outcome to WriteBackDone or Failed before it calls NextWriteBack again.
+// NextWriteBack encodes documents that are not in the log yet, the oldest changes first: up to limit bytes, and at least one
+// document. n is their number. The caller reports the outcome to WriteBackDone or Failed before it calls NextWriteBack again.
 func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 	s.sending = 0
 	for _, d := range s.queue {
+		// The log accepts the row only if it still has the version Before (LIVE3). Here, Edit carries the whole value.
 		r := message.FeedRow{Key: []byte(d.key), Version: d.version, Before: d.logged}
 		if d.version != d.logged { // otherwise the log lacks only answers
 			r.Edit = d.value
@@ -153,6 +155,7 @@ func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 			break
 		}
 		rows = append(rows, row...)
+		// Record what the row contains, for WriteBackDone and Failed. The document may change again before they are called.
 		d.sent = d.version
 		d.answers.sent = len(d.answers.all)
 		s.sending += footprint(r.Edit)
@@ -162,9 +165,11 @@ func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 	return rows, n
 }
 
-// WriteBackDone processes the results for the rows from the last NextWriteBack. lost lists the documents that someone else has
-// changed in the log. again reports that some rows must be resent, because an earlier attempt may have succeeded.
+// WriteBackDone processes the results for the rows from the last NextWriteBack, one byte for each row. lost lists the documents
+// that someone else has changed in the log. again reports that some rows must be resent, because an earlier attempt may have
+// succeeded.
 func (s *Set) WriteBackDone(results []byte) (lost []string, again bool) {
+	// Take all sent documents out of the queue. The loop queues again those of which the log still lacks something.
 	sent := s.queue[:s.inFlight]
 	s.queue = append([]*doc(nil), s.queue[s.inFlight:]...)
 	s.settled += uint64(s.inFlight)
@@ -175,23 +180,23 @@ func (s *Set) WriteBackDone(results []byte) (lost []string, again bool) {
 		d.dirty = false
 		s.waiting -= footprint(d.value)
 		switch results[i] {
-		case company.PagedOut:
+		case company.PagedOut: // the log has the row
 			d.logged = d.sent
 			d.full = false
 			d.uncertain = nil
 			d.answers.logged()
 		case company.PageNoSpace:
 			d.full = true
-		default:
+		default: // company.PageChanged
 			// The log has another version than expected. It is not the one that was sent, or the row would have been accepted.
 			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent })
 			if n := len(d.uncertain); n > 0 { // an earlier write-back may have succeeded, so try again from that version
 				d.logged = d.uncertain[n-1]
 				d.uncertain = d.uncertain[:n-1]
 				again = true
-				break
+				break // leaves the switch, so the document is queued again
 			}
-			s.forget(d) // LIVE3
+			s.forget(d) // someone else has changed it (LIVE3)
 			lost = append(lost, d.key)
 			continue
 		}
@@ -212,7 +217,7 @@ func (s *Set) Written() uint64 {
 // Sent returns the number of rows in flight.
 func (s *Set) Sent() int { return s.inFlight }
 
-// Failed records that the outcome of the rows in flight is unknown.
+// Failed records that the outcome of the rows in flight is unknown. Their documents stay in the queue, and so are sent again.
 func (s *Set) Failed() {
 	for _, d := range s.queue[:s.inFlight] {
 		if !slices.Contains(d.uncertain, d.sent) {

@@ -12,6 +12,10 @@ const (
 	oldestRev     = 1         // a version older than that of any document
 )
 
+// This file has the state of a copy, and the methods that carry out the steps. Do (step.go) calls one of them on a shallow clone
+// of the Copy, and then calls normalize. They may therefore assign to the Copy's own fields, but must not modify what it shares
+// with the original. That is why they clone or clip a slice before they append to it, and replace Sent instead of changing it.
+
 // Copy is a local copy of a document with its pending edits. It is immutable: Do returns a new one.
 type Copy struct {
 	Document *document.Document // the cluster's state of the document; empty if it has none
@@ -31,7 +35,7 @@ type Copy struct {
 	Floor uint64 // versions up to this one are known to be removed
 
 	shown *document.Document // see Shown
-	hash  string             // the hash of the document while Document is nil: see outline.go
+	hash  string             // the hash of the document while it has not been decoded, and Document is nil: see outline.go
 }
 
 // Sent is a batch of changes in flight.
@@ -48,7 +52,7 @@ type Sent struct {
 
 // Loss describes conflicts, with the previous content of the affected entries.
 type Loss struct {
-	// Met has the entries that others had changed. They were kept if Refused is set, and otherwise replaced or removed.
+	// Met has the entries that others had changed. Those marked as Refused were kept, and the others were replaced or removed.
 	Met     []document.Met     `json:"met,omitempty"`
 	Dropped []document.Change  `json:"dropped,omitempty"` // had no effect, because the entry was removed
 	Gone    *document.Document `json:"gone,omitempty"`    // the document, which others removed
@@ -61,7 +65,8 @@ func New(id string) *Copy { return (&Copy{Document: document.New(id)}).normalize
 // Shown returns the document with all local edits applied.
 func (c *Copy) Shown() *document.Document { return c.shown }
 
-// There reports whether there is a document to show.
+// There reports whether there is a document to show: one that exists in the cluster, or that local edits create. It is also true
+// while Gone is set, because the unsent edits are still shown.
 func (c *Copy) There() bool {
 	if len(c.Next) > 0 {
 		return true
@@ -78,7 +83,7 @@ func (c *Copy) Unsent() int {
 	if c.Sent != nil && c.Sent.At == 0 {
 		n += len(c.Sent.Changes)
 	}
-	if c.removing() {
+	if c.removing() { // a removal counts as one change
 		n++
 	}
 	return n
@@ -104,7 +109,7 @@ func (c *Copy) Settled() bool {
 }
 
 // Edit returns the request for the batch. If its first change was made before the time old, the request claims a very old base
-// version, so that it replaces nothing that others have changed since.
+// version, so that it replaces nothing that others have changed since (OFFLINE4).
 func (s *Sent) Edit(old int64) *document.Edit {
 	e := &document.Edit{ID: s.ID, Rev: s.Rev, Changes: s.Changes}
 	if s.Rev != 0 && s.Since < old {
@@ -122,7 +127,7 @@ func Changes(shown, next *document.Document) []document.Change {
 func (c *Copy) normalize() *Copy {
 	// An acknowledged edit that changed nothing causes no event from the cluster, so its version is adopted here.
 	if s := c.Sent; s != nil && s.At > c.Rev && !s.Removal && document.Hash(c.Document) == s.Hash {
-		if c.Seen == c.Rev {
+		if c.Seen == c.Rev { // a pending removal stays valid, because the new version has no edits of others
 			c.Seen = s.At
 		}
 		c.Rev = s.At
@@ -138,6 +143,7 @@ func (c *Copy) normalize() *Copy {
 		c.Lost = nil
 	}
 
+	// The visible document is Document, plus the batch in flight, plus the unsent changes.
 	c.shown = c.Document
 	if c.removing() {
 		c.shown = &document.Document{ID: c.Document.ID, Keyed: c.Document.Keyed}
@@ -152,17 +158,17 @@ func (c *Copy) normalize() *Copy {
 
 // edit adds changes that were made to the visible document.
 func (c *Copy) edit(changes []document.Change, timeMS int64) {
-	before := c.Next
-	was := c.shown
-	if !c.add(changes, timeMS) {
+	nextBefore := c.Next
+	shownBefore := c.shown
+	if !c.add(changes, timeMS) { // nothing was coalesced
 		return
 	}
 
 	// Coalescing reorders changes. Together with changes from others, that can give another document than the user made. In that
 	// case, keep the changes separate.
 	c.normalize()
-	if document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) {
-		c.Next = slices.Concat(before, changes)
+	if document.Hash(c.shown) != document.Hash(document.Replay(shownBefore, changes)) {
+		c.Next = slices.Concat(nextBefore, changes)
 	}
 }
 
@@ -175,7 +181,7 @@ func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 	}
 	c.Next = slices.Clone(c.Next)
 	for _, x := range changes {
-		if x.Kind == document.Move && c.endsWithMoveOf(x.Entry.ID) {
+		if x.Kind == document.Move && c.endsWithMoveOf(x.Entry.ID) { // of two consecutive moves, only the second matters
 			c.Next[len(c.Next)-1] = x
 			coalesced = true
 			continue
@@ -190,6 +196,7 @@ func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 			c.Next = append(c.Next, x)
 			continue
 		}
+		// Coalesce x with that change, if their kinds allow it.
 		switch was := &c.Next[i]; {
 		case x.Kind == document.Remove && was.Kind == document.Insert && !c.isAnchor(x.Entry.ID):
 			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool {
@@ -222,7 +229,8 @@ func (c *Copy) isAnchor(id string) bool {
 	return slices.ContainsFunc(c.Next, func(x document.Change) bool { return x.After != nil && *x.After == id })
 }
 
-// sameTarget reports whether two changes affect the same entry or link.
+// sameTarget reports whether a, an earlier change, affects the same entry or link as b. An earlier move never counts, so that add
+// looks past it for a change of the entry's content.
 func sameTarget(a, b *document.Change) bool {
 	switch a.Kind {
 	case document.Move:
@@ -233,7 +241,7 @@ func sameTarget(a, b *document.Change) bool {
 	return a.Entry.ID == b.Entry.ID && b.Kind != document.SetHead && b.Kind != document.SetNext
 }
 
-// startSend moves the next batch from Next to Sent.
+// startSend moves the next batch from Next to Sent, and gives it the ID id.
 func (c *Copy) startSend(id string) {
 	switch {
 	case c.Sent != nil || c.Gone:
@@ -245,7 +253,7 @@ func (c *Copy) startSend(id string) {
 		c.Sent = &Sent{ID: id, Rev: c.Rev, Removal: true}
 		c.Drop = false
 		return
-	case len(c.Next) == 0:
+	case len(c.Next) == 0: // nothing to send; a document that the cluster does not have needs no removal
 		c.Drop = false
 		return
 	}
@@ -268,10 +276,11 @@ func (c *Copy) cancelRemoval() {
 	c.Lost = append(slices.Clip(c.Lost), Loss{Stays: c.Document})
 }
 
-// drop removes the document and discards the unsent edits.
+// drop removes the document at the user's request, and discards the unsent edits. If the cluster has the document, or will have it
+// after the batch in flight, drop sets Drop, and startSend later sends the removal.
 func (c *Copy) drop() {
 	c.Next = nil
-	if c.Gone {
+	if c.Gone { // the cluster has already removed it
 		c.forget(c.Rev)
 	} else if !c.removing() && (c.Rev != 0 || c.Sent != nil) {
 		c.Drop = true
@@ -287,7 +296,7 @@ func (c *Copy) forget(rev uint64) {
 	c.Floor = max(c.Floor, rev)
 }
 
-// answered processes the acknowledgment of Sent.
+// answered processes the acknowledgment of Sent. It ignores a late reply to an earlier batch.
 func (c *Copy) answered(s *Step) {
 	if c.Sent == nil || c.Sent.ID != s.ID {
 		return
@@ -301,6 +310,7 @@ func (c *Copy) answered(s *Step) {
 		return
 	}
 
+	// Keep the conflicts that the reply reports, for the user (OFFLINE2).
 	loss := Loss{Met: s.Met}
 	for _, x := range s.Dropped {
 		// A removal or a move of an entry that others have removed loses nothing, so it is not reported.
@@ -312,12 +322,13 @@ func (c *Copy) answered(s *Step) {
 		c.Lost = append(slices.Clip(c.Lost), loss)
 	}
 
+	// Mark the batch as acknowledged. normalize clears Sent once Document includes it.
 	sent := *c.Sent
 	sent.At = s.Rev
 	sent.Hash = s.Hash
 	c.Sent = &sent
 	c.Refused = nil
-	if sent.In || s.Rev <= c.Rev {
+	if sent.In || s.Rev <= c.Rev { // Document already includes it
 		return
 	}
 
@@ -325,7 +336,7 @@ func (c *Copy) answered(s *Step) {
 	// new version without waiting for it to arrive.
 	guess := document.Replay(c.Document, sent.Changes)
 	if document.Hash(guess) == s.Hash {
-		if c.Seen == c.Rev {
+		if c.Seen == c.Rev { // a pending removal stays valid, because the new version has no edits of others
 			c.Seen = s.Rev
 		}
 		c.Document = guess
@@ -338,7 +349,7 @@ func (c *Copy) answered(s *Step) {
 func (c *Copy) refuse(s *Step) {
 	switch {
 	case c.Sent == nil || c.Sent.ID != s.ID: // a late reply to an earlier batch
-	case c.Sent.Removal && s.Code == message.Conflict:
+	case c.Sent.Removal && s.Code == message.Conflict: // others have changed the document, so it stays and must be fetched
 		c.Sent = nil
 		c.cancelRemoval()
 		c.Stale = true
@@ -358,31 +369,31 @@ func (c *Copy) applyRemote(s *Step) {
 
 	d := s.Document // nil if the step has only the changes since the version s.From
 	switch {
-	case d != nil:
+	case d != nil: // the whole document
 		c.Stale = false
 	case c.Stale: // only the whole document can repair the copy
 		return
-	case s.Rev == c.Rev:
+	case s.Rev == c.Rev: // the step confirms the version that the copy has
 		d = c.Document
 	default:
 		d = document.Replay(c.Document, s.Changes)
-		if s.From > c.Rev || document.Hash(d) != s.Hash {
+		if s.From > c.Rev || document.Hash(d) != s.Hash { // the copy has missed a change
 			c.Stale = true
 			return
 		}
 	}
 
 	c.Gone = false // if it was gone, it has been re-created
-	was := c.Document
-	rev := c.Rev
+	oldDocument := c.Document
+	oldRev := c.Rev
 	c.Document = d
 	c.Rev = s.Rev
 	c.Asked = true
 
-	// The new state may already include the batch in flight.
+	// The new state may already include the batch in flight. s.Edits lists the IDs of edits that it includes.
 	if c.Sent != nil && slices.Contains(s.Edits, c.Sent.ID) {
 		// If the batch is the only difference, the new version is one that the user has seen.
-		if c.Seen == rev && document.Hash(d) == document.Hash(document.Replay(was, c.Sent.Changes)) {
+		if c.Seen == oldRev && document.Hash(d) == document.Hash(document.Replay(oldDocument, c.Sent.Changes)) {
 			c.Seen = s.Rev
 		}
 		sent := *c.Sent
@@ -426,7 +437,8 @@ func (c *Copy) removedRemotely(rev uint64) {
 	c.forget(rev)
 }
 
-// requeue moves an unacknowledged batch back to Next.
+// requeue ends the batch in flight, and cancels a pending removal. The batch's changes go back to the front of Next, unless the
+// cluster has applied them, or the user has removed the document since.
 func (c *Copy) requeue() {
 	s := c.Sent
 	unapplied := s != nil && s.At == 0 && !s.In
@@ -438,7 +450,8 @@ func (c *Copy) requeue() {
 	c.Drop = false
 }
 
-// put replaces the document, re-creating it if it was removed.
+// put replaces the visible document with s.Document, by adding the changes that turn the one into the other. If the document was
+// removed or does not exist, it starts from an empty one.
 func (c *Copy) put(s *Step) {
 	absent := !c.There() && !c.removing()
 	if c.Gone || absent {
@@ -453,7 +466,7 @@ func (c *Copy) put(s *Step) {
 	c.edit(Changes(c.shown, s.Document), s.When)
 }
 
-// discard drops the edits that the cluster has not acknowledged.
+// discard drops the edits that the cluster has not acknowledged. If others had removed the document, the copy now forgets it.
 func (c *Copy) discard() {
 	if c.Sent != nil && c.Sent.At == 0 {
 		c.Sent = nil

@@ -26,13 +26,13 @@ func Hash(c *Copy) string {
 	return document.Hash(c.Document)
 }
 
-// Checkpoint returns the step that makes any copy equal to c.
+// Checkpoint returns the step that makes any copy equal to c. The kind of such a step is Kept.
 func Checkpoint(c *Copy) *Step { return &Step{Kind: Kept, Whole: c, Hash: Hash(c)} }
 
 // Skim applies an encoded step to the outline c without decoding the step's document. That works for a step that contains the whole
 // document and leaves the copy at rest. For any other step, Skim returns false and leaves c unchanged.
 //
-// current says that c reflects all earlier steps. If it does not, only a step that replaces the whole copy (Kept) can be
+// current says that c reflects all earlier steps. If it does not, only a checkpoint, which replaces the whole copy, can be
 // skimmed.
 func Skim(c *Copy, current bool, step []byte) bool {
 	// Read the fields in the order of Step.Append, and skip those that an outline does not need.
@@ -51,17 +51,17 @@ func Skim(c *Copy, current bool, step []byte) bool {
 	changes := p.part()
 	doc := p.part()
 	report := p.part()
-	if len(changes)+len(report) > 0 {
+	if len(changes)+len(report) > 0 { // changes and conflicts need the decoded document
 		return false
 	}
 
 	next := *c
 	switch {
-	case kind == Heard && current && rev >= c.Rev && rev > c.Floor:
+	case kind == Heard && current && rev >= c.Rev && rev > c.Floor: // a state from the cluster that applyRemote would accept
 		next.Rev = rev
 		next.Asked = true
-	case kind == Kept: // the fields follow in the order of Copy.Append
-		flags := p.byte()
+	case kind == Kept: // a checkpoint; the fields follow in the order of Copy.Append
+		flags := p.byte() // isAsked is the only flag that a copy at rest can have
 		next = Copy{Asked: flags == isAsked, Rev: p.num(), Seen: p.num(), Floor: p.num()}
 		doc = p.part()
 		next.Since = int64(p.num())
@@ -74,7 +74,7 @@ func Skim(c *Copy, current bool, step []byte) bool {
 		return false
 	}
 
-	if p.failed || len(p.b) > 0 || len(doc) == 0 {
+	if p.failed || len(p.b) > 0 || len(doc) == 0 { // the step is malformed, or has no whole document
 		return false
 	}
 	next.hash = string(hash)
@@ -92,11 +92,11 @@ func Complete(c *Copy, step []byte) (*Copy, error) {
 	whole := *c
 	whole.Document = s.Document
 	whole.hash = ""
-	if s.Kind == Kept {
+	if s.Kind == Kept { // a checkpoint has the document inside its copy
 		whole.Document = s.Whole.Document
 	}
 	if whole.Document == nil {
 		return nil, message.Errorf(message.Corrupt, "a record in the copy file does not contain the expected document")
 	}
-	return whole.normalize(), nil
+	return whole.normalize(), nil // normalize computes the visible document
 }

@@ -5,11 +5,15 @@ import "dmalloc/internal/core/documents/document"
 // Redo reapplies acknowledged edits that the cluster lost when the leader of a live document died. lost holds their annotated
 // changes, oldest first. was is the document with those changes, and current is what the cluster has now. Entries that others
 // have changed since are kept, and reported in the Loss.
+//
+// Entries are compared by their sigs, which change whenever an entry does. The Was of a change is the sig that its writer saw. A
+// document.Met records a conflict, and its Refused says that the other writer's entry was kept.
 func Redo(lost []document.Change, was, current *document.Document) (*document.Document, Loss) {
 	next := current
 	var loss Loss
 
-	// Restore the links, and find the first lost change of each entry, which says what the writer saw.
+	// Restore the links to other documents (Head and Next). Also find the first lost change of each entry, which says what the
+	// writer saw.
 	first := map[string]*document.Change{}
 	var ids []string
 	for i := range lost {
@@ -41,11 +45,11 @@ func Redo(lost []document.Change, was, current *document.Document) (*document.Do
 			} else {
 				loss.Met = append(loss.Met, document.Met{Change: *c, Entry: theirs, Refused: true})
 			}
-		case at < 0 && c.Kind == document.Insert:
+		case at < 0 && c.Kind == document.Insert: // the lost edits inserted it
 			next = next.InsertAt(reinsertionIndex(was, next, from), was.Entries[from])
 		case at < 0: // others have removed it
 			loss.Dropped = append(loss.Dropped, document.Change{Kind: document.Modify, Entry: was.Entries[from]})
-		default:
+		default: // both documents have it
 			theirs, mine := next.Entries[at], was.Entries[from]
 			switch {
 			case theirs.Sig == mine.Sig || c.Kind == document.Move: // there is no content to restore
@@ -58,7 +62,7 @@ func Redo(lost []document.Change, was, current *document.Document) (*document.Do
 		}
 	}
 
-	// Repeat the moves.
+	// Repeat the moves. A keyed document has none, because its entries are sorted by ID.
 	for i := range lost {
 		c := &lost[i]
 		if c.Kind != document.Move || current.Keyed {

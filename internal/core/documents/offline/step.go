@@ -29,26 +29,26 @@ const (
 	kindEnd
 )
 
-// Step is an input of a copy's state machine.
+// Step is an input of a copy's state machine. Its Kind determines which of the other fields are used.
 type Step struct {
 	Kind      Kind
-	Code      message.Code
-	When      int64 // in milliseconds
-	Rev, From uint64
-	ID        string
-	Hash      string
-	Text      string
-	Edits     []string
+	Code      message.Code // why the batch was rejected
+	When      int64        // in milliseconds
+	Rev, From uint64       // a version of the document, and the earlier version to which Changes apply
+	ID        string       // of the batch
+	Hash      string       // of the document at Rev
+	Text      string       // the message that goes with Code
+	Edits     []string     // the IDs of edits that the version Rev includes
 	Changes   []document.Change
 	Document  *document.Document
-	Met       []document.Met
-	Dropped   []document.Change
+	Met       []document.Met    // the batch's conflicts with changes of others
+	Dropped   []document.Change // the changes of the batch that the cluster skipped
 	Whole     *Copy
 }
 
 // Do returns the copy after a step.
 func (c *Copy) Do(s *Step) *Copy {
-	x := *c
+	x := *c // the methods below modify this clone
 	switch s.Kind {
 	case Edited:
 		x.Refused = nil // any action of the user causes a rejected batch to be tried again
@@ -67,11 +67,11 @@ func (c *Copy) Do(s *Step) *Copy {
 	case Removed:
 		x.removedRemotely(s.Rev)
 	case Reset:
-		x.requeue()
+		x.requeue()                   // an unacknowledged batch goes back to the unsent changes
 		x.Rev = min(x.Rev, oldestRev) // any version from the new cluster must count as newer
-		x.Stale = true
-		x.Asked = false
-		x.Floor = 0
+		x.Stale = true                // fetch the whole document
+		x.Asked = false               // the new cluster has not reported its state
+		x.Floor = 0                   // no version of the new cluster is known to be removed
 	case Discarded:
 		x.Refused = nil
 		x.discard()
@@ -85,10 +85,10 @@ func (c *Copy) Do(s *Step) *Copy {
 		x.Refused = nil
 		x.drop()
 	}
-	return x.normalize()
+	return x.normalize() // recomputes the visible document
 }
 
-// Append encodes a step: its numbers, and then its texts, changes, document and report, each with a length prefix.
+// Append encodes a step: its numbers, and then its texts, changes, document and conflicts, each with a length prefix.
 func (s *Step) Append(b []byte) []byte {
 	b = append(b, byte(s.Kind), byte(s.Code))
 	for _, v := range [...]uint64{uint64(s.When), s.Rev, s.From} {
@@ -143,7 +143,8 @@ func ParseStep(b []byte) (*Step, error) {
 	return s, nil
 }
 
-const ( // flags of an encoded copy
+// The flags of an encoded copy. Each stands for the field of Copy or Sent with the same name.
+const (
 	isAsked = 1 << iota
 	isStale
 	isGone
@@ -268,6 +269,7 @@ func appendChanges(b []byte, changes []document.Change) []byte {
 	return append(b, 0)
 }
 
+// appendDocument appends d as a part in the stored encoding, or an empty part if d is nil.
 func appendDocument(b []byte, d *document.Document) []byte {
 	if d == nil {
 		return append(b, 0)
@@ -322,6 +324,7 @@ func (p *parser) count() int {
 	return int(v)
 }
 
+// part decodes a byte string with a length prefix. The result aliases the input.
 func (p *parser) part() []byte {
 	n := p.count()
 	part := p.b[:n:n]

@@ -20,7 +20,8 @@ func (c *Copy) Strip(d *document.Document) *Copy {
 	})
 }
 
-// Fill restores the bodies that Strip omitted. d may have changed since, so the caller should check Whole.
+// Fill restores the bodies that Strip omitted, from the entries of d. If an entry of d has changed since, its body cannot be
+// restored and the placeholder stays, so the caller should check Whole.
 func (c *Copy) Fill(d *document.Document) *Copy {
 	return c.mapEntries(d, func(e, match *document.Entry) {
 		if string(e.Body) == strippedBody && match != nil {
@@ -34,7 +35,8 @@ func (c *Copy) Whole() bool {
 	return !slices.ContainsFunc(c.shown.Entries, func(e document.Entry) bool { return string(e.Body) == strippedBody })
 }
 
-// mapEntries returns a copy in which f has edited each entry. match is the entry of d with the same ID and sig, or nil.
+// mapEntries returns a copy in which f has edited each entry of Document and of the unsent changes. match is the entry of d with
+// the same ID and sig, and so with the same content, or nil.
 func (c *Copy) mapEntries(d *document.Document, f func(e, match *document.Entry)) *Copy {
 	type key struct{ id, sig string }
 	all := make(map[key]*document.Entry, len(d.Entries))
@@ -54,5 +56,5 @@ func (c *Copy) mapEntries(d *document.Document, f func(e, match *document.Entry)
 	for i := range x.Next {
 		f(&x.Next[i].Entry, all[key{x.Next[i].Entry.ID, x.Next[i].Entry.Sig}])
 	}
-	return x.normalize()
+	return x.normalize() // recomputes the visible document
 }

@@ -57,9 +57,9 @@ const (
 
 // Request is the data of a PAGER request. Each step uses some of the fields.
 type Request struct {
-	Namespace string
+	Namespace string // all steps
 
-	// PagerRead and PagerWrite.
+	// PagerRead and PagerWrite, with which a client reads or writes a document.
 	Document  string           `json:",omitzero"`
 	Continue  bool             `json:",omitzero"` // the last reply was Pending
 	ID        message.ClientID `json:",omitzero"` // the same in all attempts at a write
@@ -70,19 +70,20 @@ type Request struct {
 	Account   string           `json:",omitzero"`     // the HTTP token on whose behalf a node sends the request
 	Parent    string           `json:",omitzero"`     // if a pager's handler sends the request: the handle of its call
 
-	// PagerWatch. The broker applies Ack, Remove and Add in that order. It ignores a request whose Seq it has already passed.
+	// PagerWatch, with which a client changes the set of documents that it watches. Session identifies that set, and Seq numbers
+	// its requests. The broker applies Ack, Remove and Add in that order. It ignores a request whose Seq it has already passed.
 	Session, Seq uint64   `json:",omitzero"`
 	Ack          []string `json:",omitzero"` // the documents in the last reply
 	Remove, Add  []string `json:",omitzero"` // in PagerPoll, Add is what the pager believes to be watched
 	End          bool     `json:",omitzero"` // the client has no watchers left
 
-	// The pager's steps.
-	Token   uint64        `json:",omitzero"`
-	Cursor  string        `json:",omitzero"`
-	Wait    time.Duration `json:",omitzero"`
-	Handle  string        `json:",omitzero"`
+	// The pager's steps: it polls for calls, and answers them.
+	Token   uint64        `json:",omitzero"` // the fencing token of the lock that the pager holds on the namespace
+	Cursor  string        `json:",omitzero"` // from the last reply to PagerPoll
+	Wait    time.Duration `json:",omitzero"` // how long PagerPoll may wait for a new call
+	Handle  string        `json:",omitzero"` // identifies the call
 	Verdict Verdict       `json:",omitzero"`
-	Reason  string        `json:",omitzero"`
+	Reason  string        `json:",omitzero"` // the text of Reject or Fail
 
 	Body []byte `json:"-"` // an encoded document or edit
 }
@@ -106,19 +107,19 @@ type Reply struct {
 	Pending  bool     `json:",omitzero"` // the work is still in progress; send the request again
 	Holder   string   `json:",omitzero"` // with Pending: the instance that serves the namespace
 	Exists   bool     `json:",omitzero"` // the pager has supplied the document
-	Rev      uint64   `json:",omitzero"`
-	Hash     string   `json:",omitzero"`
-	Repeated bool     `json:",omitzero"`
-	Receipts []string `json:",omitzero"`
+	Rev      uint64   `json:",omitzero"` // the document's version
+	Hash     string   `json:",omitzero"` // the document's hash
+	Repeated bool     `json:",omitzero"` // an earlier attempt had already applied the write
+	Receipts []string `json:",omitzero"` // if the request asked for a receipt
 
 	// PagerWatch.
 	Epoch uint64          `json:",omitzero"` // changes if the broker has lost the session
 	Fresh map[string]bool `json:",omitzero"` // by document: whether the pager has supplied it, or cannot
 
 	// PagerPoll.
-	Cursor  string `json:",omitzero"`
+	Cursor  string `json:",omitzero"` // the position in the broker's list of calls at which the next poll continues
 	Reset   bool   `json:",omitzero"` // the request's cursor came from another broker
-	Options string `json:",omitzero"`
+	Options string `json:",omitzero"` // the namespace's options for its pager
 	Calls   []Call `json:",omitzero"`
 
 	Body []byte `json:"-"` // the report of an edit, or the document of PagerCached
@@ -126,7 +127,7 @@ type Reply struct {
 
 // Call is a call on its way to the pager.
 type Call struct {
-	ID, Handle string
+	ID, Handle string // ID is the same in all calls for one write (see CallID), and Handle identifies this call
 	Kind       Kind
 	Document   string
 	Left       time.Duration // the time that remains for the call

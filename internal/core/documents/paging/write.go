@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// A stored document is a document in the cluster's encoding, which includes the history of its last edits. Each entry of a document
+// has an ID and a sig, a short text that changes whenever the entry does. document.KeepSigs(d, was) gives the unchanged entries of
+// d the sigs that they have in was, so that two documents with the same content compare as equal.
+
 // Cached is a document as the cluster stores it. The zero value is a document that is not cached.
 type Cached struct {
 	Data []byte
@@ -40,7 +44,7 @@ func Hash(stored []byte) string {
 func SameContent(accepted, pushed []byte) bool {
 	x, _ := Parse(accepted)
 	y, _ := Parse(pushed)
-	if x == nil || y == nil {
+	if x == nil || y == nil { // one is absent or cannot be parsed; they are the same only if both are absent
 		return accepted == nil && pushed == nil
 	}
 	if document.Equal(document.KeepSigs(x, y), y) {
@@ -56,8 +60,8 @@ func SameContent(accepted, pushed []byte) bool {
 	return document.Equal(document.KeepSigs(document.SignByContent(x), y), y)
 }
 
-// CallID returns the ID under which the pager sees a write. Offline copies repeat an edit in new requests, so an edit is
-// identified by its own ID.
+// CallID returns the ID under which the pager sees a write, and by which it can recognize a repetition. That is normally the
+// request's ID. But offline copies repeat an edit in new requests, so the ID of an edit is derived from the edit's own ID.
 func (r *Request) CallID() string {
 	if r.Kind == Edit {
 		if e, err := document.ParseEdit(r.Body); err == nil {
@@ -71,18 +75,18 @@ func (r *Request) CallID() string {
 // Proposal is the result of a write if the pager accepts it unchanged.
 type Proposal struct {
 	Data     []byte // the stored document; nil if the write deletes it
-	Report   []byte // of an edit
+	Report   []byte // for an edit: its new hash and its conflicts, encoded
 	Repeated bool   // the document remembers the edit, so there is nothing to decide
 }
 
-// Propose applies a write to a cached document. It ignores the write's condition.
+// Propose applies a write to a cached document. It ignores the write's condition, IfVersion.
 func (r *Request) Propose(c Cached) (p Proposal, err error) {
 	switch r.Kind {
 	case Delete:
 		return p, nil
 	case Edit:
 		p.Data, p.Report, err = document.Merge(c.Data, c.Rev, r.Body)
-		if err == nil && p.Data == nil {
+		if err == nil && p.Data == nil { // Merge has found the edit in the document's history
 			p.Data = c.Data
 			p.Repeated = true
 		}
@@ -97,7 +101,7 @@ func (r *Request) Propose(c Cached) (p Proposal, err error) {
 // Supply validates and encodes a document that a pager supplies, and generates the IDs and sigs that its entries lack. The
 // document's own ID may be empty, because Replace sets it.
 func Supply(d *document.Document) ([]byte, error) {
-	d = document.SignByContent(d)
+	d = document.SignByContent(d) // the same content always gets the same IDs and sigs
 	named := *d
 	if named.ID == "" {
 		named.ID = "(unnamed)" // only for Check, which requires an ID
@@ -139,7 +143,7 @@ func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
 			history = stored
 		}
 	}
-	return document.Put(history, d)
+	return document.Put(history, d) // the content of d, with that history
 }
 
 // Result returns the stored bytes of the call's document after the pager's answer, or nil if the document is not to exist.
@@ -147,14 +151,14 @@ func (c *Call) Result(v Verdict, body []byte) ([]byte, error) {
 	switch {
 	case v == Store:
 		return Replace(body, c.Document, c.Cached, c.Proposed)
-	case v == Accept && c.Kind.IsWrite():
+	case v == Accept && c.Kind.IsWrite(): // for a delete, Proposed is nil
 		return c.Proposed, nil
 	case v == Remove && c.Proposed != nil:
 		return nil, message.Errorf(message.InvalidArgument, "the answer to a put or an edit cannot remove the document; accept, change or reject the write")
 	case v == Remove:
 		return nil, nil
-	case v > Fail:
+	case v > Fail: // not a known verdict
 		return nil, errMalformed
 	}
-	return c.Cached, nil
+	return c.Cached, nil // Reject, Fail, and Accept of a call that is not a write change nothing
 }

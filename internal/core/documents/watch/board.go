@@ -8,6 +8,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the Board's data structures, adds and removes subscriptions, and limits the memory of the copies. Events and
+// requests are not produced here. Instead, b.queue(it) makes Next examine an item for an event (events.go), and b.queueCheck(c)
+// schedules a check of a copy if it needs one (input.go).
+
 const (
 	// DefaultLimit is the default memory limit for a Board's copies, in bytes.
 	DefaultLimit = 64 << 20
@@ -28,12 +32,12 @@ type Board struct {
 
 	feeds       map[message.CompanyID]*feed
 	copies      map[string]*Copy // by key
-	bytes       int
-	unwatched   *list.List // LRU list of copies without watchers, oldest first
-	delivered   *list.List // LRU list of copies whose watchers are all up to date
-	undelivered *list.List // LRU list of the other copies
-	woken       []*Watcher
-	hasRequests bool // a read or check was queued since the last call of HasRequests
+	bytes       int              // the memory that the copies use
+	unwatched   *list.List       // LRU list of copies without watchers, oldest first
+	delivered   *list.List       // LRU list of copies whose watchers are all up to date
+	undelivered *list.List       // LRU list of the other copies
+	woken       []*Watcher       // the watchers that may have new events; Woken returns them
+	hasRequests bool             // a read or check was queued since the last call of HasRequests
 }
 
 // feed is the state of one company's change feed.
@@ -72,24 +76,24 @@ type Copy struct {
 	reading       bool              // a read is in flight
 	requests      uint64            // number of the last read or check that was sent
 	answered      uint64            // number of the last one that was answered
-	minRequest    uint64            // the highest minRequest of any item, or pagerRequest
+	minRequest    uint64            // checks are sent until answered reaches it: the highest item.minRequest, or pagerRequest
 	pagerRequest  uint64            // the first request sent after a custom pager supplied the document
 	source        source            // whether a custom pager has confirmed the document
 	buffered      []message.FeedRow // changes that arrived while a read was in flight
-	items         []*item
-	acked         uint64        // version produced by the caller's own edit, which the writer may learn before the feed reports it
-	waiting       int           // number of queued items
-	pos           int           // index in feed.copies
-	lru           *list.List    // the list that holds element
-	element       *list.Element // nil if the copy uses no memory
-	charged       int           // its share of Board.bytes
+	items         []*item           // its subscriptions
+	acked         uint64            // version produced by the caller's own edit, which the writer may learn before the feed reports it
+	waiting       int               // number of items that are in their watcher's queue, and so may still need state or history
+	pos           int               // index in feed.copies
+	lru           *list.List        // the list that holds element
+	element       *list.Element     // nil if the copy uses no memory
+	charged       int               // its share of Board.bytes
 }
 
 // item is one watcher's subscription to one document.
 type item struct {
 	w          *Watcher
 	c          *Copy
-	name       string
+	name       string // the watcher's name for the document
 	pos        int    // index in Copy.items
 	rev        uint64 // the rev that the watcher has: the last one delivered, or the one that it claimed when it joined
 	sameRev    uint64 // a later rev with the same content, or 0
@@ -110,13 +114,13 @@ type item struct {
 
 // Watcher is a subscriber to a set of documents.
 type Watcher struct {
-	Wake any // for the caller's use, to wake the watcher
+	Wake any // the Board only stores it; the caller keeps here what it needs to wake the watcher
 
 	items           []item
 	queue           []*item // items that may have an event
 	head            int     // index of the first unprocessed item in queue
 	parked          []*item // items that wait for a place in the read window
-	reading         int     // number of items that are being read
+	reading         int     // number of items that have a place in the read window
 	size            int     // decaying maximum of the sizes of the documents that were read
 	unreachable     int     // number of items whose owners cannot be reached
 	toldUnreachable bool    // the last Reachability event reported unreachable owners
@@ -171,12 +175,13 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	f := b.feed(company)
 	c := b.copies[key]
 	if c != nil && c.Company != company { // the document has moved, and the caller's company is only a hint
-		if len(c.items) == 0 {
+		if len(c.items) == 0 { // follow the hint only if no other watcher uses the copy
 			b.transfer(c, company)
 		}
 		f = b.feeds[c.Company]
 	}
 	if c == nil {
+		// The new copy is fresh once it is known to include everything up to the feed's current position.
 		c = &Copy{Company: company, Key: key, pos: len(f.copies), requiredIndex: f.cursor}
 		b.copies[key] = c
 		f.copies = append(f.copies, c)
@@ -185,7 +190,8 @@ func (b *Board) attach(it *item, company message.CompanyID, key string) {
 	if c.state == nil && it.rev != 0 {
 		c.state = &State{Rev: it.rev} // if a check confirms the watcher's rev, the document need not be read
 	}
-	if lost := f.loss(key, it.rev); lost.after != 0 { // the watcher was not connected here when the loss was reported
+	// The rev that the watcher brings may be among those that a change of leader lost, before the watcher connected here.
+	if lost := f.loss(key, it.rev); lost.after != 0 {
 		it.pendingLoss = lost
 	}
 
@@ -211,10 +217,10 @@ func (b *Board) Leave(w *Watcher) {
 	for i := range w.items {
 		b.detach(&w.items[i])
 	}
-	*w = Watcher{Wake: w.Wake, woken: w.woken}
+	*w = Watcher{Wake: w.Wake, woken: w.woken} // it may still be in b.woken
 
 	// While a company does not answer, nothing drains its queues, and watchers that come and go would fill them with forgotten
-	// copies.
+	// copies. A copy is in each queue at most once, so queues that are this long consist mostly of forgotten ones.
 	forgotten := func(c *Copy) bool { return b.copies[c.Key] != c }
 	for _, f := range b.feeds {
 		if len(f.reads)+len(f.checks) > 4*len(f.copies) {
@@ -237,6 +243,7 @@ func (b *Board) detach(it *item) {
 		it.reading = false
 	}
 
+	// Remove the item from its copy, by moving the last item into its place.
 	last := len(c.items) - 1
 	c.items[it.pos] = c.items[last]
 	c.items[it.pos].pos = it.pos
@@ -250,9 +257,9 @@ func (b *Board) detach(it *item) {
 	b.dropHistory(c)
 	unwatched := last == 0
 	if unwatched {
-		c.source = confirmed // the namespace may have another pager when the next watcher comes
+		c.source = confirmed // the initial value, because the namespace may have another pager when the next watcher comes
 	}
-	if unwatched && (c.state == nil || c.state.Stored == nil) {
+	if unwatched && (c.state == nil || c.state.Stored == nil) { // Stored is the content
 		b.forget(c)
 		return
 	}
@@ -267,9 +274,9 @@ func (b *Board) Rename(w *Watcher, where func(name string) (message.CompanyID, s
 		company, key := where(it.name)
 		switch {
 		case key == "":
-		case key == it.c.Key && company != it.c.Company:
+		case key == it.c.Key && company != it.c.Company: // the same document in another company
 			b.transfer(it.c, company)
-		case key != it.c.Key:
+		case key != it.c.Key: // another document
 			b.detach(it)
 			// The revs of the two documents are unrelated.
 			it.rev = 0
@@ -325,7 +332,7 @@ func (b *Board) transfer(c *Copy, company message.CompanyID) {
 		if to.unreachable {
 			it.w.unreachable++
 		}
-		b.release(it)
+		b.release(it) // its read in the old company no longer takes a place in the read window
 		b.queue(it)
 	}
 }
@@ -365,7 +372,7 @@ func (b *Board) Rows() (all []Row) {
 			Key:      c.Key,
 			Name:     c.items[0].name,
 			Watchers: len(c.items),
-			Fresh:    b.fresh(c) && c.source == confirmed,
+			Fresh:    b.fresh(c) && c.source == confirmed, // with a custom pager, the pager must also have supplied it
 		}
 		if c.state != nil && !c.state.Gone {
 			r.Rev = c.state.Rev
@@ -382,7 +389,7 @@ func (b *Board) forget(c *Copy) {
 	c.state = nil
 	c.history = nil
 	c.buffered = nil
-	b.account(c)
+	b.account(c) // takes it out of its LRU list, because its size is now 0
 }
 
 // account updates the memory usage of c, and evicts copies while the total exceeds the limit (WATCH6).
@@ -441,7 +448,7 @@ func (b *Board) updateLRU(c *Copy) {
 	}
 }
 
-// dropHistory frees the earlier states and the memo of c, unless a watcher may still need them.
+// dropHistory frees the earlier states of c and its memo (see SetMemo), unless a watcher may still need them.
 func (b *Board) dropHistory(c *Copy) {
 	if c.waiting > 0 {
 		return

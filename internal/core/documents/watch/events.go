@@ -1,5 +1,11 @@
 package watch
 
+// Events are not stored. When a copy changes, the Board only queues its items, each in the queue of its watcher. Next takes an
+// item from that queue, and derives the event by comparing the copy's state with the state that the item says its watcher has. A
+// slow watcher therefore skips states (WATCH5).
+//
+// A State has the document's content in Stored. That is nil if the document does not exist (Gone), or if only its rev is known.
+
 // Kind is the type of an Event.
 type Kind uint8
 
@@ -15,17 +21,17 @@ const (
 // Event is a notification for a watcher.
 type Event struct {
 	Kind    Kind
-	Name    string
+	Name    string // the watcher's name for the document
 	State   *State
-	Hash    string
-	From    *State
+	Hash    string // the hash of the content
+	From    *State // for Changes
 	FromRev uint64 // the rev under which the watcher knows From
 	Fresh   bool   // the state is known to be current
 	Cached  bool   // it is not Fresh, because a custom pager has not confirmed it
-	Since   int64
+	Since   int64  // for Reachability: in milliseconds on the caller's clock
 	Before  uint64 // for RolledBack: the versions between Before and After are lost
 	After   uint64
-	Memo    any  // State.Memo
+	Memo    any  // what the caller has derived from State for another watcher, or nil; see SetMemo
 	Shared  bool // other watchers will get the same state
 }
 
@@ -42,6 +48,7 @@ func (b *Board) queue(it *item) {
 	b.wake(it.w)
 }
 
+// wake adds w to the result of Woken, unless it is already there or is still calling Next.
 func (b *Board) wake(w *Watcher) {
 	if !w.woken {
 		w.woken = true
@@ -58,11 +65,14 @@ func (b *Board) Woken() []*Watcher {
 
 // Next returns the next event for w, if there is one.
 func (b *Board) Next(w *Watcher) (Event, bool) {
+	// A change of reachability comes first. w.unreachable counts the watcher's documents whose owners cannot be reached.
 	if unreachable := w.unreachable > 0; unreachable != w.toldUnreachable {
 		w.toldUnreachable = unreachable
 		return Event{Kind: Reachability, Fresh: !unreachable, Since: b.unreachableSince(w)}, true
 	}
 
+	// Examine the queued items until one has an event. When the queue is empty, unpark refills it with items that were waiting for
+	// a place in the read window.
 	for w.head < len(w.queue) || b.unpark(w) {
 		it := w.pop()
 		if !it.queued { // it was detached after it was queued
@@ -71,7 +81,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		it.queued = false
 		it.c.waiting--
 
-		if lost := it.pendingLoss; lost.after != 0 {
+		if lost := it.pendingLoss; lost.after != 0 { // a loss is waiting to be reported
 			it.pendingLoss = lostRange{}
 			it.reportedLoss = lost.after
 			b.queue(it) // the actual state follows in another event
@@ -79,7 +89,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		}
 
 		e, ok := b.eventFor(it)
-		if it.c.waiting == 0 {
+		if it.c.waiting == 0 { // no other watcher has this copy in its queue
 			b.dropHistory(it.c)
 			b.updateLRU(it.c)
 		}
@@ -88,7 +98,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 			return e, true
 		}
 	}
-	w.woken = false
+	w.woken = false // so that the next change wakes it again
 	return Event{}, false
 }
 
@@ -131,6 +141,8 @@ func (b *Board) SuspendIfIdle(w *Watcher) bool {
 // the check that the item's copy needs.
 func (b *Board) eventFor(it *item) (Event, bool) {
 	c, s := it.c, it.c.state
+	// The state is fresh for this watcher if the copy is up to date, and the watcher waits neither for the reply to a request that
+	// was sent after it joined, nor for a custom pager.
 	fresh := b.fresh(c) && !c.awaitsReply(it) && !it.awaitsPager()
 	if s == nil || c.stale {
 		b.requestRead(it)
@@ -140,10 +152,10 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 	if s == nil {
 		return Event{}, false
 	}
-	if s.Gone && it.awaitsPager() {
+	if s.Gone && it.awaitsPager() { // the cluster has not cached the document, but the pager may have it
 		return b.uncachedEvent(it)
 	}
-	// A state without content is delivered only if it is fresh, and so is any state for a watcher that asked for that.
+	// A state without content is delivered only if it is fresh, and so is any state for a watcher that asked for that (it.sync).
 	needsFresh := it.sync || s.Gone || s.Stored == nil
 	if needsFresh && !fresh {
 		return Event{}, false
@@ -159,6 +171,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 			e.State = &State{Rev: it.rev, Gone: true}
 			e.Memo = nil
 		}
+		// Record what the watcher now has.
 		it.rev = e.State.Rev
 		it.sameRev = 0
 		it.hasState = true
@@ -173,7 +186,8 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 		return Event{}, false // the watcher's state may be newer
 	}
 
-	// Send only the changes if the history still has the watcher's state.
+	// Send only the changes if the history still has the watcher's state. The watcher knows that state under it.rev, and
+	// it.sameRev is a later rev with the same content.
 	e.Kind = Whole
 	if it.hasContent() {
 		for _, old := range c.history {
@@ -190,6 +204,7 @@ func (b *Board) eventFor(it *item) (Event, bool) {
 		}
 	}
 
+	// Record what the watcher now has.
 	it.rev = s.Rev
 	it.sameRev = 0
 	it.hash = s.Hash

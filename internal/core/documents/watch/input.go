@@ -8,10 +8,20 @@ import (
 	"dmalloc/message"
 )
 
+// This file passes the replies of the cluster to the copies, and decides which reads and checks to send.
+//
+// Three log indexes say how current a Copy is. Its state includes all entries up to knownIndex, and at least one change of the entry
+// partialIndex. It is up to date once knownIndex reaches requiredIndex. A copy that is behind needs only a check, unless it is
+// stale, which means that the document is known to have changed. Then it needs a read.
+//
+// b.queue(it) makes Next examine an item, which may produce an event or request a read. In a row of the feed, Index is the log
+// entry, Before and Version are the document's revs before and after it, and Edit is the edit if the feed carries it.
+
 // Begin records that a company's feed starts at cursor. Every copy must be validated up to that index.
 func (b *Board) Begin(id message.CompanyID, cursor uint64) {
 	f := b.feed(id)
 	f.cursor = cursor
+	// Renewed fills these again, if a new leader has lost versions.
 	f.renewed = nil
 	f.gaps = nil
 	for _, c := range f.copies {
@@ -37,11 +47,12 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 	for i := range rows {
 		r := &rows[i]
 		lost := lostRange{r.Before, r.Version}
-		if len(r.Key) == 0 { // a row without a key describes a gap of the whole company
+		// A row without a key describes a gap: a range of versions, of any document, that an earlier leader may have lost.
+		if len(r.Key) == 0 {
 			f.gaps = append(f.gaps, lost)
 			continue
 		}
-		if r.Version == 0 { // its version has changed again since
+		if r.Version == 0 { // the document has changed again since it got its new version, so the range ends at the cursor
 			lost.after = f.cursor
 		}
 		f.renewed[string(r.Key)] = lost
@@ -61,7 +72,7 @@ func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
 		c.knownIndex = max(c.knownIndex, f.cursor)
 		for _, it := range c.items {
 			if it.rev == old || it.sameRev == old {
-				it.sameRev = next.Rev
+				it.sameRev = next.Rev // the watcher already has the content of this rev
 			}
 		}
 		b.setState(c, &next)
@@ -91,9 +102,10 @@ func (b *Board) reportLosses(f *feed) {
 		if c.state == nil || c.state.Gone {
 			continue
 		}
+		// c.acked is the rev of the caller's own last edit (see Acked). A range whose after is 0 means that nothing was lost.
 		written := f.loss(c.Key, c.acked)
 		if written.after != 0 {
-			c.acked = 0
+			c.acked = 0 // report it only once
 		}
 
 		for _, it := range c.items {
@@ -117,7 +129,7 @@ func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
 	}
 	c.acked = max(c.acked, rev)
 	if lost := b.feed(id).loss(key, rev); lost.after != 0 {
-		c.acked = 0
+		c.acked = 0 // so that reportLosses does not report it again
 		for _, it := range c.items {
 			it.pendingLoss = lost
 			b.queue(it)
@@ -146,7 +158,7 @@ func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint6
 	for i := range rows {
 		if c := b.copies[string(rows[i].Key)]; c != nil && c.Company == id {
 			b.applyChange(c, &rows[i])
-		} else if slots.IsRecord(rows[i].Key) { // not a document, but a company's record of which slots it has
+		} else if slots.IsRecord(rows[i].Key) { // not a document, but a company's record of which slots (groups of keys) it has
 			b.placementChanged(f, &rows[i])
 		}
 	}
@@ -170,7 +182,7 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 		}
 		return
 	}
-	if c.reading { // the reply may or may not include this change
+	if c.reading { // the reply may or may not include this change, so keep it for Got to apply afterward
 		if len(c.buffered) < maxBufferedChanges {
 			late := *r
 			late.Edit = bytes.Clone(r.Edit)
@@ -180,6 +192,7 @@ func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
 		return
 	}
 
+	// Compute the new state from the row, if that is possible.
 	var next *State
 	switch {
 	case r.Cause == message.CauseMoved: // a read will find its new company
@@ -224,7 +237,8 @@ func (b *Board) setState(c *Copy, next *State) {
 	b.account(c)
 }
 
-// awaitsReply reports whether it still needs the reply to a request that was sent after its watcher joined.
+// awaitsReply reports whether the item still needs the reply to a request that was sent after its watcher joined. A copy numbers its
+// reads and checks in c.requests, and c.answered is the number of the last one that was answered.
 func (c *Copy) awaitsReply(it *item) bool { return it.minRequest > c.answered }
 
 // fresh reports whether c is known to be up to date.
@@ -247,14 +261,14 @@ func (c *Copy) needsCheck() bool {
 		return false
 	}
 	behind := c.knownIndex < c.requiredIndex
-	replyAwaited := c.minRequest > c.answered
+	replyAwaited := c.minRequest > c.answered // an item or a custom pager requires a newer request than the last answered one
 	return behind || replyAwaited
 }
 
 // requestRead schedules a read for an item, or parks the item if its watcher's read window is full.
 func (b *Board) requestRead(it *item) {
 	w, c := it.w, it.c
-	if it.reading {
+	if it.reading { // it already has a place in the window
 		b.queueRead(c)
 		return
 	}
@@ -304,7 +318,7 @@ func (b *Board) Reads(id message.CompanyID, limit int) (all []*Copy) {
 // NeededIndex returns the log index that a read must reflect to bring the copy up to date.
 func (c *Copy) NeededIndex() uint64 { return max(c.knownIndex, c.partialIndex, c.requiredIndex) }
 
-// Got processes the result of a read that reflects the log exactly up to index.
+// Got processes the result of a read: s is the document's state as of exactly the log entry index.
 func (b *Board) Got(c *Copy, index uint64, s *State) {
 	c.reading = false
 	c.answered = c.requests // only one read is in flight at a time
@@ -312,12 +326,13 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 		return // nobody watches it any more
 	}
 
-	late := c.buffered
+	late := c.buffered // the changes that arrived during the read
 	c.buffered = nil
 	if index >= max(c.knownIndex, c.partialIndex) { // otherwise the replying owner lags behind what another one has reported
 		c.knownIndex = index
 		old := c.state
-		if s.Gone && old != nil && !old.isUnverified() { // the rev of a removal must be at least every earlier rev (WATCH1)
+		// The rev of a removal must be at least every earlier rev (WATCH1). A rev that a watcher has only claimed does not count.
+		if s.Gone && old != nil && !old.isUnverified() {
 			s.Rev = max(s.Rev, old.Rev)
 		}
 		changed := old == nil || old.Gone != s.Gone || old.Rev != s.Rev
@@ -327,7 +342,7 @@ func (b *Board) Got(c *Copy, index uint64, s *State) {
 	}
 
 	for i := range late {
-		b.applyChange(c, &late[i])
+		b.applyChange(c, &late[i]) // skips the changes that the reply already includes
 	}
 	if c.knownIndex >= c.requiredIndex {
 		c.stale = false
@@ -350,7 +365,8 @@ func (b *Board) Failed(c *Copy) {
 	}
 }
 
-// release frees an item's place in its watcher's read window.
+// release frees an item's place in its watcher's read window. It also updates the largest recent document size, from which window
+// computes the number of places.
 func (b *Board) release(it *item) {
 	if it.reading {
 		it.reading = false
@@ -387,7 +403,7 @@ func (b *Board) unpark(w *Watcher) bool {
 type Check struct {
 	Copy    *Copy
 	Rev     uint64
-	request uint64
+	request uint64 // its number among the copy's reads and checks
 }
 
 // checkedRev returns the Rev of a Check for the state.

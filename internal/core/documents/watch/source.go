@@ -2,6 +2,8 @@ package watch
 
 // In a namespace with a custom pager, the cluster only caches documents, and a user's program is their source. What the cluster
 // has is therefore not fresh until that pager has supplied the document (WATCH7).
+//
+// A copy numbers its reads and checks: c.requests is the last one sent, and c.answered the last one answered.
 
 // source says whether a custom pager has confirmed a copy.
 type source uint8
@@ -39,18 +41,20 @@ func (b *Board) PagerAnswered(key string, ok bool) {
 
 	c.source = next
 	if ok {
+		// The next request is the first that is sure to see the pager's version. minRequest makes queueCheck send it.
 		c.pagerRequest = c.requests + 1
 		c.minRequest = c.pagerRequest
 		b.queueCheck(c)
 	}
 	for _, it := range c.items {
-		b.queue(it)
+		b.queue(it) // its watcher may have an event now
 	}
 }
 
 // uncachedEvent tells a watcher that has nothing to show that the document is not cached, if the pager cannot supply it either. A
 // watcher that has a copy keeps it, because the document may still exist.
 func (b *Board) uncachedEvent(it *item) (Event, bool) {
+	// No event goes to a watcher that has a state, that wants only fresh events, or that has already been told.
 	wantsEvent := !it.hasState && !it.sync && !it.uncached
 	if it.c.source != unavailable || !wantsEvent || !b.fresh(it.c) {
 		return Event{}, false

@@ -8,7 +8,7 @@ import (
 // State is an immutable version of a document.
 type State struct {
 	Rev    uint64 // for a removed document: at least every earlier rev, and less than every future one
-	Gone   bool
+	Gone   bool   // the document does not exist
 	Hash   string // "" if only the rev is known
 	Stored []byte // the company's encoding; nil if the document is gone or only the rev is known
 	// Memo caches a value that the caller derives from the state once for all watchers. It is dropped when all of them have the
@@ -28,7 +28,8 @@ func Read(version uint64, stored []byte) (*State, error) {
 	return &State{Rev: version, Hash: document.Hash(&d.Document), Stored: stored}, nil
 }
 
-// merged returns the state after the edit in r, or nil if it cannot be computed from s. s may be nil.
+// merged returns the state after the edit in the feed's row r, or nil if it cannot be computed from s. s may be nil. The edit
+// turns the rev r.Before into r.Version.
 func (s *State) merged(r *message.FeedRow) *State {
 	var was []byte
 	if r.Before != 0 { // otherwise the edit creates the document
@@ -39,9 +40,11 @@ func (s *State) merged(r *message.FeedRow) *State {
 	}
 
 	next, report, err := document.Merge(was, r.Before, r.Edit)
-	if err != nil || next == nil {
+	if err != nil || next == nil { // next is nil if Merge takes the edit for a duplicate
 		return nil
 	}
+
+	// The merge's report has the new hash. Decoding the report requires the decoded edit.
 	e, err := document.ParseEdit(r.Edit)
 	if err != nil {
 		return nil
@@ -63,7 +66,8 @@ func (s *State) equal(other *State) bool {
 	return err == nil && err2 == nil && document.Equal(&a.Document, &b.Document)
 }
 
-// identifiedBy reports whether a watcher that knows only a hash is sure to have this state.
+// identifiedBy reports whether a watcher that knows only a hash is sure to have this state. Equal hashes are not enough, because
+// the hash of some documents does not depend on all of their content.
 func (s *State) identifiedBy(hash string) bool {
 	if hash != s.Hash || s.Stored == nil {
 		return false

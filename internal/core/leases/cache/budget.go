@@ -6,12 +6,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file keeps the cache within its memory budget, and has its statistics and its consistency check.
+
 // lruHeap is a min-heap of the evictable pages, ordered by last use. Readers update page.used without the lock, so a page's
 // heapKey may be out of date. Use times only increase, so a root whose key is current is the least recently used page.
 type lruHeap struct{ pages []*page }
 
 func (r *lruHeap) Len() int { return len(r.pages) }
 
+// Less orders pages by last use. The company and the page number break a tie, so that the order is deterministic.
 func (r *lruHeap) Less(i, j int) bool {
 	a, b := r.pages[i], r.pages[j]
 	if a.heapKey != b.heapKey {
@@ -43,6 +46,7 @@ func (r *lruHeap) Pop() any {
 	return p
 }
 
+// insert adds p, unless it is already in the heap. A page outside the heap has the heapIndex -1.
 func (r *lruHeap) insert(p *page) {
 	if p.heapIndex < 0 {
 		p.heapKey = p.used.Load()
@@ -64,6 +68,7 @@ func (r *lruHeap) oldest() *page {
 		if used == p.heapKey {
 			return p
 		}
+		// A reader has used the page since it was put in its place. Move it, and look at the new root.
 		p.heapKey = used
 		heap.Fix(r, 0)
 	}
@@ -73,12 +78,12 @@ func (r *lruHeap) oldest() *page {
 // makeRoom evicts clean pages until more bytes fit within the budget, and reports whether they fit (CACHE6).
 func (c *Cache) makeRoom(more uint64) bool {
 	for c.bytes+more > c.budget {
-		p := c.clean.oldest()
+		p := c.clean.oldest() // c.clean is the lruHeap
 		if p == nil {
 			return false
 		}
 		c.setImage(p, nil)
-		c.reconcile(p)
+		c.reconcile(p) // hides the page from readers, and takes it out of c.clean
 		c.evictions++
 	}
 	return true
@@ -93,7 +98,7 @@ func (c *Cache) SetBudget(bytes uint64) (pieces []DirtyRange) {
 	if c.makeRoom(0) { // evicting clean pages was enough
 		return nil
 	}
-	return c.flushExcess()
+	return c.flushExcess() // the least recently used dirty pages
 }
 
 // Stats describes the contents of a cache, and its activity since it was created.
@@ -122,7 +127,7 @@ func (c *Cache) Stats() Stats {
 			}
 		}
 	}
-	for i := range c.counts {
+	for i := range c.counts { // readers spread their counts over several counters
 		s.Hits += c.counts[i].hits.Load()
 		s.Misses += c.counts[i].misses.Load()
 	}
@@ -157,8 +162,8 @@ func (c *Cache) Check() error {
 
 // checkCompany verifies the leases and pages of one company, and adds their number and size to pages and bytes.
 func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
-	t := &c.tables[id]
-	seen := uint64(0) // pages that readers can see
+	t := &c.tables[id] // the radix tree in which readers look up images
+	seen := uint64(0)  // pages that readers can see
 	for i, h := range c.companies[id].leases {
 		if i > 0 && c.companies[id].leases[i-1].last >= h.first {
 			previous := c.companies[id].leases[i-1]
@@ -193,6 +198,7 @@ func (c *Cache) checkCompany(id message.CompanyID, pages, bytes *uint64) error {
 // brokenRule returns the name of an invariant that p violates, or "". p is stored as page n of lease h, and published is the image
 // that readers see of that page.
 func (c *Cache) brokenRule(h *heldLease, n uint64, p *page, published *image) string {
+	// Derive what must hold from the page's own state, as reconcile does. p.writes has the write-throughs in flight.
 	visible := p.image != nil && len(p.writes) == 0 && !h.closing
 	dirty := len(p.dirty) > 0 || len(p.flushing) > 0
 	evictable := visible && !dirty

@@ -23,27 +23,29 @@ const (
 
 // Cache holds a node's leases and the pages cached under them. Create one with New.
 type Cache struct {
-	tables     [message.MaxCompany + 1]table
-	useClock   atomic.Uint64 // logical clock for LRU order; each fill advances it
-	counts     [stripes]readCounter
-	leaseCount atomic.Int64 // readable without mu
+	tables     [message.MaxCompany + 1]table // for each company, the images that readers see, by page number
+	useClock   atomic.Uint64                 // logical clock for LRU order; each fill advances it
+	counts     [stripes]readCounter          // hits and misses, spread over several counters so that readers do not contend
+	leaseCount atomic.Int64                  // readable without mu
 
 	mu           sync.Mutex // guards everything below
 	companies    [message.MaxCompany + 1]company
 	budget       uint64  // limit of bytes
-	bytes        uint64  // size of the images and table nodes
+	bytes        uint64  // size of the images and of the nodes of tables
 	pages        uint64  // number of images
 	clean        lruHeap // the pages that may be evicted
 	activeWrites int     // between Begin and End
 	evictions    uint64
-	lost         uint64 // bytes
+	lost         uint64 // the dirty bytes that were discarded
 }
 
 // company holds this node's leases in one company.
 type company struct {
-	leases  []*heldLease        // sorted by page; they do not overlap
-	floors  []floor             // sorted by token
-	floor   uint64              // tokens up to this one are forbidden for all pages
+	leases []*heldLease // sorted by page; they do not overlap
+	floors []floor      // sorted by token
+	floor  uint64       // tokens up to this one are forbidden for all pages
+
+	// A fill notes version when it begins, and is discarded if changed has a higher one for its page when it ends (CACHE5).
 	version uint64              // incremented on every change to a page (LEASE17)
 	changed [changeSlots]uint64 // indexed by page number modulo changeSlots: version of the last change
 
@@ -56,9 +58,9 @@ type floor struct{ first, last, token uint64 }
 // heldLease is a lease that this node holds, with its cached pages.
 type heldLease struct {
 	lease         message.Lease
-	first, last   uint64        // page numbers, inclusive
-	until         time.Duration // when the holder must stop using it (LEASE11)
-	pages         map[uint64]*page
+	first, last   uint64           // page numbers, inclusive
+	until         time.Duration    // when the holder must stop using it (LEASE11)
+	pages         map[uint64]*page // by page number
 	dirty         map[uint64]*page // pages with bytes that are dirty or being flushed
 	closing       bool             // used only for flushing
 	gone          bool             // dropped; not used at all
@@ -77,7 +79,7 @@ type page struct {
 	used      atomic.Uint64 // useClock at the last use
 	lease     *heldLease
 	image     *image   // nil if no bytes are cached; visible to readers as CACHE1 allows
-	writes    []*Write // in flight
+	writes    []*Write // the write-throughs in flight
 	invalid   bool     // the contents will be unknown once the writes have ended
 	inDoubt   bool     // a write may still be applied at any time until the lease ends
 	dirty     spans    // buffered, and not yet being flushed
@@ -138,7 +140,8 @@ func (co *company) markChanged(n uint64) {
 }
 
 // forbid prevents token and lower tokens from being used again for pages first to last (CACHE7). If there are too many floors,
-// the lowest one is extended to all pages. Tokens increase, so the only additional grants that this rejects are long overdue.
+// the lowest one is extended to all pages: it becomes co.floor. Tokens increase, so the only additional grants that this rejects
+// are long overdue.
 func (co *company) forbid(first, last, token uint64) {
 	if token <= co.floor {
 		return
@@ -210,8 +213,8 @@ func (c *Cache) hide(p *page) { c.publish(p, nil) }
 
 // publish makes im, which may be nil, the image that readers see of p.
 func (c *Cache) publish(p *page, im *image) {
-	grown := c.tables[p.lease.lease.Company].set(p.number, im)
-	c.bytes += uint64(grown * nodeBytes) // unsigned wraparound makes a negative value subtract
+	grown := c.tables[p.lease.lease.Company].set(p.number, im) // the change in the number of the table's nodes
+	c.bytes += uint64(grown * nodeBytes)                       // unsigned wraparound makes a negative value subtract
 }
 
 // reconcile updates everything that derives from the state of p: its visibility to readers (CACHE1), whether it is evictable
@@ -250,7 +253,7 @@ func (h *heldLease) address(n uint64) uint64 {
 
 // recordLost merges lost spans into Ranges for the caller, and adds them to the count of lost bytes.
 func (c *Cache) recordLost(all []span) (out []Range) {
-	for _, x := range join(all) {
+	for _, x := range join(all) { // join sorts them, and merges those that touch
 		out = append(out, Range{message.Addr(x.from), x.to - x.from})
 		c.lost += x.to - x.from
 	}

@@ -28,8 +28,8 @@ type Extent struct {
 // BeginFill starts a fill of the pages of a range. It fails if no single usable lease covers them all, or if a write to one of them is
 // in flight. The caller must send the READ after BeginFill returns, so that the reply is at least as new as the lease.
 func (c *Cache) BeginFill(a message.Addr, size uint64) (Fill, bool) {
-	company, first, last, ok := bounds(a, size)
-	if !ok || last-first >= maxPages {
+	company, first, last, ok := bounds(a, size) // first and last are page numbers
+	if !ok || last-first >= maxPages {          // an invalid range, or more than one READ can carry
 		return Fill{}, false
 	}
 
@@ -82,7 +82,7 @@ func (c *Cache) EndFill(f Fill, a message.Addr, bytes []byte, live []Extent) boo
 		return false
 	}
 
-	c.useClock.Add(1)
+	c.useClock.Add(1) // the filled pages become the most recently used ones
 	for n := first; n <= last; n++ {
 		if !c.fill(f, n, uint64(a), bytes, live) {
 			ok = false
@@ -95,6 +95,7 @@ func (c *Cache) EndFill(f Fill, a message.Addr, bytes []byte, live []Extent) boo
 func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	h := f.lease
 	p := h.pages[n]
+	// changed has the company's version at the last change of each page. Several pages share an element.
 	changedSinceBegin := c.companies[h.lease.Company].changed[n%changeSlots] > f.version
 	if changedSinceBegin || (p != nil && p.mayChange()) {
 		return false // the fetched bytes may be out of date (LEASE17)
@@ -111,6 +112,7 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 		return false
 	}
 
+	// Make room for the growth. c.clean holds the pages that may be evicted.
 	more := im.cost()
 	if old != nil {
 		c.clean.remove(p) // makeRoom must not evict this page
@@ -118,12 +120,13 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 	}
 	if !c.makeRoom(more + 2*nodeBytes) { // the table may need a new branch and a new leaf
 		if p != nil {
-			c.reconcile(p)
+			c.reconcile(p) // puts the page back into c.clean
 		}
 		return false
 	}
 
-	p = h.entry(n)
+	// Install and publish the image.
+	p = h.entry(n) // creates the page if it is new
 	p.used.Store(c.useClock.Load())
 	im.lease = h
 	im.page = p
@@ -135,6 +138,8 @@ func (c *Cache) fill(f Fill, n, at uint64, bytes []byte, live []Extent) bool {
 // merged returns a copy of old, which may be nil, with the fetched bytes added where old has none. x is the address range of
 // bytes, and only the parts of it that are in the live blocks are added. merged returns nil if the live blocks conflict with old
 // or overlap each other.
+//
+// The segments of an image are the ranges in which it has valid bytes. Each belongs to one block.
 func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	im := &image{data: new(data)}
 	var have []segment
@@ -147,7 +152,7 @@ func merged(old *image, x span, bytes []byte, live []Extent) *image {
 	all := slices.Clone(have)
 	for _, e := range live {
 		part := span{max(x.from, uint64(e.Address)), min(x.to, uint64(e.Address)+e.Size)}
-		if e.Size > message.WindowSize || part.from >= part.to {
+		if e.Size > message.WindowSize || part.from >= part.to { // the block's size is impossible, or it is outside x
 			continue
 		}
 		gaps := spans{part}

@@ -16,6 +16,9 @@ import (
 //
 // Messages can overtake each other, so a REVOKE may arrive before the grant of the same lease. The cache therefore remembers the
 // tokens of ended leases (company.forbid), and Granted rejects a lease with such a token.
+//
+// Whoever changes the state of a page then calls c.reconcile, which publishes or hides the page accordingly, and updates the
+// lease's set of dirty pages.
 
 const (
 	driftDivisor = 100                   // the holder gives up 1/100 of a lease's length, to allow for clock drift
@@ -103,7 +106,7 @@ func (c *Cache) inherit(h, o *heldLease) {
 		p := o.pages[n]
 		dirty := len(p.dirty) > 0 || len(p.flushing) > 0
 		contentsKnown := p.image != nil && len(p.writes) == 0
-		if !contentsKnown || (dirty && !h.absorbs()) {
+		if !contentsKnown || (dirty && !h.absorbs()) { // the page stays with o, and is dropped with it
 			continue
 		}
 
@@ -149,7 +152,8 @@ func (c *Cache) drop(h *heldLease) (lost []span) {
 	return lost
 }
 
-// beginClose marks a lease as closing, and returns the pieces to flush. It drops the lease if nothing is dirty.
+// beginClose marks a lease as closing, discards its clean pages, and returns the pieces to flush. It drops the lease if nothing is
+// dirty.
 func (c *Cache) beginClose(h *heldLease) []DirtyRange {
 	h.closing = true
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {
@@ -296,7 +300,7 @@ func (c *Cache) Held(now time.Duration) (all []message.Lease) {
 	return all
 }
 
-// Any reports whether the node holds any lease. It takes no lock, because there usually is none.
+// Any reports whether the node holds any lease. It takes no lock, because a node usually holds no lease.
 func (c *Cache) Any() bool { return c.leaseCount.Load() > 0 }
 
 // At returns the usable lease that covers address a.

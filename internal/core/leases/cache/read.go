@@ -7,6 +7,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the lock-free path of a read. c.tables has the published images of each company's pages. im.find returns the range
+// of valid bytes in an image that contains the wanted ones, if there is one; such a range belongs to a single block.
+
 // maxPages is the most pages that one read or write can touch.
 const maxPages = message.MaxData/message.PageSize + 1
 
@@ -46,7 +49,7 @@ func (c *Cache) Read(a message.Addr, txn message.Txn, p []byte, now Clock) bool 
 		ok = c.readMany(company, first, last, a, txn, p, now)
 	}
 
-	count := &c.counts[stripe(p)]
+	count := &c.counts[stripe(p)] // one of several counters, so that concurrent readers do not contend
 	if ok {
 		count.hits.Add(1)
 	} else {
@@ -89,7 +92,7 @@ func (c *Cache) readMany(
 	now Clock,
 ) bool {
 	t := &c.tables[company]
-	var array [maxPages]*image
+	var array [maxPages]*image // on the stack, so that Read does not allocate
 	seen := array[:last-first+1]
 	if !t.copyPages(seen, first, a, txn, p) || !t.unchanged(seen, first) {
 		return false
@@ -144,8 +147,8 @@ func (t *table) unchanged(seen []*image, first uint64) bool {
 	return true
 }
 
-// touch records a use of p. Only fills advance useClock, so most reads store nothing here, and readers do not contend for the CPU
-// cache line.
+// touch records a use of p, for the LRU order. useClock is a counter, not a time. Only fills advance it, so most reads store nothing
+// here, and readers do not contend for the CPU cache line.
 func (c *Cache) touch(p *page) {
 	if now := c.useClock.Load(); p.used.Load() != now {
 		p.used.Store(now)

@@ -42,7 +42,7 @@ func (c *Cache) ReadyToRequest(q *LeaseRequest) (pieces []DirtyRange, ready bool
 	ready = true
 	for _, h := range c.companies[q.company].overlapping(q.first, q.last) {
 		pieces = append(pieces, c.flushRange(h, q.first, q.last)...)
-		ready = ready && h.unwritten(q.first, q.last) == 0
+		ready = ready && h.unwritten(q.first, q.last) == 0 // also counts flushes that were already in flight
 	}
 	return pieces, ready
 }

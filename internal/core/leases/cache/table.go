@@ -19,16 +19,16 @@ type data [message.PageSize]byte
 // image is an immutable version of a page, as readers see it (CACHE2).
 type image struct {
 	data     *data
-	segments []segment // sorted and disjoint; adjacent segments of one block are merged
-	lease    *heldLease
-	page     *page
+	segments []segment  // sorted and disjoint; adjacent segments of one block are merged
+	lease    *heldLease // the lease under which it is cached; readers check its expiry
+	page     *page      // readers record their use in it
 }
 
 // segment is a range of an image that holds valid bytes of one live block. Reads are served only from segments.
 type segment struct {
-	from, to uint64 // addresses
-	block    message.Addr
-	txn      message.Txn
+	from, to uint64       // addresses
+	block    message.Addr // the block's first address
+	txn      message.Txn  // zero, unless the block is a part of an allocation that spans companies
 }
 
 // continues reports whether s starts where previous ends, and belongs to the same block.
@@ -116,6 +116,7 @@ func (t *table) set(n uint64, im *image) (grown int) {
 		grown++
 	}
 
+	// Store the image, and count the leaf's images.
 	old := l.images[n%fanout].Load()
 	if old == im {
 		return grown
@@ -128,6 +129,7 @@ func (t *table) set(n uint64, im *image) (grown int) {
 		l.count--
 	}
 
+	// Unlink the nodes that have become empty.
 	if l.count == 0 {
 		leafSlot.Store(nil)
 		b.count--

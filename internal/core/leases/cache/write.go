@@ -7,6 +7,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file handles write-through: a write that goes to the company's log before it changes the cache. Begin adds the write to
+// p.writes of each of its pages, and End removes it. c.reconcile hides a page from readers while it has such a write, and
+// publishes it again afterward. co.markChanged makes the fills of a page that are in flight fail (CACHE5).
+
 // Outcome is the result of a write or flush that was sent to the log.
 type Outcome uint8
 
@@ -20,8 +24,8 @@ const (
 // Write is a WRITE, CAS or ADD that goes through the log under a lease. Its pages are hidden from readers until End.
 type Write struct {
 	Token    uint64
-	lease    *heldLease
-	from, to uint64
+	lease    *heldLease // nil after End
+	from, to uint64     // the addresses [from, to)
 }
 
 // Begin starts a write-through of size bytes at a. The caller must first flush the returned pieces, then send the message with
@@ -64,7 +68,8 @@ func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write,
 	for n := first; n <= last; n++ {
 		p := h.entry(n)
 		for _, other := range p.writes {
-			// The holder cannot tell in which order the log applies overlapping writes.
+			// The holder cannot tell in which order the log applies overlapping writes. So it marks the page as invalid, and End
+			// discards its contents after the last of them.
 			overlaps := w.from < other.to && other.from < w.to
 			p.invalid = p.invalid || overlaps
 		}
@@ -87,7 +92,7 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	}
 	w.lease = nil
 	c.activeWrites--
-	if h.gone {
+	if h.gone { // the lease has been dropped meanwhile, with all of its pages
 		return nil
 	}
 	if outcome == Fenced {
@@ -97,6 +102,8 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 	if outcome == Written && uint64(len(bytes)) != w.to-w.from {
 		outcome = Unknown // the write was applied, but the cache cannot tell what it left behind
 	}
+
+	// Take the write off each of its pages, and apply its outcome there.
 	var lost []span
 	co := &c.companies[h.lease.Company]
 	base := uint64(h.lease.Company.Base())
@@ -115,7 +122,7 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 		case Written:
 			c.overlay(p, w.from, bytes)
 		case Unknown:
-			p.invalid, p.inDoubt = true, true
+			p.invalid, p.inDoubt = true, true // inDoubt keeps the page from being filled again under this lease
 		}
 		if p.invalid && len(p.writes) == 0 {
 			lost = append(lost, c.invalidate(p)...)
@@ -129,14 +136,14 @@ func (c *Cache) End(w *Write, outcome Outcome, bytes []byte) []Range {
 		}
 	}
 
-	c.dropIfClean(h)
-	c.makeRoom(0) // pages may have become evictable while the cache was over its budget
+	c.dropIfClean(h) // a closing lease ends once it has nothing left to flush
+	c.makeRoom(0)    // pages may have become evictable while the cache was over its budget
 	return c.recordLost(lost)
 }
 
 // overlay replaces the image of p with a copy that includes the part of a write that falls within the page.
 func (c *Cache) overlay(p *page, at uint64, bytes []byte) {
-	if p.image == nil {
+	if p.image == nil { // the page is not cached
 		return
 	}
 	start := p.lease.address(p.number)
@@ -162,7 +169,7 @@ func WrittenBytes(m, reply *message.Message) []byte {
 	switch {
 	case m.Op == message.WRITE:
 		return m.Data
-	case m.Op == message.ADD:
+	case m.Op == message.ADD: // the reply has the word's old value, and m.Value is the addend
 		return binary.LittleEndian.AppendUint64(nil, reply.WordReply().Old+m.Value)
 	case reply.WordReply().Changed: // a CAS that swapped
 		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)

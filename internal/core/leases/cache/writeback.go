@@ -10,6 +10,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file handles write-back. Buffer changes only the cache, and adds the written range to p.dirty of each page. A flush moves
+// those ranges to p.flushing, and returns their bytes as pieces, which the caller sends. Flushed then removes them from p.flushing.
+// p.writes is something else: the page's write-throughs in flight (write.go). After each change, c.reconcile publishes the page
+// if readers may see it, and updates h.dirty, the lease's pages that have dirty or flushing bytes.
+
 // BufferResult is the result of an attempt to buffer a write in the cache.
 type BufferResult uint8
 
@@ -44,7 +49,8 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 	if h == nil || h.lease.Token > index {
 		return NotBuffered
 	}
-	absorbsWrites := h.absorbs() && !h.maybeReplaced && !co.requested(first, last) // CACHE9
+	// A LEASE request that is in flight, or whose outcome is unknown, may already have ended this lease (CACHE9).
+	absorbsWrites := h.absorbs() && !h.maybeReplaced && !co.requested(first, last)
 	if !absorbsWrites || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
 		return NotBuffered
 	}
@@ -56,8 +62,8 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 	}
 	for n := first; n <= last; n++ {
 		p := h.pages[n]
-		co.markChanged(n)
-		c.overlay(p, uint64(a), bytes)
+		co.markChanged(n)              // a fill in flight now has outdated bytes (CACHE5)
+		c.overlay(p, uint64(a), bytes) // gives the page a new image with the written bytes
 		start := h.address(n)
 		from := max(uint64(a), start)
 		to := min(uint64(a)+uint64(len(bytes)), start+message.PageSize)
@@ -68,7 +74,7 @@ func (c *Cache) BufferIfLeasedBy(index uint64, a message.Addr, txn message.Txn, 
 		c.reconcile(h.pages[n])
 	}
 
-	if now() >= h.until {
+	if now() >= h.until { // read the clock again, because the process may have been paused since the first check
 		return Late
 	}
 	return Buffered
@@ -184,11 +190,12 @@ func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []DirtyRang
 func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
 	var block message.Addr // the block that the last piece belongs to
 	for _, p := range chosen {
-		if len(p.dirty) == 0 || len(p.flushing) > 0 {
+		if len(p.dirty) == 0 || len(p.flushing) > 0 { // a page has only one flush at a time (CACHE8)
 			continue
 		}
-		// A piece is sent as one WRITE, which must stay within one block. So split each dirty span at the ends of the segments,
-		// and append a part to the last piece only if it continues that piece in the same block.
+		// A piece is sent as one WRITE, which must stay within one block. Each segment of the image belongs to one block. So split
+		// each dirty span at the ends of the segments, and append a part to the last piece only if it continues that piece in the
+		// same block.
 		for _, x := range p.dirty {
 			for x.from < x.to {
 				k := p.image.at(x.from)
@@ -234,7 +241,7 @@ func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 	if h == nil || len(x.Data) == 0 {
 		return nil
 	}
-	if h.gone {
+	if h.gone { // the lease was dropped during the flush, so bytes that were not written cannot be tried again under it
 		if outcome == Written {
 			return nil
 		}
@@ -244,6 +251,7 @@ func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 		return c.recordLost(append(c.drop(h), x.span()))
 	}
 
+	// The outcome is Written or Refused. End the flush in each page of the piece.
 	var lost []span
 	co := &c.companies[h.lease.Company]
 	all := x.span()
@@ -267,8 +275,8 @@ func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 		c.reconcile(p)
 	}
 
-	c.dropIfClean(h)
-	c.makeRoom(0) // pages may have become evictable while the cache was over its budget
+	c.dropIfClean(h) // a closing lease ends once it has nothing left to flush
+	c.makeRoom(0)    // pages may have become evictable while the cache was over its budget
 	return c.recordLost(lost)
 }
 
@@ -311,7 +319,7 @@ func (c *Cache) flushExcess() (pieces []DirtyRange) {
 			for _, p := range h.dirty {
 				if p.image != nil && len(p.flushing) == 0 && len(p.writes) == 0 {
 					all = append(all, p)
-					sum += p.image.cost() + nodeBytes
+					sum += p.image.cost() + nodeBytes // allows for one node of the radix tree per page
 				}
 			}
 		}
@@ -358,7 +366,7 @@ func (c *Cache) Next() (at time.Duration, ok bool) {
 			if h.closing {
 				continue
 			}
-			deadline := h.until
+			deadline := h.until // a lease with dirty bytes needs attention earlier, to flush them
 			for _, p := range h.dirty {
 				if len(p.dirty) > 0 {
 					deadline = h.flushAt()

@@ -60,6 +60,12 @@ type Out struct {
 	Slot    int
 }
 
+// The blocks of a run are handed out in order, so a few indexes describe its state:
+//
+//	0 ────────── claimed ────────── handed ──────── end ──────────── len(blocks)
+//	  handed out,        handed out,         open        reserved,
+//	  and claimed        not claimed                     not open
+
 // reservation is the node's state of one run. Its counters are indexes into blocks.
 type reservation struct {
 	company        message.CompanyID
@@ -75,10 +81,11 @@ type reservation struct {
 	unclaimedSince time.Duration // when the oldest unclaimed block was handed out
 	retryAt        time.Duration // no request is sent before this time
 	mustClose      bool          // claim the blocks handed out and close the rest, without delay
-	closedAt       time.Duration // when the run was last closed; -1 if never
+	closedAt       time.Duration // when the run was last closed, or -1; only a request after that opens it again
 	settling       bool          // the run is being returned, and hands out no more blocks
 }
 
+// left returns the number of blocks that have not been handed out.
 func (r *reservation) left() int { return len(r.blocks) - r.handed }
 
 // sizeClass holds the runs of one block size, in the order in which they are used.
@@ -88,9 +95,9 @@ type sizeClass struct {
 	lastTake  time.Duration // when a block was last requested
 	used      bool          // a block has been requested
 	burst     bool          // the last two requests were less than Burst apart
-	inFlight  bool          // a Run is in flight
-	mustClose bool          // close that run as soon as it arrives
-	retryAt   time.Duration // no Run is sent before this time
+	inFlight  bool          // a request for a new run (an Ask of the kind Run) is in flight
+	mustClose bool          // close that new run as soon as it arrives; CloseAll sets it
+	retryAt   time.Duration // no new run is requested before this time
 }
 
 // Pool holds the runs of a node.
@@ -127,14 +134,14 @@ func (pool *Pool) Take(size uint64, now time.Duration) (out Out, ok, kick bool) 
 		if r.settling || r.handed >= r.end {
 			continue
 		}
-		if r.handed == r.claimed {
+		if r.handed == r.claimed { // this is the first unclaimed block, so a Claim will be due after claimInterval
 			r.unclaimedSince = now
 			kick = true
 		}
 		a := r.blocks[r.handed]
 		r.handed++
 
-		// Due opens more blocks, or reserves the next run, at these thresholds.
+		// Due opens more blocks, or reserves the next run, at these thresholds. A run has at most MaxOpen open blocks.
 		open := r.end - r.handed
 		if open == message.MaxOpen/2 || open == 0 || r.left() == pool.runLength/4 {
 			kick = true
@@ -188,15 +195,15 @@ func (pool *Pool) sorted() []*sizeClass {
 // Due returns the requests to send now, and the time until another can become due without a new event.
 func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	wait = idleTimeout
-	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) }
+	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) } // shortens wait so that it ends by t
 	if pool.ended {
 		return nil, wait
 	}
 
 	for _, c := range pool.sorted() {
-		busy := c.used && now-c.lastTake < Burst // the size was requested recently
+		busy := c.used && now-c.lastTake < Burst // the last request was recent; c.burst also requires one shortly before it
 		left := 0                                // blocks that the runs can still hand out
-		first := true                            // all earlier runs are used up
+		first := true                            // all runs before r are used up, so r is the one that Take needs
 		for _, r := range c.runs {
 			if r.settling {
 				continue
@@ -216,7 +223,7 @@ func (pool *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 		}
 
 		if busy {
-			wakeAt(c.lastTake + Burst)
+			wakeAt(c.lastTake + Burst) // the size is idle from then on, and its runs must be closed
 		}
 
 		// Reserve another run if the size is in demand and its runs are nearly used up.
@@ -245,6 +252,7 @@ func (pool *Pool) dueForRun(
 	now time.Duration,
 	wakeAt func(time.Duration),
 ) (Ask, bool) {
+	// claim returns a Claim that reports the blocks handed out, and leaves those below end open.
 	claim := func(end int) (Ask, bool) {
 		r.maxEnd = max(r.maxEnd, end)
 		r.claims++
@@ -282,6 +290,7 @@ func (pool *Pool) dueForRun(
 	return Ask{}, false
 }
 
+// freeSlot returns the index of an unused record of the caller's file, or -1 if the node already has MaxRuns runs.
 func (pool *Pool) freeSlot() int { return slices.Index(pool.slots[:], false) }
 
 // find returns the run with the given company and number and its class, or nil if the run has been dropped.
@@ -314,7 +323,7 @@ func (pool *Pool) DropGeneration(company message.CompanyID, first uint64) {
 }
 
 // Gave records the result of a Run request. g is nil if the request was rejected or got no reply, and full means that no company
-// had space. Gave returns false if the run is no longer wanted.
+// had space. Gave returns false if the pool no longer expects the run, as after End.
 func (pool *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 	c := pool.classes[a.Size]
 	if c == nil || !c.inFlight {
@@ -332,6 +341,7 @@ func (pool *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 		return true
 	}
 
+	// Cut the pieces into blocks. A block's footprint is its size with padding.
 	footprint := message.Addr(block.Footprint(a.Size))
 	r := &reservation{company: g.Company, number: g.Number, slot: slot, mustClose: c.mustClose, closedAt: -1}
 	c.mustClose = false
@@ -341,7 +351,7 @@ func (pool *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 		}
 	}
 
-	r.end = min(int(min(g.End, message.MaxRun)), len(r.blocks))
+	r.end = min(int(min(g.End, message.MaxRun)), len(r.blocks)) // the inner min keeps the conversion from overflowing
 	r.maxEnd = r.end
 	if len(r.blocks) <= pool.runLength/2 { // space is short, so another request would not get more
 		c.retryAt = now + fullBackoff
@@ -350,7 +360,8 @@ func (pool *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 	return true
 }
 
-// pendingSlot returns a slot that is reserved for a Run in flight.
+// pendingSlot returns a slot that Due has reserved for a Run in flight: one that is taken, but belongs to no run. Such slots are
+// interchangeable.
 func (pool *Pool) pendingSlot() int {
 	used := [MaxRuns]bool{}
 	for _, c := range pool.classes {
@@ -370,9 +381,9 @@ func (pool *Pool) pendingSlot() int {
 type Outcome uint8
 
 const (
-	Did     Outcome = iota
-	Unknown         // no reply, or a temporary rejection; the request is retried
-	Fenced          // the company no longer has this run for this session
+	Did     Outcome = iota // the company has applied the request
+	Unknown                // no reply, or a temporary rejection; the request is retried
+	Fenced                 // the company no longer has this run for this session
 )
 
 // Done records the result of a Claim or Settle. For a Claim, end is the index below which the company now has blocks open.
@@ -406,7 +417,7 @@ func (pool *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, no
 		// The Claim kept open at least the blocks that could be handed out when it was sent.
 		r.end = max(r.handed, r.maxEnd)
 	}
-	if r.claimed == len(r.blocks) {
+	if r.claimed == len(r.blocks) { // all blocks are claimed, so there is nothing to settle
 		pool.drop(c, r)
 	}
 }

@@ -21,22 +21,22 @@ type Collector struct {
 	// Fresh is how many milliseconds a node counts as alive after a report (PICTURE3).
 	Fresh     int64
 	nodes     map[message.NodeID]*nodeReport
-	processes map[message.NodeID]string
-	control   bool // a launcher manages the nodes
+	processes map[message.NodeID]string // the state of each node's process, according to the launcher
+	control   bool                      // a launcher manages the nodes
 	faults    []health.Fault
-	ballots   map[message.CompanyID]*ballot
-	states    map[message.NodeID]stateSince
-	lost      map[message.CompanyID]int64 // for each leaderless company, when it lost its leader
-	known     bool                        // State has been called before
-	memory    health.Memory
+	ballots   map[message.CompanyID]*ballot // the latest election of each company
+	states    map[message.NodeID]stateSince // as of the last call of State
+	lost      map[message.CompanyID]int64   // for each leaderless company, when it lost its leader
+	known     bool                          // State has been called before
+	memory    health.Memory                 // the cache that health.Evaluate keeps between calls
 }
 
 // nodeReport is a node's latest report.
 type nodeReport struct {
 	status  message.NodeStatus
 	clock   health.Clock
-	at      int64
-	work    []message.Work
+	at      int64          // when the report arrived
+	work    []message.Work // the node's load, by kind of request
 	changes map[message.CompanyID]changeRate
 }
 
@@ -49,7 +49,7 @@ type changeRate struct {
 
 // ballot is an election in progress, reconstructed from its votes.
 type ballot struct {
-	Votes
+	Votes   // the tally; its Asks is the candidate
 	preVote bool
 	asked   bool  // the candidacy is confirmed by a request or a grant; a refusal proves nothing, because it has the voter's term
 	at      int64 // when the last vote arrived
@@ -75,6 +75,9 @@ func (col *Collector) Hear(now int64, p message.Pulse, clock health.Clock) {
 		work:    p.Work,
 		changes: map[message.CompanyID]changeRate{},
 	}
+
+	// Measure each replica's rate of changes. r.Changes is a running total. The last rate stands until rateWindowMS has passed, and
+	// the measurement starts over if the total has gone down.
 	before := col.nodes[p.ID]
 	for _, r := range p.Replicas {
 		c := changeRate{total: r.Changes, at: now}
@@ -125,6 +128,7 @@ func (col *Collector) vote(now int64, v message.Vote) {
 		r.Votes = noVotesYet(v)
 	}
 
+	// Count v only if it belongs to the ballot's campaign. A refusal has the voter's term, so its term may differ.
 	sameCampaign := v.For == r.Asks && v.Trial == r.preVote // Asks is the ballot's candidate
 	grantInOtherTerm := v.Yes && v.Term != r.Term
 	if !sameCampaign || grantInOtherTerm {
@@ -136,6 +140,7 @@ func (col *Collector) vote(now int64, v message.Vote) {
 		return
 	}
 
+	// The voter's latest answer replaces an earlier one.
 	without := func(all []message.NodeID) []message.NodeID {
 		return slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return n == v.By })
 	}
@@ -167,9 +172,9 @@ func (b *ballot) hasRival(v message.Vote) bool {
 	return sameRound && v.For != b.Asks && v.For == v.By
 }
 
-// underWay reports whether the ballot's candidate, which has the given status, may still be asking for votes. It has stopped if
-// it has reached a higher term, or knows a leader in the ballot's term. A pre-vote is also over once the candidate has reached
-// the ballot's term, because a pre-candidate's own term is below the one that it asks for.
+// underWay reports whether the ballot's candidate (b.Asks), which has the given status, may still be asking for votes. It has
+// stopped if it has reached a higher term, or knows a leader in the ballot's term. A pre-vote is also over once the candidate has
+// reached the ballot's term, because a pre-candidate's own term is below the one that it asks for.
 func (b *ballot) underWay(c health.Company, candidate message.NodeStatus) bool {
 	isVoter := slices.Contains(c.Owners, b.Asks) && !slices.Contains(c.Missing, b.Asks) // a replaced owner may still campaign
 	hasMovedOn := func(r message.ReplicaStatus) bool {
@@ -179,7 +184,7 @@ func (b *ballot) underWay(c health.Company, candidate message.NodeStatus) bool {
 	return b.asked && isVoter && !slices.ContainsFunc(candidate.Replicas, hasMovedOn)
 }
 
-// State builds the state at the time now.
+// State builds the state at the time now. It gathers the reports into a View, from which Make builds the State.
 func (col *Collector) State(now int64, d *message.Directory) State {
 	v := View{
 		AtMS:    now,
@@ -195,6 +200,7 @@ func (col *Collector) State(now int64, d *message.Directory) State {
 	v.Statuses = map[message.NodeID]message.NodeStatus{}
 	v.Clocks = map[message.NodeID]health.Clock{}
 
+	// Use only the reports that are recent enough. The work of the kind "all" includes that of the kind "register".
 	for id, w := range col.nodes {
 		if now-w.at > col.Fresh {
 			continue
@@ -213,6 +219,7 @@ func (col *Collector) State(now int64, d *message.Directory) State {
 		}
 	}
 
+	// A company with a leader shows its rate of changes, and one without shows its election, if one is under way.
 	v.Report = health.Evaluate(v.View)
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil {
@@ -242,7 +249,7 @@ func (col *Collector) setSince(now int64, s *State, v View) {
 		x, ok := col.states[n.ID]
 		if !ok || x.state != n.State {
 			x = stateSince{n.State, now}
-			if !ok {
+			if !ok { // the node is new to the Collector, and may have been in this state for a while
 				x.at = v.stateStart(*n)
 			}
 		}
@@ -258,7 +265,7 @@ func (col *Collector) setSince(now int64, s *State, v View) {
 		at, ok := col.lost[c.ID]
 		if !ok {
 			at = now
-			if !col.known {
+			if !col.known { // in the first State, the leader may have been lost long ago
 				at = v.leaderlessSince(c.ID)
 			}
 		}
@@ -276,6 +283,7 @@ func (v View) stateStart(n Node) int64 {
 		return v.AtMS - status.UptimeMS
 	}
 
+	// Otherwise, take the longest time for which another node's failure detector has considered it dead.
 	var longest int64
 	for id, status := range v.Statuses {
 		for _, b := range status.Detector {
@@ -292,7 +300,7 @@ func (v View) stateStart(n Node) int64 {
 
 // leaderlessSince returns the time since which a company's serving owners have known no leader.
 func (v View) leaderlessSince(c message.CompanyID) int64 {
-	shortest := int64(-1)
+	shortest := int64(-1) // the least time for which an owner has known no leader; r.SinceMS is such a duration
 	for _, status := range v.Statuses {
 		for _, r := range status.Replicas {
 			if r.Company == c && r.Leader == nil && (shortest < 0 || r.SinceMS < shortest) {

@@ -18,6 +18,7 @@ var keyed = []string{"nodes", "companies", "events"}
 // Diff returns the changes from before to after as a JSON merge patch (RFC 7386), except that the lists in keyed are patched per
 // element. It returns {} if nothing has changed.
 func Diff(before, after State) ([]byte, error) {
+	// Drop the unchanged elements first. That only saves time, because they would not appear in the patch.
 	nodeID := func(n Node) uint64 { return uint64(n.ID) }
 	companyID := func(c Company) uint64 { return uint64(c.ID) }
 	eventID := func(e Event) uint64 { return e.ID }
@@ -106,12 +107,14 @@ func parse(b []byte) (t map[string]any, err error) {
 // difference returns the merge patch from a to b. lists names the members that are patched per element.
 func difference(a, b map[string]any, lists []string) map[string]any {
 	out := map[string]any{}
+	// In a merge patch, null removes a member.
 	for name := range a {
 		if _, stays := b[name]; !stays {
 			out[name] = nil
 		}
 	}
 
+	// Objects, and the lists that are patched per element, are compared recursively. Any other new value replaces the old one.
 	for name, now := range b {
 		was, there := a[name]
 		if there && reflect.DeepEqual(was, now) {
@@ -134,7 +137,7 @@ func difference(a, b map[string]any, lists []string) map[string]any {
 	return out
 }
 
-// byID turns a list of objects into an object.
+// byID turns a list of objects into an object that has each of them under its "id".
 func byID(list []any) map[string]any {
 	out := make(map[string]any, len(list))
 	for _, x := range list {
@@ -148,6 +151,7 @@ func byID(list []any) map[string]any {
 // apply applies a merge patch to t, in place. lists names the members that are patched per element.
 func apply(t, change map[string]any, lists []string) error {
 	for name, now := range change {
+		// Objects, and the lists that are patched per element, are patched recursively.
 		c, isObject := now.(map[string]any)
 		switch was := t[name].(type) {
 		case map[string]any:
@@ -172,6 +176,7 @@ func apply(t, change map[string]any, lists []string) error {
 			}
 		}
 
+		// Any other value replaces the member, and null removes it.
 		if now == nil {
 			delete(t, name)
 		} else {

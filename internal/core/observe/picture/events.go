@@ -29,18 +29,18 @@ const (
 //	EVENT2  The order of the reports does not matter, and states may arrive infrequently.
 //	EVENT3  Events and their IDs are ordered by time. An event has the same ID on every node.
 type Timeline struct {
-	upMS            int64   // when the launcher had started all nodes; earlier events are omitted
-	events          []Event // by id
-	evictedMS       int64   // events up to this time have been evicted
-	seenLeaders     map[leaderTerm]bool
-	changed         map[message.NodeID]change // the latest state of each node's process in the event log
-	silent          map[message.NodeID]bool   // nodes that were reported as unreachable
-	leaderlessSince map[message.CompanyID]int64
+	upMS            int64                                           // when the launcher had started all nodes; earlier events are omitted
+	events          []Event                                         // by id
+	evictedMS       int64                                           // events up to this time have been evicted
+	seenLeaders     map[leaderTerm]bool                             // the leaderships that already have an event
+	changed         map[message.NodeID]change                       // the latest state of each node's process in the event log
+	silent          map[message.NodeID]bool                         // nodes that were reported as unreachable
+	leaderlessSince map[message.CompanyID]int64                     // when each company's latest tenure ended; 0 while it lasts
 	terms           map[message.CompanyID]uint64                    // the highest term in the election records
 	moveCauses      map[message.CompanyID]map[message.NodeID]string // while a company has learners: why an owner may be replaced
-	previous        *State
-	verdict         verdictChange // the last one reported
-	next            verdictChange // the candidate that is being debounced
+	previous        *State                                          // a slim copy of the state from the last Tell; nil before the first
+	verdict         verdictChange                                   // the last one reported
+	next            verdictChange                                   // the candidate that is being debounced
 }
 
 // leaderTerm identifies one leadership of a company.
@@ -64,7 +64,8 @@ type verdictChange struct {
 }
 
 // Tell adds the next state, the launcher's event log and the election records to the timeline. It then fills in s.Events, the
-// time of each node's last state change, and the time at which each leaderless company lost its leader.
+// time of each node's last state change, and the time at which each leaderless company lost its leader. An election record
+// (message.Tenure) is the period for which one node led a company.
 func (tl *Timeline) Tell(s *State, eventLog []message.LauncherEvent, elections []message.Tenure) {
 	for _, h := range eventLog {
 		if h.What == message.ClusterUp { // omit the events of the startup
@@ -124,7 +125,7 @@ func (tl *Timeline) addLauncherEvents(all []message.LauncherEvent) {
 		}
 
 		kind, text, state := describeLauncherEvent(h, node)
-		if state != "" && h.AtMS >= tl.changed[node].atMS {
+		if state != "" && h.AtMS >= tl.changed[node].atMS { // remember the latest change, for addReachability
 			if tl.changed == nil {
 				tl.changed = map[message.NodeID]change{}
 			}
@@ -176,7 +177,8 @@ func describeLauncherEvent(h message.LauncherEvent, node message.NodeID) (kind, 
 	return string(h.What), h.Text, "" // from a newer launcher
 }
 
-// addElections adds the leader changes in the output of election.Merge. It omits each company's first leader.
+// addElections adds an event for each change of leader. all is the output of election.Merge, which is sorted by company, so the
+// record before a tenure is that of its predecessor. A company's first leader gets no event.
 func (tl *Timeline) addElections(all []message.Tenure) {
 	if tl.seenLeaders == nil {
 		tl.seenLeaders = map[leaderTerm]bool{}
@@ -196,7 +198,7 @@ func (tl *Timeline) addElections(all []message.Tenure) {
 		}
 		tl.seenLeaders[name] = true
 		text := fmt.Sprintf("%s: node %s elected leader in term %s", t.Company.Name(), t.Leader, message.TermText(t.Term))
-		if t.GapMS >= 10 { // a shorter gap is below the precision of the text
+		if t.GapMS >= 10 { // the time without a leader before this tenure; less than 10 ms would be shown as 0.00 s
 			bound := ""
 			if all[i-1].EndSeenBy == election.ByNobody { // nobody saw the previous tenure end, so the gap is an upper bound
 				bound = "at most "
@@ -214,7 +216,8 @@ func (tl *Timeline) addElections(all []message.Tenure) {
 	}
 }
 
-// addVerdict reports a changed verdict once it has lasted long enough, or at once if states arrive infrequently.
+// addVerdict reports a changed verdict once it has lasted long enough, or at once if states arrive infrequently. tl.verdict is the
+// last verdict that was reported, and tl.next is the current one, with the time at which it first appeared.
 func (tl *Timeline) addVerdict(s *State) {
 	now := verdictChange{state: s.State, atMS: s.AtMS, text: s.Verdict}
 	for _, c := range s.Companies {
@@ -227,10 +230,10 @@ func (tl *Timeline) addVerdict(s *State) {
 	case tl.previous == nil: // there is nothing to compare with
 		tl.verdict, tl.next = now, now
 		return
-	case same(now, tl.verdict):
+	case same(now, tl.verdict): // nothing has changed, or the change did not last
 		tl.next = now
 		return
-	case !same(now, tl.next):
+	case !same(now, tl.next): // another verdict, so the wait starts again
 		tl.next = now
 	}
 
@@ -243,8 +246,8 @@ func (tl *Timeline) addVerdict(s *State) {
 
 // addReachability sets n.SinceMS, and reports when a node becomes unreachable without a known cause, or reachable again.
 func (tl *Timeline) addReachability(s *State, n *Node) {
-	var was Node // in the previous state
-	var known, slowPoll bool
+	var was Node             // in the previous state
+	var known, slowPoll bool // the previous state has the node; the previous state is too old for debouncing
 	if tl.previous != nil {
 		var i int
 		i, known = slices.BinarySearchFunc(tl.previous.Nodes, n.ID, func(b Node, id message.NodeID) int {
@@ -267,6 +270,7 @@ func (tl *Timeline) addReachability(s *State, n *Node) {
 		n.SinceMS = s.AtMS
 	}
 
+	// A "silent" node's process runs, but does not answer. A node that is dead or paused has an event from the launcher instead.
 	quiet := n.State == "silent" || n.State == "unknown"
 	debounced := n.SinceMS != 0 && (slowPoll || s.AtMS-n.SinceMS >= unreachableDebounceMS)
 	switch {
@@ -288,7 +292,7 @@ func (tl *Timeline) addReachability(s *State, n *Node) {
 func noteMoveCauses(causes map[message.NodeID]string, s *State, owners []message.NodeID) {
 	for _, n := range s.Nodes {
 		switch {
-		case causes[n.ID] != "" || !slices.Contains(owners, n.ID):
+		case causes[n.ID] != "" || !slices.Contains(owners, n.ID): // keep the first reason, and skip other nodes
 		case n.Leaving:
 			causes[n.ID] = "was leaving the cluster"
 		case n.State == "dead" || n.State == "paused":
@@ -328,6 +332,9 @@ func (tl *Timeline) addOwnerChanges(before, now *State) {
 		is := voters(c)
 		came := without(is, was)
 		left := without(was, is)
+
+		// A replacement takes several states: the new owner is first a learner, and then a voter. Collect the causes during all
+		// that time, and keep them in moveCauses for as long as the company has learners.
 		causes := tl.moveCauses[c.ID]
 		delete(tl.moveCauses, c.ID)
 		if len(c.Learners)+len(came)+len(left) == 0 {
@@ -351,10 +358,11 @@ func (tl *Timeline) addOwnerChanges(before, now *State) {
 			text = fmt.Sprintf("%s: added %s to the owners", c.ID.Name(), nodes(came))
 		case len(left) > 0:
 			text = fmt.Sprintf("%s: removed %s from the owners", c.ID.Name(), nodes(left))
-		default:
+		default: // there are only learners so far
 			continue
 		}
 
+		// Add the cause: the condition of an owner that left or, failing that, what the kind of change implies.
 		switch i := slices.IndexFunc(left, func(n message.NodeID) bool { return causes[n] != "" }); {
 		case i >= 0:
 			text += fmt.Sprintf(", because node %s %s", left[i], causes[left[i]])
@@ -393,6 +401,7 @@ func (tl *Timeline) add(e Event) {
 	}
 	e.ID = uint64(e.AtMS)*idsPerMS + (hash>>32)%idsPerMS
 
+	// Insert e, moving on to the next ID for as long as its ID is taken.
 	for {
 		i, taken := slices.BinarySearchFunc(tl.events, e.ID, func(x Event, id uint64) int {
 			return cmp.Compare(x.ID, id)
@@ -415,7 +424,7 @@ func (tl *Timeline) add(e Event) {
 		if order == 0 {
 			return // the same event again (EVENT1)
 		}
-		if order < 0 {
+		if order < 0 { // e takes the ID, and the loop continues with the event that had it
 			*there, e = e, *there
 		}
 		e.ID = e.ID/idsPerMS*idsPerMS + (e.ID+1)%idsPerMS // the next ID of the same millisecond, wrapping around

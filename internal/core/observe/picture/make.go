@@ -26,7 +26,7 @@ type View struct {
 // Work is a node's load from user requests.
 type Work struct {
 	Ops       uint64 // per second
-	P99US     uint64
+	P99US     uint64 // the 99th percentile latency, in microseconds
 	Registers uint64 // the part of Ops that is for registers
 }
 
@@ -65,6 +65,8 @@ func Make(v View) State {
 	return s
 }
 
+// node builds the state of a node from its evaluation n, the directory and its load. Sizes are rounded, so that small fluctuations
+// cause no updates.
 func (v View) node(n health.Node) Node {
 	d := v.Directory.Node(n.ID)
 	x := Node{
@@ -103,6 +105,8 @@ func (v View) node(n health.Node) Node {
 	return x
 }
 
+// company builds the state of a company from its evaluation c, the directory and the reports of its owners. An owner that is Joining
+// is a learner. c.Owners lists only the voters.
 func (v View) company(c health.Company) Company {
 	x := Company{ID: c.ID, State: c.State, Why: c.Why, Owners: []Owner{}, Leader: c.Leader, Ops: v.Changes[c.ID]}
 	d := v.Directory.Company(c.ID)
@@ -128,6 +132,8 @@ func (v View) company(c health.Company) Company {
 		if o.Joining {
 			x.Learners = append(x.Learners, o.Node)
 		}
+
+		// Take the company's numbers from the voter that has applied the most entries.
 		if s, ok := v.Statuses[o.Node]; ok && !o.Joining {
 			for _, r := range s.Replicas {
 				if r.Company == c.ID && r.Replica == o.Replica && r.Applied >= x.Applied {
@@ -144,18 +150,19 @@ func (v View) company(c health.Company) Company {
 	return x
 }
 
-// mark returns the role or condition to display for an owner.
+// mark returns the role or condition to display for an owner. votes is the election in progress, or nil.
 func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 	switch {
-	case slices.Contains(c.Missing, o.Node) || slices.Contains(c.Broken, o.Node):
+	case slices.Contains(c.Missing, o.Node) || slices.Contains(c.Broken, o.Node): // it does not answer, or answers and does not serve
 		return Away
-	case votes != nil && votes.Asks == o.Node:
+	case votes != nil && votes.Asks == o.Node: // it is the candidate
 		return Asks
 	case votes != nil && slices.Contains(votes.Yes, o.Node):
 		return Grants
 	case c.Leader != nil && *c.Leader == o.Node:
 		return Leads
-	case slices.Contains(c.CutOff, o.Node) && 2*len(c.Missing) < len(c.Owners): // otherwise there is no majority to reach
+	// An owner is shown as cut off only if a majority of the owners answers. Otherwise there is no majority that it could reach.
+	case slices.Contains(c.CutOff, o.Node) && 2*len(c.Missing) < len(c.Owners):
 		return Cut
 	case o.Joining && !slices.Contains(c.CatchingUp, o.Node): // a learner that does not answer
 		return Away
@@ -171,9 +178,9 @@ func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 
 // links returns the direct links of a topology or, for a full mesh, only the impaired ones.
 func (v View) links() (mesh bool, links []Link) {
-	direct := v.Directory.Links()
+	direct := v.Directory.Links() // empty for a full mesh
 	all := map[[2]message.NodeID]*Link{}
-	at := func(a, b message.NodeID) *Link {
+	at := func(a, b message.NodeID) *Link { // returns the link between two nodes, and adds it if necessary
 		pair := [2]message.NodeID{min(a, b), max(a, b)}
 		if all[pair] == nil {
 			all[pair] = &Link{A: pair[0], B: pair[1]}
@@ -185,6 +192,7 @@ func (v View) links() (mesh bool, links []Link) {
 		at(e.A, e.B).SlowUS = e.LatencyUS
 	}
 
+	// The injected faults are reported as text. Parse them, and add their effect on each node's outgoing links.
 	late := map[*Link]int64{} // injected delay in the slower direction
 	var set faults.Set
 	for _, f := range v.Faults {

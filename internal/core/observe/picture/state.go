@@ -103,9 +103,9 @@ const (
 // Votes is an election that has no winner yet.
 type Votes struct {
 	Term  uint64           `json:"term"`
-	Asks  message.NodeID   `json:"asks"`
-	Yes   []message.NodeID `json:"yes"`
-	No    []message.NodeID `json:"no"`
+	Asks  message.NodeID   `json:"asks"`  // the candidate
+	Yes   []message.NodeID `json:"yes"`   // the other owners that have granted their vote
+	No    []message.NodeID `json:"no"`    // those that have refused it
 	Needs int              `json:"needs"` // votes needed, including the candidate's
 	// PreVote is set while Asks is a pre-candidate: it only asks whether it could win Term, and nobody has voted.
 	PreVote bool `json:"pre_vote,omitempty"`

@@ -16,6 +16,7 @@ const maxDescribed = 2
 // Requests has the index of the first entry that contains each request, among the described entries of one log.
 type Requests map[request]uint64
 
+// request identifies a request, so that a retry of it can be recognized.
 type request struct {
 	client message.ClientID
 	seq    uint64
@@ -44,10 +45,11 @@ func (seen Requests) Describe(d *message.Directory, index uint64, b *message.Bat
 	return strings.Join(parts, "; ")
 }
 
+// describe says what one request asks for. An operation without a case of its own has a fixed text, the LogText of its Spec.
 func describe(d *message.Directory, m *message.Message) string {
 	switch m.Op {
 	case message.TERM:
-		return fmt.Sprintf("node %s takes the lead", m.Final)
+		return fmt.Sprintf("node %s takes the lead", m.Final) // in a TERM entry, Final is the new leader
 	case message.WRITE:
 		return fmt.Sprintf("write %s at %s", message.SizeText(uint64(len(m.Data))), m.Address)
 	case message.MALLOC:
@@ -100,8 +102,8 @@ var itemVerbs = map[message.ItemKind]string{
 
 // describeItems says what the encoded items of a transaction change.
 func describeItems(d *message.Directory, data []byte) string {
-	items, _ := message.ParseItems(data)
-	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() })
+	items, _ := message.ParseItems(data)                                                // the text is only for display, so malformed data is not an error
+	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() }) // omit the checks
 	if len(items) == 0 {
 		return "check a transaction's reads"
 	}
@@ -135,7 +137,7 @@ func GenerationNote(term uint64) string {
 
 // TableOf returns the table or namespace to which a stored key belongs, or nil if there is none.
 func TableOf(d *message.Directory, key string) *message.Table {
-	if len(key) < message.TableID {
+	if len(key) < message.TableID { // a stored key begins with the ID of its table, which has this many bytes
 		return nil
 	}
 	id := hex.EncodeToString([]byte(key[:message.TableID]))

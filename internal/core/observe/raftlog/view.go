@@ -71,7 +71,7 @@ type Replica struct {
 
 	Followers []Progress `json:"followers,omitempty"` // of a leader, by node
 
-	State      string          `json:"state,omitempty"`
+	State      string          `json:"state,omitempty"`       // "", or one of the states above, such as CutOff
 	AgeMS      int64           `json:"age_ms,omitempty"`      // 0 if the replica has just reported, or if nothing is known
 	ReportedBy *message.NodeID `json:"reported_by,omitempty"` // the other replica from which this state is known
 
@@ -116,7 +116,7 @@ func (v View) Held() bool {
 }
 
 // Assemble builds a view from one Replica for each owner. For an owner that did not report, the caller sets only Node and State.
-// Assemble fills in its last known state, from the previous view or from the other replicas (RAFTLOG1). electionMS is the
+// Assemble fills in its last known state, from the previous view (before) or from the other replicas (RAFTLOG1). electionMS is the
 // election timeout.
 func Assemble(company message.CompanyID, all []Replica, before View, nowMS, electionMS int64) View {
 	v := View{Company: company, AtMS: nowMS, Replicas: slices.Clone(all)}
@@ -130,7 +130,7 @@ func Assemble(company message.CompanyID, all []Replica, before View, nowMS, elec
 			known := lastKnown(r.Node, all, before.aged(company, r.Node, nowMS))
 			known.State = r.State
 			*r = known
-		case leader == nil || r == leader || r.Held: // the replica cannot be judged as cut off
+		case leader == nil || r == leader || r.Held: // cut off has no meaning without a leader, for the leader, or under `raft hold`
 		case r.missesLeader(leader, electionMS):
 			r.State = CutOff
 		}
@@ -153,6 +153,7 @@ func (r *Replica) missesLeader(leader *Replica, electionMS int64) bool {
 // Leader returns the replica that leads in the highest term of those that answered, or nil if there is none.
 func (v View) Leader() (leader *Replica) {
 	var term uint64
+	// A replica in a higher term deposes the leader found so far, even if that term has no leader yet.
 	for i := range v.Replicas {
 		if r := &v.Replicas[i]; r.Answered() && r.Term >= term {
 			if r.Term > term {
@@ -171,17 +172,17 @@ func (v View) Leader() (leader *Replica) {
 func (v View) aged(company message.CompanyID, node message.NodeID, nowMS int64) Replica {
 	for _, r := range v.Replicas {
 		if v.Company == company && r.Node == node && r.Role != Unknown {
-			r.AgeMS = r.AgeMS + max(1, nowMS-v.AtMS)
-			r.LeaseMS = 0
+			r.AgeMS = r.AgeMS + max(1, nowMS-v.AtMS) // at least 1, because 0 means that it has just reported
+			r.LeaseMS = 0                            // an old report says nothing about the lease now
 			return r
 		}
 	}
 	return Replica{Node: node, Role: Unknown}
 }
 
-// lastKnown returns the last known state of a node that did not report. That is known, which comes from the previous view,
-// unless another replica has heard of later progress. With equal progress it prefers known, because a replica's own report says
-// more.
+// lastKnown returns the last known state of a node that did not report. The parameter known is its state from the previous view.
+// lastKnown returns that, unless another replica (a witness) has heard of later progress: a higher term, or a longer log. With equal
+// progress it prefers known, because a replica's own report says more.
 func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
 	for _, witness := range all {
 		for _, p := range witness.Peers {
@@ -208,7 +209,7 @@ func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
 // Indexes returns at most limit indexes that show how the logs compare, in order. It prefers the end of each log and the first
 // entry that a replica does not know to be committed, and then the entries before those.
 func (v View) Indexes(limit int) (all []uint64) {
-	var ends []uint64
+	var ends []uint64 // the preferred indexes: the ends of the logs, longest first, and then the first uncommitted entries
 	for _, r := range v.Replicas {
 		ends = append(ends, r.Last)
 	}
@@ -220,7 +221,7 @@ func (v View) Indexes(limit int) (all []uint64) {
 		}
 	}
 
-	// Go back from all ends together, one entry at a time.
+	// Go back from all ends together, one entry at a time, but not beyond the first entry of a generation.
 	for back := range uint64(max(limit, 0)) {
 		for _, end := range ends {
 			inGeneration := end & (1<<message.IndexBits - 1) // the index without its generation
@@ -233,7 +234,7 @@ func (v View) Indexes(limit int) (all []uint64) {
 	return all
 }
 
-// Lacks reports whether the replica has one of these entries in its log, but has not reported it.
+// Lacks reports whether the replica's report lacks one of these entries, although its log has it.
 func (r *Replica) Lacks(indexes []uint64) bool {
 	return r.Answered() && slices.ContainsFunc(indexes, func(index uint64) bool {
 		_, reported := r.Entry(index)

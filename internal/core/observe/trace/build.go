@@ -36,13 +36,14 @@ type Step struct {
 // owners of each company.
 func Build(lanes []Lane, d *message.Directory) Trace {
 	var t Trace
-	live := map[message.NodeID]int64{} // when each live node began to record
+	live := map[message.NodeID]int64{} // for each node that answered at the end, when it began to record; 0 is the command's start
 	for _, l := range lanes {
 		if l.Live {
 			live[l.Node] = l.SinceUS
 		}
 	}
 
+	// Put the events in causal order, and find out which of them belong to the command.
 	all := order(lanes)
 	scope := scopeOf(all)
 	n := narrator{
@@ -52,16 +53,17 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 		resized:      map[message.CompanyID]bool{},
 	}
 	for _, e := range all {
-		n.resized[e.Company] = n.resized[e.Company] || e.changesMembers()
+		n.resized[e.Company] = n.resized[e.Company] || e.changesMembers() // the company's owners change during the trace
 	}
 
+	// Make a step of each event that is in the scope and has a text.
 	for _, e := range all {
-		n.observe(e)
+		n.observe(e) // the narrator also learns from events that are not shown
 		if !scope.includes(e) {
 			continue
 		}
 		// Skip the shell's receipt of a reply if the sender has been recording since the command began. The sender's event is
-		// more reliable: without IDs, the shell may have taken the reply for that to another request.
+		// more reliable: without IDs, the shell may have attributed the reply to the wrong request.
 		since, isLive := live[e.From]
 		recordedThroughout := isLive && since <= 0
 		if e.Node == Shell && e.Way == Received && recordedThroughout {
@@ -73,7 +75,7 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 			continue
 		}
 
-		// For a sent message, record what became of it.
+		// For a sent message, record what became of it. e.outcome is the event of its arrival or its loss.
 		switch since, isLive := live[e.To]; {
 		case e.Way != Sent:
 		case e.outcome == nil: // neither its arrival nor its loss was recorded
@@ -83,7 +85,7 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 			s.Lost = true
 		default:
 			s.ArrivedUS = &e.outcome.US
-			if e.Kind == Reply && len(e.outcome.Via) > 0 {
+			if e.Kind == Reply && len(e.outcome.Via) > 0 { // take the relaying nodes from the receiver's event
 				s.Via = e.outcome.Via
 			}
 		}
@@ -97,6 +99,7 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 		t.Pending = t.Pending || syncing
 	}
 
+	// The trace is as uncertain as the worst clock among the nodes that appear in it.
 	for _, l := range lanes {
 		if slices.ContainsFunc(t.Steps, func(s Step) bool { return s.Node == l.Node }) {
 			t.UncertaintyUS = max(t.UncertaintyUS, l.UncertaintyUS)
@@ -113,7 +116,7 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 
 	if len(t.Steps) > 0 && t.Steps[0].Node == Shell { // leave out the time that the shell took to send its first request
 		start := t.Steps[0].US
-		for _, e := range all {
+		for _, e := range all { // each ArrivedUS points into one of these events
 			e.US -= start
 		}
 		for i := range t.Steps {

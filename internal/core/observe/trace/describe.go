@@ -9,11 +9,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file writes the text of each event. Which fields of an event apply depends on its Kind, and event.go lists them. Most
+// often, Index is the last of Count log entries, and Other is a third node, such as the leader or the node that has a vote.
+// e.Way says whether the recording node has sent or received the message, or whether the event is local.
+
 // narrator describes events in causal order. What it says about an event comes from that event and from earlier ones (TRACE3).
 type narrator struct {
 	directory    *message.Directory
 	replicas     map[replicaKey]*replica
-	disconnected map[[2]message.NodeID]bool
+	disconnected map[[2]message.NodeID]bool // the pairs of nodes whose lost connection has been described
 	resized      map[message.CompanyID]bool // companies whose owners change during the trace; the directory has only the final ones
 }
 
@@ -30,10 +34,11 @@ type replica struct {
 	asked        map[message.NodeID]uint64 // the term in each candidate's last request for a pre-vote
 	stored       bool                      // it has received entries or a snapshot during the trace
 	shownAck     uint64                    // the index in its last acknowledgment that the trace shows
-	previous     map[uint64]uint64         // for each append that it received, the index and term of the entry before the appended ones
+	previous     map[uint64]uint64         // for each append that it received, the term of the entry before the new ones, by index
 	unanswered   bool                      // it has received entries, and not replied yet
 }
 
+// replica returns the record of a replica, and creates it if necessary.
 func (n *narrator) replica(node message.NodeID, company message.CompanyID) *replica {
 	r := n.replicas[replicaKey{node, company}]
 	if r == nil {
@@ -56,7 +61,7 @@ func (n *narrator) observe(e *linked) {
 	}
 
 	switch {
-	case e.Kind == Ack || e.Kind == NewerTerm:
+	case e.Kind == Ack || e.Kind == NewerTerm: // a reply to an append; a leader also notes who has acknowledged what
 		r.unanswered = false
 		accepted := e.Way == Received && e.Kind == Ack && !e.Rejected
 		if accepted && e.Term >= r.ackTerm {
@@ -84,7 +89,7 @@ func (n *narrator) describe(e *linked) string {
 	case Withheld:
 		return withheld(e)
 	case Received:
-		if e.ignored {
+		if e.ignored { // a vote request that got no reply
 			return ignored(e)
 		}
 		if e.send == nil { // the sender's event is missing, so describe the message here
@@ -102,7 +107,7 @@ func (n *narrator) local(e *linked) string {
 		return e.Detail
 	case Start:
 		return "start the process"
-	case Disconnect: // there is one connection in each direction
+	case Disconnect: // there is one connection in each direction, so describe only the first that closes
 		if pair := [2]message.NodeID{e.Node, e.other()}; !n.disconnected[pair] {
 			n.disconnected[pair] = true
 			return "lose the connection to " + Name(e.other())
@@ -110,7 +115,7 @@ func (n *narrator) local(e *linked) string {
 	case Timeout:
 		return "election timeout"
 	case Leader:
-		if e.won() {
+		if e.won() { // the new leader is the recording node
 			return "become the leader of term " + term
 		}
 		return fmt.Sprintf("follow %s in term %s", Name(e.other()), term)
@@ -122,7 +127,7 @@ func (n *narrator) local(e *linked) string {
 		}
 		return fmt.Sprintf("sync term %s and its vote for %s", term, e.otherName())
 	case Sync:
-		if e.Last != 0 {
+		if e.Last != 0 { // the entries replace the end of the log, which was at Last
 			return fmt.Sprintf("sync %s (%s), overwriting its own %s", e.entries(), e.EntryTerms(), Entries(e.first(), e.Last))
 		}
 		return "sync " + e.entries()
@@ -158,7 +163,7 @@ func (n *narrator) commit(e *linked) string {
 	voters := 0
 	if c := n.directory.Company(e.Company); c != nil && r.ackTerm == e.Term && !n.resized[e.Company] {
 		for _, o := range c.Owners {
-			if o.Joining {
+			if o.Joining { // a learner
 				continue
 			}
 			voters++
@@ -186,7 +191,7 @@ func (n *narrator) message(e *linked) string {
 			return "announce commit index " + message.IndexText(e.Commit)
 		}
 		terms := e.EntryTerms()
-		if e.Detail != "" && e.Count == 1 {
+		if e.Detail != "" && e.Count == 1 { // Detail says that the entry is a no-op or a membership change
 			terms += ", " + e.Detail
 		}
 		return fmt.Sprintf("append %s (%s)", e.entries(), terms)
@@ -195,7 +200,7 @@ func (n *narrator) message(e *linked) string {
 			return n.rejection(e)
 		}
 		// Show only an acknowledgment of new entries. A follower also acknowledges each announcement of the commit index, which
-		// says nothing new.
+		// says nothing new. If e is the leader's receipt, the follower's events are missing, so r.stored cannot be relied on.
 		if r := n.replica(e.From, e.Company); e.Index > r.shownAck && (r.stored || e.Way == Received) {
 			r.shownAck = e.Index
 			return "acknowledge " + message.IndexText(e.Index)
@@ -229,7 +234,8 @@ func (n *narrator) message(e *linked) string {
 	return ""
 }
 
-// rejection names the entry that an append had to follow, and what the follower has instead.
+// rejection describes a rejected append. It names the entry that the append had to follow (e.Index), and what the follower has
+// instead: a log that ends at e.Last, or an entry of the term e.LogTerm.
 func (n *narrator) rejection(e *linked) string {
 	text := "reject: previous entry " + message.IndexText(e.Index)
 	if term := n.replica(e.From, e.Company).previous[e.Index]; term != 0 {
@@ -260,7 +266,7 @@ func (n *narrator) refusal(e *linked) string {
 	return ": the log of " + Name(e.To) + " is behind its own"
 }
 
-// ignored describes the receipt of a vote request that got no reply.
+// ignored describes the receipt of a vote request that got no reply. e.Other is the leader that the voter knew, if any.
 func ignored(e *linked) string {
 	text := "ignore the vote request of " + Name(e.From)
 	if e.Kind == PreVote {
@@ -334,6 +340,7 @@ func request(e *Event) string {
 	return text
 }
 
+// reply describes a reply. e.Op is the operation of its request.
 func reply(e *Event) string {
 	switch {
 	case e.Status != message.Done:
@@ -350,6 +357,7 @@ func reply(e *Event) string {
 	return "reply"
 }
 
+// entries names the log entries that e is about.
 func (e *Event) entries() string { return Entries(e.first(), e.Index) }
 
 // EntryTerms names the terms of the entries in an Append or a Sync.
@@ -368,6 +376,7 @@ func Entries(first, last uint64) string {
 	return "entries " + message.IndexText(first) + "-" + message.IndexText(last)
 }
 
+// other returns e.Other, or NoNode if it is nil.
 func (e *Event) other() message.NodeID {
 	if e.Other == nil {
 		return message.NoNode
@@ -375,6 +384,7 @@ func (e *Event) other() message.NodeID {
 	return *e.Other
 }
 
+// otherName names e.Other as seen from the recording node.
 func (e *Event) otherName() string {
 	if e.other() == e.Node {
 		return "itself"

@@ -162,7 +162,7 @@ func Routine(op message.Op) bool {
 	return false
 }
 
-// RequestID returns the ID of the events of a request or of its reply.
+// RequestID returns the ID of the events of a request or of its reply. It is a short hash of the client's ID and sequence number.
 func RequestID(m *message.Message) uint32 {
 	if m.Client == (message.ClientID{}) {
 		return 0
@@ -199,7 +199,7 @@ func OfReply(way Way, from, to message.NodeID, op message.Op, a *message.Message
 		Op:      op,
 		Status:  a.Status,
 	}
-	if op.Logged() {
+	if op.Logged() { // the reply names the log entry of the request
 		e.Term, e.Index = a.Term, a.Index
 	}
 	return e

@@ -10,7 +10,7 @@ import (
 // Clock bounds the difference between the shell's clock and a node's, from the times of requests and replies (Cristian's
 // algorithm).
 type Clock struct {
-	low, high int64
+	low, high int64 // bounds on the shell's time minus the node's, in microseconds
 	known     bool
 }
 
@@ -56,22 +56,22 @@ type linked struct {
 // of each message, and then repeatedly takes the earliest event that is not waiting for its sender's event. If a message seems
 // to arrive before it was sent, the receiver's clock is behind, so order shifts the rest of that lane.
 func order(lanes []Lane) []*linked {
-	queues := make([][]*linked, len(lanes))
-	var slack int64
+	queues := make([][]*linked, len(lanes)) // the events of each lane that are not placed yet
+	var slack int64                         // how far the times of two nodes can differ
 	for i, l := range lanes {
 		for _, e := range l.Events {
 			queues[i] = append(queues[i], &linked{Event: e})
 		}
-		hoistCauses(queues[i])
-		markIgnored(queues[i])
+		hoistCauses(queues[i]) // corrects the order of recording within the lane
+		markIgnored(queues[i]) // marks the vote requests without a reply
 		slack = max(slack, 2*l.UncertaintyUS)
 	}
 	link(slices.Concat(queues...), slack)
 
 	var all []*linked
 	shift := make([]int64, len(lanes)) // by how much a lane's clock has turned out to be behind
-	var now int64
-	last := 0 // the lane of the previous event
+	var now int64                      // the time of the previous event; times never decrease
+	last := 0                          // the lane of the previous event
 	for {
 		next := nextLane(queues, shift, last)
 		if next < 0 {
@@ -79,7 +79,7 @@ func order(lanes []Lane) []*linked {
 		}
 
 		e := queues[next][0]
-		if e.send != nil && e.send.placed {
+		if e.send != nil && e.send.placed { // a receipt must not be earlier than its sending
 			shift[next] = max(shift[next], e.send.US-e.US)
 		}
 		now = max(now, e.US+shift[next])
@@ -99,14 +99,14 @@ func nextLane(queues [][]*linked, shift []int64, last int) int {
 	firstUS := func(lane int) int64 { return queues[lane][0].US + shift[lane] }
 	next, nextWaits := -1, false
 	for j := range queues {
-		i := (last + j) % len(queues) // among simultaneous events, stay on one node
+		i := (last + j) % len(queues) // start at the previous event's lane, so that simultaneous events stay on one node
 		if len(queues[i]) == 0 {
 			continue
 		}
 
 		e := queues[i][0]
 		waits := e.send != nil && !e.send.placed
-		switch {
+		switch { // prefer an event that does not wait for its sending, and then the earlier one
 		case next < 0, nextWaits && !waits, nextWaits == waits && firstUS(i) < firstUS(next):
 			next, nextWaits = i, waits
 		}
@@ -114,8 +114,8 @@ func nextLane(queues [][]*linked, shift []int64, last int) int {
 	return next
 }
 
-// link pairs each receipt or loss of a message with the latest copy that had been sent by then. slack is how far the times of two
-// nodes can be off.
+// link pairs each receipt or loss of a message with its sending. A retransmitted message has several sendings, or copies, and link
+// takes the latest that had been sent by then. slack is how far the times of two nodes can be off.
 func link(all []*linked, slack int64) {
 	sends := map[MessageKey][]*linked{}
 	var outcomes []*linked
@@ -140,6 +140,7 @@ func link(all []*linked, slack int64) {
 			i--
 		}
 
+		// If none was sent by then, i is the first copy. It still counts if the clocks can explain the difference.
 		if i < len(copies) && copies[i].US <= e.US+slack+1 {
 			e.send = copies[i]
 			copies[i].outcome = e
@@ -158,6 +159,7 @@ func hoistCauses(lane []*linked) {
 		if cause.Kind != Commit && !cause.won() {
 			continue
 		}
+		// Find the first effect of the cause among the preceding events, and move the cause in front of it.
 		for j := max(0, i-maxLateness); j < i; j++ {
 			if e := lane[j]; e.Company == cause.Company && cause.causes(&e.Event) {
 				cause.US = e.US
@@ -186,13 +188,13 @@ func (e *Event) causes(other *Event) bool {
 // first returns the index of the first of e's entries.
 func (e *Event) first() uint64 { return e.Index - max(e.Count, 1) + 1 }
 
-// markIgnored finds the vote requests that a node has received and not answered.
+// markIgnored sets ignored in the vote requests that a node has received and not answered.
 func markIgnored(lane []*linked) {
 	type asker struct {
 		company message.CompanyID
 		node    message.NodeID
 	}
-	open := map[asker][]*linked{}
+	open := map[asker][]*linked{} // the requests of each candidate; each counts as ignored until a reply is found
 	for _, e := range lane {
 		answersVote := e.Kind == PreVoteReply || e.Kind == VoteReply || e.Kind == NewerTerm
 		switch {

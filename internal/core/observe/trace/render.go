@@ -26,25 +26,26 @@ func (l *Line) Messages() []*Step {
 	return slices.DeleteFunc(slices.Clone(l.Steps), func(s *Step) bool { return !s.isMessage() })
 }
 
+// isMessage reports whether the step is shown with a sender and a recipient. An ignored vote request is shown as a local event.
 func (s *Step) isMessage() bool { return s.Way == Sent || (s.Way == Received && !s.Ignored) }
 
-// add appends a step to the line if it belongs there.
+// add appends a step to the line if it belongs there, extends the line's text accordingly, and reports whether it did.
 func (l *Line) add(s *Step) bool {
 	last := l.Steps[len(l.Steps)-1]
 	switch {
 	case s.US-l.Steps[0].US > maxLineGapUS || s.Way == Received || last.Way == Received:
 		return false
-	case s.Way == Sent && last.Way == Sent:
+	case s.Way == Sent && last.Way == Sent: // the same message to another node; the text stays
 		if !l.isSameBroadcast(last, s) {
 			return false
 		}
 	case last.Kind == Sync && s.Kind == Ack && s.Index == last.Index && !s.Rejected: // a follower syncs and acknowledges
 		l.Text += ", acknowledge"
-	case last.Kind == Commit && s.Kind == Apply && last.Text == learnsCommit+s.entries():
+	case last.Kind == Commit && s.Kind == Apply && last.Text == learnsCommit+s.entries(): // a follower learns a commit and applies it
 		l.Text += ", apply it"
-	case l.Steps[0].Kind == Apply && last.Kind == Apply && s.Kind == Apply:
+	case l.Steps[0].Kind == Apply && last.Kind == Apply && s.Kind == Apply: // consecutive applies become one range
 		l.Text = "apply " + Entries(l.Steps[0].first(), s.Index)
-	case last.Way == Local && s.Way == Sent && leadsTo[last.Kind] == s.Kind:
+	case last.Way == Local && s.Way == Sent && leadsTo[last.Kind] == s.Kind: // a local event, and the message that follows from it
 		l.Text += ", " + s.Text
 	default:
 		return false
@@ -53,8 +54,8 @@ func (l *Line) add(s *Step) bool {
 	return true
 }
 
-// isSameBroadcast reports whether s sends the same message as last, the line's latest step, to another node than its
-// earlier messages.
+// isSameBroadcast reports whether s sends the same message as last, the line's latest step, to a node that none of the line's
+// messages has gone to. Requests to a company, and relayed messages, are never merged.
 func (l *Line) isSameBroadcast(last, s *Step) bool {
 	same := s.Text == last.Text && s.Lost == last.Lost
 	companyRequest := s.Kind == Request && s.InCompany
@@ -91,7 +92,9 @@ func names(steps []*Step, node func(*Step) message.NodeID) string {
 
 // Lines groups the steps into lines. A line that occurs more than three times is shown twice, so that retries do not bury the rest.
 func (t *Trace) Lines() (lines []*Line) {
-	type openLines struct{ work, announcement *Line } // a leader announces commits in the middle of its other work
+	// Each replica has a line to which its next step may be added. A leader announces commits in the middle of its other work, so
+	// those announcements have an open line of their own.
+	type openLines struct{ work, announcement *Line }
 	open := map[replicaKey]*openLines{}
 	for i := range t.Steps {
 		s := &t.Steps[i]
@@ -119,7 +122,7 @@ func (t *Trace) Lines() (lines []*Line) {
 	seen := map[content][]*Line{}
 	for _, l := range lines {
 		last := l.Steps[len(l.Steps)-1]
-		for i, n := range last.Via {
+		for i, n := range last.Via { // the nodes that relayed the message
 			separator := ","
 			if i == 0 {
 				separator = " via "
@@ -142,7 +145,7 @@ func (t *Trace) Lines() (lines []*Line) {
 	return slices.DeleteFunc(lines, func(l *Line) bool { return l.Steps == nil })
 }
 
-// fate marks a message that was dropped, or whose time is that of its arrival.
+// fate returns the suffix for a message that was dropped, or whose time is that of its arrival because its sending was not recorded.
 func (s *Step) fate() string {
 	if s.Lost {
 		return ": DROPPED"
@@ -188,6 +191,7 @@ func table(lines []*Line, companies []message.CompanyID, width int) string {
 	}
 
 	var b strings.Builder
+	// row writes one row, and wraps its text at width. Continuation lines are indented to the column of the text.
 	row := func(ms, company, route, text string) {
 		if len(companies) > 1 {
 			ms = fmt.Sprintf("%*s  %3s", timeWidth, ms, company)

@@ -36,6 +36,9 @@ func scopeOf(all []*linked) scope {
 	s := scope{companies: map[message.CompanyID]*involvement{}, foreign: map[*linked]bool{}}
 	own := map[requestKey]bool{}        // the requests that came from this shell, and not from another client
 	serving := map[message.NodeID]int{} // the shell's requests that a node has not answered yet
+
+	// Follow the shell's requests: which companies they reach, and which log entries they get. Mark those of other clients as
+	// foreign. Events call every client Shell.
 	for _, e := range all {
 		key := requestKey{e.Node, Shell, e.ID, e.Op}
 		switch {
@@ -43,7 +46,7 @@ func scopeOf(all []*linked) scope {
 			// The shell sent the request, or a node sent it while it was serving the shell.
 			s.involve(e)
 		case e.Kind == Request && e.Way == Received && e.From == Shell:
-			fromThisShell := e.send != nil // only this shell records what it sends
+			fromThisShell := e.send != nil // send is the event of the sending, which only this shell records
 			own[key] = fromThisShell
 			s.foreign[e] = !fromThisShell
 			if fromThisShell {
@@ -58,6 +61,7 @@ func scopeOf(all []*linked) scope {
 			}
 		}
 
+		// The reply to a logged request names the request's entry.
 		loggedReply := e.Kind == Reply && e.Way == Received && e.Index != 0
 		if c := s.companies[e.Company]; c != nil && loggedReply && c.unanswered[e.ID] {
 			c.entries = append(c.entries, e.Index)
@@ -65,6 +69,8 @@ func scopeOf(all []*linked) scope {
 		}
 	}
 
+	// Widen the scope: to everything after a restart or an administrative request, and to all of a company's entries after an
+	// election or a lease recall.
 	for _, e := range all {
 		spec := e.Op.Spec()
 		changesCluster := e.Node == Shell && spec.Target == message.ToDirectory && spec.Access == message.Admin
@@ -83,7 +89,7 @@ func scopeOf(all []*linked) scope {
 	return s
 }
 
-// involve adds the company of a request to the scope.
+// involve adds the company of a request to the scope. A register operation has no company, but also makes the scope targeted.
 func (s *scope) involve(e *linked) {
 	if e.Op == message.REGTAG || e.Op == message.REGGET || e.Op == message.REGPUT || e.Op == message.REGSHOW {
 		s.targeted = true
@@ -124,9 +130,9 @@ func (s *scope) includes(e *linked) bool {
 	switch {
 	case s.foreign[e] || e.Kind == Heartbeat || e.Kind == HeartbeatAck:
 		return false
-	case e.Node == Shell, e.Kind == Reply && e.To == Shell:
+	case e.Node == Shell, e.Kind == Reply && e.To == Shell: // the shell's own events, and the replies to it
 		return true
-	case !s.targeted: // a confirmation is part of a read, such as the polling of the directory
+	case !s.targeted: // show all but reads and their confirmations, which come from the polling of the directory, for example
 		return e.Kind != Read && e.Kind != Confirm && e.Kind != ConfirmAck
 	}
 
@@ -138,7 +144,7 @@ func (s *scope) includes(e *linked) bool {
 	case Confirm, ConfirmAck:
 		return c.read
 	case Append, Ack, Sync, Commit, Apply:
-		if c.disturbed || len(c.unanswered) > 0 {
+		if c.disturbed || len(c.unanswered) > 0 { // any entry may matter, or the command's entries are not all known
 			return true
 		}
 		// Show the event only if its range of entries includes one of the command's.

@@ -11,6 +11,8 @@ import (
 
 // A summary shows the main steps of one company. Each step gets a level of importance, and the least important levels are
 // dropped until the rest fits. A campaign is the steps by which one candidate tries to win an election, from its timeout on.
+//
+// s.won() means that the step's node has become the leader. s.Change is set for an append that changes the membership, and says how.
 
 // level says how much a step adds to a summary. A summary that is too long loses its highest level.
 type level int
@@ -39,7 +41,7 @@ func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 
 	company := t.mostEventful(preferred)
 	steps := slices.DeleteFunc(slices.Clone(t.Steps), func(s Step) bool { return s.InCompany && s.Company != company })
-	campaign := essential
+	campaign := essential // the level of the decisive campaign; it matters less if the trace is about a change of membership
 	if slices.ContainsFunc(steps, func(s Step) bool { return s.changesMembers() }) {
 		campaign = detail
 	}
@@ -82,7 +84,7 @@ func (s *Step) weight() int {
 	return 0
 }
 
-// overwrites reports whether the step replaces entries in its node's log.
+// overwrites reports whether the step replaces entries in its node's log. In a Sync, Last is the end of the replaced entries.
 func (s *Step) overwrites() bool { return s.Kind == Sync && s.Last != 0 }
 
 // changesMembers reports whether e carries a change of membership that is not committed yet.
@@ -102,7 +104,7 @@ func (t *Trace) mostEventful(preferred message.CompanyID) message.CompanyID {
 	companies := t.Companies()
 	best := companies[0]
 	for _, c := range companies {
-		winsTie := weights[c] == weights[best] && (c == preferred || best == 0)
+		winsTie := weights[c] == weights[best] && (c == preferred || best == 0) // company 0 is the directory
 		if weights[c] > weights[best] || winsTie {
 			best = c
 		}
@@ -119,7 +121,7 @@ func (s *Step) candidate() (message.NodeID, bool) {
 		return s.From, true
 	case PreVoteReply, VoteReply:
 		return s.To, true
-	case SyncVote:
+	case SyncVote: // Other is the node that got the vote
 		return s.other(), s.Other != nil
 	}
 	return 0, false
@@ -127,7 +129,7 @@ func (s *Step) candidate() (message.NodeID, bool) {
 
 // decisiveCampaign returns the first winner of an election, or else the last candidate, and the range of steps that has its campaign.
 func decisiveCampaign(steps []Step) (node message.NodeID, from, to int) {
-	began := map[message.NodeID]int{}
+	began := map[message.NodeID]int{} // the index of each node's latest timeout
 	for i, s := range steps {
 		if s.won() {
 			return s.Node, began[s.Node], i
@@ -143,7 +145,7 @@ func decisiveCampaign(steps []Step) (node message.NodeID, from, to int) {
 // rank returns the level of each step of one company. campaign is the level of the decisive campaign.
 func rank(steps []Step, campaign level) []level {
 	winner, from, to := decisiveCampaign(steps)
-	log := logRanker{appended: map[delivery]bool{}}
+	log := logRanker{appended: map[delivery]bool{}} // ranks the steps outside of campaigns; see below
 	levels := make([]level, len(steps))
 	for i := range steps {
 		s := &steps[i]
@@ -160,6 +162,7 @@ func rank(steps []Step, campaign level) []level {
 			levels[i] = log.rank(s)
 		}
 
+		// If the election is not the main subject, neither are the steps of handing over the leadership.
 		onlyNoOp := s.Detail == NoOp && s.Count == 1
 		handover := s.Kind == Transfer || s.Kind == StepDown || onlyNoOp
 		if campaign != essential && handover {
@@ -167,10 +170,12 @@ func rank(steps []Step, campaign level) []level {
 		}
 	}
 
-	for i, s := range steps { // in a second pass, because a leader may sync an entry before it sends it
+	// Promote the leader's commits, and the syncs, of the entries that log follows. This needs a second pass, because a leader may
+	// sync an entry before it sends it.
+	for i, s := range steps {
 		switch {
 		case levels[i] != routine || !log.follows(&s):
-		case s.Kind == Commit && !strings.HasPrefix(s.Text, learnsCommit):
+		case s.Kind == Commit && !strings.HasPrefix(s.Text, learnsCommit): // the leader's commit, not a follower's
 			levels[i] = supporting
 		case s.Kind == Sync:
 			levels[i] = detail
@@ -205,7 +210,7 @@ func (r *logRanker) rank(s *Step) level {
 	firstAppend := s.Kind == Append && s.Count > 0 && !r.appended[to]
 	catchesUp := s.first() <= s.Commit // the append has entries that are already committed
 	switch {
-	case s.won(), s.Kind == Request && s.From == Shell && s.Op.Logged():
+	case s.won(), s.Kind == Request && s.From == Shell && s.Op.Logged(): // follow the next append to each node
 		r.prompted = true
 		clear(r.appended)
 	case s.Kind == Start, s.Kind == Restore, s.Kind == Ack && s.Rejected:
@@ -231,8 +236,8 @@ func mergeNodes(steps []Step, levels []level, limit level) (lines []*Line) {
 		hub   message.NodeID // the one sender of a message, or the one recipient of replies
 		round int            // of the candidate
 	}
-	open := map[content]*Line{}
-	rounds := map[message.NodeID]int{}
+	open := map[content]*Line{}        // the line to which a step with that content is added
+	rounds := map[message.NodeID]int{} // the timeouts of each node so far, so that two campaigns do not share a line
 	for i := range steps {
 		s := &steps[i]
 		if s.Kind == Timeout {

@@ -6,6 +6,9 @@ import (
 	"dmalloc/message"
 )
 
+// A File is a mapping that stands for a POSIX shared memory object, and so has a size, permissions and an owner. A FileChange sets
+// some of these; its nil fields change nothing, and its Request identifies it across retries.
+
 // rememberedChanges is how many request IDs a File keeps for deduplication. A few are enough, because a program retries a
 // request as soon as mapd has restarted its worker process.
 const rememberedChanges = 16
@@ -15,7 +18,7 @@ func Create(a message.Addr, token uint64, home message.NodeID, c message.FileCha
 	m := Open(a, message.PageSize, token, home)
 	f := withAccess(message.File{UID: -1, GID: -1, Creator: c.Request}, c) // -1 means not set
 	m.File = &f
-	if c.Reserve != 0 {
+	if c.Reserve != 0 { // a scratch mapping; Reserve is the size to which it can grow
 		m.Reserve = min(max(c.Reserve, m.Size), message.WindowSize)
 	}
 	return m
@@ -41,9 +44,9 @@ func withAccess(f message.File, c message.FileChange) message.File {
 //
 // A requested size is capped at WindowSize, which is still too large for any company.
 func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, recall uint64) {
-	before := old.Attributes()
+	before := old.Attributes() // old.File, or the defaults if it has none
 	f := withAccess(before, c)
-	if c.Size != nil && (!c.AtLeast || *c.Size > f.Size) {
+	if c.Size != nil && (!c.AtLeast || *c.Size > f.Size) { // with AtLeast, the file only grows
 		f.Size = min(*c.Size, message.WindowSize)
 	}
 	retry := slices.Contains(f.Requests, c.Request)
@@ -52,6 +55,7 @@ func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, rec
 		return old, old.Size
 	}
 
+	// Remember the request, and start a new epoch with the new size.
 	forgotten := max(0, len(f.Requests)+1-rememberedChanges)
 	f.Requests = append(slices.Clone(f.Requests[forgotten:]), c.Request)
 	next := *old
@@ -62,7 +66,7 @@ func Change(old *message.Mapping, c message.FileChange) (m *message.Mapping, rec
 	_, units := next.UnitsOf(next.Address, next.Size)
 	next.Units = make([]message.Unit, units)
 	kept := copy(next.Units, old.Units)
-	if old.Scratch() && old.Attended() {
+	if old.Scratch() && old.Attended() { // Attended means that a member is present
 		// Lend the new units right away, which saves a log entry at the first use of each.
 		for i := kept; i < units; i++ {
 			next.Units[i] = message.Unit{Loan: message.LentToWrite, Floor: firstStamp(next.Epoch), Blank: true}

@@ -32,7 +32,7 @@ type Holder struct {
 	KeepSpares bool
 
 	self  message.NodeID
-	table []Entry // outlives the Holder, like mem
+	table []Entry // the state and stamp of each page; it outlives the Holder, like mem
 	mem   Memory
 	out   Sender
 
@@ -40,7 +40,7 @@ type Holder struct {
 	home         message.NodeID
 	begun        bool // the home has sent Begin in this epoch
 	pendingWants []pageRun
-	given        map[int]struct{} // pages that got a spare in this epoch
+	given        map[int]struct{} // pages that it gave to a writer in this epoch, and whose spares await releaseSpares
 }
 
 // pageRun is n consecutive pages.
@@ -50,6 +50,7 @@ type pageRun struct{ first, n int }
 // Holder may have been killed between updating the table and punching.
 func NewHolder(self message.NodeID, table []Entry, mem Memory, out Sender) *Holder {
 	h := &Holder{self: self, table: table, mem: mem, out: out, given: map[int]struct{}{}}
+	// Runs calls its last argument for each run of consecutive pages that have the same state.
 	Runs(0, len(table), h.State, func(first, n int, s State) {
 		if !s.Valid() {
 			mem.Punch(first, n)
@@ -90,8 +91,8 @@ func (h *Holder) Enter(m *message.Mapping) {
 		}
 	}
 
-	h.releaseSpares(0) // no stamp is below 0, so this releases only those of pages that have returned
-	clear(h.given)     // the home's recovery decides what happens to these spares
+	h.releaseSpares(0) // no stamp is below 0, so this releases only the spares of pages that have returned to this node
+	clear(h.given)     // the home's recovery decides what happens to the other spares
 	h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
 }
 
@@ -106,7 +107,8 @@ func (h *Holder) Freeze() {
 	})
 
 	// Turn the pages into spares. Revoke shared pages first, because other nodes will soon write them without asking this one.
-	// An exclusive page becomes a spare for this node itself, because no other node can have a newer version.
+	// The state spareFor+n is a spare of which only node n, its recipient, can have a newer version. An exclusive page becomes a
+	// spare for this node itself, because no other node can have a newer version.
 	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} { // from, to
 		Runs(0, len(h.table), h.State, func(first, n int, s State) {
 			if s == step[0] {
@@ -123,7 +125,7 @@ func (h *Holder) Freeze() {
 func (h *Holder) Wipe() (unseen bool) {
 	for i, e := range h.table {
 		if e != 0 {
-			unseen = unseen || e.recipient() == h.self
+			unseen = unseen || e.recipient() == h.self // Freeze has made this node the recipient of its exclusive pages
 			h.table[i] = 0
 		}
 	}
@@ -167,13 +169,13 @@ func (h *Holder) Handle(m Message) bool {
 	}
 
 	switch m.Kind {
-	case Survey:
+	case Survey: // the home asks for the table
 		h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
 	case Begin:
 		h.begun = true
-	case Give:
+	case Give: // send the pages to m.Node
 		h.give(m)
-	case Drop:
+	case Drop: // invalidate the copies
 		if h.KeepSpares {
 			h.mem.Stow(m.First, m.Pages)
 			h.setState(m.First, m.Pages, spare)
@@ -182,11 +184,11 @@ func (h *Holder) Handle(m Message) bool {
 		}
 		h.mem.Punch(m.First, m.Pages)
 		h.SendToHome(Message{Kind: Done, First: m.First})
-	case Downgrade:
+	case Downgrade: // the home wants to save the pages in the log
 		h.protect(m)
 		h.setState(m.First, m.Pages, Shared)
 		h.SendToHome(Message{Kind: Done, First: m.First, Data: h.mem.Read(m.First, m.Pages)})
-	case Zeros:
+	case Zeros: // the grant of blank pages, which carries no data
 		m.Kind = Bytes
 		m.Data = zeros[:m.Pages*message.PageSize]
 		h.handleReply(m)
@@ -203,17 +205,17 @@ func (h *Holder) Handle(m Message) bool {
 		}
 		h.setState(m.First, m.Pages, Absent)
 		h.mem.Forget(m.First, m.Pages)
-	case Settled:
+	case Settled: // the pages that were sent before m.Stamp have arrived
 		h.releaseSpares(m.Stamp)
 	}
 	return true
 }
 
-// handleReply processes the reply to a Want.
+// handleReply processes the reply to a Want. AlreadyHeld and Lost only end the request.
 func (h *Holder) handleReply(m Message) {
 	h.pendingWants = slices.DeleteFunc(h.pendingWants, func(r pageRun) bool { return r.first == m.First })
 	switch m.Kind {
-	case Upgrade:
+	case Upgrade: // the node's shared copies become exclusive
 		h.setEntries(m, Exclusive)
 	case Bytes:
 		h.mem.Fill(m.First, m.Data)
@@ -260,7 +262,7 @@ func (h *Holder) releaseSpares(before uint64) {
 
 	var batch pageRun // consecutive pages, which are discarded with one call
 	for _, page := range slices.Sorted(maps.Keys(h.given)) {
-		if e := h.table[page]; e.State() >= spare { // the page has not returned
+		if e := h.table[page]; e.State() >= spare { // it is still a spare, so the page has not returned
 			if e.Stamp() >= before {
 				continue
 			}

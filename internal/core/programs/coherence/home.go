@@ -8,8 +8,8 @@ import (
 	"dmalloc/message"
 )
 
-// Log is the company's Raft log, as seen by the home of one epoch. Each method returns immediately, and invokes the callback then
-// on completion. After a failure the callback is never invoked, and the Home's caller starts a new epoch.
+// Log is the company's Raft log, as seen by the home of one epoch. Each method returns immediately, and calls its parameter then
+// when it has completed. After a failure the callback is never invoked, and the Home's caller starts a new epoch.
 type Log interface {
 	Step(step uint64, s message.MapStep, then func()) // MapLend or MapReturn
 	Load(first, n int, then func(data []byte))
@@ -35,11 +35,11 @@ func (s memberSet) all() iter.Seq[int] {
 
 // pageInfo is the home's record of one page.
 type pageInfo struct {
-	holders   memberSet
+	holders   memberSet // the members with a valid copy
 	exclusive bool
 	dirty     bool // may be newer than the log's version
 	busy      bool // part of a transfer
-	lost      bool
+	lost      bool // its latest version may be on an absent member (COHERENCE6)
 }
 
 // transfer is an operation in progress on a run of pages: a move to another node, a save or an invalidation.
@@ -71,14 +71,14 @@ type Home struct {
 
 	pages      []pageInfo
 	locked     []bool // units whose loan is being changed
-	lostUnits  []int
+	lostUnits  []int  // the units that have a lost page, in ascending order
 	lostPages  int
 	stamp      uint64            // the last stamp that was issued
 	givers     memberSet         // members that may have spares to release
 	transfers  map[int]*transfer // by first page
 	wants      []want            // first come, first served
-	writeBacks []*writeBack
-	recalls    []message.Recall
+	writeBacks []*writeBack      // the saves and returns of units that are in progress
+	recalls    []message.Recall  // the units that the log wants back
 }
 
 // NewHome starts the epoch of m. previous is this node's Home from an earlier epoch, or nil.
@@ -96,7 +96,7 @@ func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 	}
 
 	// Any page that is lent for writing may be dirty, unless this node has been the home throughout and knows that it is clean.
-	sameHome := previous != nil && previous.m.HomeSince == m.HomeSince
+	sameHome := previous != nil && previous.m.HomeSince == m.HomeSince // HomeSince is the epoch in which the home was chosen
 	for i := range h.pages {
 		if m.Units[h.unit(i)].Loan == message.LentToWrite {
 			knownClean := sameHome && i < len(previous.pages) && !previous.pages[i].dirty
@@ -111,7 +111,8 @@ func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
 	}
 	h.self = h.memberIndex(m.Home)
 	h.unreported = h.present
-	h.send(h.present&^(1<<h.self), Message{Kind: Survey}) // the home's own Holder reports when it enters the epoch
+	// Ask the other members for their tables. The home's own Holder reports when it enters the epoch.
+	h.send(h.present&^(1<<h.self), Message{Kind: Survey})
 	return h
 }
 
@@ -153,20 +154,20 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 	}
 
 	switch t := h.transfers[m.First]; {
-	case m.Kind == Have && h.unreported != 0:
+	case m.Kind == Have && h.unreported != 0: // a member's table, during recovery
 		h.reports[from] = slices.Clone(m.Data)
 		h.unreported &^= 1 << from
 		if h.unreported == 0 {
 			h.rebuild()
 		}
-	case m.Kind == Want && m.Pages > 0 && len(h.wants) < maxPendingWants*message.MaxMappers:
+	case m.Kind == Want && m.Pages > 0 && len(h.wants) < maxPendingWants*message.MaxMappers: // correct holders stay below this limit
 		h.wants = append(h.wants, want{from, pageRun{m.First, min(m.Pages, MaxRun)}, m.Write})
 	case m.Kind == Done && t != nil && t.pendingAcks > 0:
 		t.pendingAcks--
 		if t.pendingAcks == 0 {
 			t.then(m.Data)
 		}
-	case m.Kind == Flush && m.Pages > 0:
+	case m.Kind == Flush && m.Pages > 0: // a member asks to save pages in the log
 		h.flush(from, m)
 	}
 	h.advance()
@@ -179,7 +180,7 @@ func (h *Home) ReleaseSpares() {
 		before = min(before, t.stamp)
 	}
 	h.send(h.givers, Message{Kind: Settled, Stamp: before})
-	if len(h.transfers) == 0 {
+	if len(h.transfers) == 0 { // all pages have arrived, so that message has released all spares
 		h.givers = 0
 	}
 }
@@ -188,8 +189,8 @@ func (h *Home) ReleaseSpares() {
 // is returned.
 func (h *Home) advance() {
 	for more := h.unreported == 0; more; { // nothing is served until all members have reported
-		h.wants = slices.DeleteFunc(h.wants, h.serve)
-		more = h.advanceWriteBacks()
+		h.wants = slices.DeleteFunc(h.wants, h.serve) // keeps the requests that must wait
+		more = h.advanceWriteBacks()                  // true if it has unlocked units, for which requests may be waiting
 	}
 }
 
@@ -202,6 +203,7 @@ func (h *Home) serve(w want) bool {
 	if w.write {
 		need = message.LentToWrite
 	}
+	// A page is ready if the log has lent its unit as needed. Loans are ordered: a loan for writing also allows reading.
 	ready := func(page int) bool { return !h.locked[h.unit(page)] && h.m.Units[h.unit(page)].Loan >= need }
 
 	switch {
@@ -211,7 +213,7 @@ func (h *Home) serve(w want) bool {
 	case p.busy:
 		return false
 	case !ready(w.first):
-		h.borrow(w.pageRun, need)
+		h.borrow(w.pageRun, need) // the request is served again when the loan arrives
 		return false
 	case p.holders&to != 0 && (p.exclusive || !w.write):
 		h.send(to, Message{Kind: AlreadyHeld, First: w.first})
@@ -225,6 +227,7 @@ func (h *Home) serve(w want) bool {
 		w.write = true
 	}
 
+	// Extend the transfer over the following pages for as long as they are like the first.
 	n := 1
 	for n < w.n && h.pages[w.first+n] == p && ready(w.first+n) && blank(w.first+n) == blank(w.first) {
 		n++
@@ -237,8 +240,8 @@ func (h *Home) serve(w want) bool {
 // other copies.
 func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 	to := memberSet(1) << w.from
-	source := h.source(p.holders)
-	if p.holders&to != 0 { // the requester already has a shared copy
+	source := h.source(p.holders) // the member that supplies the pages; 0 if none has them
+	if p.holders&to != 0 {        // the requester already has a shared copy
 		source = to
 	}
 
@@ -249,12 +252,13 @@ func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 		mustDrop = p.holders &^ source
 	}
 
+	// First make the other holders drop their copies. When they have, get the pages to the requester.
 	t := h.beginTransfer(r, after)
 	m := Message{First: r.first, Pages: r.n, Write: w.write, Stamp: t.stamp, Node: h.m.Members[w.from].Node}
 	end := func([]byte) { h.endTransfer(t) }
 	h.sendAndAwait(t, mustDrop, Message{Kind: Drop, First: r.first, Pages: r.n}, func([]byte) {
 		switch {
-		case source == to:
+		case source == to: // the requester's own copy becomes exclusive
 			m.Kind = Upgrade
 			h.send(to, m)
 			h.endTransfer(t)
@@ -266,9 +270,9 @@ func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
 				m.Kind, m.Data = Bytes, data
 				h.sendAndAwait(t, to, m, end)
 			})
-		default:
+		default: // the source sends the pages to the requester, and it is the requester that replies with Done
 			m.Kind = Give
-			if w.write {
+			if w.write { // the source keeps a spare, which ReleaseSpares must release
 				h.givers |= source
 			}
 			h.sendAndAwait(t, source, m, end)
@@ -295,7 +299,7 @@ func (h *Home) beginTransfer(r pageRun, after pageInfo) *transfer {
 	return t
 }
 
-// sendAndAwait sends m, and arranges for then to be called once every receiver has replied with Done.
+// sendAndAwait sends m, and arranges for then to be called once as many Done messages have arrived as m has receivers.
 func (h *Home) sendAndAwait(t *transfer, to memberSet, m Message, then func(data []byte)) {
 	if to == 0 {
 		then(nil)

@@ -8,6 +8,9 @@ import (
 
 // The home borrows units from the log when programs need their pages. It returns them when a client's request needs them, or when
 // a holder asks for a flush (COHERENCE2).
+//
+// Loans are ordered: NotLent < LentToRead < LentToWrite. h.locked marks the units whose loan is being changed, and no page of such a
+// unit is granted. After a log entry completes, h.advance resumes the requests and write-backs that were waiting.
 
 const (
 	readAhead          = 64   // units borrowed at once for reading
@@ -18,21 +21,22 @@ const (
 // borrow asks the log to lend the units that contain r. It does nothing if the first unit is locked, is being recalled, or is
 // already lent as needed.
 func (h *Home) borrow(r pageRun, loan message.Loan) {
-	free := func(u int) bool {
+	borrowable := func(u int) bool {
 		recalled := func(c message.Recall) bool { return c.First <= u && u < c.End && c.Loan < loan }
 		return !h.locked[u] && h.m.Units[u].Loan < loan && !slices.ContainsFunc(h.recalls, recalled)
 	}
 	first := h.unit(r.first)
 	limit := h.unit(r.first+r.n-1) + 1
-	if !free(first) {
+	if !borrowable(first) {
 		return
 	}
 	if loan == message.LentToRead { // reading ahead is safe, because a read loan cannot lose data
 		limit = min(max(limit, first+readAhead), len(h.m.Units))
 	}
 
+	// Lock the units until the log has lent them, and then apply the same step to the home's copy of the mapping.
 	s := message.MapStep{First: first, End: first, Unit: message.Unit{Loan: loan, Floor: h.nextStamp()}}
-	for ; s.End < limit && free(s.End); s.End++ {
+	for ; s.End < limit && borrowable(s.End); s.End++ {
 		h.locked[s.End] = true
 	}
 	h.log.Step(message.MapLend, s, func() {
@@ -44,11 +48,11 @@ func (h *Home) borrow(r pageRun, loan message.Loan) {
 
 // writeBack saves the dirty pages of a range of units in the log and returns the units, one batch at a time.
 type writeBack struct {
-	next, end  int          // the remaining units are [next, end)
-	loan       message.Loan // the highest loan that may remain
-	invalidate memberSet    // members whose copies it invalidates
-	then       func(lost bool)
-	lost       bool // a unit was skipped because it has a lost page
+	next, end  int             // the remaining units are [next, end)
+	loan       message.Loan    // the highest loan that may remain
+	invalidate memberSet       // members whose copies it invalidates
+	then       func(lost bool) // called when all units are done
+	lost       bool            // a unit was skipped because it has a lost page
 
 	lockedEnd int // the current batch is the units [next, lockedEnd)
 	stage     int
@@ -63,16 +67,16 @@ const (
 	stageSave              // save the dirty pages, and reduce the loans to reading
 	stageInvalidate        // drop the copies of the members in writeBack.invalidate
 	stageReturn            // reduce the loans to writeBack.loan
-	stageUnlock
+	stageUnlock            // unlock the units; advanceWriteBacks does this itself
 )
 
-// Recall sets the units that waiting client requests need back, and starts a write-back for each new entry. Until the next call,
-// those units are not borrowed beyond the loan that the entry allows.
+// Recall sets the ranges of units that waiting client requests need back, and starts a write-back for each new range. Until the next
+// call, those units are not borrowed beyond the loan that their Recall allows.
 func (h *Home) Recall(all []message.Recall) {
 	for _, r := range all {
 		if !slices.Contains(h.recalls, r) && r.First >= 0 {
 			wb := &writeBack{next: r.First, end: min(r.End, len(h.m.Units)), loan: r.Loan, then: func(bool) {}}
-			if r.Loan == message.NotLent {
+			if r.Loan == message.NotLent { // no member may keep a copy
 				wb.invalidate = h.present
 			}
 			h.writeBacks = append(h.writeBacks, wb)
@@ -101,7 +105,7 @@ func (h *Home) flush(from int, m Message) {
 }
 
 // advanceWriteBacks runs the write-backs in order until one finishes a batch and unlocks its units, and reports whether that
-// happened. That write-back moves to the end of the queue.
+// happened. That write-back moves to the end of the queue, so that the others get their turn.
 func (h *Home) advanceWriteBacks() (unlocked bool) {
 	for i := 0; i < len(h.writeBacks) && !unlocked; i++ {
 		wb := h.writeBacks[i]
@@ -115,7 +119,7 @@ func (h *Home) advanceWriteBacks() (unlocked bool) {
 			wb.next = wb.lockedEnd
 			wb.stage = stageLock
 		}
-		if wb.next >= wb.end {
+		if wb.next >= wb.end { // no units remain
 			h.writeBacks = slices.Delete(h.writeBacks, i, i+1)
 			wb.then(wb.lost)
 			i--
@@ -128,7 +132,7 @@ func (h *Home) advanceWriteBacks() (unlocked bool) {
 
 // runStage runs the current stage of wb, and reports whether wb can move on to the next one.
 func (h *Home) runStage(wb *writeBack) bool {
-	if wb.inFlight > 0 && wb.stage != stageSave {
+	if wb.inFlight > 0 && wb.stage != stageSave { // wait for the previous stage; only stageSave starts more work meanwhile
 		return false
 	}
 
@@ -152,7 +156,7 @@ func (h *Home) runStage(wb *writeBack) bool {
 		}
 		h.returnUnits(wb, message.LentToRead)
 	case stageInvalidate:
-		for i := first; i < end; i++ {
+		for i := first; i < end; i++ { // the log now has these pages
 			h.pages[i].dirty = false
 		}
 		h.invalidateCopies(wb, first, end)
@@ -183,6 +187,7 @@ func (h *Home) lockUnits(wb *writeBack) bool {
 		}
 	}
 
+	// Lock a batch from there. It ends before a unit that is already locked, or has a lost page.
 	limit := min(wb.end, wb.next+max(1, writeBackPages/h.m.UnitPages()))
 	wb.lockedEnd = wb.next
 	for wb.lockedEnd < limit && !h.locked[wb.lockedEnd] && !lost(wb.lockedEnd) {
@@ -192,9 +197,11 @@ func (h *Home) lockUnits(wb *writeBack) bool {
 	return wb.lockedEnd > wb.next
 }
 
-// save writes dirty pages to the log. Their holders keep shared copies.
+// save starts writing the dirty pages from wb.cursor up to end to the log, at most maxConcurrentSaves runs at a time. Their holders
+// keep shared copies.
 func (h *Home) save(wb *writeBack, end int) {
 	for wb.cursor < end && wb.inFlight < maxConcurrentSaves {
+		// Take the next run of pages that are in the same state.
 		r := pageRun{wb.cursor, 1}
 		p := h.pages[wb.cursor]
 		for r.first+r.n < end && r.n < MaxRun && h.pages[r.first+r.n] == p {
@@ -205,6 +212,7 @@ func (h *Home) save(wb *writeBack, end int) {
 			continue
 		}
 
+		// Downgrade makes one holder stop writing and send the contents. The pages stay dirty until stageInvalidate.
 		wb.inFlight++
 		t := h.beginTransfer(r, pageInfo{holders: p.holders, dirty: true})
 		h.sendAndAwait(t, h.source(p.holders), Message{Kind: Downgrade, First: r.first, Pages: r.n}, func(data []byte) {

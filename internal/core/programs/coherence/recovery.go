@@ -12,17 +12,19 @@ type spareDecision struct{ revive, forget memberSet }
 // rebuild reconstructs the state of every page from the members' tables. It tells the members what to do with their spares, and
 // then lets them request pages.
 func (h *Home) rebuild() {
+	// x.Left is the first epoch without the member x, so all of its stamps are below the first stamp of that epoch.
 	safeStamp := uint64(0) // no absent member has data newer than this stamp
 	for _, x := range h.m.Absent() {
 		safeStamp = max(safeStamp, firstStamp(x.Left))
 	}
 
-	entries := make([]Entry, len(h.m.Members))
-	stamp := h.nextStamp()
-	recovered := -1         // the last page that was recovered
-	last := spareDecision{} // the decision for that page
+	// Decide page by page. Runs groups consecutive pages with the same decision, so that one message covers them.
+	entries := make([]Entry, len(h.m.Members)) // each member's entry for the current page
+	stamp := h.nextStamp()                     // for the revived copies
+	recovered := -1                            // the last page that was recovered
+	last := spareDecision{}                    // the decision for that page
 	decide := func(i int) spareDecision {
-		if i > recovered { // Runs may call this twice for the first page of a run
+		if i > recovered { // Runs may call this twice for the first page of a run, but a page must be recovered only once
 			for n := range h.present.all() {
 				entries[n] = h.reports[n].at(i)
 			}
@@ -54,17 +56,18 @@ func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecisi
 		case s.Valid():
 			p.holders = p.holders | 1<<n
 			p.exclusive = s == Exclusive
-		case s >= spare:
+		case s >= spare: // a spare, with or without a recipient
 			spares |= 1 << n
 			if e.Stamp() > best.Stamp() {
 				best, owner = e, 1<<n
 			}
 		}
 	}
-	if p.holders != 0 || !p.dirty {
+	if p.holders != 0 || !p.dirty { // a valid copy or the log has the latest version
 		return spareDecision{forget: spares}
 	}
 
+	// A spare's recipient is the node to which the page was sent. The index is -1 if there is none, or if it is not present.
 	recipient := h.memberIndex(best.recipient())
 	unreceived := false
 	if recipient >= 0 {
@@ -82,7 +85,7 @@ func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecisi
 		return spareDecision{}
 	}
 
-	p.holders, p.dirty = owner, owner != 0
+	p.holders, p.dirty = owner, owner != 0 // a revived spare is newer than the log's version
 	return spareDecision{revive: owner, forget: spares &^ owner}
 }
 

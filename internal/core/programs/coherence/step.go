@@ -11,6 +11,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the replicated state machine of a mapping. m.Attended() means that a member is present. A member's Session identifies
+// its mapd, and its Since, Joined and Left are the epochs of its first join, its latest join, and its becoming absent. Loans are
+// ordered: NotLent < LentToRead < LentToWrite.
+
 // Open returns the mapping of an allocation that no node has joined yet.
 func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapping {
 	m := &message.Mapping{Address: a, Size: size, Token: token, Home: home}
@@ -19,8 +23,10 @@ func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapp
 	return m
 }
 
-// Step applies a step that its sender proposed in the given epoch, and returns the new mapping. It does not modify old.
+// Step applies a step that its sender proposed in the given epoch, and returns the new mapping. step is one of the constants such as
+// message.MapJoin, and s has its arguments. Step does not modify old.
 func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
+	// Reject the steps that are valid only in the epoch in which they were proposed (COHERENCE7).
 	stale := epoch != old.Epoch
 	needsHome := step >= message.MapLeave && step <= message.MapSave // MapLeave, MapLend, MapReturn and MapSave
 	fenced := needsHome && (stale || !old.Attended())
@@ -41,7 +47,7 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	present := x != nil && x.Left == 0 && x.Session == s.Member.Session // the step names a present member, in its current session
 
 	switch {
-	case step == message.MapJoin && m.Scratch() && !s.Scratch:
+	case step == message.MapJoin && m.Scratch() && !s.Scratch: // here, s.Scratch says that the member supports scratch mappings
 		return nil, message.Errorf(message.Unsupported, "the mapd of node %s is from an older dmalloc, and cannot use the heap of a job; end the node's programs, and restart it",
 			s.Member.Node)
 	case step == message.MapJoin:
@@ -54,20 +60,20 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	case step == message.MapExpire && present && x.Joined == s.Member.Joined: // ignored if the member has joined again since
 		m.Epoch++
 		x.Left = m.Epoch
-		m.Awaited = append(slices.Clip(m.Awaited), x.Node)
+		m.Awaited = append(slices.Clip(m.Awaited), x.Node) // the mapping stays for the programs of this node
 	case Discards(old, step, s):
 		m.Epoch++
 		m.Members, m.Awaited = nil, nil
-	case step == message.MapClose:
+	case step == message.MapClose: // drop what makes the mapping outlive its members
 		m.Awaited, m.File = nil, nil
-	case step == message.MapAccept:
+	case step == message.MapAccept: // the user accepts the loss of the absent members' pages
 		m.Epoch++
 		forgetAbsent(&m, m.Epoch)
 		if !m.Attended() {
 			clear(m.Units) // no unit is lent any longer
 		}
 	case step == message.MapUnlink:
-		m.Unlinked = s.By
+		m.Unlinked = s.By // the name of the program
 	case step == message.MapLend:
 		lend(&m, s)
 	case step == message.MapReturn:
@@ -78,12 +84,14 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	return &m, nil
 }
 
-// Discards reports whether a step ends the heap of a job without saving it.
+// Discards reports whether a step ends the heap of a job without saving it. That is a MapClose with the flag Scratch, for a scratch
+// mapping that has been unlinked.
 func Discards(m *message.Mapping, step uint64, s message.MapStep) bool {
 	return step == message.MapClose && s.Scratch && m.Scratch() && m.Unlinked != ""
 }
 
-// Saved returns the mapping after pages of the units [first, end) were saved, or old if that changes nothing.
+// Saved returns the mapping after pages of the units [first, end) were saved, which are then no longer blank. It returns old if that
+// changes nothing.
 func Saved(old *message.Mapping, first, end int) *message.Mapping {
 	if !slices.ContainsFunc(old.Units[first:end], func(u message.Unit) bool { return u.Blank }) {
 		return old
@@ -122,7 +130,8 @@ func join(m *message.Mapping, member message.Mapper) *message.Error {
 		return nil
 	case x.Session == member.Session: // the same mapd joins again, and still has its pages
 		member.Since = x.Since
-	case m.Dead == nil || m.Dead.Left < x.Left: // a new mapd, so the pages of the old one can never return
+	// A new mapd has replaced an absent one, whose pages can therefore never return. m.Dead records the latest such member.
+	case m.Dead == nil || m.Dead.Left < x.Left:
 		m.Dead = &message.Mapper{Node: x.Node, Left: x.Left}
 	}
 	*x = member
@@ -131,7 +140,7 @@ func join(m *message.Mapping, member message.Mapper) *message.Error {
 
 // lend raises the loans of the units in s to at least that of s.Unit.
 func lend(m *message.Mapping, s message.MapStep) {
-	s.Unit.Blank = false
+	s.Unit.Blank = false // only Change creates blank units
 	if s.Unit.Loan != message.LentToWrite {
 		s.Unit = message.Unit{Loan: s.Unit.Loan} // Floor and AtMS apply only to a loan for writing
 	}
@@ -155,7 +164,7 @@ func reduceLoans(m *message.Mapping, s message.MapStep) {
 // present. It also drops the absent members that cannot have anything newer than the log.
 func normalize(m *message.Mapping) {
 	firstPresent := slices.IndexFunc(m.Members, func(x message.Mapper) bool { return x.Left == 0 })
-	if firstPresent >= 0 && !m.Attended() {
+	if firstPresent >= 0 && !m.Attended() { // Attended looks only at the home, so the home has left while others remain
 		m.Home = m.Members[firstPresent].Node
 		m.HomeSince = m.Epoch
 	}
@@ -230,7 +239,7 @@ func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *mess
 	slices.Sort(nodes)
 
 	name, age := cmp.Or(name, m.Address.String()), "an older version"
-	if at := m.Units[page/m.UnitPages()].AtMS; at != 0 {
+	if at := m.Units[page/m.UnitPages()].AtMS; at != 0 { // when the unit was lent for writing
 		age = fmt.Sprintf("the version from %v ago", time.Duration(max(nowMS-at, 1000)/1000)*time.Second)
 	}
 	advice := fmt.Sprintf("the cluster has %s; run `map accept %s` to continue with that version", age, name)

@@ -55,6 +55,7 @@ type report []byte
 // runSize is the size of one run of a report: 4 bytes for its end, and 8 for its entry.
 const runSize = 12
 
+// reportOf encodes a table.
 func reportOf(table []Entry) (r report) {
 	for i, e := range table {
 		if i+1 == len(table) || table[i+1] != e {

@@ -35,7 +35,7 @@ func (p Plan) Pages() iter.Seq[int] {
 
 // scan is a sequence of faults at a constant distance, the stride.
 type scan struct {
-	stride, window int
+	stride, window int // window is the number of pages in its last window
 	trigger, next  int // next is the first page that has not been requested
 	first, last    int // the pages of its first and its latest fault
 	expires        int // the count of stray faults at which it is forgotten
@@ -48,10 +48,11 @@ type Tracker struct {
 	strays int    // the number of stray faults so far
 }
 
-// Miss records a fault, and returns the pages to prefetch. The caller does not report faults on pages that are already being fetched.
+// Miss records a fault, and returns the pages to prefetch, in windows of at most maxWindow pages. The caller does not report faults
+// on pages that are already being fetched.
 func (t *Tracker) Miss(page, maxWindow int) Plan {
 	s, found := t.continued(page)
-	if !found {
+	if !found { // the fault either begins a new scan together with recent ones, or is a stray
 		s.stride = t.stride(page)
 		if s.stride == 0 {
 			t.recent = push(t.recent, page, maxRecent)
@@ -61,6 +62,7 @@ func (t *Tracker) Miss(page, maxWindow int) Plan {
 		s.first, s.last = page, page
 	}
 
+	// Plan the next window, which is larger than the last.
 	s.window = min(max(s.window*growth, firstWindow), maxWindow)
 	p := Plan{
 		First:  s.next,
@@ -103,7 +105,7 @@ func (s scan) justPast(page int) bool {
 }
 
 // stride returns the stride of a scan that begins with recent faults and reaches page, or 0. Two adjacent pages make a scan, as
-// do three at equal distances.
+// do three at equal distances. It removes the fault before page from the recent ones, because that now belongs to the scan.
 func (t *Tracker) stride(page int) int {
 	for i, before := range slices.Backward(t.recent) {
 		d := page - before

@@ -35,7 +35,8 @@ func nonceAfter(s *Statement, salt Nonce) Nonce {
 }
 
 // whyForged returns what is provably wrong with a record that a replica returned, or "" if nothing is. s is the replica's
-// statement, c is the record's certificate, and value is the digest of the bytes that came with it.
+// statement, c is the record's certificate, and value is the digest of the bytes that came with it. t holds the cluster's keys and
+// verifies signatures.
 func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	switch {
 	case c.Tag != s.Tag:
@@ -46,7 +47,8 @@ func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	return t.checkSignatures(s.Register, c)
 }
 
-// Proves describes the misbehavior of the holder of the key Answer.By. It returns an error if the evidence is invalid.
+// Proves describes the misbehavior of the holder of the key Answer.By. It returns an error if the evidence is invalid. It needs no
+// directory, and so cannot tell whose key that is.
 func (e *Evidence) Proves(verify Verifier) (string, error) {
 	return e.proves(&Trust{Cluster: e.Cluster, Verify: verify})
 }
@@ -116,7 +118,7 @@ func invalidEvidence(format string, args ...any) error {
 // evidenceKind identifies an evidence file and its format version.
 const evidenceKind = "dmalloc evidence 1"
 
-// evidenceJSON is the encoding of Evidence in files and in REGLIARS.
+// evidenceJSON is the encoding of Evidence in files, and in the message REGLIARS.
 type evidenceJSON struct {
 	Kind    string `json:"kind"`
 	Cluster string `json:"cluster"`
@@ -172,7 +174,7 @@ func (e *Evidence) UnmarshalJSON(b []byte) error {
 		e.Value = proof.digest()
 	}
 
-	tooShort := answer.short || proof.short
+	tooShort := answer.short || proof.short // a reader sets short when it runs out of input
 	tooLong := len(answer.rest)+len(proof.rest) > 0
 	if tooShort || tooLong {
 		return message.Errorf(message.Corrupt, "the evidence file is corrupt: its replies have the wrong size")

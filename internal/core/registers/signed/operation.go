@@ -36,14 +36,14 @@ const (
 // Operation is the state machine of one read, write, copy or audit. The caller sends Request to every member in Waiting, and
 // passes the replies to Step. It may resend at any time. An Operation is not safe for concurrent use.
 type Operation struct {
-	t       *Trust
+	t       *Trust // the members and their keys
 	kind    opKind
 	id      message.RegisterID
-	salt    Nonce // the secret source of nonces, so that replicas cannot predict them
-	groups  registers.Groups
-	suspect message.Member // the audited replica
+	salt    Nonce            // the secret source of nonces, so that replicas cannot predict them
+	groups  registers.Groups // the register's replicas: one group or, during a membership change, the old and the new
+	suspect message.Member   // the audited replica
 
-	request Request
+	request Request   // of the current round
 	replies []Reply   // the valid replies of this round
 	earlier Statement // in an audit, the replica's acknowledgment of the record
 	rounds  int
@@ -90,14 +90,14 @@ func NewAudit(t *Trust, id message.RegisterID, salt Nonce, suspect message.Membe
 func (o *Operation) begin() *Operation {
 	o.groups = o.t.Groups(o.id)
 	switch {
-	case o.certified:
+	case o.certified: // a write that has its permits only needs to store its record
 		o.store(o.own, nil)
 	case o.kind == auditing:
 		o.store(o.found, nil)
 	case o.kind == writing:
 		o.show(maxInlineValue)
 	default:
-		o.show(message.MaxSigned)
+		o.show(message.MaxSigned) // the largest possible value, so none is omitted
 	}
 	return o
 }
@@ -105,7 +105,7 @@ func (o *Operation) begin() *Operation {
 // Follow switches to a newer directory, and reports whether the register epoch has changed. If so, earlier replies no longer
 // count: a read or write starts a new round, and a copy or audit fails with Stale.
 func (o *Operation) Follow(t *Trust) (anew bool) {
-	if o.done || t.Directory <= o.t.Directory {
+	if o.done || t.Directory <= o.t.Directory { // Directory is the directory's version
 		return false
 	}
 
@@ -133,6 +133,7 @@ func (o *Operation) Waiting() (silent []message.Member) {
 		return nil
 	}
 	for _, m := range o.quorumGroups().Members() {
+		// a.By is the key that signed the reply, and o.t.members maps keys to their members.
 		replied := slices.ContainsFunc(o.replies, func(a Reply) bool { return o.t.members[a.By] == m })
 		if !replied {
 			silent = append(silent, m)
@@ -188,10 +189,12 @@ func (o *Operation) hasQuorum(got []Reply) bool {
 // startRound starts a round in which the replies in got already count.
 func (o *Operation) startRound(q Request, got []Reply) {
 	o.rounds++
-	o.salt = sha256.Sum256(o.salt[:])
+	o.salt = sha256.Sum256(o.salt[:]) // each round gets a new nonce
 
 	q.Register = o.id
 	q.Epoch = o.t.Registers.Epoch
+	// In the second round of an audit, the nonce depends on the replica's first reply, and so proves the order of the two replies.
+	// In all other rounds, o.earlier is zero.
 	q.Nonce = nonceAfter(&o.earlier, o.salt)
 	o.request = q
 	o.replies = got
@@ -202,9 +205,9 @@ func (o *Operation) show(maxSize uint64) {
 	o.startRound(Request{Op: message.REGSHOW, MaxSize: maxSize}, nil)
 }
 
-// store starts a round that stores r. The argument has holds replies that already count, from replicas that reported r's tag.
-func (o *Operation) store(r Record, has []Reply) {
-	o.startRound(Request{Op: message.REGSTORE, Record: r}, has)
+// store starts a round that stores r. upToDate holds the replies that already count, from replicas that reported r's tag.
+func (o *Operation) store(r Record, upToDate []Reply) {
+	o.startRound(Request{Op: message.REGSTORE, Record: r}, upToDate)
 }
 
 // Step processes a reply, and reports whether the round has ended.
@@ -226,7 +229,7 @@ func (o *Operation) Step(a Reply) (ended bool) {
 		o.auditStep()
 	case o.request.Op == message.REGSHOW:
 		o.writeBack()
-	case o.request.Op == message.REGPERMIT:
+	case o.request.Op == message.REGPERMIT: // the signatures of the replies are the permits
 		for i := range o.replies {
 			permit := Mark{By: o.replies[i].By, Sig: o.replies[i].Sig}
 			o.own.Permits = append(o.own.Permits, permit)
@@ -272,7 +275,7 @@ func (o *Operation) expectedStatement(a *Reply) Statement {
 		want = Statement{Claim: Shown, Register: o.id, Epoch: q.Epoch, Tag: a.Tag, Seal: a.Seal, Nonce: q.Nonce}
 	case message.REGSTORE:
 		want = Statement{Claim: Stored, Register: o.id, Epoch: q.Epoch, Tag: q.Record.Tag, Nonce: q.Nonce}
-	default: // REGPERMIT
+	default: // REGPERMIT: the replica signs the writer's statement as permitted
 		want = q.Write
 		want.Claim = Permitted
 	}
@@ -289,10 +292,10 @@ func (o *Operation) expectedStatement(a *Reply) Statement {
 func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 	c := &a.Record.Certificate
 	value := a.Record.Digest
-	if a.Whole {
+	if a.Whole { // the reply includes the value, so hash what was really sent
 		value = sha256.Sum256(a.Record.Value)
 	}
-	if c.seal(value) != a.Seal {
+	if c.seal(value) != a.Seal { // the record is not the one that the replica has signed
 		return false // it may have been altered in transit, so it proves nothing
 	}
 
@@ -315,12 +318,12 @@ func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 	if withheld || oversized {
 		return false
 	}
-	return o.t.certified(o.id, c)
+	return o.t.certified(o.id, c) // the permits come from a quorum of the register's replicas
 }
 
 // writeBack ensures that the newest record among the replies is on a quorum (SIGNED4).
 func (o *Operation) writeBack() {
-	newest := &o.replies[0]
+	newest := &o.replies[0] // the reply with the highest tag, preferably one that includes the value
 	for i := range o.replies {
 		order := o.replies[i].Tag.Compare(newest.Tag)
 		if order > 0 || (order == 0 && !newest.Whole) {
@@ -368,7 +371,7 @@ func (o *Operation) afterQuorum(r Record, proof []Reply) {
 	}
 	o.own.Tag.Op = o.t.Stamp() // the current epoch (SIGNED8)
 
-	// Sign the write, and request permits for it.
+	// Sign the write, and request permits for it. The replies in proof show the replicas that the base is on a quorum (SIGNED5).
 	write := o.t.Sign(o.key, o.own.statement(o.id, Written, Mark{}))
 	o.own.Writer = Mark{By: write.By, Sig: write.Sig}
 	q := Request{Op: message.REGPERMIT, Write: write}

@@ -55,13 +55,15 @@ func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 
 	// Two kinds of request get a permit without a new promise: that of a slow writer, whose tag is below the floor so that its
 	// value can never be read, and a repetition of the writer's last request.
-	fromFloor := asked.Tag.Compare(next.Floor)
+	fromFloor := asked.Tag.Compare(next.Floor) // negative below the floor, and 0 at it
 	obsolete := fromFloor < 0
 	duplicate := own != nil && *own == asked
 	if obsolete || duplicate {
 		return had, nil
 	}
 
+	// A new promise is refused if its tag already stands for another value, or if the writer's last write is not known to be on a
+	// quorum.
 	tagInUse := fromFloor == 0 || (own != nil && own.Tag == asked.Tag)
 	unfinished := own != nil && own.Tag.Compare(next.Floor) > 0
 	switch {

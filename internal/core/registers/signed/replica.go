@@ -13,15 +13,15 @@ import (
 // The conditions on r.Without are test hooks: a simulation sets that field to disable one safety rule, and it is zero in
 // production.
 type Replica struct {
-	*Trust
-	Self message.Member
-	Key  Key
+	*Trust // the directory's members and keys, with the methods that sign and verify
+	Self   message.Member
+	Key    Key
 }
 
 // Validate returns nil if the request should be executed. Stale and Missing mean that the replica's directory or the caller's is out
 // of date.
 func (r Replica) Validate(q *Request) error {
-	groups := r.Groups(q.Register)
+	groups := r.Groups(q.Register) // the register's replicas: one group or, during a membership change, two
 	serves := q.Epoch == r.Registers.Epoch && slices.Contains(groups.Members(), r.Self)
 	if !serves && r.Without != Fence {
 		return message.Errorf(message.Stale, "member %s is in register epoch %d, and is not a replica of %s in epoch %d",
@@ -30,7 +30,7 @@ func (r Replica) Validate(q *Request) error {
 
 	switch {
 	case q.Op == message.REGSTORE && r.Without != CheckStores:
-		return r.Check(q.Register, &q.Record)
+		return r.Check(q.Register, &q.Record) // verifies the certificate and the value
 	case q.Op == message.REGPERMIT:
 		return r.validatePermit(q, groups)
 	}
@@ -40,10 +40,10 @@ func (r Replica) Validate(q *Request) error {
 // validatePermit checks that an admitted writer has signed the write, and that its timestamp follows a tag that a quorum has
 // (SIGNED5, SIGNED7).
 func (r Replica) validatePermit(q *Request, groups registers.Groups) error {
-	w := &q.Write
+	w := &q.Write // the writer's statement; w.By is its key
 	wellFormed := w.Claim == Written && w.Register == q.Register && w.Nonce == (Nonce{})
 	currentEpoch := w.Tag.Op == r.Stamp() && w.Epoch == w.Tag.Op // a signed tag's Op is the epoch (SIGNED8)
-	// r.written verifies the writer's signature.
+	// The tag must name the writer whose key has signed. r.written verifies that signature.
 	authentic := wellFormed && currentEpoch && w.Tag.Writer == w.By.Writer() && r.written(*w)
 	if !authentic {
 		return message.Errorf(message.Forbidden, "write to %s rejected: the writer has not signed it for epoch %d", q.Register, q.Epoch)
@@ -72,13 +72,13 @@ func (r Replica) validatePermit(q *Request, groups registers.Groups) error {
 			keys = append(keys, s.By)
 		}
 	}
-	if r.missingVotes(groups, keys) > 0 {
+	if r.missingVotes(groups, keys) > 0 { // they are not a quorum of each group
 		return message.Errorf(message.Missing, "write to %s rejected: no quorum has acknowledged its base tag %s", q.Register, base)
 	}
 	return nil
 }
 
-// base returns the tag that a permit request claims to be on a quorum.
+// base returns the tag that a permit request claims to be on a quorum. q.Base has the replicas' statements that prove it.
 func (q *Request) base() message.Tag {
 	if len(q.Base) == 0 {
 		return message.Tag{}
@@ -94,7 +94,8 @@ func (r Replica) ShownAsItIs(q *Request, have Record) Reply {
 	return r.shown(q, have, sha256.Sum256(have.Value))
 }
 
-// shown builds and signs the reply to REGSHOW. value is the digest of have.Value.
+// shown builds and signs the reply to REGSHOW. value is the digest of have.Value. A value larger than q.MaxSize is left out, and the
+// seal then covers the digest from the certificate.
 func (r Replica) shown(q *Request, have Record, value Digest) Reply {
 	whole := !have.Tag.IsZero() && uint64(len(have.Value)) <= q.MaxSize
 	a := Reply{Record: have, Whole: whole}

@@ -50,7 +50,7 @@ func NewTrust(d *message.Directory, verify Verifier) *Trust {
 	}
 
 	for _, s := range d.Signers {
-		if s.Key != (message.PublicKey{}) {
+		if s.Key != (message.PublicKey{}) { // a zero key means that the member's key is not known
 			t.members[s.Key] = s.Member
 		}
 	}
@@ -60,7 +60,7 @@ func NewTrust(d *message.Directory, verify Verifier) *Trust {
 	return t
 }
 
-// Groups returns the replicas of a register.
+// Groups returns the replicas of a register: one group or, during a membership change, the old and the new.
 func (t *Trust) Groups(id message.RegisterID) registers.Groups {
 	return ring.Groups(t.Registers, ring.Shard(id))
 }
@@ -138,7 +138,8 @@ func (t *Trust) missingVotes(groups registers.Groups, keys []message.PublicKey) 
 	return maxMissing
 }
 
-// certifiers returns the replicas that could issue permits for a register in an epoch.
+// certifiers returns the replicas that could issue permits for a register in an epoch. It repeats the placement of the register on
+// the hash ring, with the members and the layout of that epoch.
 func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member {
 	var members []message.Member
 	for i := range t.signers {
@@ -155,12 +156,13 @@ func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
 		return ""
 	}
 
+	// The tag must name the writer whose key is in the certificate.
 	validTag := c.Tag.TS != 0 && c.Tag.Writer == c.Writer.By.Writer()
 	if !validTag || !t.written(c.statement(id, Written, c.Writer)) {
 		return "the writer did not sign it"
 	}
 
-	if len(c.Permits) < Quorum(MinReplicas) {
+	if len(c.Permits) < Quorum(MinReplicas) { // too few for any membership; certified checks the exact number
 		return "it lacks a quorum of permits"
 	}
 	for _, p := range c.Permits {

@@ -24,8 +24,9 @@ const maxBase = 2 * MaxReplicas
 func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
-	m.SetReplica(q.Epoch, 0)        // no incarnation, because the same message goes to every replica
-	m.Length = message.KnowsLayouts // tells the replica that this is not an old client, which might choose the wrong replicas
+	m.SetReplica(q.Epoch, 0) // no incarnation, because the same message goes to every replica
+	// A replica must be able to recognize an old client, which might choose the wrong replicas. This marker says that it is not one.
+	m.Length = message.KnowsLayouts
 	m.Size = q.MaxSize
 
 	m.Data = make([]byte, 0, 1024+len(q.Record.Value))
@@ -63,7 +64,7 @@ func ParseRequest(m *message.Message) (Request, error) {
 		q.Record.Value = r.take(len(r.rest))
 	}
 
-	if r.short || len(r.rest) > 0 {
+	if r.short || len(r.rest) > 0 { // the body is truncated, or has bytes left over
 		return Request{}, message.Errorf(message.InvalidArgument,
 			"malformed body of %d bytes in %s (see section 22 of the protocol)", len(m.Data), m.Op)
 	}
