@@ -83,8 +83,9 @@ func (s Set) For(node message.NodeID, nodes int) View {
 
 // addPartition cuts the links on which partition f prevents node from sending.
 func (v *View) addPartition(f Fault, node message.NodeID, nodes int) {
-	own := slices.IndexFunc(f.Groups, func(g []message.NodeID) bool { return slices.Contains(g, node) }) // the node's group
-	onlyReceives := f.Kind == OneWay && own > 0                                                          // only the frames of the first group are lost
+	// own is the index of the node's group.
+	own := slices.IndexFunc(f.Groups, func(g []message.NodeID) bool { return slices.Contains(g, node) })
+	onlyReceives := f.Kind == OneWay && own > 0 // only the frames of the first group are lost
 	if own < 0 || onlyReceives {
 		return
 	}

@@ -67,8 +67,9 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	}
 
 	// The node's newest session fences its older ones (LEASE22).
-	var out Outcome                                                                     // its Code is Done, the zero value, until a check fails
-	endOfNode := Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64} // sorts after all leases of the node
+	var out Outcome // its Code is Done, the zero value, until a check fails
+	// endOfNode sorts after all leases of the node.
+	endOfNode := Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}
 	ordered.DescendFrom(t.byNode, endOfNode, func(l Lease) bool {
 		if l.Node == want.Node && l.Session > want.Session {
 			out = Outcome{Code: message.Fenced, Conflicts: []Lease{l}}

@@ -37,8 +37,8 @@ func (o *Operation) expects(r Reply) bool {
 		return false
 	}
 
-	// o.needValues is set when a read repeats its Get, because the replicas with the newest tag had omitted the value. A replica that
-	// has a tag must then send the value. Otherwise the read would repeat its Get forever.
+	// o.needValues is set when a read repeats its Get, because the replicas with the newest tag had omitted the value. A replica
+	// that has a tag must then send the value. Otherwise the read would repeat its Get forever.
 	owesValue := o.kind == Get && o.needValues && !r.Tag.IsZero()
 	return r.HasValue || !owesValue
 }
@@ -138,8 +138,8 @@ func (o *Operation) requests() []Request {
 	return out
 }
 
-// valueLimit returns the size of the largest value that replica m may include in its reply. To save bandwidth, the caller may have
-// chosen only some replicas (Call.Values) to send a value of more than Call.Inline bytes.
+// valueLimit returns the size of the largest value that replica m may include in its reply. To save bandwidth, the caller may
+// have chosen only some replicas (Call.Values) to send a value of more than Call.Inline bytes.
 func (o *Operation) valueLimit(m message.Member) uint64 {
 	if o.needValues || o.call.Values == nil || slices.Contains(o.call.Values, m) {
 		return math.MaxUint64

@@ -10,8 +10,8 @@ import (
 // old replicas adopt the new epoch, and from then on reject requests of the old one. Then it copies each register to the new
 // replicas.
 
-// Fenced reports whether the old epoch of a shard (a set of registers with the same replicas) is fenced. old lists the shard's old
-// replicas, and taken lists the members that have adopted the new epoch. The epoch is fenced once the old replicas in taken
+// Fenced reports whether the old epoch of a shard (a set of registers with the same replicas) is fenced. old lists the shard's
+// old replicas, and taken lists the members that have adopted the new epoch. The epoch is fenced once the old replicas in taken
 // intersect every quorum. No operation can then complete in the old epoch any more, and together these replicas have every write
 // that did.
 //

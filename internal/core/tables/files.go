@@ -13,6 +13,8 @@ import (
 // This file has what import and export need. A file holds a value in its JSON form, with one addition. A Go program can store
 // bytes under the type any, and JSON would turn them into text. In files they are therefore written as {"$bytes":"BASE64"}. To
 // avoid a clash, a user's object whose only member is $bytes, $$bytes and so on gets one more dollar sign.
+//
+// t.part(name) is the type of an object's member, and t.part("") that of a list's elements.
 
 const bytesMember = "$bytes"
 
@@ -35,7 +37,7 @@ func ParseFileJSON(input []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v, checkSurrogates(input)
+	return v, checkSurrogates(input) // refuses half of a UTF-16 pair in an escape
 }
 
 // FileJSON writes a result of Export, or a part of it, as JSON.
@@ -46,14 +48,14 @@ func (t *Type) Import(v any) ([]byte, error) { return t.encode(t.unwrapBytes(v))
 
 // Export decodes a stored value for a file. Numbers are int64, uint64 or float64, and bytes are base64 strings.
 func (t *Type) Export(stored []byte) (any, error) {
-	if t.IsBytes() {
+	if t.IsBytes() { // such a value is stored as it is, not as CBOR
 		return t.wrapBytes(stored), nil
 	}
 	var v any
 	if err := decoder.Unmarshal(stored, &v); err != nil {
 		return nil, message.Errorf(message.Corrupt, "a stored value is corrupt: %v", err)
 	}
-	return t.wrapBytes(t.show(v)), nil
+	return t.wrapBytes(t.show(v)), nil // show converts refs to hexadecimal
 }
 
 // soleBytesMember returns the name of an object's only member if that is "bytes" after one or more dollar signs, and t is the
@@ -103,7 +105,7 @@ func (t *Type) unwrapBytes(v any) any {
 		}
 	case map[string]any:
 		for name, x := range v {
-			switch x.(type) {
+			switch x.(type) { // a scalar needs no conversion
 			case []any, map[string]any:
 				v[name] = t.part(name).unwrapBytes(x)
 			}
@@ -111,7 +113,7 @@ func (t *Type) unwrapBytes(v any) any {
 		switch name := t.soleBytesMember(v); name {
 		case "": // an ordinary object
 		case bytesMember: // bytes, unless the member is not base64, in which case the object stays as it is
-			if b, wrong := fitBytes(v[name]); wrong == nil {
+			if b, wrong := fitBytes(v[name]); wrong == nil { // fitBytes decodes base64
 				return b
 			}
 		default: // remove the dollar sign that wrapBytes has added

@@ -106,6 +106,8 @@ func abbreviate(v any) string {
 // fit checks a value from JSON or Go against the type, and returns it in the form that is encoded. It reuses the lists and
 // maps of v. depth is how many more levels of them are allowed.
 func (t *Type) fit(v any, depth int) (any, *mismatch) {
+	// Times, lists and objects have functions of their own. A list or an object that the type does not allow falls through to the
+	// error below.
 	switch v := v.(type) {
 	case time.Time:
 		return t.fitTime(v)
@@ -138,7 +140,7 @@ func (t *Type) fit(v any, depth int) (any, *mismatch) {
 		if n, ok := asInt64(v); ok {
 			return n, nil
 		}
-		if _, ok := decimalOf(v); ok {
+		if _, ok := decimalOf(v); ok { // it is a number, but not an integer of 64 bits
 			why = fmt.Sprintf("use an integer from %d to %d in plain digits, or use the type float or text",
 				math.MinInt64, math.MaxInt64)
 		}
@@ -168,7 +170,7 @@ func fitScalar(v any) (any, *mismatch) {
 	switch {
 	case ok:
 		return n, nil
-	case why == "":
+	case why == "": // it is not a number at all
 		return nil, mismatchf("%T has no equivalent in JSON; convert it to a string or a number", v)
 	}
 	return nil, mismatchf("%s cannot be stored exactly: %s", abbreviate(v), why)
@@ -211,7 +213,7 @@ func (t *Type) fitList(list []any, depth int) (any, *mismatch) {
 	if depth == 0 {
 		return nil, tooDeep()
 	}
-	elem := t.part("")
+	elem := t.part("") // the type of the elements
 	for i, x := range list {
 		var m *mismatch
 		list[i], m = elem.fit(x, depth-1)

@@ -18,7 +18,7 @@ import (
 // that CBOR has tags, so that times and big integers reach Type.fit unchanged.
 var (
 	goEncoder    = must(cbor.EncOptions{Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired}.EncMode())
-	emptyEncoder = must(cbor.EncOptions{NilContainers: cbor.NilContainerAsEmpty}.EncMode())
+	emptyEncoder = must(cbor.EncOptions{NilContainers: cbor.NilContainerAsEmpty}.EncMode()) // writes nil slices and maps as empty
 	goDecoder    = func() cbor.DecMode {
 		o := decoder.DecOptions()
 		o.TagsMd = cbor.TagsAllowed
@@ -44,6 +44,8 @@ func fromGo(v any, mode cbor.EncMode) (x any, err error) {
 // fillNils replaces the nil slices and maps in x with empty ones, except where the type gives null a meaning. In x, a nil slice, a
 // nil map and a nil pointer all look alike. empty is the same Go value as converted by emptyEncoder, in which only the pointers
 // are still nil, so the replacement for each nil is at the same place in empty.
+//
+// t.part(name) is the type of an object's member, and t.part("") that of a list's elements.
 func (t *Type) fillNils(x, empty any) any {
 	switch x := x.(type) {
 	case nil:
@@ -68,13 +70,14 @@ func (t *Type) fillNils(x, empty any) any {
 // on which the CBOR encoder would overflow the stack; Type.fit enforces maxNest.
 const maxGoDepth = 8 * maxNest
 
-// checkGo refuses a Go value that the CBOR encoder would silently damage.
+// checkGo refuses a Go value that the CBOR encoder would silently damage: one with invalid UTF-8, or with a struct that would be
+// stored as {}. It also refuses a cycle. depth is how many more levels are allowed.
 func checkGo(v reflect.Value, depth int) error {
 	if depth == 0 {
 		return invalid("the value refers to itself, or is nested more than %d deep; "+
 			"flatten it, or link its parts with Ref", maxNest)
 	}
-	if !v.IsValid() {
+	if !v.IsValid() { // a nil pointer or interface
 		return nil
 	}
 	isDefinedType := v.Type().PkgPath() != "" // only these can have methods of their own
@@ -90,7 +93,7 @@ func checkGo(v reflect.Value, depth int) error {
 	case reflect.Pointer, reflect.Interface:
 		return checkGo(v.Elem(), depth-1)
 	case reflect.Slice, reflect.Array:
-		if v.Type().Elem().Kind() == reflect.Uint8 {
+		if v.Type().Elem().Kind() == reflect.Uint8 { // bytes may be anything
 			return nil
 		}
 		for i := range v.Len() {
@@ -166,7 +169,8 @@ func (t *Type) fitTime(v time.Time) (any, *mismatch) {
 	return t.fit(v.Unix(), 0) // a number needs no depth
 }
 
-// withIntegers replaces the floats of a decoded value that are whole numbers by integers.
+// withIntegers replaces the floats of a decoded value that are whole numbers by integers. Type.Decode uses it to fill in Go
+// integers from values of the type float.
 func withIntegers(v any) any {
 	switch v := v.(type) {
 	case float64:

@@ -38,6 +38,7 @@ func decodeJSON(input []byte) (any, error) { return decodeNested(input, maxNest)
 // decodeNested is decodeJSON for lists and objects that are nested up to depth.
 func decodeNested(input []byte, depth int) (any, error) {
 	if !utf8.Valid(input) {
+		// CheckJSON describes the first mistake in a text, with its position.
 		return nil, loggedError{error: text.CheckJSON(input), logged: "the value is no JSON: it is not in UTF-8"}
 	}
 
@@ -50,7 +51,8 @@ func decodeNested(input []byte, depth int) (any, error) {
 		return v, nil
 	}
 
-	// The parser does not describe syntax errors.
+	// This is a syntax error, which the parser detects but does not describe. A text that begins with a letter probably lacks
+	// quotes.
 	err = text.CheckJSON(input)
 	if first, _ := utf8.DecodeRune(bytes.TrimSpace(input)); unicode.IsLetter(first) {
 		err = fmt.Errorf(`%w; text needs double quotes, as in "hello"`, err)
@@ -89,14 +91,14 @@ func checkSurrogates(input []byte) error {
 	}
 }
 
-// mustJSON encodes v as JSON without HTML escaping.
+// mustJSON encodes v as JSON without HTML escaping. It panics if v cannot be encoded.
 func mustJSON(v any) json.RawMessage { return must(write(v)) }
 
-// write is mustJSON for a value that may not be encodable.
+// write is like mustJSON, but returns an error for a value that cannot be encoded.
 func write(v any) (json.RawMessage, error) {
 	isSpecial := func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }
 	if s, ok := v.(string); ok && !strings.ContainsFunc(s, isSpecial) { // a plain string needs only quotes
-		quoted := make([]byte, 0, len(s)+3) // with space for a newline
+		quoted := make([]byte, 0, len(s)+3) // with space for a newline that the caller may append
 		quoted = append(quoted, '"')
 		quoted = append(quoted, s...)
 		return append(quoted, '"'), nil

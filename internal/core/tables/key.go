@@ -98,7 +98,7 @@ func (k Key) From(s string) ([]byte, error) {
 	case s == "":
 		return nil, nil
 	case k.Content:
-		b, err := hex.DecodeString(wholeBytes(s))
+		b, err := hex.DecodeString(wholeBytes(s)) // wholeBytes pads an odd number of digits with a 0
 		if err != nil || len(s) > 2*sha256.Size {
 			return nil, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits",
 				message.Quote(s), 2*sha256.Size)
@@ -123,7 +123,8 @@ func (k Key) From(s string) ([]byte, error) {
 		parts[last] = wholeBytes(parts[last])
 	}
 	b, err := k.encode(parts)
-	// Without its terminator, the last column sorts before every value that begins with it.
+	// An encoded text or bytes column ends with a terminator. Without it, the last column sorts before every value that begins
+	// with it.
 	if err == nil && k.Columns[last].Type != "int" {
 		b = b[:len(b)-len(terminator)]
 	}
@@ -298,7 +299,7 @@ func (k Key) Text(b []byte) (string, error) {
 		return "", err
 	}
 
-	parts := make([]string, len(columns))
+	parts := make([]string, len(columns)) // for the form with commas; columns itself is used for the JSON list
 	hasComma := false
 	for i, x := range columns {
 		switch x := x.(type) {
@@ -336,7 +337,7 @@ func (k Key) String() string {
 // the directory. It uses rendezvous hashing: each company except 0, the directory, gets a pseudorandom score for the key, and the
 // highest score wins.
 func Place(key []byte, companies int) (at message.CompanyID) {
-	if companies == 2 { // there is only one company besides the directory, as for a table that starts packed
+	if companies == 2 { // there is only one company besides the directory, so no hash is needed
 		return 1
 	}
 	h := fnv.New64a()

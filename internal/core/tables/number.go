@@ -32,6 +32,7 @@ func parseDecimal(s string) (d decimal) {
 	if d.digits == "" {
 		return decimal{}
 	}
+	// Each trailing zero that was removed raises the exponent by one, and each digit of the fraction lowers it by one.
 	d.exponent += int64(len(all) - len(d.digits) - len(fraction))
 	return d
 }
@@ -68,7 +69,8 @@ func (d decimal) float() (f float64, exact bool) {
 	return f, err == nil && shortest(f) == d
 }
 
-// integer returns d as an int64 or, if it is too large for that, as a uint64.
+// integer returns d as an int64 or, if it is too large for that, as a uint64. It returns false if d has a fraction or fits
+// neither.
 func (d decimal) integer() (any, bool) {
 	const maxDigits = 20 // of a uint64
 	if d.exponent < 0 || int64(len(d.digits))+d.exponent > maxDigits {
@@ -101,7 +103,7 @@ func asInt64(v any) (int64, bool) {
 func fitFloat(v any) (f float64, why string, ok bool) {
 	if f, ok := v.(float64); ok {
 		finite := !math.IsNaN(f) && !math.IsInf(f, 0)
-		return f + 0, "JSON cannot represent NaN or infinity; store it as text", finite
+		return f + 0, "JSON cannot represent NaN or infinity; store it as text", finite // the reason applies only if it is not finite
 	}
 
 	d, ok := decimalOf(v)
@@ -121,7 +123,8 @@ func fitFloat(v any) (f float64, why string, ok bool) {
 }
 
 // fitNumber converts a number for the type any. JSON has one kind of number, so the value alone chooses the encoding
-// (TABLE4): int64, else float64, else uint64. The order is fixed, because content keys depend on it.
+// (TABLE4): int64, else float64, else uint64. The order is fixed, because content keys depend on it. why and ok are as in
+// fitFloat.
 func fitNumber(v any) (x any, why string, ok bool) {
 	if n, ok := asInt64(v); ok {
 		return n, "", true

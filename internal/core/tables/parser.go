@@ -49,6 +49,7 @@ func (p *parser) value(depth int) (any, error) {
 	case c == '-' || ('0' <= c && c <= '9'):
 		return p.number()
 	case (c == '[' || c == '{') && depth == 0:
+		// A loggedError has two texts: one for users, and an older one that is replicated state and must not change (json.go).
 		problem := fmt.Sprintf("lists and objects are nested more than %d deep; flatten the value", maxNest)
 		return nil, loggedError{
 			error:  text.ErrorAt(p.input, p.at, problem),
@@ -76,7 +77,7 @@ func (p *parser) text() (string, error) {
 		switch p.input[end] {
 		case '\\':
 			escaped = true
-			end++
+			end++ // skip the escaped character, which may be a quote
 		case '"':
 			quoted := p.input[p.at : end+1]
 			p.at = end + 1

@@ -5,14 +5,15 @@ import (
 	"math"
 )
 
-// The most common value is a short string that JSON writes without escapes. Converting it between JSON and CBOR only replaces what
-// surrounds its bytes, which saves parsing it into a Go value and encoding that by reflection.
+// This file is a fast path. The most common value is a plain string: a short one that JSON writes without escapes. Converting it
+// between JSON and CBOR only replaces what surrounds its bytes, which saves parsing it into a Go value and encoding that by
+// reflection.
 
 // The first byte of a CBOR string says where its length is.
 const (
-	shortText = 0x60 // added to this byte, for lengths below 24
-	text8     = 0x78 // in the next byte
-	text16    = 0x79 // in the next two bytes
+	shortText = 0x60 // a length below 24 is added to this byte
+	text8     = 0x78 // the length is in the next byte
+	text16    = 0x79 // the length is in the next two bytes
 )
 
 // takesPlain reports whether the type accepts s as a string, and s is printable ASCII that needs no escapes.
@@ -70,7 +71,7 @@ func (t *Type) plainToJSON(b []byte) []byte {
 		return nil
 	}
 
-	quoted := make([]byte, 0, n+3) // with space for a newline
+	quoted := make([]byte, 0, n+3) // with space for a newline that the caller may append
 	quoted = append(quoted, '"')
 	quoted = append(quoted, b...)
 	return append(quoted, '"')

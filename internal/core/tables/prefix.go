@@ -9,6 +9,9 @@ import (
 	"dmalloc/message"
 )
 
+// An encoded key is its columns, one after the other. A text or bytes column ends with a terminator, so the encoding of a prefix
+// leaves that out. message.PrefixEnd(p) is the smallest key after all that begin with p.
+
 // Span is the half-open range [From, Before) of encoded keys. Before is nil if the range has no upper bound. The zero Span has
 // all keys.
 type Span struct{ From, Before []byte }
@@ -32,7 +35,7 @@ func (k Key) Prefix(s string) (Span, error) {
 			return Span{}, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits",
 				message.Quote(s), 2*sha256.Size)
 		}
-		low, high := hexBounds(s)
+		low, high := hexBounds(s) // they differ only for an odd number of digits
 		return Span{From: low, Before: message.PrefixEnd(high)}, nil
 	case k.isInt():
 		return Span{}, errIntPrefix
@@ -109,6 +112,7 @@ func (k Key) PrefixOf(columns ...any) (Span, error) {
 var errIntPrefix = invalid("keys of type int have no prefixes, because they are ordered by value and not by their digits; " +
 	"list from a given key instead, or use a table with text or composite keys")
 
+// isInt reports whether the key is a single column of the type int.
 func (k Key) isInt() bool { return len(k.Columns) == 1 && k.Columns[0].Type == "int" }
 
 // spanOf returns the encoded keys that begin with some bytes.

@@ -32,7 +32,9 @@ func CheckSize[T ~string | ~[]byte](texts ...T) error {
 // character takes at least half a byte, as in a ref. A null in an optional field is not stored, but counts as a byte to bound the
 // number of such fields.
 func minStoredSize[T ~string | ~[]byte](text T) (size int) {
-	name := 0 // what the preceding string has added to size; it is a member name if a value follows
+	// What the preceding string has added to size. If a value follows, that string was a member name, and may turn out not to be
+	// stored.
+	name := 0
 	for at := 0; at < len(text); at++ {
 		switch text[at] {
 		case ' ', '\t', '\r', '\n', ':':
@@ -57,7 +59,8 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 			}
 			name = 1 + characters/2 // one byte for the string, and half a byte for each character
 			if len(text)-start >= len(opensBytes) && string(text[start:start+len(opensBytes)]) == opensBytes {
-				// An export writes bytes as {"$bytes":"BASE64"}. That object is not stored, so take back the byte for its brace.
+				// The string is "$bytes". An export writes bytes as {"$bytes":"BASE64"}, and neither that object nor its member
+				// name is stored. So count nothing for the name, and take back the byte for the brace.
 				name = -1
 			}
 			size += name
@@ -72,7 +75,7 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 			}
 			size++
 			name = 0
-			if at-start > longestNumber { // unquoted text, as in CSV
+			if at-start > longestNumber { // too long for a number, so it is unquoted text, as in CSV, and counts like a string
 				size += (at - start) / 2
 			}
 		}

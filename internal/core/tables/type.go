@@ -14,11 +14,11 @@ import (
 
 // Type is the schema of a table's values.
 type Type struct {
-	kind     string // one of scalarTypes, or list, object, map, ref or document
-	optional bool   // a field of this type may be absent
-	table    string // the target of a ref
-	elem     *Type  // the element type of a list or map
-	fields   map[string]*Type
+	kind     string           // one of scalarTypes, or list, object, map, ref or document
+	optional bool             // a field of this type may be absent
+	table    string           // the target of a ref
+	elem     *Type            // the element type of a list or map
+	fields   map[string]*Type // of an object
 
 	required int // number of fields that are not optional
 }
@@ -40,12 +40,12 @@ func ParseType(text []byte) (*Type, error) {
 	if string(bytes.Trim(text, `"`)) == message.TypeDocument { // never a part of another type
 		return &Type{kind: message.TypeDocument}, nil
 	}
-	if len(text) > 0 && !strings.ContainsRune(`[{"`, rune(text[0])) {
+	if len(text) > 0 && !strings.ContainsRune(`[{"`, rune(text[0])) { // a word without quotes
 		return parseWord(string(text))
 	}
 
 	v, err := decodeJSON(text)
-	if e, ok := err.(loggedError); ok {
+	if e, ok := err.(loggedError); ok { // the error has a second, older text, which is the one that must not change
 		return nil, invalid("%s", e.logged)
 	}
 	if err != nil { // a syntax error, which cannot be in a log: the entry as a whole is JSON
@@ -65,7 +65,7 @@ func CheckType(text []byte) error {
 	}
 	t, err := ParseType(text)
 	if err != nil {
-		return refusal.RewordError(err) // replaces the wording that the log fixes with the one for users
+		return refusal.RewordError(err) // replaces the frozen wording with the one for users
 	}
 
 	t.walk(func(t *Type) {

@@ -42,7 +42,7 @@ func (t *Type) FromJSON(text []byte) ([]byte, error) {
 	if b := t.plainFromJSON(text); b != nil {
 		return b, nil
 	}
-	if err := CheckSize(text); err != nil {
+	if err := CheckSize(text); err != nil { // before parsing, which takes much more memory than the text
 		return nil, err
 	}
 	v, err := parseJSON(text)
@@ -57,7 +57,7 @@ func (t *Type) Encode(v any) ([]byte, error) {
 	if b, ok := v.([]byte); ok && t.kind == "bytes" {
 		return b, nil
 	}
-	x, err := fromGo(v, goEncoder)
+	x, err := fromGo(v, goEncoder) // v as a generic value
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func (t *Type) Encode(v any) ([]byte, error) {
 	// The value may fit once its nil slices and maps are replaced by empty ones. That is expensive, so it is only the second
 	// attempt. Convert v again, because encode has modified x.
 	x, err = fromGo(v, goEncoder)
-	empty, emptyErr := fromGo(v, emptyEncoder)
+	empty, emptyErr := fromGo(v, emptyEncoder) // the same, with empty slices and maps instead of nil ones
 	if err := cmp.Or(err, emptyErr); err != nil {
 		return nil, err
 	}
@@ -80,9 +80,9 @@ func (t *Type) encode(v any) ([]byte, error) {
 	if t.IsDocument() {
 		return nil, invalid("documents cannot be written as table values; use `doc` to change them")
 	}
-	x, m := t.fit(v, maxNest)
-	if m != nil {
-		return nil, m.refusal()
+	x, wrong := t.fit(v, maxNest)
+	if wrong != nil {
+		return nil, wrong.refusal()
 	}
 	if b, ok := x.([]byte); ok && t.kind == "bytes" {
 		return b, nil
@@ -130,7 +130,7 @@ func (t *Type) Decode(b []byte, v any) error {
 
 // ToJSON writes a stored value as JSON.
 func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
-	if text := t.plainToJSON(b); text != nil {
+	if text := t.plainToJSON(b); text != nil { // the fast path for a simple string
 		return text, nil
 	}
 	switch t.kind {
@@ -141,7 +141,7 @@ func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
 		if err != nil {
 			return nil, err
 		}
-		return d.AppendJSON(nil, false), nil
+		return d.AppendJSON(nil, false), nil // false: without the positions of the entries
 	}
 
 	var x any
@@ -165,7 +165,7 @@ func (t *Type) show(v any) any {
 		}
 	case []any:
 		for i := range v {
-			v[i] = t.part("").show(v[i])
+			v[i] = t.part("").show(v[i]) // part("") is the type of the elements
 		}
 	case map[string]any:
 		for name := range v {

@@ -7,9 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// A client that gets no reply sends its request again, and must then get the outcome of the first attempt (LIVE4). This file keeps
-// those outcomes until the log has them. An answer (company.LiveAnswer) is the stored form of a reply. Client and Seq identify its
-// request, and Low says that the client had received the replies to all of its requests with a Seq below Low.
+// A client that gets no reply sends its request again, and must then get the outcome of the first attempt (LIVE4). This file
+// keeps those outcomes until the log has them. An answer (company.LiveAnswer) is the stored form of a reply. Client and Seq
+// identify its request, and Low says that the client had received the replies to all of its requests with a Seq below Low.
 
 const (
 	// maxUnlogged limits the bytes of replies that wait for the write-back of one document, because they must fit in one message
@@ -138,7 +138,8 @@ func (s *Set) Repeat(m *message.Message, x *message.Item, first company.LiveAnsw
 	a.Length = first.Length
 	a.Size = first.Size
 	a.Index = s.clock // the version as of which the reply is valid
-	// The reply to an edit carries a report of its conflicts. That is not stored with the answer, so rebuild it from the document.
+	// The reply to an edit carries a report of its conflicts. That is not stored with the answer, so rebuild it from the
+	// document.
 	if d := s.docs[string(x.Key)]; x.Kind == message.EditKey && first.Code == message.Done {
 		a.Data = company.RepeatedReport(a.ChangeReply(), d.value, d.version, x.Data)
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // A request is a list of items, each of which modifies one key or checks its version. A CHANGE is handled in two steps: Plan
-// computes its effect without changing a document, the caller confirms that it is still the leader, and Accept applies the effect.
-// The Index of a reply is the Set's clock, which is the version as of which the reply is valid.
+// computes its effect without changing a document, the caller confirms that it is still the leader, and Accept applies the
+// effect. The Index of a reply is the Set's clock, which is the version as of which the reply is valid.
 
 // Change returns the index of the item that sets, removes or edits a document. ok is false unless there is exactly one, and all
 // others are version checks, which is all that a Set supports.

@@ -276,8 +276,8 @@ func (c *Copy) cancelRemoval() {
 	c.Lost = append(slices.Clip(c.Lost), Loss{Stays: c.Document})
 }
 
-// drop removes the document at the user's request, and discards the unsent edits. If the cluster has the document, or will have it
-// after the batch in flight, drop sets Drop, and startSend later sends the removal.
+// drop removes the document at the user's request, and discards the unsent edits. If the cluster has the document, or will have
+// it after the batch in flight, drop sets Drop, and startSend later sends the removal.
 func (c *Copy) drop() {
 	c.Next = nil
 	if c.Gone { // the cluster has already removed it

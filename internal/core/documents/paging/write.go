@@ -9,9 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// A stored document is a document in the cluster's encoding, which includes the history of its last edits. Each entry of a document
-// has an ID and a sig, a short text that changes whenever the entry does. document.KeepSigs(d, was) gives the unchanged entries of
-// d the sigs that they have in was, so that two documents with the same content compare as equal.
+// A stored document is a document in the cluster's encoding, which includes the history of its last edits. Each entry of a
+// document has an ID and a sig, a short text that changes whenever the entry does. document.KeepSigs(d, was) gives the unchanged
+// entries of d the sigs that they have in was, so that two documents with the same content compare as equal.
 
 // Cached is a document as the cluster stores it. The zero value is a document that is not cached.
 type Cached struct {

@@ -71,8 +71,8 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		return Event{Kind: Reachability, Fresh: !unreachable, Since: b.unreachableSince(w)}, true
 	}
 
-	// Examine the queued items until one has an event. When the queue is empty, unpark refills it with items that were waiting for
-	// a place in the read window.
+	// Examine the queued items until one has an event. When the queue is empty, unpark refills it with items that were waiting
+	// for a place in the read window.
 	for w.head < len(w.queue) || b.unpark(w) {
 		it := w.pop()
 		if !it.queued { // it was detached after it was queued
@@ -141,8 +141,8 @@ func (b *Board) SuspendIfIdle(w *Watcher) bool {
 // the check that the item's copy needs.
 func (b *Board) eventFor(it *item) (Event, bool) {
 	c, s := it.c, it.c.state
-	// The state is fresh for this watcher if the copy is up to date, and the watcher waits neither for the reply to a request that
-	// was sent after it joined, nor for a custom pager.
+	// The state is fresh for this watcher if the copy is up to date, and the watcher waits neither for the reply to a request
+	// that was sent after it joined, nor for a custom pager.
 	fresh := b.fresh(c) && !c.awaitsReply(it) && !it.awaitsPager()
 	if s == nil || c.stale {
 		b.requestRead(it)

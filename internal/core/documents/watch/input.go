@@ -10,9 +10,9 @@ import (
 
 // This file passes the replies of the cluster to the copies, and decides which reads and checks to send.
 //
-// Three log indexes say how current a Copy is. Its state includes all entries up to knownIndex, and at least one change of the entry
-// partialIndex. It is up to date once knownIndex reaches requiredIndex. A copy that is behind needs only a check, unless it is
-// stale, which means that the document is known to have changed. Then it needs a read.
+// Three log indexes say how current a Copy is. Its state includes all entries up to knownIndex, and at least one change of the
+// entry partialIndex. It is up to date once knownIndex reaches requiredIndex. A copy that is behind needs only a check, unless it
+// is stale, which means that the document is known to have changed. Then it needs a read.
 //
 // b.queue(it) makes Next examine an item, which may produce an event or request a read. In a row of the feed, Index is the log
 // entry, Before and Version are the document's revs before and after it, and Edit is the edit if the feed carries it.
@@ -237,8 +237,8 @@ func (b *Board) setState(c *Copy, next *State) {
 	b.account(c)
 }
 
-// awaitsReply reports whether the item still needs the reply to a request that was sent after its watcher joined. A copy numbers its
-// reads and checks in c.requests, and c.answered is the number of the last one that was answered.
+// awaitsReply reports whether the item still needs the reply to a request that was sent after its watcher joined. A copy numbers
+// its reads and checks in c.requests, and c.answered is the number of the last one that was answered.
 func (c *Copy) awaitsReply(it *item) bool { return it.minRequest > c.answered }
 
 // fresh reports whether c is known to be up to date.

@@ -6,9 +6,9 @@ import (
 	"dmalloc/message"
 )
 
-// placementChanged revalidates the copies of a namespace after the row r has reported that some of its slots have moved. A slot is
-// a group of keys that moves between companies as a whole. The feed has a row for each existing document that moves, but none for a
-// document that does not exist, although it would now be created in the other company. A check of its copy finds that out.
+// placementChanged revalidates the copies of a namespace after the row r has reported that some of its slots have moved. A slot
+// is a group of keys that moves between companies as a whole. The feed has a row for each existing document that moves, but none
+// for a document that does not exist, although it would now be created in the other company. A check of its copy finds that out.
 func (b *Board) placementChanged(f *feed, r *message.FeedRow) {
 	for _, c := range f.copies {
 		if strings.HasPrefix(c.Key, string(r.Key[:message.TableID])) { // every key begins with the ID of its namespace

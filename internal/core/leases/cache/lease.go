@@ -152,8 +152,8 @@ func (c *Cache) drop(h *heldLease) (lost []span) {
 	return lost
 }
 
-// beginClose marks a lease as closing, discards its clean pages, and returns the pieces to flush. It drops the lease if nothing is
-// dirty.
+// beginClose marks a lease as closing, discards its clean pages, and returns the pieces to flush. It drops the lease if nothing
+// is dirty.
 func (c *Cache) beginClose(h *heldLease) []DirtyRange {
 	h.closing = true
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {

@@ -147,8 +147,8 @@ func (t *table) unchanged(seen []*image, first uint64) bool {
 	return true
 }
 
-// touch records a use of p, for the LRU order. useClock is a counter, not a time. Only fills advance it, so most reads store nothing
-// here, and readers do not contend for the CPU cache line.
+// touch records a use of p, for the LRU order. useClock is a counter, not a time. Only fills advance it, so most reads store
+// nothing here, and readers do not contend for the CPU cache line.
 func (c *Cache) touch(p *page) {
 	if now := c.useClock.Load(); p.used.Load() != now {
 		p.used.Store(now)

@@ -11,9 +11,9 @@ import (
 )
 
 // This file handles write-back. Buffer changes only the cache, and adds the written range to p.dirty of each page. A flush moves
-// those ranges to p.flushing, and returns their bytes as pieces, which the caller sends. Flushed then removes them from p.flushing.
-// p.writes is something else: the page's write-throughs in flight (write.go). After each change, c.reconcile publishes the page
-// if readers may see it, and updates h.dirty, the lease's pages that have dirty or flushing bytes.
+// those ranges to p.flushing, and returns their bytes as pieces, which the caller sends. Flushed then removes them from
+// p.flushing. p.writes is something else: the page's write-throughs in flight (write.go). After each change, c.reconcile
+// publishes the page if readers may see it, and updates h.dirty, the lease's pages that have dirty or flushing bytes.
 
 // BufferResult is the result of an attempt to buffer a write in the cache.
 type BufferResult uint8
@@ -193,9 +193,9 @@ func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
 		if len(p.dirty) == 0 || len(p.flushing) > 0 { // a page has only one flush at a time (CACHE8)
 			continue
 		}
-		// A piece is sent as one WRITE, which must stay within one block. Each segment of the image belongs to one block. So split
-		// each dirty span at the ends of the segments, and append a part to the last piece only if it continues that piece in the
-		// same block.
+		// A piece is sent as one WRITE, which must stay within one block. Each segment of the image belongs to one block. So
+		// split each dirty span at the ends of the segments, and append a part to the last piece only if it continues that piece
+		// in the same block.
 		for _, x := range p.dirty {
 			for x.from < x.to {
 				k := p.image.at(x.from)

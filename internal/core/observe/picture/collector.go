@@ -76,8 +76,8 @@ func (col *Collector) Hear(now int64, p message.Pulse, clock health.Clock) {
 		changes: map[message.CompanyID]changeRate{},
 	}
 
-	// Measure each replica's rate of changes. r.Changes is a running total. The last rate stands until rateWindowMS has passed, and
-	// the measurement starts over if the total has gone down.
+	// Measure each replica's rate of changes. r.Changes is a running total. The last rate stands until rateWindowMS has passed,
+	// and the measurement starts over if the total has gone down.
 	before := col.nodes[p.ID]
 	for _, r := range p.Replicas {
 		c := changeRate{total: r.Changes, at: now}

@@ -216,8 +216,8 @@ func (tl *Timeline) addElections(all []message.Tenure) {
 	}
 }
 
-// addVerdict reports a changed verdict once it has lasted long enough, or at once if states arrive infrequently. tl.verdict is the
-// last verdict that was reported, and tl.next is the current one, with the time at which it first appeared.
+// addVerdict reports a changed verdict once it has lasted long enough, or at once if states arrive infrequently. tl.verdict is
+// the last verdict that was reported, and tl.next is the current one, with the time at which it first appeared.
 func (tl *Timeline) addVerdict(s *State) {
 	now := verdictChange{state: s.State, atMS: s.AtMS, text: s.Verdict}
 	for _, c := range s.Companies {

@@ -65,8 +65,8 @@ func Make(v View) State {
 	return s
 }
 
-// node builds the state of a node from its evaluation n, the directory and its load. Sizes are rounded, so that small fluctuations
-// cause no updates.
+// node builds the state of a node from its evaluation n, the directory and its load. Sizes are rounded, so that small
+// fluctuations cause no updates.
 func (v View) node(n health.Node) Node {
 	d := v.Directory.Node(n.ID)
 	x := Node{
@@ -105,8 +105,8 @@ func (v View) node(n health.Node) Node {
 	return x
 }
 
-// company builds the state of a company from its evaluation c, the directory and the reports of its owners. An owner that is Joining
-// is a learner. c.Owners lists only the voters.
+// company builds the state of a company from its evaluation c, the directory and the reports of its owners. An owner that is
+// Joining is a learner. c.Owners lists only the voters.
 func (v View) company(c health.Company) Company {
 	x := Company{ID: c.ID, State: c.State, Why: c.Why, Owners: []Owner{}, Leader: c.Leader, Ops: v.Changes[c.ID]}
 	d := v.Directory.Company(c.ID)

@@ -102,8 +102,9 @@ var itemVerbs = map[message.ItemKind]string{
 
 // describeItems says what the encoded items of a transaction change.
 func describeItems(d *message.Directory, data []byte) string {
-	items, _ := message.ParseItems(data)                                                // the text is only for display, so malformed data is not an error
-	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() }) // omit the checks
+	// The text is only for display, so malformed data is not an error. Items that only check something are left out.
+	items, _ := message.ParseItems(data)
+	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() })
 	if len(items) == 0 {
 		return "check a transaction's reads"
 	}

@@ -116,8 +116,8 @@ func (v View) Held() bool {
 }
 
 // Assemble builds a view from one Replica for each owner. For an owner that did not report, the caller sets only Node and State.
-// Assemble fills in its last known state, from the previous view (before) or from the other replicas (RAFTLOG1). electionMS is the
-// election timeout.
+// Assemble fills in its last known state, from the previous view (before) or from the other replicas (RAFTLOG1). electionMS is
+// the election timeout.
 func Assemble(company message.CompanyID, all []Replica, before View, nowMS, electionMS int64) View {
 	v := View{Company: company, AtMS: nowMS, Replicas: slices.Clone(all)}
 	slices.SortFunc(v.Replicas, func(a, b Replica) int { return cmp.Compare(a.Node, b.Node) })
@@ -181,8 +181,8 @@ func (v View) aged(company message.CompanyID, node message.NodeID, nowMS int64) 
 }
 
 // lastKnown returns the last known state of a node that did not report. The parameter known is its state from the previous view.
-// lastKnown returns that, unless another replica (a witness) has heard of later progress: a higher term, or a longer log. With equal
-// progress it prefers known, because a replica's own report says more.
+// lastKnown returns that, unless another replica (a witness) has heard of later progress: a higher term, or a longer log. With
+// equal progress it prefers known, because a replica's own report says more.
 func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
 	for _, witness := range all {
 		for _, p := range witness.Peers {

@@ -114,8 +114,8 @@ func nextLane(queues [][]*linked, shift []int64, last int) int {
 	return next
 }
 
-// link pairs each receipt or loss of a message with its sending. A retransmitted message has several sendings, or copies, and link
-// takes the latest that had been sent by then. slack is how far the times of two nodes can be off.
+// link pairs each receipt or loss of a message with its sending. A retransmitted message has several sendings, or copies, and
+// link takes the latest that had been sent by then. slack is how far the times of two nodes can be off.
 func link(all []*linked, slack int64) {
 	sends := map[MessageKey][]*linked{}
 	var outcomes []*linked

@@ -145,7 +145,8 @@ func (t *Trace) Lines() (lines []*Line) {
 	return slices.DeleteFunc(lines, func(l *Line) bool { return l.Steps == nil })
 }
 
-// fate returns the suffix for a message that was dropped, or whose time is that of its arrival because its sending was not recorded.
+// fate returns the suffix for a message that was dropped, or whose time is that of its arrival because its sending was not
+// recorded.
 func (s *Step) fate() string {
 	if s.Lost {
 		return ": DROPPED"

@@ -12,7 +12,8 @@ import (
 // A summary shows the main steps of one company. Each step gets a level of importance, and the least important levels are
 // dropped until the rest fits. A campaign is the steps by which one candidate tries to win an election, from its timeout on.
 //
-// s.won() means that the step's node has become the leader. s.Change is set for an append that changes the membership, and says how.
+// s.won() means that the step's node has become the leader. s.Change is set for an append that changes the membership, and says
+// how.
 
 // level says how much a step adds to a summary. A summary that is too long loses its highest level.
 type level int
@@ -170,8 +171,8 @@ func rank(steps []Step, campaign level) []level {
 		}
 	}
 
-	// Promote the leader's commits, and the syncs, of the entries that log follows. This needs a second pass, because a leader may
-	// sync an entry before it sends it.
+	// Promote the leader's commits, and the syncs, of the entries that log follows. This needs a second pass, because a leader
+	// may sync an entry before it sends it.
 	for i, s := range steps {
 		switch {
 		case levels[i] != routine || !log.follows(&s):

@@ -6,8 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// A File is a mapping that stands for a POSIX shared memory object, and so has a size, permissions and an owner. A FileChange sets
-// some of these; its nil fields change nothing, and its Request identifies it across retries.
+// A File is a mapping that stands for a POSIX shared memory object, and so has a size, permissions and an owner. A FileChange
+// sets some of these; its nil fields change nothing, and its Request identifies it across retries.
 
 // rememberedChanges is how many request IDs a File keeps for deduplication. A few are enough, because a program retries a
 // request as soon as mapd has restarted its worker process.

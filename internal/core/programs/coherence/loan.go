@@ -9,8 +9,8 @@ import (
 // The home borrows units from the log when programs need their pages. It returns them when a client's request needs them, or when
 // a holder asks for a flush (COHERENCE2).
 //
-// Loans are ordered: NotLent < LentToRead < LentToWrite. h.locked marks the units whose loan is being changed, and no page of such a
-// unit is granted. After a log entry completes, h.advance resumes the requests and write-backs that were waiting.
+// Loans are ordered: NotLent < LentToRead < LentToWrite. h.locked marks the units whose loan is being changed, and no page of
+// such a unit is granted. After a log entry completes, h.advance resumes the requests and write-backs that were waiting.
 
 const (
 	readAhead          = 64   // units borrowed at once for reading
@@ -70,8 +70,8 @@ const (
 	stageUnlock            // unlock the units; advanceWriteBacks does this itself
 )
 
-// Recall sets the ranges of units that waiting client requests need back, and starts a write-back for each new range. Until the next
-// call, those units are not borrowed beyond the loan that their Recall allows.
+// Recall sets the ranges of units that waiting client requests need back, and starts a write-back for each new range. Until the
+// next call, those units are not borrowed beyond the loan that their Recall allows.
 func (h *Home) Recall(all []message.Recall) {
 	for _, r := range all {
 		if !slices.Contains(h.recalls, r) && r.First >= 0 {
@@ -197,8 +197,8 @@ func (h *Home) lockUnits(wb *writeBack) bool {
 	return wb.lockedEnd > wb.next
 }
 
-// save starts writing the dirty pages from wb.cursor up to end to the log, at most maxConcurrentSaves runs at a time. Their holders
-// keep shared copies.
+// save starts writing the dirty pages from wb.cursor up to end to the log, at most maxConcurrentSaves runs at a time. Their
+// holders keep shared copies.
 func (h *Home) save(wb *writeBack, end int) {
 	for wb.cursor < end && wb.inFlight < maxConcurrentSaves {
 		// Take the next run of pages that are in the same state.

@@ -11,9 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file is the replicated state machine of a mapping. m.Attended() means that a member is present. A member's Session identifies
-// its mapd, and its Since, Joined and Left are the epochs of its first join, its latest join, and its becoming absent. Loans are
-// ordered: NotLent < LentToRead < LentToWrite.
+// This file is the replicated state machine of a mapping. m.Attended() means that a member is present. A member's Session
+// identifies its mapd, and its Since, Joined and Left are the epochs of its first join, its latest join, and its becoming absent.
+// Loans are ordered: NotLent < LentToRead < LentToWrite.
 
 // Open returns the mapping of an allocation that no node has joined yet.
 func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapping {
@@ -23,8 +23,8 @@ func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapp
 	return m
 }
 
-// Step applies a step that its sender proposed in the given epoch, and returns the new mapping. step is one of the constants such as
-// message.MapJoin, and s has its arguments. Step does not modify old.
+// Step applies a step that its sender proposed in the given epoch, and returns the new mapping. step is one of the constants such
+// as message.MapJoin, and s has its arguments. Step does not modify old.
 func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
 	// Reject the steps that are valid only in the epoch in which they were proposed (COHERENCE7).
 	stale := epoch != old.Epoch
@@ -84,14 +84,14 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	return &m, nil
 }
 
-// Discards reports whether a step ends the heap of a job without saving it. That is a MapClose with the flag Scratch, for a scratch
-// mapping that has been unlinked.
+// Discards reports whether a step ends the heap of a job without saving it. That is a MapClose with the flag Scratch, for a
+// scratch mapping that has been unlinked.
 func Discards(m *message.Mapping, step uint64, s message.MapStep) bool {
 	return step == message.MapClose && s.Scratch && m.Scratch() && m.Unlinked != ""
 }
 
-// Saved returns the mapping after pages of the units [first, end) were saved, which are then no longer blank. It returns old if that
-// changes nothing.
+// Saved returns the mapping after pages of the units [first, end) were saved, which are then no longer blank. It returns old if
+// that changes nothing.
 func Saved(old *message.Mapping, first, end int) *message.Mapping {
 	if !slices.ContainsFunc(old.Units[first:end], func(u message.Unit) bool { return u.Blank }) {
 		return old

@@ -48,8 +48,8 @@ type Tracker struct {
 	strays int    // the number of stray faults so far
 }
 
-// Miss records a fault, and returns the pages to prefetch, in windows of at most maxWindow pages. The caller does not report faults
-// on pages that are already being fetched.
+// Miss records a fault, and returns the pages to prefetch, in windows of at most maxWindow pages. The caller does not report
+// faults on pages that are already being fetched.
 func (t *Tracker) Miss(page, maxWindow int) Plan {
 	s, found := t.continued(page)
 	if !found { // the fault either begins a new scan together with recent ones, or is a stray

@@ -35,8 +35,8 @@ func nonceAfter(s *Statement, salt Nonce) Nonce {
 }
 
 // whyForged returns what is provably wrong with a record that a replica returned, or "" if nothing is. s is the replica's
-// statement, c is the record's certificate, and value is the digest of the bytes that came with it. t holds the cluster's keys and
-// verifies signatures.
+// statement, c is the record's certificate, and value is the digest of the bytes that came with it. t holds the cluster's keys
+// and verifies signatures.
 func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	switch {
 	case c.Tag != s.Tag:
@@ -47,8 +47,8 @@ func (t *Trust) whyForged(s *Statement, c *Certificate, value Digest) string {
 	return t.checkSignatures(s.Register, c)
 }
 
-// Proves describes the misbehavior of the holder of the key Answer.By. It returns an error if the evidence is invalid. It needs no
-// directory, and so cannot tell whose key that is.
+// Proves describes the misbehavior of the holder of the key Answer.By. It returns an error if the evidence is invalid. It needs
+// no directory, and so cannot tell whose key that is.
 func (e *Evidence) Proves(verify Verifier) (string, error) {
 	return e.proves(&Trust{Cluster: e.Cluster, Verify: verify})
 }

@@ -193,8 +193,8 @@ func (o *Operation) startRound(q Request, got []Reply) {
 
 	q.Register = o.id
 	q.Epoch = o.t.Registers.Epoch
-	// In the second round of an audit, the nonce depends on the replica's first reply, and so proves the order of the two replies.
-	// In all other rounds, o.earlier is zero.
+	// In the second round of an audit, the nonce depends on the replica's first reply, and so proves the order of the two
+	// replies. In all other rounds, o.earlier is zero.
 	q.Nonce = nonceAfter(&o.earlier, o.salt)
 	o.request = q
 	o.replies = got

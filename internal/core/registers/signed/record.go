@@ -73,8 +73,8 @@ func (r *reader) mark() Mark {
 	return Mark{By: r.key(), Sig: r.signature()}
 }
 
-// seal returns the digest that a replica signs when it returns a record. It covers the certificate and the argument value, which is
-// the digest of the value that the replica sends. The seal is zero for a register that was never written.
+// seal returns the digest that a replica signs when it returns a record. It covers the certificate and the argument value, which
+// is the digest of the value that the replica sends. The seal is zero for a register that was never written.
 func (c *Certificate) seal(value Digest) Digest {
 	if c.Tag.IsZero() {
 		return Digest{}

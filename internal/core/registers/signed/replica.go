@@ -94,8 +94,8 @@ func (r Replica) ShownAsItIs(q *Request, have Record) Reply {
 	return r.shown(q, have, sha256.Sum256(have.Value))
 }
 
-// shown builds and signs the reply to REGSHOW. value is the digest of have.Value. A value larger than q.MaxSize is left out, and the
-// seal then covers the digest from the certificate.
+// shown builds and signs the reply to REGSHOW. value is the digest of have.Value. A value larger than q.MaxSize is left out, and
+// the seal then covers the digest from the certificate.
 func (r Replica) shown(q *Request, have Record, value Digest) Reply {
 	whole := !have.Tag.IsZero() && uint64(len(have.Value)) <= q.MaxSize
 	a := Reply{Record: have, Whole: whole}

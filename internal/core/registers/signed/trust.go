@@ -138,8 +138,8 @@ func (t *Trust) missingVotes(groups registers.Groups, keys []message.PublicKey) 
 	return maxMissing
 }
 
-// certifiers returns the replicas that could issue permits for a register in an epoch. It repeats the placement of the register on
-// the hash ring, with the members and the layout of that epoch.
+// certifiers returns the replicas that could issue permits for a register in an epoch. It repeats the placement of the register
+// on the hash ring, with the members and the layout of that epoch.
 func (t *Trust) certifiers(id message.RegisterID, epoch uint64) []message.Member {
 	var members []message.Member
 	for i := range t.signers {

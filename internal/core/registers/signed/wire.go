@@ -25,7 +25,8 @@ func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
 	m.SetReplica(q.Epoch, 0) // no incarnation, because the same message goes to every replica
-	// A replica must be able to recognize an old client, which might choose the wrong replicas. This marker says that it is not one.
+	// A replica must be able to recognize an old client, which might choose the wrong replicas. This marker says that it is not
+	// one.
 	m.Length = message.KnowsLayouts
 	m.Size = q.MaxSize
 

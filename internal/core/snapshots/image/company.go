@@ -16,13 +16,13 @@ type Company struct {
 	Company     message.CompanyID `json:"company"`
 	Allocations uint64            `json:"allocations"` // number of allocations whose home is this company
 	Size        uint64            `json:"size"`        // their total requested size
-	Pages       uint64            `json:"pages"`
+	Pages       uint64            `json:"pages"`       // number of pages in Memory
 	// Keys is the number of keys. If it is not 0, State is a list of three parts: the state before the keys, the tree of keys
 	// (package keytree), and the state after the keys. State can be read as one stream either way, so older programs can ignore
 	// this field.
 	Keys   uint64 `json:"keys,omitempty"`
-	State  Name   `json:"-"`
-	Memory *Name  `json:"-"`
+	State  Name   `json:"-"` // the root of the stream with everything but the memory
+	Memory *Name  `json:"-"` // the root of the tree of pages; nil if all bytes are zero
 }
 
 // companyRecord is the text of a company's root chunk.
@@ -97,18 +97,18 @@ func (c Company) statePart(src Source, i int) (Name, error) {
 // WriteTo writes the company as a Raft snapshot, which company.Load reads. If memory is false, it fetches no page, and the
 // memory of the loaded company is all zeros.
 func (c Company) WriteTo(out io.Writer, src Source, memory bool) error {
-	w := frame.NewWriter(out)
+	w := frame.NewWriter(out) // adds the frames and checksums of a Raft snapshot
 	write := func(p []byte) error {
 		_, err := w.Write(p)
 		return err
 	}
-	if err := Read(src, c.State, write); err != nil {
+	if err := Read(src, c.State, write); err != nil { // the state comes first, exactly as its stream has it
 		return err
 	}
 
 	// Each page is preceded by the number of skipped pages plus one, and by its length. A zero ends the sequence.
 	if memory && c.Memory != nil {
-		var next uint64
+		var next uint64 // the number of the page after the last one written
 		var buf []byte
 		for p, err := range Pages(src, *c.Memory) {
 			if err != nil {

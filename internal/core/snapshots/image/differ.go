@@ -13,7 +13,8 @@ func Differ(src Source, a, b *Name, f func(page uint64) bool) error {
 		return err
 	}
 
-	// Raise the lower tree to the same height, by repeatedly making it the first child of a new root.
+	// Raise the lower tree to the same height, by repeatedly making it the first child of a new root. It covers the same pages
+	// there.
 	for ta != nil && tb != nil && ta.height != tb.height {
 		low := &ta
 		if tb.height < ta.height {
@@ -47,10 +48,10 @@ func (d *differ) tree(n *Name) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	return asTree(p, anyHeight)
+	return asTree(p, anyHeight) // parses the chunk
 }
 
-// trees compares two trees of equal height that start at page first. Either may be nil.
+// trees compares two trees of equal height that start at page first. Either may be nil. more is false if f has asked to stop.
 func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
 	if a == nil { // the comparison is symmetric, so let a be the tree that exists
 		a, b = b, a
@@ -62,12 +63,12 @@ func (d *differ) trees(a, b *tree, first uint64) (more bool, err error) {
 		b = &tree{height: a.height}
 	}
 
-	for i := range width {
+	for i := range width { // a tree has width slots, each of which is empty or has the name of a child
 		if a.has(i) == b.has(i) && a.slots[i] == b.slots[i] {
 			continue
 		}
 		at := first + uint64(i)*pagesPerSlot(a.height)
-		if a.height == 0 {
+		if a.height == 0 { // the children are pages
 			if !d.f(at) {
 				return false, nil
 			}

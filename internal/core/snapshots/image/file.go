@@ -43,7 +43,7 @@ type FileWriter struct {
 func NewFileWriter(w io.Writer, base Name, since Names) *FileWriter {
 	f := &FileWriter{
 		w:     w,
-		frame: make([]byte, 4, 4+frameBytes+4),
+		frame: make([]byte, 4, 4+frameBytes+4), // the length, the content and the checksum
 		seen:  Names{},
 		since: since,
 	}
@@ -107,6 +107,8 @@ func (f *FileWriter) Put(n Name, p Piece) error {
 	}
 
 	f.seen[n] = struct{}{}
+
+	// Encode the chunk as AppendPiece does, but without copying its body into a buffer first.
 	var buf [1 + binary.MaxVarintLen64]byte
 	head := append(buf[:0], byte(p.Kind))
 	head = binary.AppendUvarint(head, uint64(len(p.Body)))
@@ -123,7 +125,7 @@ func (f *FileWriter) Bytes() uint64 { return f.bytes }
 
 // End writes the final frames, without which readers reject the file.
 func (f *FileWriter) End() error {
-	if len(f.frame) > 4 {
+	if len(f.frame) > 4 { // the current frame has content
 		f.flush()
 	}
 	f.flush() // the empty frame that marks the end

@@ -9,6 +9,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file explains why a file cannot be read as a snapshot, by recognizing common mistakes. A snapshot file begins with the
+// text fileMagic and a version byte.
+
 // wrappers lists the magic numbers of formats in which users may have wrapped a snapshot file, and the command that unwraps each.
 var wrappers = []struct{ magic, description, command string }{
 	{"\x1f\x8b", "compressed with gzip", "gzip -dc FILE"},
@@ -39,11 +42,12 @@ func notASnapshot(b []byte) error {
 			return message.Errorf(message.InvalidArgument, "the file is %s; unpack it first with `%s > heap.snap`, and use that file", w.description, w.command)
 		}
 	}
-	if len(b) < len(fileMagic)+1 && bytes.HasPrefix([]byte(fileMagic), b) {
+	if len(b) < len(fileMagic)+1 && bytes.HasPrefix([]byte(fileMagic), b) { // the file ends within its header
 		return corrupt("the snapshot file is truncated: it is only %s long; copy or save it again", message.SizeText(uint64(len(b))))
 	}
 
-	// A snapshot file may have been converted to another text encoding or to other line endings.
+	// A snapshot file may have been converted to another text encoding or to other line endings. Only its beginning has to
+	// decode.
 	if plain, err := text.Decode(b); err == nil || len(plain) > 0 {
 		lines := bytes.ReplaceAll(plain, []byte("\r\n"), []byte("\n"))
 		if bytes.HasPrefix(lines, []byte(strings.TrimSpace(fileMagic))) {
@@ -65,7 +69,8 @@ func textModeError() error {
 
 // damaged returns the error for a frame with a wrong checksum or length.
 func (f *FileReader) damaged(frame []byte) error {
-	// A text editor replaces invalid UTF-8, which is common in a snapshot, with U+FFFD.
+	// A text editor replaces invalid UTF-8, which is common in a snapshot, with U+FFFD. A frame that is valid UTF-8 and contains
+	// that character has therefore most likely been through an editor.
 	for cut := range utf8.UTFMax { // the frame may end within a character
 		isText := cut < len(frame) && utf8.Valid(frame[:len(frame)-cut])
 		if isText && bytes.Contains(frame, []byte(string(utf8.RuneError))) {

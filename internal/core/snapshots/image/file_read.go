@@ -9,6 +9,13 @@ import (
 	"dmalloc/message"
 )
 
+// A snapshot file (see file.go) has a header, and then frames that each consist of a 4-byte length, the content and a 4-byte
+// running checksum. An empty frame ends the file. The frames' content is a byte that marks the file as full or incremental, the
+// name of the base if it has one, and then the chunks, which may cross the boundaries of frames.
+//
+// The reading methods record the first failure in f.err, and do nothing after it. Their callers therefore check it only at the
+// end.
+
 // FileReader reads the output of a FileWriter, and rejects any other input. Every chunk that it returns has passed the checksum,
 // and follows the chunks that it depends on. It uses 32 bytes of memory per chunk.
 type FileReader struct {
@@ -29,7 +36,7 @@ type FileReader struct {
 // NewFileReader reads the file's header. If r is not a snapshot file, the error says what it seems to be.
 func NewFileReader(r io.Reader) (*FileReader, error) {
 	f := &FileReader{r: r, buf: make([]byte, 4+frameBytes+4), seen: Names{}}
-	n, err := io.ReadFull(r, f.buf[:len(fileMagic)+1])
+	n, err := io.ReadFull(r, f.buf[:len(fileMagic)+1]) // the magic text and the version byte
 	f.read = uint64(n)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, unreadable(err)
@@ -95,6 +102,7 @@ func (f *FileReader) nextFrame() {
 		return
 	}
 
+	// Read the content, and the checksum after it.
 	if !f.fill(f.buf[4 : 4+n+4]) {
 		return
 	}
@@ -109,7 +117,7 @@ func (f *FileReader) nextFrame() {
 	f.ended = n == 0
 }
 
-// fill reads all of p.
+// fill reads all of p from the file, and reports whether it could. It records a failure in f.err.
 func (f *FileReader) fill(p []byte) bool {
 	n, err := io.ReadFull(f.r, p)
 	f.read += uint64(n)
@@ -152,7 +160,7 @@ func (f *FileReader) Next() (Name, Piece, error) {
 		f.nextFrame()
 	}
 	if f.err == nil && f.ended {
-		f.err = f.end()
+		f.err = f.end() // io.EOF if the file is complete
 	}
 
 	kind := Kind(f.byte())
@@ -169,7 +177,7 @@ func (f *FileReader) Next() (Name, Piece, error) {
 	if f.err == nil {
 		f.err = f.checkOrder(p)
 	}
-	return f.last, p, f.err
+	return f.last, p, f.err // checkOrder has set f.last to the name of p
 }
 
 // size reads the length of a chunk, which is a varint of at most 4 bytes.
@@ -192,7 +200,7 @@ func (f *FileReader) size() int {
 	return int(min(size, MaxBody))
 }
 
-// checkOrder verifies that a chunk appears only once, and after the chunks that it refers to.
+// checkOrder verifies that a chunk appears only once, and after the chunks that it refers to. It then records the chunk as read.
 func (f *FileReader) checkOrder(p Piece) error {
 	names, err := p.Names()
 	if err != nil {
@@ -215,7 +223,7 @@ func (f *FileReader) checkOrder(p Piece) error {
 	return nil
 }
 
-// end verifies that no data follows the final frame.
+// end verifies that the file had a chunk, and that no data follows the final frame. If so, it returns io.EOF.
 func (f *FileReader) end() error {
 	if len(f.seen) == 0 {
 		return corrupt("the snapshot file contains no snapshot")

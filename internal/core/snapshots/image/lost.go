@@ -14,7 +14,8 @@ func isLost(err error) bool {
 	return c == message.Missing || c == message.Corrupt
 }
 
-// lost checks the subtree n, whose height is at most height.
+// lost checks the subtree n, whose height is at most height and whose first page is first. If the subtree's own chunk is lost, it
+// reports all pages that a tree of that height covers, which are pagesPerSlot(height+1).
 func lost(src Source, n Name, height int, first uint64, report func(first, end uint64)) error {
 	p, err := getOne(src, n)
 	if err == nil {
@@ -40,6 +41,7 @@ func lostIn(src Source, t *tree, first uint64, report func(first, end uint64)) e
 		}
 	}
 
+	// Check the children one by one: subtrees recursively, and pages by fetching them.
 	for i := range width {
 		if !t.has(i) {
 			continue

@@ -47,11 +47,12 @@ func (m *Memory) Page(i uint64, p []byte) error {
 	if err := m.place(0, i, Piece{Bytes, p[:n]}.Name()); err != nil {
 		return err
 	}
-	m.pages[i%width] = p[:n]
+	m.pages[i%width] = p[:n] // write stores it, unless the sink turns out to have its whole tree
 	return nil
 }
 
-// reuse adds a tree that was written before, if the sink still has it. first is its first page.
+// reuse adds a tree that was written before, if the sink still has it, and reports whether it did. first is its first page. The
+// tree becomes a child of the open tree one level above it.
 func (m *Memory) reuse(height int, first uint64, name Name) (bool, error) {
 	have, err := m.sink.Have(name)
 	if !have || err != nil {
@@ -60,7 +61,8 @@ func (m *Memory) reuse(height int, first uint64, name Name) (bool, error) {
 	return true, m.place(height+1, first/pagesPerSlot(height+1), name)
 }
 
-// place puts name into slot i at the given height. Slots are numbered across all trees of that height in the window.
+// place puts name into slot i at the given height. Slots are numbered across all trees of that height in the window. It first
+// finishes the open trees that end before that slot.
 func (m *Memory) place(height int, i uint64, name Name) error {
 	first := i * pagesPerSlot(height)
 	if first < m.next || first >= pagesPerSlot(MaxHeight) {
@@ -83,7 +85,7 @@ func (m *Memory) place(height int, i uint64, name Name) error {
 // close finishes the open trees that do not cover page i.
 func (m *Memory) close(i uint64) error {
 	for h := range MaxHeight - 1 {
-		if m.last/pagesPerSlot(h+1) == i/pagesPerSlot(h+1) {
+		if m.last/pagesPerSlot(h+1) == i/pagesPerSlot(h+1) { // this tree covers page i, and so do all above it
 			return nil
 		}
 		if err := m.end(h); err != nil {
@@ -95,7 +97,7 @@ func (m *Memory) close(i uint64) error {
 
 // end writes the open tree of height h, and adds it to its parent.
 func (m *Memory) end(h int) error {
-	if m.open[h].used == 0 {
+	if m.open[h].used == 0 { // it has no children
 		return nil
 	}
 	name, err := m.write(h)
@@ -107,7 +109,8 @@ func (m *Memory) end(h int) error {
 	return nil
 }
 
-// write stores the open tree of height h, after its pages, unless the sink already has it.
+// write stores the open tree of height h, after its pages, unless the sink already has it. It starts an empty tree at that
+// height.
 func (m *Memory) write(h int) (Name, error) {
 	t := m.open[h]
 	name := t.name()
@@ -165,7 +168,7 @@ func Pages(src Source, root Name) iter.Seq2[Page, error] {
 			yield(Page{}, err)
 			return
 		}
-		untilError := func(page Page, err error) bool {
+		untilError := func(page Page, err error) bool { // like yield, but ends the iteration after an error
 			more := yield(page, err)
 			return more && err == nil
 		}

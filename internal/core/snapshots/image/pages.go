@@ -2,6 +2,11 @@ package image
 
 import "dmalloc/internal/core/company/pagestore"
 
+// Hashing all pages for every snapshot would be slow. This file therefore remembers the name of each subtree that it has written,
+// and reuses the name if the subtree's pages have not changed. A pagestore.Moment is a point in the history of a company's
+// memory. s.Since(then, first, n) counts the pages that exist among the n pages from first, and reports whether none of them was
+// modified after the moment then. A subtree of height h covers pagesPerSlot(h+1) pages.
+
 // WrittenPages remembers the trees that WritePages has produced. Its zero value means that there are none.
 type WrittenPages struct{ trees map[position]writtenTree }
 
@@ -27,7 +32,7 @@ func WritePages(sink Sink, s *pagestore.Snapshot, written *WrittenPages) (root *
 	}
 
 	m := NewMemory(sink)
-	m.onTree = func(height int, first uint64, name Name) {
+	m.onTree = func(height int, first uint64, name Name) { // remembers each tree that m writes, for the next call
 		pages, _ := s.Since(s.Moment(), first, pagesPerSlot(height+1)) // used only to count the pages in the range
 		written.trees[position{height, first}] = writtenTree{name, pages, s.Moment()}
 	}
@@ -39,11 +44,11 @@ func WritePages(sink Sink, s *pagestore.Snapshot, written *WrittenPages) (root *
 	if err != nil || !nonEmpty {
 		return nil, 0, err
 	}
-	count, _ = s.Since(s.Moment(), 0, pagesPerSlot(MaxHeight))
+	count, _ = s.Since(s.Moment(), 0, pagesPerSlot(MaxHeight)) // counts all pages
 	return &name, count, nil
 }
 
-// add passes the pages of one subtree to m.
+// add passes the pages of one subtree to m: as a whole by its old name if it is unchanged, and otherwise child by child.
 func (w *WrittenPages) add(m *Memory, s *pagestore.Snapshot, at position) error {
 	old := w.trees[at]
 	count, same := s.Since(old.at, at.first, pagesPerSlot(at.height+1))
@@ -57,6 +62,7 @@ func (w *WrittenPages) add(m *Memory, s *pagestore.Snapshot, at position) error 
 	// The height of the root depends on the last page, so the higher trees that could become the root are not reused.
 	mayBecomeRoot := at.first == 0 && at.height != 0
 	if unchanged && !mayBecomeRoot {
+		// Reuse fails if the sink no longer has the tree. It is then written again below.
 		if reused, err := m.reuse(at.height, at.first, old.name); reused || err != nil {
 			return err
 		}

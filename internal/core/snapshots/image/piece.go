@@ -32,9 +32,9 @@ func (n *Name) UnmarshalText(text []byte) error {
 type Kind uint8
 
 const (
-	Bytes Kind = iota + 1
-	Tree
-	List
+	Bytes Kind = iota + 1 // a page, or a segment of a stream
+	Tree                  // up to 32 children, by position
+	List                  // a text and a sequence of children
 )
 
 const (
@@ -54,7 +54,7 @@ type Piece struct {
 // Name returns the chunk's hash (IMAGE1).
 func (p Piece) Name() Name {
 	if p.Kind == Tree {
-		if t, err := parseTree(p.Body); err == nil {
+		if t, err := parseTree(p.Body); err == nil { // an invalid tree is hashed like any other chunk
 			return t.name()
 		}
 	}

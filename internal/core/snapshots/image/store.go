@@ -51,12 +51,12 @@ func Copy(dst Sink, src Source, root Name) error {
 	}
 
 	k := copier{dst, src}
-	first, err := k.startFetch(p, 0)
+	firstChildren, err := k.startFetch(p, 0)
 	if err != nil {
 		return err
 	}
-	defer first.wait()
-	return k.copyChunk(root, p, first, 0)
+	defer firstChildren.wait() // every request must be awaited, also after an error
+	return k.copyChunk(root, p, firstChildren, 0)
 }
 
 const (
@@ -111,7 +111,7 @@ func (k *copier) startFetch(p Piece, from int) (*fetch, error) {
 	if src, ok := k.src.(AsyncSource); ok {
 		a.answer = src.Ask(a.names)
 	} else {
-		a.answer = func() ([]Piece, error) { return k.src.Get(a.names) }
+		a.answer = func() ([]Piece, error) { return k.src.Get(a.names) } // the request is sent only when wait is called
 	}
 	return a, nil
 }
@@ -126,7 +126,7 @@ func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
 		return err
 	}
 
-	for from := 0; from < len(names); from += width {
+	for from := 0; from < len(names); from += width { // width is 32
 		if from > 0 {
 			if below, err = k.startFetch(p, from); err != nil {
 				return err
@@ -146,13 +146,14 @@ func (k *copier) copyChunk(name Name, p Piece, below *fetch, depth int) error {
 // copyChunks copies the fetched chunks in order, and prefetches the children of the next ones.
 func (k *copier) copyChunks(pieces *fetch, depth int) error {
 	var next []*fetch // the requests for the children of the current chunk and of those after it
-	defer func() {
+	defer func() {    // every request must be awaited, also after an error
 		for _, a := range next {
 			a.wait()
 		}
 	}()
 
 	for i, p := range pieces.got {
+		// Keep up to maxPrefetch requests in flight. next[0] is the one for the children of p.
 		for j := i + len(next); j < len(pieces.got) && len(next) < maxPrefetch; j++ {
 			a, err := k.startFetch(pieces.got[j], 0)
 			if err != nil {

@@ -20,7 +20,7 @@ type Stream struct {
 
 const (
 	maxChunk     = 64 << 10 // bytes
-	minChunk     = 512
+	minChunk     = 512      // bytes; no element ends a shorter chunk
 	cutMask      = 1<<7 - 1 // one in 128 elements ends a chunk
 	listMask     = 1<<5 - 1 // one in 32 names ends a list
 	maxListNames = 1024     // in a list
@@ -43,7 +43,7 @@ func (s *Stream) Write(p []byte) (int, error) {
 	return len(p), s.err
 }
 
-// Mark ends the current element.
+// Mark ends the current element. The chunk ends there too if it is full, or if the element's checksum says so.
 func (s *Stream) Mark() {
 	n := len(s.buf)
 	sum := crc32.Checksum(s.buf[s.element:], castagnoli)
@@ -67,7 +67,8 @@ func (s *Stream) cut(n int) {
 	}
 }
 
-// put stores a chunk and appends its name to the open list of the given level.
+// put stores a chunk and appends its name to the open list of the given level. The list ends there if it is full, or if the last
+// byte of the name says so. It never ends after its first name, so each level has fewer names than the one below.
 func (s *Stream) put(level int, p Piece) {
 	var name Name
 	name, s.err = Put(s.sink, p)
@@ -97,6 +98,7 @@ func (s *Stream) close(level int) {
 // End flushes the stream and returns its root. An empty stream is an empty list.
 func (s *Stream) End() (Name, error) {
 	s.cut(len(s.buf))
+	// Close the open lists from the bottom up, until the top level has a single name, which is the root.
 	for level := 0; level < len(s.lists) && s.err == nil; level++ {
 		top := level == len(s.lists)-1
 		if len(s.lists[level]) == 1 && top {

@@ -29,7 +29,8 @@ func (n *chunkCache) clear() {
 	n.parent = map[image.Name]image.Name{}
 }
 
-// Get caches only requests for a single chunk. A request for several comes from a scan, which reads each chunk once.
+// Get implements image.Source. It caches only requests for a single chunk. A request for several comes from a scan, which reads
+// each chunk once.
 func (n *chunkCache) Get(names []image.Name) ([]image.Piece, error) {
 	if len(names) != 1 {
 		return n.remote.Get(names)
@@ -48,9 +49,10 @@ func (n *chunkCache) Get(names []image.Name) ([]image.Piece, error) {
 		return nil, err
 	}
 
-	if len(n.chunks)+len(got) > maxCachedChunks {
+	if len(n.chunks)+len(got) > maxCachedChunks { // there is no eviction order; a full cache starts over
 		n.clear()
 	}
+	// Cache the chunks. For a tree, also record it as the parent of its children, so that withReadahead can find their siblings.
 	for i, p := range got {
 		n.chunks[wanted[i]] = p
 		if p.Kind != image.Tree {
@@ -64,7 +66,7 @@ func (n *chunkCache) Get(names []image.Name) ([]image.Piece, error) {
 			n.parent[child] = wanted[i]
 		}
 	}
-	return got[:1], nil
+	return got[:1], nil // the others were read ahead
 }
 
 // withReadahead returns name and its following siblings, up to n.ahead chunks in all.

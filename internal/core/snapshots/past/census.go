@@ -26,7 +26,7 @@ type Census struct {
 type tableKeys struct {
 	table   [message.TableID]byte
 	keys    uint64
-	dropped bool
+	dropped bool // the leaf has the table's marker, which says that the table is being dropped
 }
 
 // Take records one chunk. Pass it as the last argument of ReadFile.
@@ -43,7 +43,7 @@ func (c *Census) Take(name image.Name, p image.Piece) error {
 		c.lists[name] = slices.Clone(names)
 		return err
 	case image.Bytes:
-		if keys, entries, size := keytree.LeafKeys(p); keys != nil {
+		if keys, entries, size := keytree.LeafKeys(p); keys != nil { // the chunk looks like a leaf
 			c.leaves[name] = countKeys(keys, entries)
 			c.sizes[name] = size
 		}
@@ -58,7 +58,8 @@ func countKeys(sorted [][]byte, entries []keytree.Entry) (all []tableKeys) {
 			all = append(all, tableKeys{table: [message.TableID]byte(key), dropped: true})
 		}
 
-		if len(key) <= message.TableID || key[message.TableID] != message.TableKeys { // an internal key, not a user's
+		// The byte after the table's ID distinguishes users' keys (TableKeys) from internal ones, which are not counted.
+		if len(key) <= message.TableID || key[message.TableID] != message.TableKeys {
 			continue
 		}
 		table := [message.TableID]byte(key)
@@ -77,14 +78,16 @@ func (c *Census) Keys(f File) (_ map[string]uint64, size uint64) {
 		return nil, 0
 	}
 
+	// Find the root of each company's tree of keys. The state of a company with keys is a list of three parts: what precedes the
+	// keys, their tree, and what follows them.
 	var pending []image.Name
 	for _, n := range f.Images {
 		if part := f.Parts[n]; part.Keys > 0 {
 			state := c.lists[part.State]
-			if len(state) != 3 { // see image.Company.Keys
+			if len(state) != 3 {
 				return nil, 0
 			}
-			pending = append(pending, state[1]) // the second part is the tree of keys
+			pending = append(pending, state[1])
 		}
 	}
 

@@ -46,9 +46,10 @@ type Change struct {
 // MarshalJSON omits the address and the size where they do not apply.
 func (c Change) MarshalJSON() ([]byte, error) {
 	type fields Change // has no MarshalJSON method, so that json.Marshal does not recurse
-	if c.Size > 0 {
+	if c.Size > 0 {    // a change of an allocation, which has both
 		return json.Marshal(fields(c))
 	}
+	// The outer fields hide the embedded ones of the same name, and are omitted if they are zero.
 	return json.Marshal(struct {
 		fields
 		Address message.Addr `json:"address,omitempty"`
@@ -64,7 +65,7 @@ var errStopped = errors.New("iteration stopped by the caller")
 // has moved.
 func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		if h.ID == to.ID {
+		if h.ID == to.ID { // the ID is a hash of the whole snapshot
 			return
 		}
 		d := differ{from: h, to: to, pages: map[message.CompanyID][]uint64{}}
@@ -90,7 +91,7 @@ func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
 // differ holds the state of one Diff.
 type differ struct {
 	from, to *Heap
-	pages    map[message.CompanyID][]uint64 // the pages that differ, in order
+	pages    map[message.CompanyID][]uint64 // the pages that differ, in order; differing fills it on demand
 }
 
 // join walks two sorted sequences together and calls f once for each distinct element, with nil for a side that lacks it.
@@ -144,6 +145,7 @@ func action(existed, exists bool) string {
 // allocations reports the allocations that were made, freed or changed, in address order.
 func (d *differ) allocations(yield func(Change) error) error {
 	byAddress := func(a, b *message.Allocation) int { return cmp.Compare(a.Address, b.Address) }
+	// Table(0) lists all allocations, from address 0 on.
 	return join(d.from.Table(0), d.to.Table(0), byAddress, func(a, b *message.Allocation) error {
 		// An allocation that is being freed is listed, but can no longer be used.
 		existed := a != nil && a.State == message.Allocated
@@ -168,7 +170,7 @@ func (d *differ) allocations(yield func(Change) error) error {
 func (d *differ) names(yield func(Change) error) error {
 	addresses := map[string][2]message.Addr{} // by name: its address in the first and in the second snapshot, or 0
 	for side, h := range []*Heap{d.from, d.to} {
-		if err := h.LoadNames(); err != nil {
+		if err := h.LoadNames(); err != nil { // makes Record.Names complete
 			return err
 		}
 		for _, n := range h.Record.Names {
@@ -196,6 +198,7 @@ func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 	sameBlock := func(x, y message.Block) bool {
 		return x.Company == y.Company && x.Behind == y.Behind && x.Size == y.Size
 	}
+	// If the blocks are stored at the same places in both snapshots, it is enough to look at the pages that differ.
 	compare := d.inPlace
 	if !slices.EqualFunc(a.Blocks, b.Blocks, sameBlock) {
 		compare = d.byPages
@@ -228,8 +231,8 @@ func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 			return c, err
 		}
 
-		off := uint64(k.Behind - k.Company.Base())
-		firstPage := off / message.PageSize // off is where the company stores the block
+		off := uint64(k.Behind - k.Company.Base()) // where the block is in its company's memory
+		firstPage := off / message.PageSize
 		endPage := (off+k.Size-1)/message.PageSize + 1
 		i, _ := slices.BinarySearch(differing, firstPage)
 		j, _ := slices.BinarySearch(differing, endPage)
@@ -253,7 +256,8 @@ func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 	return c, nil
 }
 
-// bytes reports whether a range of at most one page of a company's memory differs.
+// bytes reports whether the n bytes at the offset off in a company's memory differ. n is at most a page. A company that one
+// snapshot lacks counts as all zeros there.
 func (d *differ) bytes(id message.CompanyID, off, n uint64) (bool, error) {
 	var both [2][message.PageSize]byte
 	for i, h := range []*Heap{d.from, d.to} {
@@ -271,7 +275,8 @@ func (d *differ) bytes(id message.CompanyID, off, n uint64) (bool, error) {
 	return both[0] != both[1], nil
 }
 
-// byPages compares allocations with different blocks or sizes, which means that the address was freed and allocated again.
+// byPages compares allocations with different blocks or sizes, which means that the address was freed and allocated again. It
+// reads both, page by page, up to the size of b.
 func (d *differ) byPages(a, b message.Allocation) (c Change, err error) {
 	var both [2][message.PageSize]byte
 	for off := uint64(0); off < b.Size; off += message.PageSize {
@@ -303,7 +308,7 @@ func (d *differ) differing(id message.CompanyID) ([]uint64, error) {
 		return all, nil
 	}
 
-	var memory [2]*image.Name
+	var memory [2]*image.Name // the root of the company's pages in each snapshot; nil if it has none
 	for i, h := range []*Heap{d.from, d.to} {
 		if !slices.Contains(h.Record.Companies, id) {
 			continue

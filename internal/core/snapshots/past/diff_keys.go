@@ -78,7 +78,8 @@ func (h *Heap) cells(t *message.Table, id message.CompanyID, space byte) iter.Se
 	}
 }
 
-// findKeys collects the keys of a table that may differ, without reading any value.
+// findKeys collects in t.keys the keys of a table that may differ, without reading any value. t.from and t.to are the table's
+// definitions in the two snapshots, or nil.
 func (d *differ) findKeys(t *tableDiff) error {
 	companies := slices.Concat(d.from.Record.Companies, d.to.Record.Companies)
 	slices.Sort(companies)
@@ -130,7 +131,7 @@ func (t *tableDiff) locate(c *cell) *value {
 		size:     c.Size,
 		kind:     c.Kind,
 		deadline: c.Deadline,
-		document: t.either().Pager != nil, // only a namespace has a pager
+		document: t.either().Pager != nil, // either returns the definition that exists; only a namespace has a pager
 	}
 }
 
@@ -205,7 +206,7 @@ func (d *differ) compareValues(all []*tableDiff) error {
 // every value in it.
 func (h *Heap) hashValues(all []*value) error {
 	slices.SortFunc(all, func(a, b *value) int { return cmp.Compare(a.at, b.at) })
-	var buf, text []byte
+	var buf, text []byte // reused for each batch, and for the JSON of each document
 	for len(all) > 0 {
 		// Choose a batch: the next n values, which are in one company and less than a page apart.
 		begin := all[0].at
@@ -238,7 +239,7 @@ func (h *Heap) hashValues(all []*value) error {
 				if err != nil {
 					return err
 				}
-				text = stored.AppendJSON(text[:0], false)
+				text = stored.AppendJSON(text[:0], false) // false: without the positions of the entries
 				content = text
 			}
 			v.sum = sha256.Sum256(content)

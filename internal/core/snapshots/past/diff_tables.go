@@ -29,6 +29,8 @@ func (t *tableDiff) either() *message.Table {
 // tables reports tables and namespaces by name, each followed by its keys or documents.
 func (d *differ) tables(yield func(Change) error) error {
 	all := pairTables(d.from.Tables(), d.to.Tables())
+	// First collect the keys that may differ, from their entries alone. Then compare the values of all tables together, which
+	// removes the keys that turn out to be equal (diff_keys.go).
 	for _, t := range all {
 		if err := d.findKeys(t); err != nil {
 			return err
@@ -76,7 +78,7 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 		tablePrefix, keyPrefix = "namespace_", "document_"
 	}
 
-	counts := map[string]uint64{}
+	counts := map[string]uint64{} // by the result of action: "added", "removed" or "changed"
 	for _, k := range t.keys {
 		counts[action(k.from != nil, k.to != nil)]++
 	}
@@ -95,7 +97,7 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 		}
 	}
 
-	kind, err := tables.ParseKey(t.either().Key)
+	kind, err := tables.ParseKey(t.either().Key) // the key type, which turns encoded keys into text
 	if err != nil {
 		return err
 	}
@@ -121,7 +123,7 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 	return nil
 }
 
-// definition names what differs about a table itself.
+// definition names the properties of the table itself that differ, separated by commas. It returns "" if none does.
 func (t *tableDiff) definition() string {
 	var differences []string
 	if !slices.EqualFunc(t.from.Types, t.to.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {

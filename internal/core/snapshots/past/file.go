@@ -15,10 +15,11 @@ type File struct {
 	Record message.SnapshotRecord
 	Base   *image.Name  // the base of an incremental file, or nil
 	Images []image.Name // the root chunk of each of Record.Companies
-	// Parts holds the root chunks of the companies in the file. It omits those that are also in Base.
+	// Parts holds the decoded root chunks of the companies in the file, by their names in Images. It omits those that are also in
+	// Base, and has nothing for the registers.
 	Parts  map[image.Name]company.SnapshotRoot
-	Pieces int
-	Bytes  uint64
+	Pieces int    // the number of chunks in the file
+	Bytes  uint64 // the size of the file
 }
 
 // ReadFile reads a whole file and passes each chunk to take, children before parents. The body is valid only during the call. If
@@ -50,10 +51,12 @@ func ReadFile(
 			return f, err
 		}
 
+		// A List is either a company's root, or possibly the manifest. The manifest does not parse as a company's root, or parses
+		// as one without a company, so an error here is not a failure. The last chunk is parsed as the manifest below.
 		last = image.Piece{}
 		if p.Kind == image.List {
 			root, err := company.ParseSnapshotRoot(p)
-			if err == nil && root.Company != 0 { // the manifest names no company
+			if err == nil && root.Company != 0 {
 				f.Parts[n] = root
 			} else {
 				last = image.Piece{Kind: p.Kind, Body: append([]byte(nil), p.Body...)}

@@ -16,6 +16,7 @@ type Loss struct {
 
 // Lost reads the whole snapshot, and reports what is affected by missing or damaged chunks.
 func (h *Heap) Lost() (l Loss, err error) {
+	// The codes Missing and Corrupt mean that a chunk is lost. Any other error, such as an unreachable node, ends the search.
 	for _, err := range h.Registers() {
 		c := message.CodeOf(err)
 		l.Registers = c == message.Missing || c == message.Corrupt
@@ -28,7 +29,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 	gone := map[message.CompanyID][][2]uint64{} // half-open page ranges
 	allPages := [][2]uint64{{0, ^uint64(0)}}
 	for _, id := range h.Record.Companies {
-		_, err := h.state(id)
+		_, err := h.state(id) // reads everything but the memory, and fills in h.parts[id]
 		if c := message.CodeOf(err); c == message.Missing || c == message.Corrupt {
 			l.Companies = append(l.Companies, id)
 			gone[id] = allPages
@@ -38,7 +39,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 			return l, err
 		}
 		p := h.parts[id]
-		if p.Memory == nil {
+		if p.Memory == nil { // the company has no pages
 			continue
 		}
 		err = image.Lost(h.src, *p.Memory, func(first, end uint64) {
@@ -57,7 +58,7 @@ func (h *Heap) Lost() (l Loss, err error) {
 		if slices.Contains(l.Companies, id) {
 			continue
 		}
-		for x, err := range h.tableOf(id, 0) {
+		for x, err := range h.tableOf(id, 0) { // all allocations whose home is this company
 			if err != nil {
 				return l, err
 			}

@@ -9,9 +9,10 @@ import (
 	"dmalloc/message"
 )
 
-// withRegisters is the version of an encoded manifest that has registers. Its last company is message.RegisterPart, and its
-// last name is the root of the registers. A program that does not know registers therefore refuses it by its version, and
-// does not report corruption or drop them silently.
+// withRegisters is the version of an encoded manifest that has registers; one without has message.SnapshotVersion. The registers
+// are encoded as one more company: its last company is message.RegisterPart, and its last name is the root of the registers. The
+// separate version makes a program that does not know registers refuse the manifest, instead of reporting corruption or dropping
+// them.
 const withRegisters = 2
 
 // Parse decodes a snapshot's manifest into its record and the names of its companies' images.
@@ -33,7 +34,7 @@ func Parse(p image.Piece) (r message.SnapshotRecord, names []image.Name, err err
 		return r, nil, message.Errorf(message.Unsupported, "the snapshot has format version %d, but this dmalloc reads versions up to %d; use a newer version of dmalloc", r.Version, withRegisters)
 	case r.Version == message.SnapshotVersion && r.Registers == nil:
 		return r, l.Names, nil
-	case r.Version == withRegisters && r.Registers != nil && last >= 0:
+	case r.Version == withRegisters && r.Registers != nil && last >= 0: // remove the entry that stands for the registers
 		endsWithRegisters := r.Companies[last] == message.RegisterPart && r.Registers.Image == l.Names[last].String()
 		if !endsWithRegisters {
 			return r, nil, corrupt()

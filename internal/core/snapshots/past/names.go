@@ -7,7 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// The manifest lists at most message.MaxListedNames names. If its MoreNames is set, the others are in the states of the companies.
+// A name, in this file, is the name that a user has given to an allocation. The manifest lists at most message.MaxListedNames
+// names. If its MoreNames is set, the others are in the states of the companies. There, c.Names(from, n) returns up to n names,
+// in address order from the address from on.
 
 // unlisted calls f for each batch of the names in the companies, until f returns false. It does nothing if the manifest lists
 // all names.
@@ -43,7 +45,7 @@ func (h *Heap) Named(name string) (a message.Addr, err error) {
 	}
 
 	notFound := search(h.Record.Names)
-	if notFound && message.IsName(name) {
+	if notFound && message.IsName(name) { // an invalid name cannot exist, so do not load the companies for it
 		err = h.unlisted(search)
 	}
 	return a, err
@@ -88,6 +90,7 @@ func (h *Heap) LoadNames() error {
 		return err
 	}
 
+	// Sort the names, and list each only once.
 	slices.SortFunc(all, func(a, b message.Name) int { return strings.Compare(a.Name, b.Name) })
 	h.Record.Names = slices.CompactFunc(all, func(a, b message.Name) bool { return a.Name == b.Name })
 	h.Record.MoreNames = false

@@ -87,7 +87,7 @@ func (h *Heap) part(id message.CompanyID) (*part, error) {
 	return p, nil
 }
 
-// state reads all of a company except its memory.
+// state reads all of a company except its memory. It converts the company's image to a Raft snapshot, and loads that.
 func (h *Heap) state(id message.CompanyID) (*company.Company, error) {
 	p, err := h.part(id)
 	if err != nil {
@@ -116,7 +116,7 @@ func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
 
 	m := message.New(message.DUMP) // asks the company to describe the allocation at an address
 	m.Company, m.Address = id, a
-	x := state.Read(m)
+	x := state.Read(m) // the reply
 	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks}, x.Err()
 }
 
@@ -150,7 +150,7 @@ func (h *Heap) ReadAt(b []byte, a message.Addr) error {
 	return nil
 }
 
-// read fills b with the memory of a company from an offset on.
+// read fills b with the memory of a company from an offset on. Memory that the snapshot does not store is zero.
 func (p *part) read(src *chunkCache, b []byte, off uint64) error {
 	clear(b)
 	if p.Memory == nil {
@@ -159,7 +159,7 @@ func (p *part) read(src *chunkCache, b []byte, off uint64) error {
 
 	for len(b) > 0 {
 		inPage := off % message.PageSize
-		src.ahead = (int(inPage) + len(b) + message.PageSize - 1) / message.PageSize
+		src.ahead = (int(inPage) + len(b) + message.PageSize - 1) / message.PageSize // the pages left, which the cache prefetches
 		n := min(uint64(len(b)), message.PageSize-inPage)
 		page, err := image.PageAt(src, *p.Memory, off/message.PageSize)
 		if err != nil {
@@ -174,7 +174,7 @@ func (p *part) read(src *chunkCache, b []byte, off uint64) error {
 	return nil
 }
 
-// Table lists the allocations from an address on, in order.
+// Table lists the allocations from an address on, in order. The name refers to the allocation table, not to a table of keys.
 func (h *Heap) Table(from message.Addr) iter.Seq2[message.Allocation, error] {
 	return func(yield func(message.Allocation, error) bool) {
 		for _, id := range h.Record.Companies {
@@ -202,7 +202,7 @@ func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[messag
 		const batchSize = 1024
 		at := max(from, id.Base())
 		for {
-			all := state.Extents(at, batchSize)
+			all := state.Extents(at, batchSize) // the company's blocks from at on
 			for _, x := range all {
 				if x.Blocks == nil { // not the home of an allocation
 					continue
@@ -242,15 +242,15 @@ func (h *Heap) Capacity(id message.CompanyID) (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	head, err := p.BeforeKeys(h.src)
+	head, err := p.BeforeKeys(h.src) // the same company, with its state cut off where the keys begin
 	if err != nil {
 		return 0, err
 	}
 
 	// The capacity is stored at the start of the state, so stop reading after the first frame.
 	var first firstFrame
-	err = head.WriteTo(&first, h.src, false)
-	if err != nil && !errors.Is(err, errStopped) {
+	err = head.WriteTo(&first, h.src, false)       // false: without the memory
+	if err != nil && !errors.Is(err, errStopped) { // firstFrame returns errStopped when it has enough
 		return 0, err
 	}
 	return company.StoredCapacity(&first, id)
@@ -266,7 +266,8 @@ func (f *firstFrame) Write(p []byte) (int, error) {
 	return f.Buffer.Write(p)
 }
 
-// Verify reads every chunk. The source has already checked the hashes, so Verify looks for missing chunks and invalid content.
+// Verify reads every chunk, and returns the bytes in pages and registers. The source has already checked the hashes, so Verify
+// looks for missing chunks and invalid content.
 func (h *Heap) Verify() (bytes uint64, err error) {
 	for _, id := range h.Record.Companies {
 		if _, err := h.state(id); err != nil {

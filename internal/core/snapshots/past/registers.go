@@ -41,7 +41,7 @@ func (w *RegisterWriter) Add(r Register) error {
 	binary.LittleEndian.PutUint32(head[8:], uint32(len(r.Value)))
 	_, _ = w.stream.Write(head[:]) // the next call returns the same error
 	_, err := w.stream.Write(r.Value)
-	w.stream.Mark()
+	w.stream.Mark() // ends the element, so that a chunk may end here
 
 	w.set.Count++
 	w.set.Size += uint64(len(r.Value))
@@ -69,7 +69,7 @@ func (h *Heap) Registers() iter.Seq2[Register, error] {
 		if err == nil {
 			err = d.end(*h.Record.Registers)
 		}
-		if err != nil && !errors.Is(err, errStopped) {
+		if err != nil && !errors.Is(err, errStopped) { // errStopped means that the caller has left its loop
 			yield(Register{}, err)
 		}
 	}
@@ -124,18 +124,19 @@ func (d *registerDecoder) end(want message.RegisterSet) error {
 	return nil
 }
 
-// registers reports the registers of the first snapshot that the second lacks or has with another value. It omits those that
-// only the second has, because restoring the first would not change them (PAST2).
+// registers is the part of Heap.Diff for registers. It reports the registers of the first snapshot that the second lacks or has
+// with another value. It omits those that only the second has, because restoring the first would not change them (PAST2).
 func (d *differ) registers(emit func(Change) error) error {
 	from, to := d.from.Record.Registers, d.to.Record.Registers
 	if from == nil {
 		return nil
 	}
-	if to != nil && from.Image == to.Image {
+	if to != nil && from.Image == to.Image { // the same root hash
 		return nil
 	}
 
 	byAddress := func(a, b *Register) int { return cmp.Compare(a.Address, b.Address) }
+	// join pairs the registers with the same address. a or b is nil if only the other snapshot has the register.
 	return join(d.from.Registers(), d.to.Registers(), byAddress, func(a, b *Register) error {
 		if a == nil {
 			return nil

@@ -20,7 +20,7 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 		return err
 	}
 
-	// Use the company's state if it is already loaded, or if there is no tree of keys.
+	// Use the company's state if it is already loaded, or if the snapshot has no separate tree of keys (p.Keys is 0).
 	if p.Keys == 0 || p.state != nil {
 		state, err := h.state(id)
 		if err == nil {
@@ -29,6 +29,7 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 		return err
 	}
 
+	// Otherwise open the stored tree. It reads from the remote source, without going through the cache of pages.
 	if p.keys == nil {
 		root, err := p.KeyTree(h.src.remote)
 		if err != nil {
@@ -39,8 +40,8 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 	return p.keys.Range(from, before, f)
 }
 
-// Generation returns the highest generation that appears in the versions of the snapshot's keys. A new generation gives all keys
-// of a company new versions, so it is enough to read the first key of each company.
+// Generation returns the highest generation that appears in the versions of the snapshot's keys. A restore or a recovery starts a
+// new generation, which gives all keys of a company new versions. So it is enough to read the first key of each company.
 func (h *Heap) Generation() (highest uint64, err error) {
 	for _, id := range h.Record.Companies {
 		end := bytes.Repeat([]byte{0xff}, message.MaxKey+1) // sorts after every key
@@ -61,7 +62,7 @@ func (h *Heap) Generation() (highest uint64, err error) {
 
 // entry returns the entry of a key, or the zero Entry.
 func (h *Heap) entry(id message.CompanyID, key []byte) (found keytree.Entry, err error) {
-	successor := append(slices.Clip(key), 0)
+	successor := append(slices.Clip(key), 0) // the smallest key after key
 	err = h.eachKey(id, key, successor, func(_ []byte, e keytree.Entry) bool {
 		found = e
 		return false
@@ -73,7 +74,7 @@ var errDropped = message.Errorf(message.Missing, "the table or namespace was bei
 
 // checkWhole fails if a company had begun to drop the table of a key.
 func (h *Heap) checkWhole(id message.CompanyID, key []byte) error {
-	table := string(key[:min(len(key), message.TableID)])
+	table := string(key[:min(len(key), message.TableID)]) // a stored key begins with its table's ID
 	marker, err := h.entry(id, slots.MarkerKey(table))
 	if marker.Kind == slots.MarkerDropped {
 		return errDropped
@@ -110,6 +111,7 @@ func (h *Heap) HasHiddenKeys() (bool, error) {
 		hidden := false
 		err := h.eachKey(id, nil, end, func(key []byte, _ keytree.Entry) bool {
 			// Only keys that belong to a hash slot count. The others are internal, such as the markers.
+			// A key's table is identified here by the key of its marker.
 			hidden = slots.Placed(key) && !shown[string(slots.MarkerKey(string(key[:message.TableID])))]
 			return !hidden
 		})
@@ -127,6 +129,7 @@ func (h *Heap) readValue(id message.CompanyID, at message.Addr, value []byte) er
 
 // Get returns the value, type and version of a key in a company. The version is 0 if the key did not exist.
 func (h *Heap) Get(id message.CompanyID, key []byte) (value []byte, kind, version uint64, err error) {
+	// Validate the key as a company would validate a GET.
 	m := message.New(message.GET)
 	m.Company, m.Data = id, key
 	if refused := company.Precheck(m); refused != nil {
@@ -167,10 +170,11 @@ func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message,
 		return refused, refused.Err()
 	}
 
-	items, _ := message.ParseItems(m.Data) // Precheck has found exactly one
-	a := new(company.Result).Answer(m)
-	message.Set(a, message.ScanPage{NowMS: uint64(h.Record.TakenMS)}) // the time left counts from then
+	items, _ := message.ParseItems(m.Data)                            // Precheck has found exactly one
+	a := new(company.Result).Answer(m)                                // an empty, successful reply, which keytree.Scan fills in
+	message.Set(a, message.ScanPage{NowMS: uint64(h.Record.TakenMS)}) // the keys' remaining times count from the snapshot's time
 
+	// Run a company's own scan, on the snapshot's keys and memory. Its callbacks cannot return errors, so collect them here.
 	var errKeys, errValues error
 	source := keytree.Source{
 		Range: func(from, before []byte, f func([]byte, keytree.Entry) bool) {

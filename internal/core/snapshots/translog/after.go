@@ -9,8 +9,8 @@ import (
 // After is the first leaf of a new generation, and names the last tree of the previous one. It links the generations, so that a
 // witness can see what a restore or a recovery has dropped.
 type After struct {
-	Origin Origin // the new generation
-	Before Checkpoint
+	Origin Origin     // the new generation
+	Before Checkpoint // the last one of the previous generation
 }
 
 const afterTitle = "dmalloc generation 1"

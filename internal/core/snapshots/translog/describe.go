@@ -17,9 +17,9 @@ func (l *Leaf) String() string {
 		return fmt.Sprintf("allocation of %s at %s", size, l.Address)
 	case message.FREE:
 		return fmt.Sprintf("deallocation of %s at %s", size, l.Address)
-	case message.ADD:
+	case message.ADD: // Value is the addend, and Result the word's previous value
 		return fmt.Sprintf("addition of %d at %s (previous value %d)", int64(l.Value), l.Address, l.Result)
-	case message.CAS: // Size holds the expected value
+	case message.CAS: // Size is the expected value, Value the new one, and Result the one that was found
 		if l.Result != l.Size {
 			return fmt.Sprintf("failed compare-and-swap at %s (found %d, expected %d)", l.Address, l.Result, l.Size)
 		}
@@ -34,7 +34,7 @@ func (l *Leaf) String() string {
 // 2".
 func (r *Receipt) String() string {
 	by := ", signed by " + nodesText(r.Nodes)
-	if r.After != nil {
+	if r.After != nil { // the leaf is the start of a generation, not an operation
 		return fmt.Sprintf("%s started a new generation after %d receipts%s", r.Origin.Company.Name(), r.After.Before.Size, by)
 	}
 	return fmt.Sprintf("%s, entry %d of %s%s", r.Leaf, r.Leaf.Entry, r.Origin.Company.Name(), by)

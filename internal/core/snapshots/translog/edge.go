@@ -15,6 +15,9 @@ const maxHeight = 62
 // MaxEdge is the maximum size of an encoded edge.
 const MaxEdge = 8 + maxHeight*tlog.HashSize
 
+// A Merkle tree with n leaves consists of one perfect subtree for each bit that is set in n, the largest on the left. For
+// example, a tree of 6 leaves has subtrees of 4 and of 2. The roots of these subtrees are the tree's edge.
+
 // Edge is the right edge (frontier) of a Merkle tree, which suffices to append leaves and compute the root. The zero value is the
 // empty tree. An Edge can be copied, and the edges of equal trees are ==.
 type Edge struct {
@@ -28,6 +31,7 @@ func (e *Edge) Size() int64 { return e.size }
 // Append adds a leaf. Proofs need the returned hashes, which the caller must store from index First(n), where n is the leaf's
 // index.
 func (e *Edge) Append(leaf Hash) []Hash {
+	// tlog returns the hash of the leaf, followed by the root of each subtree that the leaf completes.
 	stored, err := tlog.StoredHashesForRecordHash(e.size, leaf, reader{e})
 	if err != nil {
 		panic("translog.Edge.Append: " + err.Error()) // the reader has no errors
@@ -55,6 +59,7 @@ func (e *Edge) Checkpoint(of Origin) Checkpoint {
 // reader returns the roots of the perfect subtrees, which are all that tlog requests from an edge.
 type reader struct{ *Edge }
 
+// ReadHashes implements tlog.HashReader. The edge has at most one subtree of each level, so the level identifies the hash.
 func (r reader) ReadHashes(indexes []int64) ([]Hash, error) {
 	hashes := make([]Hash, len(indexes))
 	for i, index := range indexes {

@@ -87,7 +87,7 @@ func PublicOf(line string) (message.PublicKey, error) {
 // Name returns the key's name.
 func (k *Key) Name() string { return k.name }
 
-// KeyHash returns the ID that distinguishes keys with the same name.
+// KeyHash returns the ID that distinguishes keys with the same name. Name, KeyHash and Sign implement note.Signer.
 func (k *Key) KeyHash() uint32 {
 	return keyID(k.name, k.publicBody())
 }
@@ -109,7 +109,7 @@ type verifier struct {
 	public ed25519.PublicKey
 }
 
-// parsePublic reads what Public writes.
+// parsePublic reads what Public writes: NAME+ID+BODY, with the ID in 8 hexadecimal digits and the body in base64.
 func parsePublic(line string) (*verifier, error) {
 	parts := strings.SplitN(line, "+", 3)
 	if len(parts) != 3 {
@@ -137,7 +137,8 @@ func parsePublic(line string) (*verifier, error) {
 	return &verifier{name: name, id: uint32(id), kind: keyKind, public: body[1:]}, nil
 }
 
-// wrongKey returns the error for a line that is not a valid public key. refusal.RewordError rewords it for users.
+// wrongKey returns the error for a line that is not a valid public key. The directory stores these texts as replicated state, so
+// they cannot change, and refusal.RewordError rewords them for users.
 func wrongKey(line, format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, "%s is no key: "+format, append([]any{message.Quote(line)}, args...)...)
 }

@@ -104,7 +104,7 @@ func (k *Keys) read(words []string) error {
 	}
 
 	if _, err := parsePublic(words[0]); err != nil {
-		return refusal.RewordError(err)
+		return refusal.RewordError(err) // parsePublic's texts are frozen, and have a better wording for users
 	}
 	if !slices.Contains(k.Public, words[0]) {
 		k.Public = append(k.Public, words[0])
@@ -156,7 +156,7 @@ type Signed struct {
 	Listed int              // how many nodes have a key in the file; any of them can sign
 	Seen   []Cosignature    // cosignatures of known witnesses
 
-	verified, unknown []string // signature lines
+	verified, unknown []string // the signature lines of known and of unknown keys; Proof.intact needs them
 }
 
 // Cosignature records when a witness saw a checkpoint.
@@ -167,6 +167,7 @@ type Cosignature struct {
 
 // Check verifies a signed checkpoint (TRANSLOG2). Signatures of unknown keys do not count.
 func (k *Keys) Check(signed []byte) (*Signed, error) {
+	// Make a verifier of each key in the file.
 	known := make([]note.Verifier, 0, len(k.Public))
 	witnesses := map[string]bool{} // by a key's name and ID: whether it belongs to a witness
 	listed := map[message.NodeID]bool{}
@@ -182,6 +183,8 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 		}
 	}
 
+	// open fails if the signature of a known key is wrong. It puts the valid ones in n.Sigs, and those of unknown keys in
+	// n.UnverifiedSigs.
 	n, err := open(signed, note.VerifierList(known...))
 	if err != nil {
 		return nil, err
@@ -198,6 +201,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 		return nil, corrupt("it belongs to cluster %s, but the key file is for cluster %s", s.Origin.Cluster, k.Cluster)
 	}
 
+	// Sort the signers into witnesses and distinct nodes. Only the nodes count toward the majority. sig.Hash is the key's ID.
 	for _, sig := range n.Sigs {
 		s.verified = append(s.verified, signatureLine(sig))
 		if witnesses[fmt.Sprint(sig.Name, " ", sig.Hash)] {
@@ -234,7 +238,7 @@ func (k *Keys) node(name string) (message.NodeID, bool) {
 	return message.NodeID(id), ok && err == nil && NodeName(k.Cluster, message.NodeID(id)) == name
 }
 
-// cosignatureTime returns the timestamp of a cosignature, which is between the key ID and the signature.
+// cosignatureTime returns the timestamp of a verified cosignature, which is between the 4-byte key ID and the signature.
 func cosignatureTime(s note.Signature) time.Time {
 	b, _ := base64.StdEncoding.DecodeString(s.Base64)
 	return time.Unix(int64(binary.BigEndian.Uint64(b[4:])), 0).UTC()

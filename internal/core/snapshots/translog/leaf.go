@@ -20,10 +20,10 @@ type Leaf struct {
 	Op      message.Op
 	Address message.Addr // the target or, for MALLOC, the allocated address
 	Size    uint64
-	Value   uint64 // the request's value
-	Data    Hash   // SHA-256 of the request's data
-	Answer  message.Code
-	Result  uint64 // the reply's value
+	Value   uint64       // the request's value
+	Data    Hash         // SHA-256 of the request's data
+	Answer  message.Code // the reply's status
+	Result  uint64       // the reply's value
 }
 
 const leafTitle = "dmalloc leaf 1"
@@ -58,7 +58,7 @@ var leafFields = [...]leafField{
 		name: "operation",
 		text: func(b []byte, l *Leaf) []byte { return append(b, l.Op.String()...) },
 		read: func(l *Leaf, word string) bool {
-			l.Op = 0
+			l.Op = 0 // try each operation until one has this name
 			for l.Op.Valid() && l.Op.String() != word {
 				l.Op++
 			}

@@ -33,7 +33,7 @@ func ParseOrigin(s string) (Origin, error) {
 		generation, generationErr := strconv.ParseUint(parts[3], 10, 64)
 		o := Origin{Cluster: parts[1], Company: message.CompanyID(company), Generation: generation}
 		validNumbers := companyErr == nil && generationErr == nil && company <= message.MaxCompany
-		if validNumbers && isCluster(o.Cluster) && o.String() == s {
+		if validNumbers && isCluster(o.Cluster) && o.String() == s { // the last test checks the prefix, and rejects other spellings
 			return o, nil
 		}
 	}
@@ -60,7 +60,7 @@ func (c Checkpoint) Text() string {
 // ParseCheckpoint reads what Text writes.
 func ParseCheckpoint(text string) (c Checkpoint, err error) {
 	lines := strings.Split(text, "\n")
-	if len(lines) != 4 {
+	if len(lines) != 4 { // three lines, and the empty text after the last newline
 		return c, corrupt("a checkpoint must have 3 lines (origin, tree size and root hash), but this one has %d", len(lines)-1)
 	}
 

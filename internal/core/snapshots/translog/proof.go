@@ -25,6 +25,7 @@ type Proof struct {
 	Path   []Hash // from the leaf's sibling up
 	Signed []byte // the checkpoint with its signatures
 
+	// The seal is a checksum of the file, in the form of a signature line (see seal.go). ParseProof sets these fields.
 	seal       string // the line of the file's seal; empty if it has none
 	beforeSeal string // the text of the file before that line
 }
@@ -44,7 +45,7 @@ func (p *Proof) Text() []byte {
 	return append(b, seal(b)...)
 }
 
-// body returns the file without its seal.
+// body returns the file without its seal. The format's line "extra" is free for applications, and holds the leaf.
 func (p *Proof) body() []byte {
 	var b bytes.Buffer
 	b.WriteString(Title + "\n")
@@ -112,7 +113,8 @@ func ParseProof(file []byte) (*Proof, error) {
 		p.Path = append(p.Path, h)
 	}
 
-	p.unseal(head+"\n\n", signed)
+	p.unseal(head+"\n\n", signed) // sets p.Signed and the fields of the seal
+	// Encoding the proof again must give the same text (TRANSLOG1). Only the index can have been read from another spelling.
 	if string(p.body()) != head+"\n\n"+string(p.Signed) {
 		return nil, corrupt("the leaf index %s is not in canonical form", message.Quote(index))
 	}
@@ -149,7 +151,7 @@ func (p *Proof) Check(keys *Keys) (*Receipt, error) {
 
 	r := &Receipt{Signed: signed, Index: p.Index}
 	var origin Origin
-	if bytes.HasPrefix(p.Leaf, []byte(afterTitle)) {
+	if bytes.HasPrefix(p.Leaf, []byte(afterTitle)) { // the first leaf of a new generation
 		r.After, err = ParseAfter(p.Leaf)
 		if err != nil {
 			return nil, err
@@ -169,7 +171,7 @@ func (p *Proof) Check(keys *Keys) (*Receipt, error) {
 	if err := tlog.CheckRecord(p.Path, signed.Size, signed.Root, p.Index, HashOf(p.Leaf)); err != nil {
 		return nil, corrupt("the operation is not in the signed tree: the operation, its index or the proof hashes were modified")
 	}
-	if !p.intact(signed) {
+	if !p.intact(signed) { // checks the seal
 		return nil, corrupt("a signature, or the seal on the last line, was modified")
 	}
 	return r, nil

@@ -14,8 +14,8 @@ import (
 
 const sealName = "dmalloc/seal"
 
-// sealID returns the key ID in a seal. It is computed like that of a key (see keyID) whose kind is 0xff and whose bytes are
-// sealName.
+// sealID returns the 4-byte key ID with which a seal begins, as every signature does. It is computed like that of a key (see
+// keyID) whose kind is 0xff and whose bytes are sealName.
 func sealID() []byte {
 	id := sha256.Sum256([]byte(sealName + "\n\xff" + sealName))
 	return id[:4:4]
@@ -33,11 +33,12 @@ func isSeal(line string) bool {
 	if len(words) != 3 || words[0] != "—" {
 		return false
 	}
-	sig, _ := base64.StdEncoding.DecodeString(words[2])
+	sig, _ := base64.StdEncoding.DecodeString(words[2]) // a damaged line may still begin with the ID
 	return words[1] == sealName || bytes.HasPrefix(sig, sealID())
 }
 
-// unseal stores the signed checkpoint without its seal. head is the part of the file before it.
+// unseal stores the signed checkpoint in p.Signed without its seal. It keeps the seal and the text before it, for intact. head is
+// the part of the file before the checkpoint.
 func (p *Proof) unseal(head, signed string) {
 	p.Signed = []byte(signed)
 	at := 0
@@ -51,7 +52,7 @@ func (p *Proof) unseal(head, signed string) {
 	}
 }
 
-// intact reports whether the receipt has no seal, or still has everything that was sealed.
+// intact reports whether the receipt has no seal, or still has everything that was sealed. s is its verified checkpoint.
 //
 // Other programs may have added signatures and reordered them, which changes the text before the seal. If the seal does not
 // match, intact therefore tries to rebuild the original text, which had only the nodes' signatures, sorted as Gather sorts them.

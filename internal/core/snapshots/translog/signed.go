@@ -40,7 +40,7 @@ func Gather(signed ...[]byte) ([]byte, error) {
 		return strings.Compare(signatureLine(a), signatureLine(b))
 	})
 	all.UnverifiedSigs = slices.Compact(all.UnverifiedSigs)
-	return note.Sign(all)
+	return note.Sign(all) // without signers, this only encodes the note with the signatures that it has
 }
 
 // open reads a signed checkpoint by the rules of c2sp.org/signed-note. It ignores signatures of unknown keys, and it fails if any
@@ -67,6 +67,8 @@ func open(signed []byte, known note.Verifiers) (*note.Note, error) {
 		}
 	}
 
+	// Package note accepts several spellings of one signature in base64. Allow only one, so that any change is detected
+	// (TRANSLOG3).
 	for _, s := range n.Sigs {
 		if _, err := base64.StdEncoding.Strict().DecodeString(s.Base64); err != nil {
 			return nil, corrupt("the signature of %s is not canonical base64", message.Quote(s.Name))

@@ -23,6 +23,7 @@ func EdgeOf(size int64, r tlog.HashReader) (Edge, error) {
 		return Edge{}, err
 	}
 
+	// The hashes are in the order of Stored. e.full[level] is the root of the subtree of that level.
 	for level := maxHeight - 1; level >= 0; level-- {
 		if size&(1<<level) != 0 {
 			e.full[level] = all[0]

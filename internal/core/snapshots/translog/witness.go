@@ -75,8 +75,9 @@ func (w *Witness) find(c message.CompanyID) (int, bool) {
 	})
 }
 
-// Look fetches a company's newest checkpoint, and cosigns it if it extends the previous one. The caller must persist Text before
-// it publishes the signature. The error is a *Fork if the history has forked. After any error, the witness is unchanged.
+// Look fetches a company's newest checkpoint, and cosigns it if it extends the previous one. The caller must persist the result
+// of w.Text before it publishes the signature. The error is a *Fork if the history has forked. After any error, the witness is
+// unchanged.
 func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed, error) {
 	signed, err := from.Checkpoint(c)
 	if err != nil {
@@ -100,6 +101,7 @@ func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed
 		}
 	}
 
+	// Add the witness's signature. The nodes' signatures were verified above, so the note is opened without keys.
 	n, err := open(signed, note.VerifierList())
 	if err != nil {
 		return nil, err
@@ -127,6 +129,7 @@ func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
 		return nil, message.Errorf(message.Missing, "the witness has not seen a checkpoint of %s yet", s.Origin.Company.Name())
 	}
 
+	// Either checkpoint may be the later one, so put them in order.
 	early, late := w.seen[i], sighting{s.Checkpoint, signed}
 	byGeneration := cmp.Compare(early.Origin.Generation, late.Origin.Generation)
 	bySize := cmp.Compare(early.Size, late.Size)
@@ -151,7 +154,7 @@ func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 	company := now.Origin.Company.Name()
 	newGeneration := false
 	for now.Origin.Generation > last.Origin.Generation {
-		text, path, err := from.Leaf(now.Origin, now.Size, 0)
+		text, path, err := from.Leaf(now.Origin, now.Size, 0) // the generation's first leaf, with its inclusion proof
 		if err != nil {
 			return err
 		}
@@ -169,7 +172,7 @@ func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 		return fork("%s reverted to %s, but the witness has already seen %s", company, now.Origin, last.Origin)
 	case now.Size < last.Size && newGeneration:
 		return fork("%s started a new generation after %d receipts of %s, but the witness has seen %d: the later receipts were dropped", company, now.Size, now.Origin, last.Size)
-	case now.Size < last.Size:
+	case now.Size < last.Size: // not a proof of a fork, because the answer may come from a replica that lags
 		return message.Errorf(message.Unavailable, "%s reports %d receipts of %s, but the witness has seen %d: either it is lagging or the later receipts were dropped; try again",
 			company, now.Size, now.Origin, last.Size)
 	case now.Size == last.Size && now.Root == last.Root:
@@ -178,6 +181,7 @@ func checkConsistency(last *sighting, now Checkpoint, from Source) error {
 		return fork("the history of %s has forked: two different trees of %d receipts were signed", now.Origin, now.Size)
 	}
 
+	// The tree has grown. The consistency proof must show that it begins with the old one.
 	path, err := from.Continues(now.Origin, now.Size, last.Size)
 	if err != nil {
 		return err
@@ -231,6 +235,7 @@ func ParseWitness(text []byte) (*Witness, error) {
 		return nil, err
 	}
 
+	// Each saved checkpoint must have the witness's own signature, and they must be sorted by company.
 	own, err := parsePublic(w.Public())
 	if err != nil {
 		return nil, err

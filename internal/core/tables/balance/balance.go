@@ -75,7 +75,8 @@ type Move struct {
 	Slots []int // ascending
 }
 
-// Next plans the next move out of the company from, which stores parts. others are the companies that can take keys now.
+// Next plans the next move out of the company from, which stores parts. others are the companies that can take keys now. It tries
+// the rules in the order of the package comment. The type Policy and the rules unblock and divert are in policy.go.
 func (p Policy) Next(from Load, others []Load, parts []Part) (Move, bool) {
 	// Prefer the emptiest target and the largest table. Skip the tables that are already moving.
 	others = byFill(others)
@@ -107,7 +108,8 @@ func (p Policy) Uneven(t *message.Table, from Load) bool {
 	if !p.worthSharing(t, from, from.Stored) {
 		return false
 	}
-	// The table may be smaller than from.Stored, so try both numbers of companies that could share it.
+	// A table is shared by the p.InUse companies that are in use or, if it is large enough, by all; sharers decides by its size.
+	// The table may be smaller than from.Stored, so try both numbers.
 	for _, companies := range slices.Compact([]int{p.InUse, p.sharers(t, from, from.Stored)}) {
 		for to := 1; to <= companies; to++ {
 			if surplus(t, from.Company, message.CompanyID(to), companies) > 0 {
@@ -118,7 +120,8 @@ func (p Policy) Uneven(t *message.Table, from Load) bool {
 	return false
 }
 
-// worthSharing reports whether the share rule applies to a table that has size bytes in the company from.
+// worthSharing reports whether the share rule applies to a table that has size bytes in the company from. Once a leader has been
+// overloaded, it applies to small tables too. It never applies to a table that predates data format 6 (Legacy).
 func (p Policy) worthSharing(t *message.Table, from Load, size uint64) bool {
 	return !t.Legacy && (size >= from.large() || p.Overloaded)
 }
@@ -150,12 +153,12 @@ func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 		return Move{}, false
 	}
 
-	cluster := from
+	cluster := from // the total of all companies
 	for _, l := range others {
 		cluster.Stored += l.Stored
 		cluster.Capacity += l.Capacity
 	}
-	to := others[slices.IndexFunc(others, func(to Load) bool { return to.canRelieve(from) })]
+	to := others[slices.IndexFunc(others, func(to Load) bool { return to.canRelieve(from) })] // the emptiest one that qualifies
 
 	// Going only as far as the average leaves the rest of the target to the other full companies, so no key moves twice.
 	aboveAverage := (from.fill() - cluster.fill()) * float64(from.Capacity)
@@ -164,7 +167,7 @@ func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 
 	m := Move{Table: part.Table, To: to.Company}
 	var moved uint64
-	limit := p.maxSlots(from, part)
+	limit := p.maxSlots(from, part) // in a packed cluster, half of the slots stay
 	for _, slot := range part.Table.SlotsOf(from.Company) {
 		n := part.Bytes[slot]
 		if n == 0 || len(m.Slots) >= limit {
@@ -187,11 +190,13 @@ func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
 		return Move{}, false
 	}
 
-	companies := p.sharers(part.Table, from, part.total())
+	companies := p.sharers(part.Table, from, part.total()) // how many companies should share the table
 	for _, to := range others {
 		wanted := surplus(part.Table, from.Company, to.Company, companies)
 		space := level(from, to)
-		if p.Overloaded && to.HasAmpleSpace() { // the aim is to divide the requests, not the bytes
+		// After an overload, the aim is to divide the requests, not the bytes. The target may then end up fuller than the source,
+		// up to ampleSpaceShare of its capacity (BALANCE1).
+		if p.Overloaded && to.HasAmpleSpace() {
 			space = max(space, uint64(ampleSpaceShare*float64(to.Capacity))-to.Stored)
 		}
 		if wanted <= 0 || space == 0 {

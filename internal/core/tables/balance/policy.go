@@ -11,9 +11,10 @@ const (
 	// A packed table spreads over all companies once it takes one packedDivisor-th of a company. Spreading later would move more
 	// keys, and leave more gaps that allocations cannot use.
 	packedDivisor = 4
-	// ampleSpaceShare is the fill up to which a company can take a packed table of any size without needing relief.
+	// ampleSpaceShare is the fill up to which a company can take a packed table of any size without needing relief, which begins
+	// at the fill fullShare.
 	ampleSpaceShare = fullShare - 1.0/packedDivisor
-	// placementMargin exceeds the space that the placement record of a move can take.
+	// placementMargin exceeds the space that a move itself needs in its target, for the record of which company has which slots.
 	placementMargin = 64 << 10
 )
 
@@ -29,9 +30,9 @@ type Policy struct {
 func PolicyOf(d *message.Directory) Policy {
 	return Policy{
 		Companies:  len(d.Companies) - 1,
-		InUse:      int(slices.Max(packing.InUse(d))),
+		InUse:      int(slices.Max(packing.InUse(d))), // the highest ID among the companies in use
 		Packed:     d.Settings.Packed,
-		Overloaded: d.Widened > 0,
+		Overloaded: d.Widened > 0, // Widened counts how often an overload has added a company to those in use
 	}
 }
 
@@ -81,7 +82,9 @@ func Start(first Load, others []Load) (message.CompanyID, bool) {
 	return 0, false
 }
 
-// unblock is the rule for a company that has refused a change for lack of space.
+// unblock is the rule for a company that has refused a change for lack of space. It tries the targets in others, which has the
+// emptiest first. part.Waiting is not nil if a refused change belongs to this table. level(from, to) is the number of bytes that
+// can move before the target is full, or fuller than the source.
 func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 	for _, to := range others {
 		roomier := to.LargestFree > from.LargestFree+placementMargin

@@ -49,9 +49,9 @@ func needsQuotes(s string) bool {
 	return strings.ContainsAny(s, ";\t") && innerFormula.MatchString(s)
 }
 
-// LooksLikeFormula reports whether a spreadsheet might run s as a formula. A lone minus sign and a negative number are harmless.
-// It skips leading spaces, which spreadsheets may trim. It also skips leading apostrophes: the user's own '=x then gets a guard too,
-// so CellText can always remove exactly one apostrophe.
+// LooksLikeFormula reports whether a spreadsheet might run s as a formula. A lone minus sign and a negative number are harmless,
+// and a leading tab is always suspect. It skips leading spaces, which spreadsheets may trim. It also skips leading apostrophes:
+// the user's own '=x then gets a guard too, so CellText can always remove exactly one apostrophe.
 func LooksLikeFormula(s string) bool {
 	if s == "-" {
 		return false
@@ -94,14 +94,15 @@ func EscapeJSON(s string) string {
 	return b.String()
 }
 
-// TextCell encodes text so that CellText gives it back. Text that CSV cannot carry becomes a literal: an apostrophe and a JSON
-// string. That covers control characters, including CR. It also covers blank text, unless blankIsText says that a blank cell is
-// read as text and not as a missing value.
+// TextCell encodes text so that CellText, its inverse, gives it back. Text that CSV cannot carry becomes a literal: an apostrophe
+// and a JSON string. That covers control characters, including CR. It also covers blank text, unless blankIsText says that a
+// blank cell is read as text and not as a missing value.
 func TextCell(s string, blankIsText bool) string {
 	if s == "" && blankIsText { // a reader that does not know the table would take an empty cell for a missing value
 		return `""`
 	}
 	guarded := guard(s)
+	// The text does not read back if it already looks like a literal, for example.
 	readsBack := CellText(guarded) == s && !strings.ContainsFunc(s, IsControl)
 	if readsBack && (blankIsText || !IsBlank(s)) {
 		return quote(guarded)

@@ -10,6 +10,17 @@ import (
 	"dmalloc/message"
 )
 
+// This file chooses the delimiter and the header's row. It uses these properties of a sampled row (sample.go):
+//
+//	width   the number of its cells; len(cells) is less if the last ones are blank
+//	hash    it begins with #, so it may be a comment
+//	gap     a blank line precedes it
+//	bare    an unquoted cell contains a quote
+//	quoted  its first cell is quoted
+//
+// judge(i) says whether row i looks like a header or like data, by comparing it with the rows below. below(i) returns those rows.
+// isShort(i) means that row i has one cell fewer than all of them, like the header that R writes above a column of row names.
+
 // candidate is a way to read a file: a dialect, and the row at which the table begins.
 type candidate struct {
 	sample
@@ -49,13 +60,13 @@ func newCandidate(s sample, o Options) (c candidate, ok bool) {
 	}
 
 	// Rate how well the other rows match the first.
-	width := len(c.header(c.at, o).Names)
+	width := len(c.header(c.at, o).Names) // the number of columns, which includes one of row names if there is one
 	c.fit = Exact
 	if c.first().bare {
 		c.fit = Loose
 	}
 	for i, r := range c.below(c.at) {
-		unsplit := r.width == 1 && len(c.first().cells) > 1
+		unsplit := r.width == 1 && len(c.first().cells) > 1 // the row does not contain the delimiter
 		switch {
 		case r.err != nil || len(r.cells) > width || unsplit:
 			c.fit = min(c.fit, Broken)
@@ -71,8 +82,8 @@ func newCandidate(s sample, o Options) (c candidate, ok bool) {
 
 // skipComments moves past the lines that begin with #, unless they may be the header or rows.
 func (c *candidate) skipComments() {
-	next := slices.IndexFunc(c.rows, func(r sampledRow) bool { return !r.hash })
-	if next < 0 { // every row begins with #
+	next := slices.IndexFunc(c.rows, func(r sampledRow) bool { return !r.hash }) // the first row without a #
+	if next < 0 {                                                                // every row begins with #
 		firstNonComment := slices.IndexFunc(c.rows, func(r sampledRow) bool { return !r.isComment() })
 		c.at = max(firstNonComment, 0)
 		return
@@ -94,7 +105,7 @@ func (c *candidate) skipComments() {
 		return
 	}
 
-	// The last line with a # may be either a comment or the header.
+	// The last line with a # may be either a comment or the header, so record both readings.
 	allSkipped := c.at == next
 	keptOneNonHeader := c.at == next-1 && c.judge(c.at) != likeHeader
 	if allSkipped || keptOneNonHeader {
@@ -102,7 +113,8 @@ func (c *candidate) skipComments() {
 	}
 }
 
-// skipTitles moves to the first row of several cells, and then to a wider row that follows a gap or looks like a header.
+// skipTitles moves past the titles above the table. It moves to the first row of several cells, and then to a wider row that
+// follows a gap or looks like a header. If the result is in doubt, it sets c.titled or adds to c.others.
 func (c *candidate) skipTitles(o Options) {
 	from := c.at
 	limit := min(len(c.rows), from+MaxTitleRows)
@@ -123,7 +135,7 @@ func (c *candidate) skipTitles(o Options) {
 		if r.hash || r.width == 1 {
 			continue
 		}
-		paddedTitle := filled(r.cells) == 1 && c.first().gap
+		paddedTitle := filled(r.cells) == 1 && c.first().gap // one cell, padded with empty ones, and set apart from the table
 		if !paddedTitle {
 			c.others = append(c.others, i)
 			break
@@ -184,7 +196,7 @@ func filled(cells []string) (n int) {
 // file reports the line that does not fit.
 func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 	all := in.candidates(o)
-	if len(all) == 0 && !in.Whole && o.Delimiter == "" {
+	if len(all) == 0 && !in.Whole && o.Delimiter == "" { // in.Whole means that in.Text is the whole file
 		return c, invalid(`no row ends in the first %s of the file, so its delimiter is unknown; set the option "delimiter"`,
 			message.SizeText(uint64(len(in.Text))))
 	}
@@ -199,7 +211,7 @@ func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 
 	rivals := plausible(all)
 	switch {
-	case len(rivals) == 0:
+	case len(rivals) == 0: // no delimiter gives several columns
 		return all[0], in.checkSingleColumn(all[0], o)
 	case len(rivals) > 1 && rivals[0].fit > Broken:
 		first := rivals[0].first()
@@ -215,7 +227,9 @@ func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 	}
 
 	c = rivals[0]
-	if c.titled && c.Delimiter != '\t' { // text often contains the other delimiters
+	// If a line of one cell was skipped as a title, the file may instead have one column whose text happens to contain the
+	// delimiter. That is unlikely only for a tab.
+	if c.titled && c.Delimiter != '\t' {
 		title := c.rows[c.at-1]
 		return c, &Doubt{
 			Problem: fmt.Sprintf("line %d: %s may be a title, or part of a file with one column",
@@ -314,7 +328,7 @@ func excludes(a, b candidate) bool {
 // which one has only numbers.
 func (in Start) checkSingleColumn(c candidate, o Options) error {
 	o.Delimiter = " "
-	spaced, ok := newCandidate(in.samples(o)[0], o)
+	spaced, ok := newCandidate(in.samples(o)[0], o) // the same file, split at spaces
 	if !ok || spaced.fit < Exact || spaced.first().width < 2 || spaced.first().line != c.first().line {
 		return nil
 	}
@@ -336,10 +350,11 @@ func (in Start) checkSingleColumn(c candidate, o Options) error {
 	return nil
 }
 
-// identifierRow is a line that nobody would write as a title.
+// identifierRow matches a line of only identifiers and delimiters, without spaces, which nobody would write as a title.
 var identifierRow = regexp.MustCompile(`^[\pL\pN_.,;|\t"-]+$`)
 
-// Guess finds the header of a file without the help of a table.
+// Guess finds the header of a file from the file alone, without knowing the columns of a table. After it has chosen the delimiter
+// and the first row, it returns a Doubt for each sign that the row may not be the header.
 func (in Start) Guess(o Options) (h Header, err error) {
 	c, err := in.chooseDelimiter(o)
 	if err != nil {
@@ -350,11 +365,11 @@ func (in Start) Guess(o Options) (h Header, err error) {
 		return h, ExplainQuotes(first.err, c.Quoting)
 	}
 	h = c.header(c.at, o)
-	if h.Export || o.HeaderLine() > 0 {
+	if h.Export || o.HeaderLine() > 0 { // the file is one of dmalloc's exports, or the user has named the header's line
 		return h, nil
 	}
 
-	if c.isPreamble() && o.Comment == "" {
+	if c.isPreamble() && o.Comment == "" { // the first row is much narrower than all others
 		return h, &Doubt{
 			Problem: fmt.Sprintf("line %d: %s has %d cells, but the rows below it have %d, so it may be a title",
 				first.line, message.Quote(first.text), first.width, c.rows[c.at+1].width),
@@ -374,8 +389,7 @@ func (in Start) Guess(o Options) (h Header, err error) {
 		return h, c.dataDoubt()
 	}
 
-	// No other row may be a plausible header.
-	// The rivals are the next row, and the first row that follows a blank line.
+	// No other row may be a plausible header. The rivals are the next row, and the first row that follows a blank line.
 	next := c.at + 1
 	if next < len(c.rows) && c.isShort(c.at) && len(h.Names) == first.width {
 		const problem = "has one cell fewer than the rows, so it may be a header above row names, or a title"
@@ -477,8 +491,9 @@ func (c candidate) headerDoubt(problem string, rows []int) *Doubt {
 	return doubt
 }
 
-// Headers calls f with each row that may be the header, from the top, until f returns false. doubt is not nil if choosing the row
-// would skip a line above it that looks like a row.
+// Headers calls f with each row that may be the header, in every dialect and from the top, until f returns false. Unlike Guess,
+// it leaves the choice to the caller, which knows the table's columns. doubt is not nil if choosing the row would skip a line
+// above it that looks like a row.
 func (in Start) Headers(o Options, f func(h Header, doubt error) bool) {
 	var all []candidate
 	for _, s := range in.samples(o) {

@@ -9,7 +9,7 @@ import (
 // Notation finds the cells of a column that would lose information as numbers: 1.10 may be a version, 10,200,300 a list, (1) a
 // footnote and 65- an age group. Other cells of the column can prove that the zeros and the separators are only formatting.
 type Notation struct {
-	Unusual   string // describes the first cell that UsualNotation changes; the caller sets it
+	Unusual   string // describes the first cell in an unusual notation, such as (35) or 35-; the caller sets it
 	Grouped   string // describes the first integer with separators
 	zeroEnded string // describes the first fraction that ends in a zero
 	decimals  int    // the number of digits in the first fraction
@@ -32,21 +32,21 @@ func IsZeroEnded(s string) bool {
 func (n *Notation) Add(written, number string, describe func() string) {
 	_, fraction, hasFraction := strings.Cut(number, ".")
 	switch {
-	case strings.ContainsAny(number, "eE"): // proves nothing
-		// An integer can have points or commas only as separators of thousands.
+	case strings.ContainsAny(number, "eE"): // a number with an exponent proves nothing
 	case !hasFraction:
+		// An integer can have points or commas only as separators of thousands.
 		if n.Grouped == "" && strings.ContainsAny(written, ".,") {
 			n.Grouped = describe()
 		}
 		n.thousands = n.thousands || zeroGroup.MatchString(written)
-		// A fraction that is written with a comma, as in 1,5 or 1,234.5, is neither a version nor a list of integers.
 	case strings.Contains(written, ","):
+		// A fraction that is written with a comma, as in 1,5 or 1,234.5, is neither a version nor a list of integers.
 		n.thousands = true
 		n.padded = true
 	default: // a fraction with a point, which may be a version
 		n.decimals = cmp.Or(n.decimals, len(fraction))
 		n.varied = n.varied || n.decimals != len(fraction)
-		n.padded = n.padded || number[0] == '-' || len(fraction) > 3
+		n.padded = n.padded || number[0] == '-' || len(fraction) > 3 // a version is not negative, and has no such long part
 		if len(fraction) > 1 && strings.HasSuffix(fraction, "0") {
 			n.formatted = n.formatted || fraction[0] == '0' || number[0] == '-'
 			if n.zeroEnded == "" {
@@ -64,13 +64,14 @@ func (n *Notation) Doubt(suspect bool) string {
 		return n.Unusual
 	case n.zeroEnded != "" && n.zerosMayMatter(suspect):
 		return n.zeroEnded
-	case !n.thousands && !n.formatted:
+	case !n.thousands && !n.formatted: // nothing proves that the separators are only formatting
 		return n.Grouped
 	}
 	return ""
 }
 
-// zerosMayMatter reports whether the trailing zeros of the column's fractions may be more than formatting.
+// zerosMayMatter reports whether the trailing zeros of the column's fractions may be more than formatting. They may if the number
+// of decimals varies, as in 1.9 and 1.10, or if the column is suspect and all of its fractions could be versions.
 func (n *Notation) zerosMayMatter(suspect bool) bool {
 	if n.formatted {
 		return false

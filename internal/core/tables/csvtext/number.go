@@ -51,7 +51,7 @@ func ReadNumber(s, mark string) string {
 	var sign, power string
 	if first, n := utf8.DecodeRuneInString(s); first == '+' {
 		s = s[n:]
-	} else if first == '-' || first == '−' {
+	} else if first == '-' || first == '−' { // the second is the Unicode minus sign
 		sign = "-"
 		s = s[n:]
 	}
@@ -68,7 +68,7 @@ func ReadNumber(s, mark string) string {
 	if hasMark && integer == "" {
 		integer = "0"
 	}
-	integer = ungroup(integer)
+	integer = ungroup(integer) // removes the separators of thousands; "" if they are misplaced
 	if integer == "" || (hasMark && !IsDigits(fraction)) {
 		return ""
 	}
@@ -106,6 +106,7 @@ func ShortFloat(number string) string {
 	if err != nil || f == 0 || len(written) > maxDigits {
 		return number
 	}
+	// Print the float with as many digits as the number has. If that gives the same digits, the number is a printed float.
 	reprinted := strconv.FormatFloat(f, 'e', len(written)-1, 64)
 	if digits(reprinted) != written { // no float is printed like this
 		return number
@@ -140,7 +141,7 @@ func ungroup(s string) string {
 	separator, _ := utf8.DecodeRuneInString(s[i:])
 	groups := strings.Split(s, string(separator))
 	for n, g := range groups {
-		indian := separator == ',' && len(g) == 2 && n < len(groups)-1 // 12,34,567
+		indian := separator == ',' && len(g) == 2 && n < len(groups)-1 // India uses groups of two before the last: 12,34,567
 		validLength := n == 0 || len(g) == 3 || indian
 		if !IsDigits(g) || !validLength {
 			return ""

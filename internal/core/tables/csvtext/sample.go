@@ -30,8 +30,8 @@ type Header struct {
 	Dialect
 	Names     []string // one for each cell of a row; "" if the column has no name
 	Line      int      // 0 if the file has no header
-	Above     int      // the lines above the table
-	Body      int      // the lines above the first row
+	Above     int      // the number of lines above the header or, without one, above the first row
+	Body      int      // the number of lines above the first row of data
 	Quoted    bool     // the first name is quoted
 	AllQuoted bool     // every cell of the sample is quoted, so quotes do not tell empty text from a missing value
 	Assumed   bool     // the line may be a row; it counts as the header only because most files have one
@@ -111,11 +111,12 @@ func (in Start) LacksRows(o Options, n int) bool {
 func (in Start) samples(o Options) []sample {
 	text := in.Text
 	if !in.Whole {
-		text = text[:bytes.LastIndexByte(text, '\n')+1] // it may end inside a character
+		text = text[:bytes.LastIndexByte(text, '\n')+1] // drop the incomplete last line, which may even end inside a character
 	}
 
+	// Try the usual delimiters, unless the file's first line or the user names one.
 	delimiters := ",;\t| "
-	skip := max(o.HeaderLine()-1, 0) // lines
+	skip := max(o.HeaderLine()-1, 0) // the number of lines to skip
 	if m := separatorLine.FindSubmatch(text); m != nil {
 		delimiters = string(m[1])
 		skip = max(skip, 1)
@@ -126,6 +127,7 @@ func (in Start) samples(o Options) []sample {
 
 	var all []sample
 	for _, d := range []byte(delimiters) {
+		// Use the user's quoting. By default try double quotes and, for a tab or a pipe, also no quoting.
 		quotings := []string{o.quoting()}
 		if o.Quote == "" {
 			quotings[0] = DoubleQuotes
@@ -164,7 +166,7 @@ func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 		// Restart the scanner for each row, because an invalid row may have consumed further lines.
 		scan.In.Reset(bytes.NewReader(text))
 		scan.Line = skip
-		line, _ := scan.NextLine()
+		line, _ := scan.NextLine() // it cannot fail, because text is not empty and is within the limit
 		skip++
 		row := sampledRow{
 			text: string(line),
@@ -173,6 +175,7 @@ func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 			gap:  gap,
 			hash: o.Comment == "" && bytes.HasPrefix(line, []byte("#")),
 		}
+		// Skip the user's comments and the borders of drawn tables, but never the line that the user has named as the header.
 		if o.Comment != None && row.line != o.HeaderLine() {
 			isComment := o.Comment != "" && strings.HasPrefix(row.text, o.Comment)
 			if isComment || s.IsMarkup(line) {
@@ -189,7 +192,7 @@ func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 			return // the cell may end after the sample
 		}
 
-		gap = row.err == nil && len(row.cells) == 0
+		gap = row.err == nil && len(row.cells) == 0 // a blank row is not kept, and only marks the next one
 		if !gap {
 			s.rows = append(s.rows, row)
 		}
@@ -205,7 +208,7 @@ func (r *sampledRow) setCells(scan *Scanner) {
 	r.bare = slices.ContainsFunc(scan.Spans, func(c Span) bool { return c.Bare })
 	r.plain = slices.ContainsFunc(scan.Spans, func(c Span) bool { return !c.Quoted })
 	for i, cell := range r.cells {
-		r.cells[i] = CellText(cell)
+		r.cells[i] = CellText(cell) // removes the apostrophe with which an export escapes a cell
 		if IsBlank(cell) {
 			r.cells[i] = ""
 		}
@@ -216,7 +219,7 @@ func (r *sampledRow) setCells(scan *Scanner) {
 func (s sample) isPadded(at int) bool {
 	d := string(rune(s.Delimiter))
 	line := strings.TrimRight(s.rows[at].text, " "+d)
-	padded := strings.Count(line, d+" ")
+	padded := strings.Count(line, d+" ") // the delimiters that a space follows
 	if s.Delimiter == ' ' {
 		return true
 	}
@@ -258,7 +261,7 @@ func (s sample) hasRowNames(at int, o Options) bool {
 	if !row.quoted && s.Delimiter == ',' {
 		return false
 	}
-	return s.judge(at+1) == likeData
+	return s.judge(at+1) == likeData // otherwise the next row may be the header, and this one a title
 }
 
 // header returns the Header of a file whose table begins at row at.
@@ -274,7 +277,7 @@ func (s sample) header(at int, o Options) Header {
 	}
 	h.Padded = s.isPadded(at)
 	h.AllQuoted = !slices.ContainsFunc(s.rows[at:], func(r sampledRow) bool { return r.plain && !r.hash })
-	if o.Header == None {
+	if o.Header == None { // the row is the first row of data, and the columns have no names
 		h.Line = 0
 		h.Body = h.Above
 		h.Quoted = false

@@ -18,11 +18,12 @@ var ErrTooLong = errors.New("the row is too long")
 // Dialect is how the lines of a file divide into cells.
 type Dialect struct {
 	Delimiter byte
-	Quoting   string
-	Padded    bool // spaces around a cell are not part of it
+	Quoting   string // a value of the option Quote, such as DoubleQuotes, Escapes or None
+	Padded    bool   // spaces around a cell are not part of it
 }
 
-// Scanner splits lines into cells. encoding/csv cannot turn quoting off, bound a row, or tell which cells were quoted.
+// Scanner splits lines into cells. encoding/csv cannot turn quoting off, bound a row, or tell which cells were quoted. For each
+// row, the caller calls NextLine, and passes the line to Split unless it wants to skip it.
 type Scanner struct {
 	Dialect
 	In    *bufio.Reader
@@ -77,7 +78,7 @@ func (s *Scanner) NextLine() ([]byte, error) {
 // readLine returns the next line of the current row, without its end.
 func (s *Scanner) readLine() ([]byte, error) {
 	line, err := s.In.ReadSlice('\n')
-	if errors.Is(err, bufio.ErrBufferFull) {
+	if errors.Is(err, bufio.ErrBufferFull) { // collect a long line in s.long
 		s.long = append(s.long[:0], line...)
 		for errors.Is(err, bufio.ErrBufferFull) && s.size+len(s.long) <= s.Limit {
 			line, err = s.In.ReadSlice('\n')
@@ -101,7 +102,7 @@ func (s *Scanner) readLine() ([]byte, error) {
 	return line, nil
 }
 
-// Split sets Cells to the row that begins with line.
+// Split sets Cells and Spans to the row that begins with line. It reads further lines if a cell continues on them.
 func (s *Scanner) Split(line []byte) (err error) {
 	s.text = s.text[:0]
 	s.Spans = s.Spans[:0]
@@ -169,7 +170,7 @@ func (s *Scanner) Split(line []byte) (err error) {
 	return nil
 }
 
-// unquote appends a quoted cell to text, and returns what follows it on its last line.
+// unquote appends a quoted cell to s.text, and returns what follows it on its last line. line begins after the opening quote.
 func (s *Scanner) unquote(line []byte, quote byte, c *Span) (rest []byte, err error) {
 	special := string(rune(quote))
 	if s.Quoting == backslashQuotes {
@@ -209,7 +210,7 @@ func (s *Scanner) unquote(line []byte, quote byte, c *Span) (rest []byte, err er
 	}
 }
 
-// unescape appends a cell with backslash escapes to text, and returns what follows it on its last line.
+// unescape appends a cell with backslash escapes to s.text, and returns what follows it on its last line.
 func (s *Scanner) unescape(line []byte, c *Span) (rest []byte, err error) {
 	if rest, ok := bytes.CutPrefix(line, []byte(`\N`)); ok && (len(rest) == 0 || rest[0] == s.Delimiter) {
 		c.Null = true
@@ -227,7 +228,7 @@ func (s *Scanner) unescape(line []byte, c *Span) (rest []byte, err error) {
 		}
 
 		c.Escaped = true
-		if len(line) == 1 { // MySQL escapes the line end itself
+		if len(line) == 1 { // a backslash at the end of the line, which is how MySQL writes a newline in a cell
 			s.text = append(s.text, '\n')
 			line, err = s.readLine()
 			if errors.Is(err, io.EOF) {

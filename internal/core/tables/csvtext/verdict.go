@@ -17,7 +17,8 @@ const (
 	likeData
 )
 
-// usualNulls are what programs and people write for a missing value. Only the option "null" makes them one.
+// usualNulls are what programs and people write for a missing value, in lower case. They help to recognize a header. An import
+// treats such a cell as missing only if the option "null" says so.
 var usualNulls = []string{"na", "n/a", "#n/a", "nan", "null", "none", "nil", `\n`, "-", "--", "?", ".", ".."}
 
 // IsUsualNull reports whether a cell is one of usualNulls.
@@ -39,7 +40,7 @@ const maxName = 16 << 10 // a longer name fits into no table's type
 // other cells that begin with a digit (dates and times), all booleans, all addresses, and all cells such as #ff0000. In any other
 // cell each run of digits becomes 0, so a1 and a23 have one shape, and the shape of a word is the word.
 //
-// value is true for the shapes that are typical of data: all but words and those with a #.
+// value is true for the shapes that are typical of data: all but plain words, and cells that begin with #.
 func shape(cell string) (s string, value bool) {
 	cell = strings.TrimSpace(cell)
 	switch {
@@ -63,7 +64,7 @@ func shape(cell string) (s string, value bool) {
 //   - A cell of the same shape as one below it suggests data.
 //   - A cell of another shape above a column of values suggests a header.
 //   - A missing value suggests data, but counts only if no cell suggests a header.
-//   - A number decides for data, unless numbersAreNames.
+//   - A number decides for data, unless numbersAreNames finds that the row's numbers are years or column numbers.
 func (s sample) judge(at int) verdict {
 	cells := s.rows[at].cells
 	rows := s.below(at)
@@ -80,7 +81,7 @@ func (s sample) judge(at int) verdict {
 			return likeData
 		}
 
-		own, isCode := shape(cell)
+		own, isCode := shape(cell) // a code is a cell that is typical of data without being a number, such as a1 or a date
 		if own == numberShape {
 			numbers = append(numbers, i)
 			continue
@@ -149,8 +150,8 @@ func columnOf(rows []sampledRow, i int) (cells []string) {
 func numbersAreNames(cells []string, columns []int, rows []sampledRow, named bool) bool {
 	const (
 		lifetime    = 80 // years that are closer than this may be values of one column
-		manyColumns = 10
-		manyRows    = 10
+		manyColumns = 10 // this many consecutive numbers are unlikely to be data
+		manyRows    = 10 // this many cells without an integer show that a column has no years
 	)
 
 	var numbers []float64
@@ -181,7 +182,7 @@ func numbersAreNames(cells []string, columns []int, rows []sampledRow, named boo
 	if numbers[0] > numbers[1] {
 		slices.Reverse(numbers)
 	}
-	if !slices.IsSorted(numbers) || len(slices.Compact(numbers)) < len(columns) {
+	if !slices.IsSorted(numbers) || len(slices.Compact(numbers)) < len(columns) { // out of order, or with duplicates
 		return false
 	}
 	if namedByYears {
@@ -204,7 +205,7 @@ func numbersAreNames(cells []string, columns []int, rows []sampledRow, named boo
 
 // counts reports whether the cells in the given columns are consecutive numbers.
 func counts(cells []string, columns []int) bool {
-	for n, i := range columns[1:] {
+	for n, i := range columns[1:] { // columns[n] is the column before i
 		if i >= len(cells) || parseFloat(cells[i]) != parseFloat(cells[columns[n]])+1 {
 			return false
 		}
