@@ -69,14 +69,14 @@ func startAgent(
 	}
 	a.cmd = exec.Command(command[0], command[1:]...)
 	// program may return a path such as /proc/self/exe. Let ps show the binary's real name instead.
-	self, _ := program("")
+	self, _ := program("") // "" asks for the running binary; after an error, the name is left as it is
 	if name, err := executable(); err == nil && command[0] == self {
 		a.cmd.Args[0] = name
 	}
 	// Use a separate session, because Ctrl-C in the terminal is meant for the shell and must not reach the nodes.
 	a.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	a.cmd.Stderr = a.lastOutput
-	a.cmd.WaitDelay = pipeDrainTimeout
+	a.cmd.WaitDelay = pipeDrainTimeout // other processes may keep the pipes open after it has exited
 
 	in, err := a.cmd.StdinPipe()
 	if err != nil {
@@ -96,6 +96,7 @@ func startAgent(
 	a.tasks.Go(func() { a.write(in) })
 	a.tasks.Go(func() { a.read(out, hello, event, ended) })
 
+	// Wait for the hello. Every case but the right version is an error, and ends the process.
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	select {
@@ -205,7 +206,7 @@ func (a *agentConn) read(
 		}
 
 		switch {
-		case r.Says == eventHello:
+		case r.Says == eventHello: // only the first one is delivered, because nobody receives another
 			if !greeted {
 				hello <- r
 			}

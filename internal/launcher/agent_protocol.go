@@ -82,6 +82,6 @@ func (r *agentReport) err() error {
 	if r.Code == "" {
 		return nil
 	}
-	failure := Event{Code: r.Code, Message: r.Text}
+	failure := Event{Code: r.Code, Message: r.Text} // a node's Failed event encodes errors in the same way
 	return failure.Err()
 }

@@ -25,7 +25,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	if c := h.nodes[req.Node]; c != nil && c.alive() {
 		return agentReport{}, message.Errorf(message.AlreadyAlive, "node %s is already running (process %d)", req.Node, c.cmd.Process.Pid)
 	}
-	if req.Kept && !hasNodeFiles(req.Dir) { // the node has run before, so it must not start empty (LAUNCHER4)
+	if req.Kept && !hasNodeFiles(req.Dir) { // Kept: the node has run before, so it must not start empty (LAUNCHER4)
 		return agentReport{}, message.Errorf(message.Corrupt,
 			"the files of node %s in %s are missing; run `revive %s --wipe` to start it empty", req.Node, req.Dir, req.Node)
 	}
@@ -35,6 +35,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	}
 	h.writeCopy(req.Dir) // the backup copy of cluster.json
 
+	// Prepare the process, which is this same binary. Each line of its output becomes a report to the launcher.
 	path, err := program("")
 	if err != nil {
 		return agentReport{}, err
@@ -55,7 +56,7 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 		h.report(agentReport{Says: eventLine, Node: req.Node, Run: req.Run, Line: line})
 	}}
 	c.cmd.Dir = req.Dir
-	c.cmd.SysProcAttr = platform.ChildAttr()
+	c.cmd.SysProcAttr = platform.ChildAttr() // makes the kernel kill the node if the host agent dies, where that is supported
 	c.cmd.WaitDelay = pipeDrainTimeout
 	c.cmd.Stdout = c.output
 	c.cmd.Stderr = c.stderr
@@ -65,7 +66,8 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 	}
 
 	started := make(chan error, 1)
-	h.spawn <- func() { started <- c.cmd.Start() } // on the spawner's thread, which outlives the node
+	// The kernel kills the node when the thread that started it exits. So start it on the spawner's thread, which outlives it.
+	h.spawn <- func() { started <- c.cmd.Start() }
 	if err := <-started; err != nil {
 		return agentReport{}, message.Errorf(message.Busy, "cannot start node %s: %v", req.Node, err)
 	}
@@ -87,7 +89,7 @@ func (h *hostAgent) reap(c *child) {
 	}
 
 	c.input.close()
-	close(c.reaped)
+	close(c.reaped) // first, because report may block
 	h.report(agentReport{Says: eventExited, Node: c.node, Run: c.run, Text: exitText, Last: c.stderr.String()})
 	close(c.reported)
 }

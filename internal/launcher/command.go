@@ -14,7 +14,7 @@ import (
 // Kill sends SIGKILL to a node, even a paused one, and waits until its process has exited. It refuses to kill the last running
 // node.
 func (l *Launcher) Kill(ctx context.Context, id message.NodeID) error {
-	release := l.preemptMonkey(ctx)
+	release := l.preemptMonkey(ctx) // the chaos monkey heals its own fault first, and injects none until release
 	defer release()
 	return l.kill(ctx, id)
 }
@@ -55,7 +55,7 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 		l.mu.Unlock()
 		return err
 	}
-	m.killing = true
+	m.killing = true // the report of the exit clears it, and treats the exit as expected
 	run := m.run
 	a := l.agents[m.host]
 	l.mu.Unlock()
@@ -72,6 +72,8 @@ func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
 			return exited, nil
 		})
 	}
+
+	// After a failure, the node may still be running, so allow another kill.
 	if err != nil {
 		l.mu.Lock()
 		if m.run == run {
@@ -159,7 +161,7 @@ func (l *Launcher) changeRunState(
 	}
 	m.state = state
 	m.since = time.Now()
-	m.restoreAt = time.Time{} // a change of state cancels any scheduled return
+	m.restoreAt = time.Time{} // a change of state cancels the end of a timed kill or pause
 	l.wake()
 	return nil
 }
@@ -176,6 +178,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 		}
 	}
 
+	// Claim the node, by making it Starting under a new run number.
 	l.mu.Lock()
 	m, err := l.member(id)
 	if err == nil {
@@ -206,7 +209,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 			m.markDead(err.Error())
 			l.wake()
 		}
-		if wipe && slices.Contains(l.state.Lost, id) {
+		if wipe && slices.Contains(l.state.Lost, id) { // Lost lists the nodes whose wipe has been saved but not completed
 			err = fmt.Errorf("%w; the wipe has begun and cannot be undone, so the next `revive %s` will finish it", err, id)
 		}
 		l.mu.Unlock()
@@ -218,7 +221,7 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	if err != nil {
 		return err
 	}
-	l.sendPeers()
+	l.sendPeers() // the node waits for its peers, and the others need its address
 
 	progress(fmt.Sprintf("node %s is catching up", id))
 	caughtUp := func() bool { return m.state != Starting }
@@ -299,12 +302,13 @@ func (l *Launcher) prepareRevive(
 		progress(fmt.Sprintf("moved the old files of node %s to %s", m.id, r.Dir))
 	}
 
-	if l.cfg.Retire != nil {
+	if l.cfg.Retire != nil { // the hook that records the new incarnation in the directory
 		if err := l.cfg.Retire(ctx, m.id, incarnation); err != nil {
 			return false, fmt.Errorf("record in the directory that node %s lost its files: %w", m.id, err)
 		}
 	}
 
+	// The wipe is complete.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.state.forgetLoss(m.id)
@@ -315,9 +319,10 @@ func (l *Launcher) prepareRevive(
 // files. The second attempt is a new run, so relaunch returns the number of the run that it started last.
 func (l *Launcher) relaunch(ctx context.Context, m *member, run uint64, fresh bool) (uint64, error) {
 	l.mu.Lock()
+	// m.listen and m.httpListen are the configured addresses, and m.address and m.http are the actual ones of the last run.
 	listen := withPort(m.listen, m.address)
 	httpListen := withPort(m.httpListen, m.http)
-	expectFiles := l.state.formed(m.id) && !fresh
+	expectFiles := l.state.formed(m.id) && !fresh // formed: the node has been ready once
 	l.mu.Unlock()
 
 	err := l.launchAndListen(ctx, m, run, listen, httpListen, expectFiles)
@@ -358,13 +363,14 @@ func (l *Launcher) launchAndListen(
 	return l.awaitStage(ctx, m, run, "start", func() bool { return m.listening })
 }
 
-// awaitStage waits until reached returns true, and fails if the given run of the node ends first. stageName names the stage in errors.
+// awaitStage waits until reached returns true, and fails if the given run of the node ends first. reached is called with l.mu
+// held. stageName names the stage in errors.
 func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, stageName string, reached func() bool) error {
 	err := l.await(ctx, func() (bool, error) {
 		switch {
 		case m.run != run:
 			return false, message.Errorf(message.AlreadyDead, "node %s was killed before it could %s", m.id, stageName)
-		case m.state == Dead && m.failure != nil:
+		case m.state == Dead && m.failure != nil: // it has reported an error before it exited
 			text := fmt.Sprintf("node %s did not %s: %s", m.id, stageName, m.reason)
 			return false, &message.Error{Code: message.CodeOf(m.failure), Text: text}
 		case m.state == Dead:

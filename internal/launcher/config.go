@@ -65,7 +65,7 @@ type Config struct {
 	Heartbeat            int    // Raft's heartbeat interval, in ticks
 	LogShards, Executors int    // Raft engine settings, fixed at creation
 	Topology             []message.Edge
-	Learn                bool // create a cluster for watching Raft; see learnDefaults
+	Learn                bool // create a cluster for watching Raft: one company, and timing that a person can follow
 
 	Hosts []Host                   // nil: this machine
 	Bind  func(host string) string // a host's listen address; nil: loopback if all hosts are local, else the host's name
@@ -78,7 +78,7 @@ type Config struct {
 	DefaultPorts bool
 	Data         string // data directory of a persistent cluster; empty: a temporary one
 
-	RemoteShell   string   // the remote shell, split at spaces and run as AGENT HOST RemoteBinary warden
+	RemoteShell   string   // such as ssh; split at spaces, and run as RemoteShell HOST RemoteBinary warden
 	RemoteBinary  string   // empty: Binary's path
 	Binary        string   // empty: this program
 	NodeArgs      []string // arguments that run the binary as a node; nil: "node"
@@ -246,8 +246,8 @@ func isAlphanumeric(r rune) bool {
 	return letter || digit
 }
 
-// resolveSettings returns the cluster's settings: those of found, or new ones if found is nil. It returns an error if c conflicts
-// with a setting that was fixed at creation.
+// resolveSettings returns the cluster's settings: those of found, the saved state of an existing cluster, or new ones if found is
+// nil. It returns an error if c conflicts with a setting that was fixed at creation.
 func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) {
 	if found == nil {
 		return c.newSettings()
@@ -256,7 +256,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 	c.usualPorts(portsNeeded(found.ids())) // sets c.Port and c.HTTP, if c.DefaultPorts asks for that
 	s := found.Settings
 	c.applyMutable(&s)
-	if s.Version < message.RunsFormat && s.Runs != 0 {
+	if s.Version < message.RunsFormat && s.Runs != 0 { // Version is the cluster's data format
 		return s, message.Errorf(message.InvalidArgument,
 			"the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first",
 			c.Data, s.Version)
@@ -279,7 +279,7 @@ func (c *Config) newSettings() (message.Settings, error) {
 		Memory:           cmp.Or(c.Memory, DefaultMemory),
 		Acks:             cmp.Or(c.Acks, DefaultAcks),
 		Tick:             cmp.Or(c.Tick, DefaultTick),
-		Election:         c.Election,
+		Election:         c.Election, // its default is computed below
 		Heartbeat:        cmp.Or(c.Heartbeat, DefaultHeartbeat),
 		Topology:         c.Topology,
 		RegisterReplicas: cmp.Or(c.RegisterReplicas, max(c.Replicas, DefaultRegisters)),
@@ -306,7 +306,7 @@ func (c *Config) newSettings() (message.Settings, error) {
 	}
 
 	// Every company needs some memory, except for the first, which is the directory.
-	for _, company := range ring.Plan(s, nil).Companies[1:] {
+	for _, company := range ring.Plan(s, nil).Companies[1:] { // Plan computes the initial directory
 		if company.Capacity == 0 {
 			companies := plural.Count(s.Companies, "company")
 			return s, message.Errorf(message.InvalidArgument, "%s per node is not enough for %s; set --memory to at least %s",
@@ -376,8 +376,9 @@ func (c *Config) applySigned(s *message.Settings) error {
 	return nil
 }
 
-// electionFor returns the election timeout in ticks. For distant nodes it is three round trips, so that votes and the first
-// replies to a new leader arrive well within it. Nearby nodes keep the default, which replaces a dead leader sooner.
+// electionFor returns the election timeout in ticks, each of which lasts tick milliseconds. For distant nodes it is three round
+// trips, so that votes and the first replies to a new leader arrive well within it. Nearby nodes keep the default, which replaces
+// a dead leader sooner.
 func electionFor(roundTrip time.Duration, tick int) int {
 	tickLength := time.Duration(tick) * time.Millisecond
 	ticks := (3*roundTrip + tickLength - 1) / tickLength // rounded up
@@ -411,7 +412,7 @@ func (c *Config) checkImmutable(found *clusterState, format int) error {
 	switch {
 	case c.Nodes != 0 && c.Nodes != len(found.ids()):
 		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d nodes%s, but %d were requested; start it with -n %d or choose another directory",
-			c.Data, len(found.ids()), found.history(), c.Nodes, len(found.ids()))
+			c.Data, len(found.ids()), found.history(), c.Nodes, len(found.ids())) // history mentions added and removed nodes
 	case c.Learn && !s.Learn:
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created without --learn, which cannot be added later; omit the option or choose another directory", c.Data)
 	case fixedReplicas && c.Replicas != 0 && c.Replicas != s.Replicas:
@@ -440,7 +441,7 @@ func (c *Config) checkImmutable(found *clusterState, format int) error {
 	return nil
 }
 
-// addresses returns the listen addresses of a node, for messages and for HTTP.
+// addresses returns the listen addresses of a node, for messages and for HTTP. allLocal means that every host is this machine.
 func (c *Config) addresses(id message.NodeID, host string, allLocal bool) (listen, http string, err error) {
 	port := 0
 	if c.Port != 0 {

@@ -67,7 +67,7 @@ func (l *Launcher) hosts() (all []string) {
 // resolveAddress determines the address on which a host's nodes listen, unless the hostfile or Config.Bind specifies it. The host
 // agent must be running.
 func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
-	name := l.cfg.bind(host, l.allLocal)
+	name := l.cfg.bind(host, l.allLocal) // the configured name or address of the host
 	_, err := netip.ParseAddr(name)
 	isAddress := err == nil
 	if isAddress || l.allLocal || l.cfg.Bind != nil {
@@ -86,7 +86,7 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.hostAddresses[host] = advertised
+	l.hostAddresses[host] = advertised // how the other hosts reach it
 	for _, m := range l.nodes {
 		if m.host == host && m.state == Dead { // a node that has not been started yet; only the host part of its address changes
 			m.listen = withPort(net.JoinHostPort(listen, "0"), m.listen)
@@ -111,7 +111,7 @@ func (l *Launcher) routableAddress(ctx context.Context, host, name string) (stri
 	}
 
 	targets := append(l.routeTargets(ctx, host), name)
-	r, err := a.call(ctx, agentRequest{Do: opPlace, To: targets})
+	r, err := a.call(ctx, agentRequest{Do: opPlace, To: targets}) // executed by findAddress, below
 	if err != nil {
 		return "", fmt.Errorf("host %s: %w", host, err)
 	}
@@ -202,7 +202,7 @@ func sshServerAddress() string {
 	// The variable may belong to another machine: if the launcher itself was started over ssh, a remote shell other than ssh may
 	// pass on the launcher's value. So accept only an address of this host.
 	a, err := netip.ParseAddr(words[2])
-	if err != nil || a.IsLoopback() || !localhost.Address(a) {
+	if err != nil || a.IsLoopback() || !localhost.Address(a) { // Address reports whether a belongs to this machine
 		return ""
 	}
 	return words[2]
@@ -271,6 +271,7 @@ func (l *Launcher) planProbes(only string) map[string][]probeTarget {
 		return fullyConnected || links[[2]message.NodeID{min(a, b), max(a, b)}]
 	}
 
+	// One connection for each pair of hosts is enough.
 	paths := map[string][]probeTarget{}
 	add := func(from string, to *member) {
 		selected := only == "" || from == only || to.host == only
@@ -314,7 +315,7 @@ func (l *Launcher) probeFrom(ctx context.Context, from string, to []probeTarget)
 		if a == nil {
 			return fmt.Errorf("the nodes on host %s are down", from)
 		}
-		r, err := a.call(ctx, agentRequest{Do: opReach, To: addresses})
+		r, err := a.call(ctx, agentRequest{Do: opReach, To: addresses}) // executed by probe, below
 		if err != nil {
 			return fmt.Errorf("host %s: %w", from, err)
 		}

@@ -13,8 +13,8 @@ import (
 )
 
 // controlSockets holds, for each node of a host agent, the control socket through which programs reach the node's mapd (its
-// shared memory daemon). A socket survives restarts of its node, but not a simulated failure of the node's machine. The methods
-// of an Activator accept nil, so a node without a socket needs no check.
+// shared memory daemon). A socket survives restarts of its node, but not a simulated failure of the node's machine. An Activator
+// manages one socket and its mapd. Its methods accept nil, so a node without a socket needs no check.
 type controlSockets map[message.NodeID]*ctlsock.Activator
 
 // open creates the socket of a node that starts with the given configuration, unless it already exists.
@@ -91,7 +91,7 @@ func (h *hostAgent) unmap(agentRequest) (agentReport, error) {
 	for _, c := range h.nodes {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT) // a paused node could not take the pages
 	}
-	h.sockets.each((*ctlsock.Activator).Leave)
+	h.sockets.each((*ctlsock.Activator).Leave) // Leave is what saves the pages
 	return agentReport{}, nil
 }
 

@@ -41,7 +41,7 @@ func (l *Launcher) stateCopy() string {
 func (h *hostAgent) updateCopies(req agentRequest) (agentReport, error) {
 	h.stateCopy = req.Copy
 	for _, c := range h.nodes {
-		h.writeCopy(c.cmd.Dir)
+		h.writeCopy(c.cmd.Dir) // a node's working directory is its data directory
 	}
 	return agentReport{}, nil
 }
@@ -69,7 +69,7 @@ func readCopies(dir string) (all []*clusterState, paths []string) {
 	for _, path := range found {
 		nodeDir := filepath.Base(filepath.Dir(path))
 		if _, err := strconv.Atoi(strings.TrimPrefix(nodeDir, "node-")); err != nil {
-			continue // files that were moved aside
+			continue // files that were moved aside, such as node-3.lost-1
 		}
 		b, err := os.ReadFile(path)
 		if err != nil {
@@ -97,6 +97,8 @@ func newestCopy(dir string) *clusterState {
 // logicalVersion returns a vector that increases lexicographically with each change of membership, incarnations or format. It
 // orders copies without relying on clocks.
 func (k *clusterState) logicalVersion() []int {
+	// Added lists the nodes that were added after creation. Such a node is admitted when it gets an ID, and formed once it has
+	// been ready. Leaving, Gone and Lost list the nodes that are being removed, have been removed, and are being wiped.
 	var incarnations, formed, admitted int
 	for _, n := range k.Incarnations {
 		incarnations += int(n)
@@ -114,7 +116,7 @@ func (k *clusterState) logicalVersion() []int {
 	// The order matters: a change that decreases an element also increases an earlier one. A completed removal, for example,
 	// shortens Added and Leaving, but lengthens Gone.
 	return []int{
-		k.Settings.Version,
+		k.Settings.Version, // the data format
 		len(k.Gone),
 		len(k.Added),
 		admitted,

@@ -57,6 +57,7 @@ func corruptibleFiles(dir string) (all []targetFile, err error) {
 			return err
 		}
 		if e.IsDir() {
+			// A foreign directory belongs to the system, or holds the files of an earlier incarnation.
 			skip := path == filepath.Join(dir, snapshotsDir) || (path != dir && isForeign(dir, e.Name()))
 			if skip {
 				return fs.SkipDir
@@ -84,7 +85,7 @@ func isCorruptible(dir, path string, e fs.DirEntry) bool {
 	if isSystemFile(name) || !e.Type().IsRegular() {
 		return false
 	}
-	if path == filepath.Join(dir, clusterFile) || strings.HasPrefix(name, election.File) {
+	if path == filepath.Join(dir, clusterFile) || strings.HasPrefix(name, election.File) { // the node can start without these
 		return false
 	}
 	extension := strings.TrimPrefix(filepath.Ext(name), ".")
@@ -104,6 +105,7 @@ func usedSize(path string) (int64, error) {
 		return 0, err
 	}
 
+	// Read backward, to the last byte that is not zero.
 	buf := make([]byte, 1<<16)
 	for end > 0 {
 		n := min(end, int64(len(buf)))

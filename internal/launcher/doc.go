@@ -39,6 +39,11 @@
 //   - Peers are the addresses of all nodes, which the launcher sends to each node.
 //   - mapd is a daemon beside each node that holds the pages of programs. It is a separate process, so it survives a kill of
 //     the node. Operations on a node's "machine" affect both.
+//   - A company's owners are its replicas. The chaos monkey injects random faults into a running cluster (monkey.go).
+//
+// Some names recur in all files. l.state is the contents of cluster.json, and l.store.dir is the data directory, or "" for a
+// temporary cluster. l.stopping is a context that ends when Close begins. l.wake must follow each change that l.mu guards, and
+// l.await waits for such changes. An agentConn's call sends a request to a host agent and waits, and its send does not wait.
 //
 // # Invariants
 //

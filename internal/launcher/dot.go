@@ -34,7 +34,7 @@ func ReadTopology(path string, n int) (edges []message.Edge, warnings []string, 
 		return nil, nil, message.Errorf(message.InvalidArgument, "%s exceeds the %s limit for a topology file; check that it is the right file", path, message.SizeText(maxDot))
 	}
 
-	if b, err = text.Decode(b); err != nil {
+	if b, err = text.Decode(b); err != nil { // handles a byte-order mark
 		return nil, nil, message.Errorf(message.InvalidArgument, "%s: %v", path, err)
 	}
 	return ParseTopology(path, string(b), n)
@@ -80,7 +80,8 @@ func ParseTopology(name, text string, n int) (edges []message.Edge, warnings []s
 	return edges, p.warnings, nil
 }
 
-// dotParser is a recursive descent parser with one token of lookahead.
+// dotParser is a recursive descent parser with one token of lookahead. advance consumes that token, and expect does so after
+// checking its kind. A kind is a punctuation character, or one of word, line (--), arrow (->) and end (of the text).
 type dotParser struct {
 	lexer
 	nodes    int                          // the number of nodes, which limits the valid IDs
@@ -157,7 +158,7 @@ func (p *dotParser) block() ([]nodeRef, error) {
 	if err := p.expect('{'); err != nil {
 		return nil, err
 	}
-	var all []nodeRef
+	var all []nodeRef // the first occurrence of each node
 	seen := map[message.NodeID]bool{}
 	for p.next.kind != '}' {
 		nodes, err := p.statement()
@@ -193,7 +194,7 @@ func (p *dotParser) statement() ([]nodeRef, error) {
 	}
 	setsDefaults := first.keyword("node") || first.keyword("edge") || first.keyword("graph")
 	if setsDefaults {
-		latency, given, err := p.attributes(first.keyword("edge"))
+		latency, given, err := p.attributes(first.keyword("edge")) // only "edge [...]" can set the default latency
 		if given {
 			p.latency = latency
 		}
@@ -204,8 +205,8 @@ func (p *dotParser) statement() ([]nodeRef, error) {
 		if err := p.advance(); err != nil {
 			return nil, err
 		}
-		const ofEdges = false // NAME=VALUE is an attribute of the graph
-		p.warnIfLatency(first, ofEdges)
+		const ofEdges = false           // NAME=VALUE is an attribute of the graph
+		p.warnIfLatency(first, ofEdges) // a latency has no effect here
 		return nil, p.expect(word)
 	}
 	return p.chain(first)

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// Kinds of tokens besides the single characters {, }, [, ], =, ;, : and the comma.
+// Kinds of tokens besides the single characters {, }, [, ], =, ;, : and the comma. They are negative, to differ from all those.
 const (
 	end   rune = -1 - iota // of the text
 	word                   // an id, a number or a quoted string
@@ -55,7 +55,8 @@ type lexer struct {
 	line, column int
 }
 
-// errorAt returns an error that includes the position of t.
+// errorAt returns an error that includes the position of t. For an error at the current position, callers pass here(end), whose
+// kind does not matter.
 func (l *lexer) errorAt(t token, format string, args ...any) error {
 	return message.Errorf(message.InvalidArgument, "%s:%d:%d: %s", l.name, t.line, t.column, fmt.Sprintf(format, args...))
 }
@@ -121,7 +122,7 @@ func (l *lexer) scan() (token, error) {
 	if err := l.skipSpace(); err != nil {
 		return token{}, err
 	}
-	t := l.here(end)
+	t := l.here(end) // the cases below replace the kind
 	if l.pos == len(l.text) {
 		return t, nil
 	}

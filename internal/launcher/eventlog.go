@@ -69,7 +69,7 @@ func (l *Launcher) openEventLog() {
 	l.wake()
 }
 
-// logStateChanges logs the nodes' state changes since the previous call. l.mu is held.
+// logStateChanges logs the nodes' state changes since the previous call. wake calls it after every change. l.mu is held.
 func (l *Launcher) logStateChanges() {
 	log := &l.events
 	if !log.open || l.closing {
@@ -93,7 +93,8 @@ func (l *Launcher) logStateChanges() {
 	}
 }
 
-// addTransition adds the event, if there is one, for a node whose state has changed from was to now.
+// addTransition adds the event, if there is one, for a node whose state has changed from was to now. m.since is the time of the
+// change, and m.reason says why a dead node has ended; it is reasonKilled if a command has killed it.
 func (log *eventLog) addTransition(m *member, was, now observedState) {
 	switch {
 	case m.state == Dead && was.state == "": // a node that was just added, and has not been started yet
@@ -171,6 +172,6 @@ func (l *Launcher) Announce(_ context.Context, text string) error {
 	}
 
 	log.add(now, message.Announced, message.NoNode, text)
-	l.wake()
+	l.wake() // for the calls of Chronicle that are waiting
 	return nil
 }

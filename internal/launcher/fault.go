@@ -21,7 +21,7 @@ const faultAckTimeout = 2 * time.Second
 // Fault injects the fault that words describe, in the syntax of faults.Parse, and waits until the running nodes have applied it.
 // The fault expires after duration, unless that is 0. Nodes that start later also receive it.
 func (l *Launcher) Fault(ctx context.Context, words string, duration time.Duration) (client.Fault, error) {
-	release := l.preemptMonkey(ctx)
+	release := l.preemptMonkey(ctx) // the chaos monkey heals its own fault first, and injects none until release
 	defer release()
 	return l.fault(ctx, words, duration)
 }
@@ -51,16 +51,17 @@ func (l *Launcher) fault(ctx context.Context, words string, duration time.Durati
 			return client.Fault{}, err
 		}
 	}
-	if f.Kind == faults.Hold && l.isProtected() {
+	if f.Kind == faults.Hold && l.isProtected() { // a hold stops one company's Raft timers and messages
 		return client.Fault{}, message.Errorf(message.Unsupported,
 			"the cluster in %s is persistent, and a hold would block its clients' writes; to allow this, start the cluster with --drills or without --data",
 			l.store.dir)
 	}
 
-	if err := f.CheckLinks(l.Directory().Links()); err != nil {
+	if err := f.CheckLinks(l.Directory().Links()); err != nil { // with a topology, a fault can affect only links that exist
 		return client.Fault{}, err
 	}
 
+	// Add the fault, which gives it its number, and tell the nodes. They acknowledge the version of the set of faults.
 	now := time.Now()
 	if duration > 0 {
 		f.Until = now.Add(duration)
@@ -79,8 +80,8 @@ func (l *Launcher) fault(ctx context.Context, words string, duration time.Durati
 		return client.Fault{}, err
 	}
 
-	l.sendPeers() // a peer list also carries the node's faults
-	return health.FaultOf(f, now), l.awaitFaultAcks(ctx, version)
+	l.sendPeers()                                                 // a peer list also carries the node's faults
+	return health.FaultOf(f, now), l.awaitFaultAcks(ctx, version) // FaultOf converts it to the form that clients display
 }
 
 // Heal ends the faults that words select, in the syntax of faults.ParseChoice. It waits until the running nodes have applied the
@@ -98,7 +99,7 @@ func (l *Launcher) Heal(ctx context.Context, words string) ([]client.Fault, erro
 	}
 	version := l.bumpFaultVersion()
 	l.mu.Unlock()
-	if choice.ID != 0 && len(ended) == 0 {
+	if choice.ID != 0 && len(ended) == 0 { // ID is set if words is the number of one fault
 		return nil, message.Errorf(message.InvalidArgument, "fault %d does not exist or has already ended; run `faults` to list the active faults", choice.ID)
 	}
 
@@ -124,7 +125,7 @@ func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 		switch {
 		case m.state == Paused:
 			kind = "pause"
-		case m.state == Dead && m.reason == reasonKilled:
+		case m.state == Dead && m.reason == reasonKilled: // by a command; a crash is not an injected fault
 			kind = "kill"
 		default:
 			continue
@@ -132,7 +133,7 @@ func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 		all = append(all, client.Fault{
 			Kind:   kind,
 			Fault:  kind + " " + m.id.String(),
-			LeftMS: health.LeftMS(m.restoreAt, now),
+			LeftMS: health.LeftMS(m.restoreAt, now), // until it is revived or resumed, if that is scheduled
 		})
 	}
 
@@ -156,7 +157,9 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 	switch {
 	case after <= 0:
 		return message.Errorf(message.InvalidArgument, "cannot bring node %s back after %s: expected a positive duration, such as 5s", id, after)
-	case m.selfStopping: // the kill or pause has been acknowledged but not executed yet; stopForwarder schedules the return
+	case m.selfStopping:
+		// The node has itself forwarded the request to kill or pause it. That was acknowledged, but is not executed until the node
+		// has passed on the reply. stopForwarder then calls Return again, with this delay.
 		m.returnDelay = after
 		return nil
 	case !stopped || m.killing:
@@ -164,7 +167,7 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 	}
 
 	m.restoreAt = time.Now().Add(after)
-	l.wake()
+	l.wake() // the goroutine expire, below, acts on restoreAt
 	return l.errIfClosing(l.closing)
 }
 
@@ -195,14 +198,14 @@ func (l *Launcher) restoreNode(id message.NodeID, paused bool) {
 	if err == nil || l.stopping.Err() != nil {
 		return
 	}
-	if message.CodeOf(err) != message.AlreadyAlive {
+	if message.CodeOf(err) != message.AlreadyAlive { // otherwise someone else has brought it back
 		l.cfg.Notice(fmt.Sprintf("could not bring node %s back: %v", id, err))
 	}
 }
 
 // nextExpiry returns when expire next has work to do, or false if nothing is scheduled. l.mu is held.
 func (l *Launcher) nextExpiry() (time.Time, bool) {
-	next, scheduled := l.faults.Next()
+	next, scheduled := l.faults.Next() // when the next timed fault ends
 	for _, m := range l.nodes {
 		if m.restoreAt.IsZero() {
 			continue
@@ -261,7 +264,7 @@ func (l *Launcher) expire() {
 	for {
 		l.mu.Lock()
 		next, scheduled := l.nextExpiry()
-		changed := l.changed
+		changed := l.changed // the next call of wake closes it
 		l.mu.Unlock()
 
 		timer := time.NewTimer(time.Until(next))

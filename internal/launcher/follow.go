@@ -15,7 +15,7 @@ const followInterval = 10 * time.Second
 // follow applies removals and upgrades that a node has made because it could not reach the launcher.
 func (l *Launcher) follow() {
 	for wait.Sleep(l.stopping, followInterval) {
-		directory, err := l.registry()
+		directory, err := l.registry() // a client of the directory; it is not available during startup
 		if err != nil {
 			continue
 		}
@@ -32,12 +32,12 @@ func (l *Launcher) follow() {
 // leaving or removed. It ignores errors, because follow calls it again at the next poll.
 func (l *Launcher) adopt(d *message.Directory) {
 	_ = l.storeFormat(d.Format())
-	states := l.States()
+	states := l.States() // of the launcher's own nodes
 	for _, n := range d.Nodes {
 		departing := n.Leaving || n.Gone
 		isThisNode := func(s State) bool { return s.ID == n.ID }
 		if departing && slices.ContainsFunc(states, isThisNode) {
-			_ = l.drainNode(n.ID, d)
+			_ = l.drainNode(n.ID, d) // in the background: waits until the node holds no data, then stops it and deletes its files
 		}
 	}
 }

@@ -51,6 +51,7 @@ func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	h.tasks.Go(h.spawner)
 
+	// Start the goroutines that write reports and read requests. The first report is the hello.
 	written := make(chan struct{})
 	go func() { // ends with quit, or with the process if the launcher does not read
 		defer close(written)
@@ -71,11 +72,13 @@ func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 
 	h.serve(ctx, requests)
 
-	close(h.quit) // first, so that nothing blocks on a launcher that no longer reads
-	h.closeSockets()
+	// Shut down. After opStop, most of this has already been done.
+	close(h.quit)    // first, so that nothing blocks on a launcher that no longer reads
+	h.closeSockets() // each mapd saves the pages of programs, which needs the nodes
 	h.killAll()
 	h.tasks.Wait()
 	err := h.releaseRoot()
+	// Give the last reports a moment to be written.
 	select {
 	case <-written:
 	case <-time.After(pipeDrainTimeout):
@@ -109,10 +112,10 @@ type hostAgent struct {
 	stateCopy string                    // the copy of cluster.json for the nodes' directories; empty: none
 	lock      *flock.Flock              // on root
 	nodes     map[message.NodeID]*child // the latest run of each node, which may have exited
-	sockets   controlSockets
-	reports   chan agentReport // to the launcher
-	spawn     chan func()      // functions for spawner to run
-	quit      chan struct{}    // closed at shutdown; later reports may be dropped
+	sockets   controlSockets            // by node, the socket of its mapd
+	reports   chan agentReport          // to the launcher
+	spawn     chan func()               // functions for spawner to run
+	quit      chan struct{}             // closed at shutdown; later reports may be dropped
 	tasks     sync.WaitGroup
 }
 
@@ -267,10 +270,12 @@ func (h *hostAgent) openRoot(req agentRequest) (agentReport, error) {
 	if req.Temp {
 		return agentReport{Dir: root}, nil
 	}
+	// Warn if a persistent cluster's directory is on a file system in memory, and list the nodes that have files there.
 	return agentReport{Dir: root, Warning: VolatileWarning(root), Stored: storedNodes(root)}, nil
 }
 
-// send executes opSend and opAnswer, which queue a line for a node's standard input.
+// send executes opSend and opAnswer, which queue a line for a node's standard input. The line of opSend is a peer list, which a
+// later one may replace in the queue. That of opAnswer is never replaced.
 func (h *hostAgent) send(req agentRequest) (agentReport, error) {
 	if req.Do == opSend {
 		h.sockets.sendPeers(req.Node, req.Line) // mapd needs the peers even while its node is dead
@@ -358,12 +363,12 @@ func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
 // remove stops a node that has left the cluster, and deletes its files. While it waits, later requests wait too, but reports
 // continue.
 func (h *hostAgent) remove(req agentRequest) (agentReport, error) {
-	h.sockets.handOver(req.Node)
+	h.sockets.handOver(req.Node) // the node's mapd first gives the pages of programs to other nodes
 	if c := h.nodes[req.Node]; c != nil {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT) // a paused node could not handle SIGTERM
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)
 		select {
-		case <-c.reported:
+		case <-c.reported: // it has exited
 		case <-time.After(stopGracePeriod):
 			_ = c.cmd.Process.Kill()
 			<-c.reported

@@ -22,7 +22,7 @@ import (
 	"dmalloc/message"
 )
 
-// Host is a machine in a hostfile, with the number of nodes that it takes.
+// Host is a machine in a hostfile, with the number of nodes that it takes (its slots).
 type Host struct {
 	Name     string
 	Slots    int
@@ -78,7 +78,7 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 	totals := map[string]*hostSlots{} // by lowercase name
 	index := map[string]int{}         // by lowercase name: the position in hosts
 
-	lines := bufio.NewScanner(text.NewReader(r))
+	lines := bufio.NewScanner(text.NewReader(r)) // the reader handles a byte-order mark
 	lines.Buffer(nil, maxHostLine+len("\r\n"))
 	lines.Split(scanAnyLine)
 	lineNumber := 0
@@ -95,6 +95,7 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 			continue
 		}
 
+		// Add the line to the totals of its host, and then update the host's entry in the result.
 		key := strings.ToLower(host)
 		total, seen := totals[key]
 		if !seen {
@@ -168,7 +169,7 @@ func scanAnyLine(data []byte, atEOF bool) (advance int, token []byte, err error)
 // parseHost parses one line. name is empty if the line has no host.
 func parseHost(line string) (name string, r hostSlots, err error) {
 	line, _, _ = strings.Cut(line, "#")
-	words := strings.Fields(strings.ReplaceAll(line, "=", " = "))
+	words := strings.Fields(strings.ReplaceAll(line, "=", " = ")) // makes each "=" a word of its own
 	if len(words) == 0 {
 		return "", r, nil
 	}
@@ -293,7 +294,7 @@ func machineKey(host string) string {
 
 // isLocal reports whether a host is this machine.
 func isLocal(host string) bool {
-	if host == "" || localhost.Name(host) {
+	if host == "" || localhost.Name(host) { // Name and Address report whether their argument belongs to this machine
 		return true
 	}
 	if a, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {

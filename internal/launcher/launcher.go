@@ -39,8 +39,8 @@ type Launcher struct {
 	hostAddresses map[string]string           // by host: how other hosts reach it, if the hostfile does not determine that
 	events        eventLog
 	monkey        *monkey       // the most recent one, or nil
-	changed       chan struct{} // closed and replaced with each change of the state that mu guards
-	closing       bool
+	changed       chan struct{} // closed and replaced by wake, with each change of the state that mu guards
+	closing       bool          // Close has begun
 
 	peersMu      sync.Mutex           // held while peer lists are sent, to keep them in order
 	onPeers      func([]message.Node) // called with each new peer list; may be nil
@@ -60,7 +60,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s, found, err := openStore(cfg.Data)
+	s, found, err := openStore(cfg.Data) // locks the data directory; found is its saved state, or nil for a new cluster
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +90,8 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		}
 	}()
 
+	// Tell the caller that the data directory is locked. Then refuse the files of an unfinished restore, unless this start
+	// restores again, which makes it a new cluster.
 	if cfg.Opened != nil && s.dir != "" {
 		if err := cfg.Opened(ctx, s.dir); err != nil {
 			return nil, err
@@ -144,6 +146,7 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		return nil, err
 	}
 
+	// The cluster is up. Start the background work: the end of timed faults, interrupted removals, and restarts after crashes.
 	l.tasks.Go(l.expire)
 	if err := l.markFormed(); err != nil {
 		return nil, err
@@ -163,13 +166,13 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	if err != nil {
 		return err
 	}
-	hosts, err := Assign(l.cfg.Hosts, settings.Nodes)
+	hosts, err := Assign(l.cfg.Hosts, settings.Nodes) // where the hostfile places the founders, by ID
 	if err != nil {
 		return err
 	}
 
 	// Use one name for a machine that the hostfile lists under several, because replicas are spread across hosts by name.
-	firstName := map[string]string{}
+	firstName := map[string]string{} // by machineKey, which is equal for all names of a machine
 	for i, host := range hosts {
 		if _, ok := firstName[machineKey(host)]; !ok {
 			firstName[machineKey(host)] = host
@@ -187,7 +190,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 		l.state.Settings.Zones = l.cfg.zonesOf(hosts)
 	} else {
 		l.state.Hosts = found.Hosts // keep the original names, from which nodes compute the initial directory at each start
-		l.state.Made = found.Made
+		l.state.Made = found.Made   // the data format at creation
 		l.state.Formed = found.Formed
 		l.state.Incarnations = found.Incarnations
 		l.state.Lost = found.Lost
@@ -196,6 +199,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 		l.state.Gone = found.Gone
 	}
 
+	// Find each node's current host, which may have been renamed since the last start.
 	located, err := l.locate(ctx, hosts)
 	if err != nil {
 		return err
@@ -203,7 +207,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 	ids := l.state.ids()
 	isRemote := func(id message.NodeID) bool { return !isLocal(located[id]) }
 	l.allLocal = !slices.ContainsFunc(ids, isRemote)
-	l.advertised, err = l.cfg.listenOn(ctx, l.allLocal)
+	l.advertised, err = l.cfg.listenOn(ctx, l.allLocal) // applies Config.Listen
 	if err != nil {
 		return err
 	}
@@ -220,7 +224,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 		if err != nil {
 			return err
 		}
-		if err := l.cfg.checkExposure(m.listen, m.httpListen); err != nil {
+		if err := l.cfg.checkExposure(m.listen, m.httpListen); err != nil { // other machines must not reach it without TLS
 			return err
 		}
 		l.nodes = append(l.nodes, m)
@@ -297,6 +301,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 		return nil, err
 	}
 
+	// Have the host agent create and lock its root. An empty Dir asks for a new temporary directory.
 	dir := l.store.dir
 	temp := l.store.dir == ""
 	if temp {
@@ -309,7 +314,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 		Fresh:   fresh,
 		Host:    host,
 		Cluster: l.state.Settings.Cluster,
-		Copy:    l.stateCopy(),
+		Copy:    l.stateCopy(), // a backup of cluster.json, for the nodes' directories
 	})
 	if err != nil {
 		a.disconnect()
@@ -380,8 +385,9 @@ func (l *Launcher) startAll(ctx context.Context) error {
 // startFirst starts a node during cluster startup. A failure is recorded in the node's state, where awaitAll finds it.
 func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	l.mu.Lock()
-	m.waiters++ // Start reports a failure of the node itself, until markFormed undoes this
-	if slices.Contains(l.state.Lost, m.id) {
+	// While waiters is positive, the node's exit causes no notice, because Start reports it. markFormed undoes this.
+	m.waiters++
+	if slices.Contains(l.state.Lost, m.id) { // an earlier launcher has begun to wipe it, and did not finish
 		m.failure = message.Errorf(message.Corrupt, "node %s lost its files; run `revive %s` to restart it", m.id, m.id)
 		m.reason = m.failure.Error()
 		l.mu.Unlock()
@@ -390,7 +396,7 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 
 	m.beginRun()
 	l.mu.Unlock()
-	expectFiles := l.state.formed(m.id)
+	expectFiles := l.state.formed(m.id) // it has been ready before
 	_ = l.launch(ctx, m, m.listen, m.httpListen, expectFiles)
 }
 
@@ -418,12 +424,13 @@ func (l *Launcher) awaitAll(
 		}
 		changed := l.changed
 		alive := l.living()
-		advanced, work := l.latestWork()
+		advanced, work := l.latestWork() // when a long task of any node last made progress, and a description of such a task
 		l.mu.Unlock()
 
 		for _, notice := range notices {
 			l.cfg.Notice(notice)
 		}
+		// markDone tolerates only dead nodes that have damaged files or are leaving.
 		if alive == 0 {
 			return message.Errorf(message.Corrupt,
 				"no node could be started, because the files of every node are corrupt or missing; restore the data directory from a backup")
@@ -475,7 +482,7 @@ func (l *Launcher) markDone(
 			if err := l.startupError(m); err != nil {
 				return nil, nil, err
 			}
-			if !m.noticed {
+			if !m.noticed { // awaitAll runs once for each stage, and the user is told only once
 				notices = append(notices, fmt.Sprintf("node %s was not started: %s", m.id, m.reason))
 			}
 			m.noticed = true
@@ -551,7 +558,7 @@ func (l *Launcher) markFormed() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.nodes {
-		m.waiters--
+		m.waiters-- // undoes startFirst
 		if a := l.state.findAdded(m.id); a != nil && m.state == Alive {
 			a.Formed = true
 		}

@@ -11,7 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// listenOn applies Config.Listen, and returns the name or address that the nodes advertise if they listen on all interfaces.
+// listenOn applies Config.Listen, by setting c.Bind. It returns the name or address that the nodes advertise if they listen on all
+// interfaces, and otherwise "". allLocal means that every host is this machine.
 func (c *Config) listenOn(ctx context.Context, allLocal bool) (advertised string, err error) {
 	host := c.Listen
 	if host == "" {
@@ -24,7 +25,7 @@ func (c *Config) listenOn(ctx context.Context, allLocal bool) (advertised string
 	ip, parseErr := netip.ParseAddr(host)
 	isAddress := parseErr == nil
 	switch {
-	case isAddress && ip.IsUnspecified():
+	case isAddress && ip.IsUnspecified(): // 0.0.0.0 or ::, which mean all interfaces
 		advertised, err = c.outwardName(ip.Is4())
 		if err != nil {
 			return "", err
@@ -32,7 +33,7 @@ func (c *Config) listenOn(ctx context.Context, allLocal bool) (advertised string
 	case isAddress && !localhost.Address(ip):
 		return "", message.Errorf(message.InvalidArgument,
 			"--listen %s is not an address of this machine; use one that is, or 0.0.0.0 for all of them", host)
-	case !isAddress && host != localHost:
+	case !isAddress && host != localHost: // a name
 		ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 		defer cancel()
 		addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)

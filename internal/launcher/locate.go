@@ -19,6 +19,7 @@ import (
 
 // locate returns the host of each node. assigned is where the hostfile places the nodes that the cluster was created with.
 func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.NodeID]string, error) {
+	// Begin with the hosts that cluster.json records. machineKey is equal for all names of one machine.
 	hosts := map[message.NodeID]string{}
 	names := map[string]string{} // by machine: each has one host agent, and so one name
 	for _, id := range l.state.ids() {
@@ -57,7 +58,7 @@ func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.N
 	}
 	for i := range l.state.Added {
 		a := &l.state.Added[i]
-		if a.ID == message.NoNode {
+		if a.ID == message.NoNode { // an unfinished addition, which has no node yet
 			continue
 		}
 		host, err := l.locateAdded(ctx, a, renamed[machineKey(a.Host)], listed)
@@ -80,8 +81,10 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 		used = append(used, hosts[id])
 	}
 
+	// The host agents report which nodes' files they have. A cluster that has never run (not Formed) has no files to look for.
 	if l.state.Formed {
 		if err := l.startAgents(ctx, used); err != nil {
+			// If a host with a new name cannot be reached, blame the hostfile.
 			for _, id := range founders {
 				old := l.state.Hosts[id]
 				if ctx.Err() != nil || machineKey(old) == machineKey(hosts[id]) {
@@ -102,7 +105,7 @@ func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, 
 	for _, id := range missing {
 		old := l.state.Hosts[id]
 		if machineKey(old) == machineKey(hosts[id]) {
-			continue
+			continue // its host has not changed, so the hostfile is not at fault
 		}
 
 		holder := slices.IndexFunc(used, func(host string) bool { return l.hasFilesOf(host, id) })

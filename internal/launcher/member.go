@@ -60,18 +60,19 @@ type member struct {
 	reason        string // why it is dead
 	failure       error  // the error that it reported before it exited
 
-	listening    bool          // this run has reported its addresses
-	faultVersion uint64        // the latest version that this run has acknowledged
-	restoreAt    time.Time     // when to revive or resume it; zero: never
-	killing      bool          // a kill is in progress
-	powerFailed  bool          // this run was told to simulate a power failure
-	selfStopping bool          // a kill or pause is waiting for the node to forward the reply (deferSelfStop)
+	listening    bool      // this run has reported its addresses
+	faultVersion uint64    // the latest version that this run has acknowledged
+	restoreAt    time.Time // when to revive or resume it; zero: never
+	killing      bool      // a kill is in progress
+	powerFailed  bool      // this run was told to simulate a power failure
+	// selfStopping is set while a kill or pause of this node waits, because the node itself must first forward the reply to it.
+	selfStopping bool
 	returnDelay  time.Duration // the delay from that kill or pause to restoreAt; 0: none
 
-	work     string    // from the last Advanced event
+	work     string    // its long-running task, such as loading a snapshot, from its last Advanced event
 	advanced time.Time // when that arrived
 	noticed  bool      // the user has been told that it did not start with the cluster
-	restarts restarts  // for Config.Restart
+	restarts restarts  // the state of automatic restarts after crashes (Config.Restart)
 	waiters  int       // callers that wait for this node and will report its failure themselves
 }
 
@@ -88,11 +89,12 @@ func (m *member) beginRun() {
 	m.noticed = false
 	m.restoreAt = time.Time{}
 	m.powerFailed = false
-	m.restarts.due = time.Time{}
+	m.restarts.due = time.Time{} // cancels a planned restart
 }
 
 // markDead records that the node's process has ended.
 func (m *member) markDead(reason string) {
+	// A node that a command has killed is not restarted.
 	// Reset the restart backoff, unless the node has crashed soon after its start.
 	m.restarts.killed = m.killing
 	if m.killing || m.isStable() {
@@ -175,7 +177,7 @@ func (l *Launcher) await(ctx context.Context, cond func() (bool, error)) error {
 // launch starts a node's process, after beginRun. If expectFiles is set, it fails unless the node's files exist.
 func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen string, expectFiles bool) error {
 	l.mu.Lock()
-	if m.killing {
+	if m.killing { // a kill has arrived since beginRun
 		m.markDead(reasonKilled)
 		l.wake()
 		l.mu.Unlock()
@@ -208,7 +210,7 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 		return err // the run has already ended
 	}
 	m.pid = r.Pid
-	if a != nil && (err != nil || m.killing) {
+	if a != nil && (err != nil || m.killing) { // a kill that arrived during the call may have found no process yet
 		l.killLater(a, m) // also after an error, because the process may have started although ctx ended
 	}
 	if err != nil {
@@ -236,7 +238,7 @@ func (l *Launcher) nodeConfig(m *member, listen, httpListen string) NodeConfig {
 		Zone:            l.cfg.zoneOf(m.host),
 		Temporary:       l.store.dir == "",
 		Incarnation:     incarnation,
-		Join:            incarnation > 0 || added,
+		Join:            incarnation > 0 || added, // it starts the replicas that the directory assigns, not the initial ones
 		Debug:           l.cfg.Debug,
 		Memory:          l.cfg.Memory,
 		Spill:           l.cfg.Spill,
@@ -317,12 +319,12 @@ func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 	case Advanced:
 		m.work = e.Message
 		m.advanced = time.Now()
-	case Faulted:
+	case Faulted: // it has applied a change of the faults
 		m.faultVersion = e.FaultVersion
 	case Failed:
 		m.failure = e.Err()
 		l.killLater(a, m) // make sure that it exits, because callers wait for that
-	case Forwarded:
+	case Forwarded: // a client's request for the launcher, in e.Order
 		if e.Order != nil && !l.closing {
 			run := m.run                                                      // read it while l.mu is held
 			l.tasks.Go(func() { l.handlePipeRequest(a, m.id, run, e.Order) }) // ends when the reply is queued, or with the host agent
@@ -370,7 +372,7 @@ func (l *Launcher) hostAddress(host string) string {
 
 // handleExit records that a node's process has exited. It returns a notice for the user if the exit was unexpected. l.mu is held.
 func (l *Launcher) handleExit(m *member, r agentReport) string {
-	reason := r.Text
+	reason := r.Text // the exit status; r.Last is the end of its error output
 	switch {
 	case m.failure != nil:
 		reason = m.failure.Error()
@@ -393,7 +395,7 @@ func (l *Launcher) handleExit(m *member, r agentReport) string {
 func (l *Launcher) handleAgentExit(a *agentConn) {
 	l.mu.Lock()
 	notice := ""
-	if l.agents[a.host] == a {
+	if l.agents[a.host] == a { // otherwise it was never registered, or its exit has been handled
 		if !l.closing {
 			delete(l.agents, a.host)
 			notice = fmt.Sprintf("the nodes on host %s are down, because its host agent exited", a.host)
@@ -448,7 +450,7 @@ func (l *Launcher) sendPeers() {
 			continue
 		}
 		line := healthyLine
-		if view := l.faults.For(m.id, l.idLimit()); !view.Healthy() {
+		if view := l.faults.For(m.id, l.idLimit()); !view.Healthy() { // the faults that affect this node
 			p.Faults = &view
 			line = string(message.JSON(p))
 		}
@@ -531,7 +533,7 @@ func (l *Launcher) describeIDs() string {
 	return text
 }
 
-// forgetLoss removes a node from k.Lost.
+// forgetLoss removes a node from k.Lost, the list of the nodes whose wipe is not complete.
 func (k *clusterState) forgetLoss(id message.NodeID) {
 	k.Lost = slices.DeleteFunc(k.Lost, func(n message.NodeID) bool { return n == id })
 }

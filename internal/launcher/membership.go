@@ -17,6 +17,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file adds and removes nodes. In a clusterState, Added lists the nodes that were added after creation, Leaving those that
+// are being removed, and Gone those that have been removed.
+
 // history describes, for an error message, how many nodes were added and removed since creation. It returns "" if none were.
 func (k *clusterState) history() string {
 	foundersLeft := k.Settings.Nodes - k.removedFounders()
@@ -71,7 +74,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 	if err != nil {
 		return client.Node{}, err
 	}
-	host, zone, err := l.cutZone(host)
+	host, zone, err := l.cutZone(host) // the argument may be "HOST zone=NAME"
 	if err != nil {
 		return client.Node{}, err
 	}
@@ -142,7 +145,7 @@ func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
 	next := message.NodeID(l.idLimit())
 	listen, httpListen, err := l.cfg.addresses(next, host, l.allLocal)
 	if err == nil {
-		err = l.cfg.checkExposure(listen, httpListen)
+		err = l.cfg.checkExposure(listen, httpListen) // other machines must not reach it without TLS
 	}
 	if err != nil {
 		return addedNode{}, err
@@ -287,7 +290,7 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 	}
 
 	l.mu.Lock()
-	if err := m.revivable(); err != nil {
+	if err := m.revivable(); err != nil { // it must still be dead; someone may have revived it since it was recorded
 		l.mu.Unlock()
 		return err
 	}
@@ -322,7 +325,7 @@ func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if a := l.state.findAdded(m.id); a != nil {
-		a.Formed = true
+		a.Formed = true // from now on, it must have files
 	}
 	return l.save()
 }
@@ -390,7 +393,7 @@ func (l *Launcher) awaitRemovalProgress(ctx context.Context, id message.NodeID) 
 		return changed || ended, r.err
 	})
 	if ctx.Err() != nil {
-		return before, client.StillLeaving(ctx, before)
+		return before, client.StillLeaving(ctx, before) // an error that says that the removal continues
 	}
 	if err != nil && short.Err() == nil { // the end of removeWait is not an error
 		return before, err
@@ -433,8 +436,8 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 			return err
 		}
 		running := l.running(ctx, d)
-		// If the data fits on the remaining nodes only after memory is divided differently, needs has each company's
-		// requirement.
+		// Check that the other nodes can take over the node's data. If it fits only after memory is divided differently, needs has
+		// each company's requirement, and NEEDS records those in the directory.
 		needs, err := ring.CheckRemoval(d, id, running, admin.Usage(companies))
 		if needs != nil {
 			err = directory.Change(ctx, message.NEEDS, needs)
@@ -445,7 +448,7 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	}
 
 	if !n.Gone && !n.Leaving {
-		if err := directory.Dismiss(ctx, id); err != nil {
+		if err := directory.Dismiss(ctx, id); err != nil { // marks it as leaving, so that the cluster moves its data away
 			return fmt.Errorf("remove node %s: %w", id, err)
 		}
 	}
@@ -470,7 +473,7 @@ func (l *Launcher) memoryOfNewNode(ctx context.Context, directory Registry) uint
 func (l *Launcher) running(ctx context.Context, d *message.Directory) func(message.NodeID) bool {
 	runs := map[message.NodeID]bool{}
 	states := l.States()
-	if len(d.Present()) > len(states) {
+	if len(d.Present()) > len(states) { // the directory has more nodes than this launcher
 		for _, n := range l.health(ctx).Nodes {
 			runs[n.ID] = n.Answers
 		}
@@ -496,7 +499,7 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 	r := &removal{state: message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving", id)}}
 	if d != nil {
 		current := ring.Removal(d, id)
-		r.state.Of = current.Of
+		r.state.Of = current.Of // the total number of companies to move
 		r.state.Note = current.Note
 	}
 	l.leaving[id] = r
@@ -587,7 +590,7 @@ func (l *Launcher) finishRemoval(id message.NodeID) error {
 		l.mu.Unlock()
 		return nil // not started by this launcher
 	}
-	m.killing = true
+	m.killing = true // makes its exit an expected one
 	l.mu.Unlock()
 
 	l.agentStartMu.Lock()

@@ -48,7 +48,7 @@ type FaultPlanner func(q message.MonkeyRequest, round int, r health.Report) ([]P
 // the next. It runs on a single goroutine.
 type monkey struct {
 	l       *Launcher
-	witness Observer
+	witness Observer // a client of the cluster
 	request message.MonkeyRequest
 	stop    context.CancelFunc
 	done    chan struct{} // closed after the final healing and comparison
@@ -79,7 +79,7 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 		if k == nil || !k.report().Running {
 			return message.Monkey{}, message.Errorf(message.InvalidArgument, "the monkey is not running; run `monkey start` to start it")
 		}
-		k.stop()
+		k.stop() // it then heals its fault and compares the replicas
 		select {
 		case <-k.done:
 		case <-ctx.Done():
@@ -179,7 +179,7 @@ func withMonkeyDefaults(q message.MonkeyRequest) (message.MonkeyRequest, error) 
 	if _, err := milliseconds(q.ForMS); err != nil {
 		return q, err
 	}
-	if q.At != "" && q.At != message.MonkeyLeaders && q.At != message.MonkeyBackups {
+	if q.At != "" && q.At != message.MonkeyLeaders && q.At != message.MonkeyBackups { // the targets; backups are followers
 		return q, message.Errorf(message.InvalidArgument,
 			"invalid monkey target %s: expected %s or %s", message.Quote(q.At), message.MonkeyLeaders, message.MonkeyBackups)
 	}
@@ -236,9 +236,9 @@ func summary(status message.Monkey) string {
 	}
 
 	switch {
-	case status.Wrong != "":
+	case status.Wrong != "": // how replicas were found to differ
 		text += "; " + status.Wrong
-	case status.Verified > 0:
+	case status.Verified > 0: // the number of comparisons
 		text += "; all owners agree"
 	case !status.Running:
 		text += "; the owners could not be compared"
@@ -273,7 +273,7 @@ func (k *monkey) setActivity(activity string) {
 	k.update(func(status *message.Monkey) { status.Now = activity })
 }
 
-// run injects faults until ctx ends, and then compares the replicas.
+// run injects faults until ctx ends, and then compares the replicas. planned is the first round, which has the number 0.
 func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
 	defer close(k.done)
 	k.announce(fmt.Sprintf("the monkey started with seed %d", k.request.Seed))
@@ -312,7 +312,7 @@ func (k *monkey) runRound(ctx context.Context, planned []PlannedFault) {
 		k.runFault(ctx, p)
 		<-k.faultLock
 
-		k.countElections(k.l.stopping)
+		k.countElections(k.l.stopping) // even if the monkey was told to stop
 		faults := k.report().Faults
 		injected := faults > faultsBefore
 		if injected && faults%monkeyVerifyEvery == 0 && ctx.Err() == nil {
@@ -324,6 +324,7 @@ func (k *monkey) runRound(ctx context.Context, planned []PlannedFault) {
 
 // finish compares the replicas after the last fault is healed, and marks the monkey as stopped. The launcher may be closing.
 func (k *monkey) finish() {
+	// Unlike a plain timeout, this one starts again whenever a node reports progress in a long task.
 	ctx, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout)
 	defer cancel()
 
@@ -356,7 +357,7 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	if !ok {
 		return
 	}
-	// words is the fault as a shell command. The status counts a skipped fault in Passed.
+	// words is the fault as a shell command, and Links is the topology. The status counts a skipped fault in Passed.
 	words, victim, ok := p.choose(r, k.l.Directory().Links())
 	if !ok || !slices.Equal(states, k.l.fingerprint()) { // no safe target, or the cluster has changed since the status check
 		k.update(func(status *message.Monkey) { status.Passed++ })
@@ -381,7 +382,7 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 
 // awaitCaughtUp waits until every company has a leader and no replica is catching up, so that the cluster can tolerate losing a
 // node. It gives up after monkeyRecoveryTimeout without progress, and if yieldToUsers is set, when a user is waiting to inject a
-// fault. states is the launcher's fingerprint from just before r was taken.
+// fault. states summarizes the launcher's processes and faults (see fingerprint) just before the report r was taken.
 func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health.Report, states []string, ok bool) {
 	ctx, cancel := k.l.withStallTimeout(ctx, monkeyRecoveryTimeout)
 	defer cancel()
@@ -475,7 +476,8 @@ func (k *monkey) inject(
 		return heal, nil
 	}
 
-	_ = l.Return(ctx, victim, p.Duration+grace) // a user may already have brought it back
+	// Schedule the fallback for the kill or pause. An error means that a user has already brought the node back.
+	_ = l.Return(ctx, victim, p.Duration+grace)
 	run := l.runOf(victim)
 	k.record(p, words, began)
 	return func(ctx context.Context) { k.bringBack(ctx, p, victim, run) }, nil
@@ -553,7 +555,8 @@ func (k *monkey) countElections(ctx context.Context) {
 // verify compares the replicas of all companies, and stops the monkey if they differ. While a replica is missing, it retries
 // if again returns true.
 func (k *monkey) verify(ctx context.Context, again func() bool) {
-	ctx = wait.WithStepTimeout(ctx, monkeyCleanupTimeout) // the comparison reads all data
+	// The comparison reads all data, so the timeout applies to each of its steps, and not to the whole.
+	ctx = wait.WithStepTimeout(ctx, monkeyCleanupTimeout)
 	for {
 		const allCompanies = true // the company argument is then ignored
 		all, err := k.witness.Verify(ctx, 0, allCompanies)

@@ -16,7 +16,7 @@ type PlannedFault struct {
 	After    time.Duration // the delay from the start of the previous fault
 	Duration time.Duration
 	Kind     string            // kill, pause, partition, oneway, slow, drop, disk-slow
-	At       string            // message.MonkeyLeaders or MonkeyBackups; empty: any node
+	At       string            // message.MonkeyLeaders, or MonkeyBackups for followers; empty: any node
 	Company  message.CompanyID // the company whose leader or follower is targeted, if possible
 	Pick     int               // selects among equivalent targets
 	All      bool              // oneway: drop the node's messages to all other nodes, not just to one
@@ -32,7 +32,7 @@ func (p PlannedFault) removesNode() bool {
 func downNodes(r health.Report) []message.NodeID {
 	all := slices.Clone(r.Registers.Down)
 	for _, c := range r.Companies {
-		all = slices.Concat(all, c.Missing, c.Broken, c.CutOff)
+		all = slices.Concat(all, c.Missing, c.Broken, c.CutOff) // the owners that are unavailable, for three kinds of reasons
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
@@ -42,7 +42,7 @@ func downNodes(r health.Report) []message.NodeID {
 func faultTolerance(r health.Report) int {
 	smallestGroup := min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas))
 	minority := (smallestGroup - 1) / 2
-	if r.Cluster.Signed {
+	if r.Cluster.Signed { // signed registers tolerate Byzantine replicas, and so need more than a majority
 		return min(minority, signed.MaxFaulty(r.Cluster.RegisterReplicas))
 	}
 	return minority
@@ -117,7 +117,7 @@ func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words strin
 		}
 
 		for _, words := range p.commands(n, r, edges) {
-			if stopsProcess || r.CutCosts(words) == "" { // the network fault leaves every company a majority
+			if stopsProcess || r.CutCosts(words) == "" { // CutCosts is "" if the network fault leaves every company a majority
 				return words, n, true
 			}
 		}

@@ -70,6 +70,7 @@ func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, 
 		p.mu.Unlock()
 	}()
 
+	// In the protocol, a forwarded request is called an order.
 	select {
 	case p.events <- Event{Event: Forwarded, Order: &PipeMessage{Number: number, Message: b}}:
 	case <-ctx.Done():
@@ -91,7 +92,8 @@ func noReplyError(ctx context.Context) error {
 	}
 }
 
-// handlePipeRequest handles a request that a node has forwarded, and sends the reply to that node.
+// handlePipeRequest is the launcher's end of a Pipe. It handles a request that a node has forwarded, and sends the reply to the same
+// run of that node.
 func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64, e *PipeMessage) {
 	m, err := message.Decode(e.Message)
 	if err != nil {
@@ -102,7 +104,7 @@ func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64
 		b, err := reply.Append(nil)
 		if err != nil {
 			failure := m.Answer(message.Internal, "cannot encode the launcher's reply: "+err.Error())
-			b, _ = fromLauncher(failure).Append(nil)
+			b, _ = fromLauncher(failure).Append(nil) // a plain error always encodes
 		}
 		line := message.JSON(NodeInput{Answer: &PipeMessage{Number: e.Number, Message: b}})
 		a.send(agentRequest{Do: opAnswer, Node: id, Run: run, Line: string(line)})

@@ -32,7 +32,7 @@ func Listen(o client.Options, tokens [][]byte) (*Port, error) {
 		Self:     client.LauncherID,
 		Listener: listener,
 		TLS:      o.LauncherTLS(),
-		Guard:    auth.NewGuard(tokens),
+		Guard:    auth.NewGuard(tokens), // checks the clients' tokens, if there are any
 		Realm:    transport.LauncherRealm,
 		Handle:   p.handle,
 	})
@@ -50,7 +50,7 @@ func (p *Port) handle(_ context.Context, _ transport.Peer, m *message.Message, r
 		reply(fromLauncher(m.Answer(message.Unavailable, "the cluster is still starting; try again")))
 		return
 	}
-	l.handleRequest(m, message.NoNode, reply)
+	l.handleRequest(m, message.NoNode, reply) // NoNode: no node has forwarded it
 }
 
 // Address returns the address that the port listens on.

@@ -26,14 +26,14 @@ type powerVictim struct {
 // paused node is resumed first, because only its process knows what is unsynced. FailPower refuses the last running node.
 func (l *Launcher) FailPower(ctx context.Context, id message.NodeID, machine bool) error {
 	if machine {
-		return l.withMachine(ctx, id, "KILL", l.failNodePower)
+		return l.withMachine(ctx, id, "KILL", l.failNodePower) // calls failNodePower, and then kills the node's mapd
 	}
 	return l.failNodePower(ctx, id)
 }
 
 // failNodePower is FailPower for the node's own process.
 func (l *Launcher) failNodePower(ctx context.Context, id message.NodeID) error {
-	release := l.preemptMonkey(ctx)
+	release := l.preemptMonkey(ctx) // the chaos monkey heals its own fault first, and injects none until release
 	defer release()
 
 	l.mu.Lock()
@@ -131,7 +131,7 @@ func (l *Launcher) cutPower(v powerVictim) error {
 
 	l.mu.Lock()
 	if v.run == v.victimRun {
-		v.powerFailed = true
+		v.powerFailed = true // for the event log
 	}
 	a := l.agents[v.host]
 	if a != nil && !v.listening { // a node that is not listening yet has opened no file, so an ordinary kill has the same effect
@@ -140,6 +140,7 @@ func (l *Launcher) cutPower(v powerVictim) error {
 	l.mu.Unlock()
 
 	if a != nil { // otherwise the host agent has just exited, and the node with it
+		// On this line, the node drops its unsynced data and kills itself. opAnswer sends any line that must not be replaced.
 		line := message.JSON(NodeInput{PowerFails: true})
 		a.send(agentRequest{Do: opAnswer, Node: v.id, Run: v.victimRun, Line: string(line)})
 		a.send(agentRequest{Do: opSignal, Node: v.id, Run: v.victimRun, Signal: "CONT"}) // in case it is paused
@@ -159,7 +160,7 @@ func (l *Launcher) cutPower(v powerVictim) error {
 		return message.Errorf(message.Timeout, "node %s did not drop its unsynced data within %v, so it is being killed with SIGKILL instead", v.id, powerFailTimeout)
 	case waitErr != nil:
 		return waitErr
-	case v.failure != nil:
+	case v.failure != nil: // the node has reported an error
 		return fmt.Errorf("node %s exited with an error during the power failure: %w", v.id, v.failure)
 	}
 	return nil

@@ -10,7 +10,8 @@ import (
 // task makes progress.
 const progressLinger = 3 * time.Second
 
-// currentWork describes the node's long-running task, such as loading a snapshot, or returns "". Launcher.mu is held.
+// currentWork describes the node's long-running task, such as loading a snapshot, or returns "". m.work and m.advanced are the text
+// and the time of its last Advanced event. Launcher.mu is held.
 func (m *member) currentWork() string {
 	if m.state == Dead || time.Since(m.advanced) >= progressLinger {
 		return ""

@@ -46,7 +46,7 @@ type NodeConfig struct {
 	PublicURLs []string            `json:"public_urls,omitempty"` // addresses at which a reverse proxy serves the cluster
 }
 
-// The kinds of Event.
+// The kinds of Event. A comment names the fields that the event sets.
 const (
 	Listening = "listening" // both ports are open: Address and HTTP
 	Ready     = "ready"     // the node has caught up with its companies
@@ -70,7 +70,7 @@ type Event struct {
 // Err returns the error of a Failed event.
 func (e *Event) Err() error {
 	code, ok := message.ParseCode(e.Code)
-	if !ok || code == message.Done {
+	if !ok || code == message.Done { // a failure must not look like a success
 		code = message.Internal
 	}
 	return &message.Error{Code: code, Text: e.Message}

@@ -13,5 +13,5 @@ func RemoteCommand(shell, host, binary string) ([]string, error) {
 		return nil, message.Errorf(message.InvalidArgument, "%v", err)
 	}
 	binary, err := remotePath(binary)
-	return append(strings.Fields(shell), Login(host), binary), err
+	return append(strings.Fields(shell), Login(host), binary), err // Login gives the host in the form that ssh expects
 }

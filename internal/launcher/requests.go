@@ -125,11 +125,12 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 		reply(fromLauncher(m.Answer(message.Unsupported, "the launcher does not support "+m.Op.String())))
 		return
 	}
-	if m.Value > uint64(message.MaxNodes) {
+	if m.Value > uint64(message.MaxNodes) { // MaxNodes itself is allowed, because it stands for all nodes
 		reply(fromLauncher(m.Answer(message.NoSuchNode, "no such node; run `nodes` to list the nodes")))
 		return
 	}
 
+	// Take a slot, or refuse. Requests for the event log (CHRONICLE) may wait for long, so they have their own slots.
 	slots := l.requests.slots
 	if m.Op == message.CHRONICLE {
 		slots = l.requests.readerSlots
@@ -167,7 +168,7 @@ func (l *Launcher) execute(
 	do := func() *message.Message {
 		ctx, cancel := l.withStallTimeout(l.stopping, requestTimeout)
 		defer cancel()
-		if l.deferSelfStop(m, via, handler) {
+		if l.deferSelfStop(m, via, handler) { // it would kill or pause the node that must deliver the reply, so reply first
 			return fromLauncher(m.Answer(message.Done, ""))
 		}
 		v, err := handler(ctx, l, m)
@@ -232,7 +233,7 @@ func (l *Launcher) stopForwarder(n *member, m *message.Message, handler requestH
 
 	l.mu.Lock()
 	n.selfStopping = false
-	after := n.returnDelay // set by Return if a client scheduled the node's return in the meantime
+	after := n.returnDelay // set by Return if a client has asked meanwhile to revive or resume the node after a delay
 	l.mu.Unlock()
 	if err == nil && after > 0 {
 		err = l.Return(l.stopping, n.id, after)
@@ -289,7 +290,7 @@ func handleRevive(ctx context.Context, l *Launcher, m *message.Message) (any, er
 		return nil, l.Return(ctx, id, after)
 	}
 	wipe := m.Size == message.ReviveWipe
-	return nil, l.Revive(ctx, id, wipe, func(string) {})
+	return nil, l.Revive(ctx, id, wipe, func(string) {}) // progress is not reported
 }
 
 func handlePause(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
@@ -360,7 +361,7 @@ func handleNodeAdd(ctx context.Context, l *Launcher, m *message.Message) (any, e
 }
 
 func handleNodeRemove(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-	polling := m.Size == message.RemovePoll
+	polling := m.Size == message.RemovePoll // the client is asking about a removal that it has already begun
 	return l.Remove(ctx, message.NodeID(m.Value), polling)
 }
 
@@ -377,7 +378,8 @@ func handleCorrupt(ctx context.Context, l *Launcher, m *message.Message) (any, e
 	return l.Corrupt(ctx, message.NodeID(m.Value), q.Seed)
 }
 
-// die handles a DIE request. m.Value is the node or AllNodes, and m.Size holds the flags DieMachine and DiePower.
+// die handles a DIE request. m.Value is the node or AllNodes. m.Size holds the flags DieMachine, which kills the node's mapd too,
+// and DiePower, which simulates a power failure.
 func (l *Launcher) die(ctx context.Context, m *message.Message) error {
 	id := message.NodeID(m.Value)
 	machine := m.Size&message.DieMachine != 0
@@ -387,7 +389,7 @@ func (l *Launcher) die(ctx context.Context, m *message.Message) error {
 		if err != nil {
 			return err
 		}
-		off, err := milliseconds(q.AfterMS)
+		off, err := milliseconds(q.AfterMS) // how long the power stays off
 		if err != nil {
 			return err
 		}

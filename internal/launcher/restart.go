@@ -27,7 +27,7 @@ func (l *Launcher) supervise() {
 	for {
 		l.mu.Lock()
 		next, notices := l.startDueRestarts()
-		changed := l.changed
+		changed := l.changed // closed at the next change of a node's state
 		l.mu.Unlock()
 		for _, text := range notices {
 			l.cfg.Notice(text)
@@ -85,7 +85,7 @@ func (m *member) planRestart() string {
 		return fmt.Sprintf("node %s will not be restarted: %s", m.id, m.reason)
 	}
 
-	r.delay = restartBackoff.Next(r.delay)
+	r.delay = restartBackoff.Next(r.delay) // markDead has reset the delay if the last run was stable
 	r.due = time.Now().Add(r.delay)
 	return fmt.Sprintf("restarting node %s in %v", m.id, r.delay)
 }
@@ -97,14 +97,14 @@ func (l *Launcher) restart(m *member) {
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		l.cfg.Notice(fmt.Sprintf("node %s was restarted and has caught up", m.id))
-	case l.stopping.Err() == nil && code != message.AlreadyAlive:
+	case l.stopping.Err() == nil && code != message.AlreadyAlive: // AlreadyAlive: a user has revived it
 		l.cfg.Notice(fmt.Sprintf("cannot restart node %s: %v", m.id, err))
 	}
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m.restarts.reviving = false
-	l.wake()
+	l.wake() // so that supervise plans another restart if the node is dead again
 }
 
 // cancelRestart makes a crashed node stay dead, and reports whether a restart was planned. l.mu is held.

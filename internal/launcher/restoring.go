@@ -17,7 +17,8 @@ func (l *Launcher) Restored() error {
 }
 
 // moveUnfinished moves aside the node directories of an unfinished restore. It does not delete them, because a client may have
-// written to those nodes. The new names do not begin with "node-", so a salvage does not mix them with the new cluster.
+// written to those nodes. The new names do not begin with "node-", so `dmalloc snap salvage`, which recovers data from node
+// directories, does not mix them with the new cluster.
 func moveUnfinished(root string) error {
 	for _, id := range storedNodes(root) {
 		name := "node-" + id.String()

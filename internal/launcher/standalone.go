@@ -28,8 +28,8 @@ func (c Config) NewSettings() (message.Settings, error) {
 // Resume returns the settings of an existing cluster, with the changes that c asks for. It refuses to change a setting
 // that was fixed when the cluster was created. format is the cluster's current data format.
 func (c Config) Resume(s message.Settings, format int) (message.Settings, error) {
-	c.applyMutable(&s)
-	if format < message.RunsFormat && s.Runs != 0 {
+	c.applyMutable(&s)                              // the settings that may change at each start
+	if format < message.RunsFormat && s.Runs != 0 { // Runs is the preallocation of small blocks
 		return s, message.Errorf(message.InvalidArgument, "the cluster has data format %d, which does not support --runs; omit the option, or run `upgrade` first", format)
 	}
 	c.Nodes = 0 // skip the check of the number of nodes, which needs the launcher's state
@@ -38,6 +38,7 @@ func (c Config) Resume(s message.Settings, format int) (message.Settings, error)
 
 // IgnoredReplicas returns a warning if c asks for other numbers of replicas than the running cluster has, and otherwise "".
 func (c Config) IgnoredReplicas(d *message.Directory) string {
+	// The directory has the current numbers if they were changed since creation, and otherwise 0.
 	owners := cmp.Or(d.Replicas, d.Settings.Replicas)
 	registers := cmp.Or(d.RegisterReplicas, d.Registers.Replicas)
 	ownersMatch := c.Replicas == 0 || c.Replicas == owners
@@ -75,7 +76,7 @@ func Origin(dir string) (settings message.Settings, hosts []string, ok bool, err
 
 // IsLauncherDirectory reports whether dir is the data directory of a whole cluster, as opposed to that of one node.
 func IsLauncherDirectory(dir string) bool {
-	all, _ := readCopies(dir)
-	agentLocks, _ := filepath.Glob(filepath.Join(dir, "warden-*.lock"))
+	all, _ := readCopies(dir)                                           // the copies of cluster.json in node directories under dir
+	agentLocks, _ := filepath.Glob(filepath.Join(dir, "warden-*.lock")) // the lock files of host agents
 	return len(all) > 0 || len(agentLocks) > 0
 }

@@ -37,7 +37,7 @@ type clusterState struct {
 	Formed       bool     `json:"formed"`
 	Incarnations []uint64 `json:"incarnations"` // of the original nodes, by ID
 
-	// Lost lists the nodes whose new incarnation the directory may not have recorded yet.
+	// Lost lists the nodes whose wipe has begun, and whose new incarnation the directory may not have recorded yet.
 	Lost []message.NodeID `json:"lost,omitempty"`
 
 	// Added lists the nodes that were added after creation, in order. Settings.Nodes, Hosts and Incarnations always cover just
@@ -54,7 +54,7 @@ type clusterState struct {
 type addedNode struct {
 	ID          message.NodeID `json:"id"` // message.NoNode until the directory has assigned one
 	Host        string         `json:"host"`
-	Key         uint64         `json:"key"` // lets the directory recognize a retried admission
+	Key         uint64         `json:"key"` // lets the directory recognize a retry of the admission, the request for an ID
 	Incarnation uint64         `json:"incarnation"`
 	Formed      bool           `json:"formed"` // it has been ready once, and must have files from now on
 }
@@ -220,7 +220,8 @@ func (s *store) holder() string {
 	return strconv.Itoa(pid)
 }
 
-// read loads cluster.json, or its newest copy if it is missing or corrupt. It returns nil if the directory is unused.
+// read loads cluster.json or, if that is missing or corrupt, the newest of its copies in the nodes' directories. It returns nil if
+// the directory is unused.
 func (s *store) read() (*clusterState, error) {
 	path := filepath.Join(s.dir, clusterFile)
 	b, err := os.ReadFile(path)
@@ -284,7 +285,7 @@ func corruptFileError(path string, err error) error {
 // checkEmpty returns an error unless a directory without cluster.json is free for a new cluster. Lock files, logs and empty node
 // directories are allowed.
 func (s *store) checkEmpty() error {
-	names, err := dataFiles(s.dir)
+	names, err := dataFiles(s.dir) // omits what file systems create by themselves, such as lost+found
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", s.dir, err)
 	}
@@ -315,6 +316,7 @@ func (s *store) checkEmpty() error {
 // isHousekeepingFile reports whether an entry of a data directory is a lock, a log or a temporary file, and so holds no data.
 func isHousekeepingFile(name string) bool {
 	isAgentLock := strings.HasPrefix(name, "warden-") && strings.HasSuffix(name, ".lock")
+	// background.Owns recognizes the files of a launcher that runs in the background, such as its log.
 	return name == lockFile || background.Owns(name) || name == clusterFile+".tmp" || isAgentLock
 }
 

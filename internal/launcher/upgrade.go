@@ -9,7 +9,7 @@ import (
 // binaries refuse the cluster before its log contains anything that they do not understand. An interrupted upgrade can be
 // retried.
 func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
-	directory, err := l.registry()
+	directory, err := l.registry() // a client of the directory
 	if err != nil {
 		return 0, err
 	}
@@ -19,7 +19,7 @@ func (l *Launcher) Upgrade(ctx context.Context) (format int, err error) {
 	if err := l.storeFormat(DataVersion); err != nil {
 		return 0, err
 	}
-	format, err = directory.Raise(ctx)
+	format, err = directory.Raise(ctx) // switches the running cluster to the new format
 	if err != nil {
 		return 0, fmt.Errorf("upgrade the data format: %w", err)
 	}

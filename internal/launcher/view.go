@@ -11,10 +11,10 @@ import (
 // Directory returns the cluster's initial directory, updated with the current nodes and addresses. That is enough for a client to
 // reach the nodes, which have the current directory. It has no information on nodes that this launcher did not start.
 func (l *Launcher) Directory() *message.Directory {
-	d := ring.Plan(l.Settings(), l.Hosts())
+	d := ring.Plan(l.Settings(), l.Hosts()) // the initial directory, which has only the founders
 	known := map[message.NodeID]bool{}
 	for _, s := range l.States() {
-		for int(s.ID) >= len(d.Nodes) {
+		for int(s.ID) >= len(d.Nodes) { // the list is indexed by ID, so extend it for an added node
 			d.Nodes = append(d.Nodes, message.Node{ID: message.NodeID(len(d.Nodes))})
 		}
 		n := d.Node(s.ID)

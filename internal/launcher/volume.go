@@ -80,7 +80,7 @@ func moveAside(dir, base string) (to string, err error) {
 	}
 
 	// dir is a mount point.
-	to = unusedName(filepath.Join(dir, filepath.Base(dir)))
+	to = unusedName(filepath.Join(dir, filepath.Base(dir))) // such as node-3/node-3.lost-1, which isForeign recognizes
 	names, err := dataFiles(dir)
 	if err != nil {
 		return to, err

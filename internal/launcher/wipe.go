@@ -43,8 +43,8 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	ctx, cancel := context.WithTimeout(ctx, wipeElectionWait)
 	defer cancel()
 	for {
-		owners := l.cfg.LeaderlessOwners(ctx)
-		if len(owners) == 0 { // the directory has a leader, or its state is unknown
+		owners := l.cfg.LeaderlessOwners(ctx) // the directory's owners, if they have no leader
+		if len(owners) == 0 {                 // the directory has a leader, or its state is unknown
 			break
 		}
 		if err := l.checkMajority(id, owners); err != nil {
@@ -66,7 +66,7 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 
 // verifySnapshots has the running nodes read their snapshots, so that the cluster's health counts only intact copies.
 func (l *Launcher) verifySnapshots(ctx context.Context) error {
-	if l.cfg.Witness == nil || l.cfg.Witness() == nil {
+	if l.cfg.Witness == nil || l.cfg.Witness() == nil { // Witness returns the launcher's client of the cluster, if it has one
 		return nil
 	}
 	return l.cfg.Witness().VerifySnapshots(ctx, message.AllSnapshots)
@@ -85,7 +85,7 @@ func (l *Launcher) awaitCopies(ctx context.Context, id message.NodeID, progress 
 	isSilent := func(n health.Node) bool { return n.ID == id && n.State == "silent" }
 	for {
 		r := l.health(ctx)
-		if text := r.Copying(id); text != "" {
+		if text := r.Copying(id); text != "" { // describes what the node is still fetching
 			progress(text)
 		} else if !slices.ContainsFunc(r.Nodes, isSilent) { // a node that does not answer may still be copying
 			return ctx.Err()
@@ -107,7 +107,7 @@ func (l *Launcher) checkMajority(id message.NodeID, owners []message.NodeID) err
 		if !slices.Contains(owners, m.id) {
 			continue
 		}
-		wiped := m.id == id || slices.Contains(l.state.Lost, m.id)
+		wiped := m.id == id || slices.Contains(l.state.Lost, m.id) // Lost has the nodes whose earlier wipe is unfinished
 		corrupt := m.state == Dead && message.CodeOf(m.failure) == message.Corrupt
 		switch {
 		case wiped || corrupt:

@@ -22,7 +22,7 @@ func CheckZone(name string) error {
 // zoneOf returns the zone that the hostfile gives a host, or "".
 func (c Config) zoneOf(host string) string {
 	for _, h := range c.Hosts {
-		if h.Zone != "" && machineKey(h.Name) == machineKey(host) {
+		if h.Zone != "" && machineKey(h.Name) == machineKey(host) { // the same machine, perhaps under another name
 			return h.Zone
 		}
 	}
