@@ -81,7 +81,7 @@ func (s backState) each(f func(pageState) pageState) backState {
 	return backState{parts: [2]pageState{f(s.parts[0]), f(s.parts[1])}, holder: s.holder}
 }
 
-// logged returns the state in which the log has one of the given values, and nothing is pending.
+// logged returns the state in which the Raft log has one of the given values, and nothing is pending.
 func logged(values ...uint64) backState {
 	return backState{parts: [2]pageState{{base: values}, {base: values}}}
 }
@@ -123,11 +123,11 @@ func (s backState) String() string {
 
 // backStep is the step function of backModel. It returns the state after a call, and whether the call's result is possible.
 func backStep(s backState, o Op) (next backState, ok bool) {
-	if o.Code != message.Done {
+	if o.Code != message.Done { // a live allocation must not refuse a call
 		return s, false
 	}
 
-	holderHasPending := s.pending() && s.holder == o.Holder
+	holderHasPending := s.pending() && s.holder == o.Holder // the call's own node has unflushed writes
 	switch o.Do {
 	case Loss:
 		if holderHasPending {
@@ -166,9 +166,9 @@ func backStep(s backState, o Op) (next backState, ok bool) {
 
 // read applies a Read, which may have seen a different value in each page. o.Got is the value in the first page.
 func (s backState) read(o Op) (next backState, ok bool) {
-	tail := o.Got
+	tail := o.Got // the value in the second page
 	if o.Torn != "" {
-		if !o.Split {
+		if !o.Split { // Split means torn exactly at the page boundary, which a loss can explain
 			return s, false
 		}
 		tail = o.Tail
@@ -181,7 +181,7 @@ func (s backState) read(o Op) (next backState, ok bool) {
 
 // readModifyWrite applies a Swap or an Add. These go through the log after all absorbed writes, and never span pages.
 func (s backState) readModifyWrite(o Op) (next backState, ok bool) {
-	now := s.parts[0].visible()
+	now := s.parts[0].visible() // the values that the cell may hold; an answered call narrows them down to one
 	switch {
 	case o.Do == Add && o.Unknown:
 		sums := make([]uint64, len(now))
@@ -196,13 +196,13 @@ func (s backState) readModifyWrite(o Op) (next backState, ok bool) {
 		if i < 0 {
 			return s, true // the swap failed or never arrived
 		}
-		values := slices.Clone(now)
+		values := slices.Clone(now) // only the expected value is replaced; with any other, the swap has failed
 		values[i] = o.Arg
 		slices.Sort(values)
 		return logged(values...), true
 	case o.Do == Swap && o.Swapped:
 		return logged(o.Arg), slices.Contains(now, o.Old)
-	case o.Do == Swap:
+	case o.Do == Swap: // it has failed
 		return logged(o.Got), o.Got != o.Old && slices.Contains(now, o.Got)
 	}
 	return s, false

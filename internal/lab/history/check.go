@@ -50,7 +50,7 @@ type Finding struct {
 	Text  string `json:"text"`
 	Ops   []Op   `json:"-"` // the shortest counterexample that was found, if calls show the violation
 	At    int64  `json:"-"` // from CheckObject: the stamp until which the history could be explained
-	space Space
+	space Space  // of the key, which selects the model for shrinking and for pictures
 
 	Requests []string `json:"requests,omitempty"` // the HTTP requests that led to it, with their replies
 }
@@ -81,16 +81,18 @@ type Evidence struct {
 }
 
 const (
-	maxFindings = 20 // findings that are listed; further ones are only counted
-	maxShrunk   = 3  // findings whose counterexamples are shrunk, smallest history first
-	shrinkTime  = 500 * time.Millisecond
+	maxFindings = 20                     // findings that are listed; further ones are only counted
+	maxShrunk   = 3                      // findings whose counterexamples are shrunk, smallest history first
+	shrinkTime  = 500 * time.Millisecond // for one search while shrinking or drawing
 )
 
 // Check checks a run within a time limit. Keys for which no time remains are reported as Undecided.
 func Check(e Evidence, limit time.Duration) []Finding {
 	deadline := time.Now().Add(limit)
-	keys, parts := split(e.Ops)
-	e.addLosses(keys, parts)
+	keys, parts := split(e.Ops) // parts has the calls of each key
+	e.addLosses(keys, parts)    // inserts a Loss wherever a node was allowed to lose absorbed writes
+
+	// Run the checks that need no search: of the whole run, the allocation table, registers' tags and leases' tokens.
 	found := slices.Concat(checkWholeRun(&e), checkTables(&e), tags(e.Ops), tokens(e.Grants))
 
 	// Check each key in two ways. The search for a legal order (judge) gives the verdict. findSimpleViolation misses some
@@ -121,7 +123,7 @@ func Check(e Evidence, limit time.Duration) []Finding {
 		}
 	}
 
-	// Shrink the shortest counterexamples, and list them first.
+	// Shrink the shortest counterexamples, and list them first. Shrinking may exceed the time limit by half.
 	byLength := func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) }
 	slices.SortStableFunc(illegal, byLength)
 	for i := range illegal[:min(len(illegal), maxShrunk)] {
@@ -136,7 +138,7 @@ func Check(e Evidence, limit time.Duration) []Finding {
 func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult, shown []Op, why string) {
 	parts := [][]Op{ops}
 	if s == Table {
-		parts = pieces(ops)
+		parts = pieces(ops) // shorter histories that are all legal if and only if the whole is
 	}
 
 	verdict = porcupine.Ok

@@ -25,6 +25,8 @@ func Compact(ops []Op, before int64) (settled, kept []Op) {
 	var start int  // the index at which the current piece begins
 	var busy int64 // the latest return so far
 	var cut int64  // the return of the call at which the history was last divided
+
+	// Find the cuts. Each replaces its call by an equivalent write, which begins the next piece.
 	for i, o := range ended {
 		afterPrevious := busy < o.Call
 		beforeNext := o.Return < before && (i+1 == len(ended) || o.Return < ended[i+1].Call)
@@ -47,7 +49,7 @@ func Compact(ops []Op, before int64) (settled, kept []Op) {
 		overlaps := func(k Op) bool { return o.Call < k.Return && k.Call < last }
 		return last < cut && !slices.ContainsFunc(kept, overlaps)
 	})
-	return until(ops, cut), slices.Concat(kept, ended[start:], unanswered)
+	return until(ops, cut), slices.Concat(kept, ended[start:], unanswered) // until gives the history as it was known at the cut
 }
 
 // asWrite returns a write that leaves the same content as call o, and reports whether o alone determines that content. expiring

@@ -19,6 +19,10 @@
 //     memory, or all mallocs.
 //   - The holder is the node that has a lease. It absorbs a write if it acknowledges it from its cache, and flushes the write
 //     when it stores it in the company's Raft log ("the log").
+//   - In an Op, Do is the kind of call, Arg the value that it writes or adds, Old the value that a swap expects, and Got the
+//     value that it found. Call and Return are its stamps, and Return is Forever if it was never answered. Code is Done unless
+//     the call was refused. Torn is set if it found bytes that nobody wrote. Back is set under write-back, and Holder is then
+//     the node through which the call was made. A Peek is a read of freed memory.
 //
 // Recording (record.go)
 //

@@ -80,7 +80,7 @@ type Op struct {
 
 	Via string // how the call was made; shown in its line if not empty
 
-	// The next fields are for CheckObject.
+	// The next fields are for CheckObject, which checks objects that can expire, be saved in a snapshot, and be restored.
 
 	// Expires has the earliest and latest stamp at which the written value expires; zero for never. An Add sets the expiry only in
 	// an empty cell.
@@ -145,7 +145,7 @@ func (o Op) group() string {
 	if o.Mapped {
 		return groupMapped
 	}
-	if c, ok := o.Addr.Company(); ok && o.Do != Malloc {
+	if c, ok := o.Addr.Company(); ok && o.Do != Malloc { // a malloc may use any company
 		return "company " + c.String()
 	}
 	return groupMalloc

@@ -24,7 +24,7 @@ func CheckCell(ops []Op, limit time.Duration) porcupine.CheckResult {
 // counterexample if there is one.
 func Linearizable(ops []Op, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
-	keys, parts := split(ops)
+	keys, parts := split(ops) // parts has the calls of each key
 	for _, k := range keys {
 		sortByCall(parts[k])
 		timeLeft := max(time.Until(deadline), time.Millisecond)
@@ -42,7 +42,7 @@ func Linearizable(ops []Op, limit time.Duration) error {
 
 // ParseGot sets the result of a read from a value that was stored in decimal. An empty text means that nothing was written.
 func (o *Op) ParseGot(text string) {
-	o.Got, _ = strconv.ParseUint(text, 10, 64)
+	o.Got, _ = strconv.ParseUint(text, 10, 64) // invalid text is detected below
 	if text == "" {
 		return
 	}

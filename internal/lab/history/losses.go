@@ -84,7 +84,7 @@ func (l *Losses) of(k Key, ops []Op) (out []Op) {
 
 	// addPossible adds a Loss that need not happen. Several windows can have the same cause, and then they extend one Loss.
 	addPossible := func(w Window, write Op, from, to int64) {
-		from = min(from, to-1)
+		from = min(from, to-1) // an operation must begin before it returns
 		i := slices.IndexFunc(out, func(x Op) bool { return !x.Sure && x.Holder == w.Node && x.Call == from })
 		if i < 0 {
 			out = append(out, newLoss(w, write, from, to))
@@ -94,12 +94,12 @@ func (l *Losses) of(k Key, ops []Op) (out []Op) {
 	}
 
 	// For each cause of each window, add a possible Loss for the writes that were unflushed at the time. It lasts until the next
-	// call that proves a flush. If the cause is the end of the process, repeat for the writes after that call.
+	// call that proves a flush (see provesFlush). If the cause is the end of the process, repeat for the writes after that call.
 	leases := l.leasesOf(k, ops)
 	for _, w := range l.Windows {
 		for _, r := range l.reasons(leases, w, ops) {
 			for at := r.from; ; {
-				open := unflushed(ops, w, at)
+				open := unflushed(ops, w, at) // the writes that may be only in the node's cache
 				if len(open) == 0 {
 					break
 				}
@@ -132,7 +132,7 @@ func (o Op) mayBeAbsorbed() bool {
 	return o.Do == Write && (o.Absorbed || o.Unknown)
 }
 
-// lossClient is the client number of Loss operations.
+// lossClient is the client number of Loss operations. No real client has so high a number.
 const lossClient = 1 << 30
 
 // unflushed returns the writes that the window's node may have absorbed and not flushed at a given time: those since the last call
@@ -146,7 +146,7 @@ func unflushed(ops []Op, w Window, at int64) (open []Op) {
 	}
 
 	for _, o := range ops {
-		inPeriod := o.Call < w.To && o.Return >= lastFlush
+		inPeriod := o.Call < w.To && o.Return >= lastFlush // between that flush and the end of the window
 		if o.Holder == w.Node && o.mayBeAbsorbed() && inPeriod {
 			open = append(open, o)
 		}
@@ -208,6 +208,7 @@ func (l *Losses) reasons(leases []Grant, w Window, ops []Op) (out []reason) {
 		out = append(out, reason{from: w.From, death: true})
 	}
 
+	// A lease is a cause if it may have expired within the window or shortly before it, and the node has written under it.
 	for _, g := range leases {
 		expiry := g.earliestExpiry()
 		nearWindow := expiry <= w.To && expiry >= w.From-int64(slowestFlush)
@@ -259,7 +260,7 @@ func (g Grant) earliestExpiry() int64 {
 // lease, or a change that went through the log.
 func (o Op) provesFlush(n message.NodeID) bool {
 	switch {
-	case o.Unknown || o.Do == Loss || o.Do == Peek:
+	case o.Unknown || o.Do == Loss || o.Do == Peek: // no reply, no real call, or no access to this allocation
 		return false
 	case o.Holder != n:
 		return o.Do != Sync // a sync by another node flushes only that node's cache
@@ -302,7 +303,7 @@ func (e *Evidence) Absorbed() *Absorbed {
 
 // countKey adds the writes of one key, whose calls must be sorted by Call, to the counts.
 func (a *Absorbed) countKey(ops []Op) {
-	lost := map[int]bool{}
+	lost := map[int]bool{} // by index in ops, so that a write that several losses explain counts once
 	for _, l := range ops {
 		if l.Do != Loss {
 			continue
@@ -338,6 +339,7 @@ func missing(ops []Op, loss Op) (lost []int) {
 
 		if writtenAt, known := written(ops, read.Got); known {
 			for i, o := range ops {
+				// The write came after the one that the read returned, and before the read and the end of the loss.
 				skipped := o.Call > writtenAt && o.Return < min(read.Call, loss.Return)
 				if o.Absorbed && o.Holder == loss.Holder && skipped {
 					lost = append(lost, i)

@@ -40,7 +40,7 @@ func cellStep(s uint64, o Op) (next uint64, ok bool) {
 	case Write:
 		return o.Arg, true
 	case Add:
-		return s + o.Arg, o.Unknown || o.Got == s
+		return s + o.Arg, o.Unknown || o.Got == s // an unanswered call has no result to check
 	case Swap:
 		switch {
 		case o.Unknown && s == o.Old:
@@ -50,7 +50,7 @@ func cellStep(s uint64, o Op) (next uint64, ok bool) {
 		case s == o.Old:
 			return o.Arg, o.Swapped
 		}
-		return s, !o.Swapped && o.Got == s
+		return s, !o.Swapped && o.Got == s // the swap must have failed, and have reported the current value
 	}
 	return s, false
 }
@@ -138,7 +138,7 @@ func split(ops []Op) (keys []Key, parts map[Key][]Op) {
 	group := tableGroups(ops)
 	for _, o := range ops {
 		if o.Do == Peek {
-			continue // checked by reused
+			continue // a read of freed memory belongs to no key; the function reused checks it
 		}
 		if o.Key.Space == Table {
 			o.Key.ID = group(o.Addr)
@@ -163,6 +163,7 @@ func tableGroups(ops []Op) func(message.Addr) uint64 {
 	}
 	slices.SortFunc(all, func(a, b Extent) int { return cmp.Compare(a.Addr, b.Addr) })
 
+	// Merge overlapping extents into ranges, and keep the first address of each.
 	var begins []message.Addr
 	end := message.Addr(0)
 	for _, e := range all {

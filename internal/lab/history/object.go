@@ -14,7 +14,7 @@ import (
 // This file checks the objects of package workload, such as a table key or a lock. Unlike a plain cell, an object's value can
 // expire, be saved in a snapshot, be restored, or become arbitrary after a loss. So one call can lead to several states. The
 // specification is objectState.apply, and orderSearch (orders.go) searches for a legal order. The value 0 means that the object
-// is empty. The comments on Op explain the flags Blind, Optional, Raced and Before.
+// is empty. A call is Blind if its reply does not show the object's value, and Optional if it may never take effect.
 
 // shownCalls is how many calls the finding about an object lists.
 const shownCalls = 20
@@ -31,7 +31,7 @@ type objectState struct {
 	now      content
 	saved    map[uint64]content // by snapshot number; states share the map, so it is copied before a change
 	restored int64              // the Call stamp of the last Restore, for Op.Before
-	refused  int64              // the latest Call stamp of a refused call that is marked Raced
+	refused  int64              // the latest Call stamp of a refused call that is marked Raced; see apply
 }
 
 // CheckObject checks the history of one object: a cell that starts at 0, whose values may expire, and that can be saved, restored
@@ -40,6 +40,7 @@ type objectState struct {
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
 	// Ruling out every order costs far more than finding one. So the first two attempts give up on a search that has made no
+	// A patience is a number of steps of the search, and 0 means no limit.
 	// progress for patience steps, and go straight on to admit optional calls. The last attempt has no such limit.
 	for _, patience := range []int{1 << 12, 1 << 18} {
 		search := &orderSearch{patience: patience}
@@ -61,7 +62,7 @@ func (s *orderSearch) check(name string, ops []Op) *Finding {
 	admitted := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Optional })
 	optional := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return !o.Optional })
 	for {
-		result, at := s.run(admitted, Forever)
+		result, at := s.run(admitted, Forever) // after a failure, at is the return of the first call that no order explains
 		if result == porcupine.Ok {
 			return nil
 		}
@@ -162,7 +163,8 @@ func until(ops []Op, end int64) (known []Op) {
 // apply is the sequential specification: it returns the states that a call can lead to if it takes effect, or none if its result
 // is impossible. expiring says whether any value in the history has an expiry time.
 func (s objectState) apply(o Op, expiring bool) (next []objectState) {
-	// Enforce the order that Op.Raced and Op.Before require.
+	// Enforce two constraints on the order. Raced marks a refused lock request and an optional earlier attempt of it, which have the
+	// same Call stamp; the attempt can take effect only after the refusal. Before names a restore that the call must precede.
 	if o.Raced && !o.Optional {
 		s.refused = max(s.refused, o.Call)
 	}
@@ -173,7 +175,7 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 	}
 
 	switch o.Do {
-	case Save, Restore:
+	case Save, Restore: // both save the content as snapshot o.Old, and a Restore then loads snapshot o.Arg
 		c, ok := s.now.save(o, expiring)
 		if !ok {
 			return nil
@@ -181,16 +183,16 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 		if o.Do == Restore {
 			s.now = s.saved[o.Arg]
 			s.restored = o.Call
-			if o.Reissues && s.now.value != 0 {
+			if o.Reissues && s.now.value != 0 { // the cluster replaces the restored value, as it does with a lock's token
 				s.now = content{unknown: true}
 			}
 		}
-		if !o.Optional {
+		if !o.Optional { // an optional one is a repeat of a restore, which does not define the undo snapshot
 			saved := map[uint64]content{o.Old: c}
 			maps.Copy(saved, s.saved)
 			s.saved = saved
 		}
-	case Discard:
+	case Discard: // changes may have been lost
 		s.now = content{unknown: true}
 	default:
 		for _, c := range s.now.during(o, expiring) {
@@ -206,7 +208,7 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 // save returns the content that snapshot call o stores, and whether the value that o reports is possible. A snapshot may hold a
 // value that should have expired.
 func (c content) save(o Op, expiring bool) (saved content, ok bool) {
-	if o.Unknown {
+	if o.Unknown { // for a snapshot, this means that it may hold anything
 		c = content{unknown: true}
 		o.Unknown = false
 	}
@@ -269,6 +271,7 @@ func (c content) step(o Op) (next content, ok bool) {
 	next = c
 	next.value, ok = cellStep(c.value, o)
 
+	// A successful swap sets the expiry, and so does an addition that creates the object. Other calls keep it.
 	replaced := o.Do == Swap && c.value == o.Old
 	created := o.Do == Add && c.value == 0
 	if replaced || created {

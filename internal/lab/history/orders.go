@@ -22,9 +22,9 @@ const (
 
 // prefix is the outcome of a legal order of the first calls to an object. The calls are numbered in the order of their returns.
 type prefix struct {
-	objectState
-	due  int   // the first call that has not taken effect; all earlier ones have, or never will
-	open []int // the calls that began before call due returned, and have not taken effect; ascending, so due is the first
+	objectState       // the content (now), the snapshots (saved), and two stamps that constrain the order (restored, refused)
+	due         int   // the first call that has not taken effect; all earlier ones have, or never will
+	open        []int // the calls that began before call due returned, and have not taken effect; ascending, so due is the first
 }
 
 // prefixKey groups the prefixes that push must compare. One prefix can cover another only if their keys are equal.
@@ -67,6 +67,8 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	s.class = classify(ops)
 	s.restores = nil
 	s.stack = nil
+
+	// Index the calls: by the first outstanding return at which they have begun, and the restores.
 	for i, o := range ops {
 		first := sort.Search(i, func(j int) bool { return ops[j].Return >= o.Call })
 		s.begin[first] = append(s.begin[first], i)
@@ -76,7 +78,7 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	}
 
 	s.push(prefix{open: s.begin[0]})
-	progress := s.steps // the step count when at last advanced
+	progress := s.steps // the step count when the result at last grew
 	for visited := 0; len(s.stack) > 0; visited++ {
 		p := s.stack[len(s.stack)-1]
 		if p.due == len(ops) || ops[p.due].Return > end {
@@ -108,7 +110,7 @@ func classify(ops []Op) []int {
 	for i, o := range ops {
 		class[i] = i + 1
 		switch {
-		case o.Do == Write && o.Arg == 0 && !o.Raced:
+		case o.Do == Write && o.Arg == 0 && !o.Raced: // clear the fields that may differ, to use the call as a map key
 			o.Call = 0
 			o.Return = 0
 			o.Via = ""
@@ -131,7 +133,7 @@ func (s *orderSearch) extend(p prefix) {
 	for i, n := range p.open {
 		passive := s.passive != nil && s.passive(s.ops[n])
 		if passive && slices.ContainsFunc(s.apply(p.objectState, s.ops[n]), unchanged) {
-			s.push(prefix{p.objectState, p.due, slices.Concat(p.open[:i], p.open[i+1:])})
+			s.push(prefix{p.objectState, p.due, slices.Concat(p.open[:i], p.open[i+1:])}) // p without the open call i
 			return
 		}
 	}
@@ -197,7 +199,7 @@ func (s *orderSearch) covers(p, q prefix) bool {
 	}
 
 	// They must agree on every snapshot that is still to be restored.
-	differs := func(n int) bool {
+	differs := func(n int) bool { // a restore's Arg is the number of its snapshot
 		return n >= p.due && p.saved[s.ops[n].Arg] != q.saved[s.ops[n].Arg]
 	}
 	return !slices.ContainsFunc(s.restores, differs)

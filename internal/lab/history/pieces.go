@@ -18,6 +18,7 @@ const maxUndivided = 64
 // allocations that do not overlap are independent.
 func pieces(ops []Op) [][]Op {
 	var out [][]Op
+	// settled ends the unanswered frees that must have happened, neighbours divides by address, and halves divides in time.
 	for _, part := range neighbours(settled(ops)) {
 		out = append(out, halves(part)...)
 	}
@@ -30,7 +31,7 @@ func halves(ops []Op) [][]Op {
 		return [][]Op{ops}
 	}
 	for _, at := range cuts(ops) {
-		live, sure := liveAfter(ops[:at])
+		live, sure := liveAfter(ops[:at]) // the mallocs of the allocations that exist at the cut
 		// The live mallocs are checked in both parts, so a cut with many of them gains little.
 		if !sure || len(live) > at/2 {
 			continue
@@ -98,7 +99,7 @@ func liveAfter(ops []Op) (live []Op, sure bool) {
 	for _, p := range places {
 		switch {
 		case p.count == 1 && !p.clear:
-			return nil, false
+			return nil, false // it is unknown which of the concurrent mallocs is the live one
 		case p.count == 1:
 			live = append(live, p.last)
 		case p.count != 0:
@@ -109,10 +110,10 @@ func liveAfter(ops []Op) (live []Op, sure bool) {
 	return live, true
 }
 
-// neighbours groups the calls by the ranges of tableGroups, and keeps their order.
+// neighbours groups the calls by address range, such that no allocation spans two ranges. It keeps their order.
 func neighbours(ops []Op) [][]Op {
 	group := tableGroups(ops)
-	at := map[uint64]int{}
+	at := map[uint64]int{} // by range, its index in out
 	var out [][]Op
 	for _, o := range ops {
 		g := group(o.Addr)
@@ -134,7 +135,7 @@ func settled(ops []Op) []Op {
 		if u.Do != Free || !u.Unknown {
 			continue
 		}
-		if here == nil {
+		if here == nil { // the first unanswered free; most histories have none, and need neither the copy nor the index
 			out = slices.Clone(ops)
 			here = map[message.Addr][]int{}
 			for j, o := range ops {
@@ -191,6 +192,7 @@ func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
 			}
 		}
 
+		// The malloc must overlap even the smallest allocation, because it is unknown which one this free has ended.
 		if alone && mallocs > frees && over.Addr < from+message.Addr(smallest) {
 			return over.Return, true
 		}

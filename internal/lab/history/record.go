@@ -18,7 +18,7 @@ type Recorder struct {
 	last     atomic.Int64 // the latest stamp
 	clients  atomic.Int64 // client numbers used so far
 	kept     atomic.Int64 // calls that counted against maxCalls
-	healed   atomic.Int64 // the stamp of Heal; 0 before it
+	healed   atomic.Int64 // the stamp of Heal, which marks the end of all faults; 0 before it
 	seen     sync.Map     // the groups (see Op.group) in which a call has succeeded since Heal
 	maxCalls int64
 
@@ -79,17 +79,17 @@ func (r *Recorder) Mallocs() (acked map[Extent]bool, lost []uint64) {
 type Log struct {
 	r         *Recorder
 	client    int
-	numbers   uint32 // values handed out so far
-	ops       []Op
-	tries     []try
+	numbers   uint32   // values handed out so far
+	ops       []Op     // the calls that join the history
+	tries     []try    // all calls that End has seen, whatever their outcome
 	defects   []string // calls that were answered with an internal error
 	lost      []uint64 // sizes of mallocs with unknown outcome
-	refused   int
-	unread    int  // reads without an answer
-	unlimited bool // exempt from the recorder's limit
+	refused   int      // calls that certainly had no effect
+	unread    int      // reads without an answer
+	unlimited bool     // exempt from the recorder's limit
 
-	grants   []Grant
-	Released int // leases that the client gave back
+	grants   []Grant // leases that the client was granted
+	Released int     // leases that the client gave back
 }
 
 // try is the part of a call that matters for availability.
@@ -162,7 +162,7 @@ func (l *Log) End(o Op, err error) Outcome {
 	available := out == Answered || message.CodeOf(err) == message.OutOfMemory // a full heap is not an outage
 	l.tries = append(l.tries, try{group: o.group(), call: o.Call, end: end, ok: available})
 	if out == Answered && l.r.healed.Load() > 0 {
-		l.r.seen.LoadOrStore(o.group(), true)
+		l.r.seen.LoadOrStore(o.group(), true) // for Recovered
 	}
 
 	switch out {
@@ -195,7 +195,7 @@ func (l *Log) unknown(o Op) {
 		// Its address is unknown, so it constrains nothing. The final table shows whether it happened.
 		l.lost = append(l.lost, o.Size)
 	default:
-		o.forgetResult()
+		o.forgetResult() // marks it as unknown, and as never returning
 		o.Code = message.Done
 		o.Client = int(l.r.clients.Add(1)) - 1 // a client with a pending call makes no others (HISTORY2)
 		l.ops = append(l.ops, o)
@@ -263,7 +263,7 @@ func (r *Recorder) History() History {
 	h.Tries = len(tries)
 	h.Longest, h.Where = longestGap(steady)
 	if at := r.healed.Load(); at > 0 {
-		h.Back, h.Never = back(tries, at)
+		h.Back, h.Never = back(tries, at) // here, "back" means back in service, and has nothing to do with write-back
 	}
 	return h
 }

@@ -18,7 +18,7 @@ func resolve(ops []Op) []Op {
 	if slices.ContainsFunc(ops, func(o Op) bool { return o.Do == Add }) {
 		spare = 1<<valueSpare - 1
 	}
-	if !sumsFit(ops) || !distinct(ops, spare) {
+	if !sumsFit(ops) || !distinct(ops, spare) { // sumsFit: all additions together stay within the spare bits
 		return ops
 	}
 
@@ -32,7 +32,7 @@ func resolve(ops []Op) []Op {
 		o := &out[i]
 		at, observed := first[o.Arg]
 		switch {
-		case o.Do != Write && o.Do != Swap:
+		case o.Do != Write && o.Do != Swap: // it stores no value
 		case !observed && o.Unknown:
 			o.Do = Lease // no real Lease has an unknown outcome, so this marks the call for the deletion below
 		case !observed:
@@ -60,6 +60,7 @@ func firstObservations(ops []Op, spare uint64) map[uint64]int64 {
 		return true
 	}
 
+	// A read, an addition and a failed swap report the value that they found. A successful swap has found the one it expected.
 	for _, o := range ops {
 		switch {
 		case o.Unknown:

@@ -14,14 +14,14 @@ import (
 // in a long period. orderSearch does finish, because it treats losses as optional calls. But orderSearch knows only objects with
 // a numeric value. So checkLosses numbers each backState that it meets, and passes that number as the object's value.
 func (s *orderSearch) checkLosses(ops []Op) (verdict porcupine.CheckResult, why string) {
-	ops = slices.Clone(resolve(ops))
+	ops = slices.Clone(resolve(ops)) // resolve removes or completes most writes with an unknown outcome
 	for i, o := range ops {
 		ops[i].Optional = optional(o)
 	}
 
-	states := []backState{logged(0)}
-	numbers := map[string]uint64{logged(0).key(): 0} // indexes into states, by key
-	s.passive = func(o Op) bool { return !o.Changes() && o.Do != Loss }
+	states := []backState{logged(0)}                                    // at first the Raft log has 0, and nothing is cached
+	numbers := map[string]uint64{logged(0).key(): 0}                    // indexes into states, by key
+	s.passive = func(o Op) bool { return !o.Changes() && o.Do != Loss } // the search applies such a call as early as it can
 	s.apply = func(from objectState, o Op) []objectState {
 		next, ok := backStep(states[from.now.value], o)
 		if !ok {
@@ -36,7 +36,7 @@ func (s *orderSearch) checkLosses(ops []Op) (verdict porcupine.CheckResult, why 
 	}
 
 	verdict, at := s.run(ops, Forever)
-	if verdict == porcupine.Unknown && !s.late() {
+	if verdict == porcupine.Unknown && !s.late() { // it has reached the limit on its work, and not its deadline
 		why = fmt.Sprintf("at %s, too many orders were possible", seconds(at))
 	}
 	return verdict, why

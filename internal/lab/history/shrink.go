@@ -12,12 +12,12 @@ import (
 )
 
 // Shrink shortens an illegal history of one key, to make a counterexample that a person can read. It finds the shortest illegal
-// prefix, and then removes units of calls (see units) for as long as the rest stays illegal: first many at a time, then fewer
-// (HISTORY5). At the deadline it returns what it has.
+// prefix, and then removes units for as long as the rest stays illegal: first many at a time, then fewer. A unit is a set of
+// calls whose removal cannot make a legal history illegal (HISTORY5). At the deadline, Shrink returns what it has.
 func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 	illegal := func(ops []Op) bool {
 		if !time.Now().Before(deadline) {
-			return false
+			return false // so nothing more is removed
 		}
 		verdict, _ := judgeOne(s, ops, shrinkTime)
 		return verdict == porcupine.Illegal
@@ -150,6 +150,9 @@ func valueUnits(ops []Op) [][]int {
 		parent[v] = root(p)
 		return parent[v]
 	}
+
+	// A swap links the value that it expects to the one that it writes. A read that is split at a page boundary links the values
+	// of its two pages.
 	for _, o := range ops {
 		switch {
 		case o.Do == Swap && (o.Swapped || o.Unknown):
@@ -159,6 +162,7 @@ func valueUnits(ops []Op) [][]int {
 		}
 	}
 
+	// Assign each call to the set of the value that it wrote, or else of the one that it found.
 	sets := map[uint64][]int{}
 	for i, o := range ops {
 		unansweredAdd := o.Do == Add && o.Unknown
@@ -178,7 +182,7 @@ func valueUnits(ops []Op) [][]int {
 // allocationUnits groups the calls by allocation. A free with an unknown outcome may have ended a later allocation at the same address,
 // so all allocations at that address form one unit.
 func allocationUnits(ops []Op) [][]int {
-	joined := map[message.Addr]bool{}
+	joined := map[message.Addr]bool{} // the addresses that have a call with an unknown outcome
 	for _, o := range ops {
 		joined[o.Addr] = joined[o.Addr] || o.Unknown
 	}
@@ -187,7 +191,7 @@ func allocationUnits(ops []Op) [][]int {
 	for i, o := range ops {
 		e := Extent{o.Addr, o.Size}
 		if joined[o.Addr] {
-			e.Size = 0
+			e.Size = 0 // gives all calls to the address the same key
 		}
 		lives[e] = append(lives[e], i)
 	}

@@ -9,9 +9,10 @@ import (
 	"dmalloc/message"
 )
 
-// checkTables compares the cluster's allocation table with the clients' calls.
+// checkTables compares the cluster's allocation table with the clients' calls. The table was read three times: when the run
+// began (e.Before), when the clients had stopped (e.After), and after the run had freed all its blocks (e.End).
 func checkTables(e *Evidence) []Finding {
-	if !e.Tables {
+	if !e.Tables { // one of the readings has failed
 		return nil
 	}
 
@@ -58,7 +59,8 @@ func overlaps(table []message.Allocation) []Finding {
 	return out
 }
 
-// holdings derives from the replies which allocations must exist, which may exist, and which were freed.
+// holdings derives from the replies which allocations must exist, which may exist because their free was not answered, and which
+// were freed. The first two maps have the malloc of each, and the third has its free.
 func holdings(ops []Op) (must, may, freed map[Extent]Op) {
 	must = map[Extent]Op{}
 	may = map[Extent]Op{}
@@ -126,6 +128,7 @@ func unaccounted(e *Evidence, before map[message.Addr]bool) []Finding {
 		}
 	}
 
+	// What remains in must is not in the table.
 	gone := slices.Collect(maps.Values(must))
 	sortByCall(gone)
 	for _, m := range gone {

@@ -43,7 +43,7 @@ func tags(ops []Op) []Finding {
 		}
 
 		tag := tagged{o.Key, o.Tag}
-		value := valued{o.Key, o.carried()}
+		value := valued{o.Key, o.carried()} // the value that o wrote or read
 		sameTag, tagSeen := byTag[tag]
 		sameValue, valueSeen := byValue[value]
 		switch {

@@ -24,6 +24,7 @@ func findSimpleViolation(k Key, ops []Op) *Finding {
 		return checkLifetimes(ops, finding)
 	}
 
+	// Syncs and leases have no value to check. Any other call must have succeeded, and have found a value that a client can write.
 	ops = slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Do == Sync || o.Do == Lease })
 	sortByCall(ops)
 	for _, o := range ops {
@@ -31,7 +32,7 @@ func findSimpleViolation(k Key, ops []Op) *Finding {
 			return finding(Lost, "%s, although no client had freed it", o)
 		}
 		// A loss of cached writes can leave a different value in each page of a cell. Any other torn value is a violation.
-		if o.Torn != "" && !(o.Split && lossy(ops)) {
+		if o.Torn != "" && !(o.Split && lossy(ops)) { // lossy: the history has a Loss
 			return finding(Invented, "%s, which no client wrote", o)
 		}
 	}
@@ -50,8 +51,8 @@ type findingFunc func(check, format string, args ...any) *Finding
 
 // checkValues checks a key that is changed only by writes and swaps, with unique values (HISTORY4).
 func checkValues(ops []Op, finding findingFunc) *Finding {
-	writes := map[uint64]Op{}
-	var acked []Op
+	writes := map[uint64]Op{} // by value, the call that wrote it or may have
+	var acked []Op            // those that were acknowledged
 	for _, o := range ops {
 		if o.mayStoreArg() {
 			writes[o.Arg] = o
@@ -81,7 +82,7 @@ func checkValues(ops []Op, finding findingFunc) *Finding {
 				newest = &acked[0]
 			}
 		}
-		if newest != nil && (!written || w.Return < newest.Call) {
+		if newest != nil && (!written || w.Return < newest.Call) { // !written: the read has returned the initial 0
 			return lostOrStale(ops, o, *newest, finding)
 		}
 	}
@@ -112,6 +113,7 @@ func checkSum(ops []Op, finding findingFunc) *Finding {
 		}
 	}
 
+	// Go through the calls in the order in which they began. minSum grows by each addition that has returned by then.
 	adds = byReturn(adds)
 	for _, o := range ops {
 		if o.Unknown {
@@ -160,7 +162,7 @@ func checkLifetimes(ops []Op, finding findingFunc) *Finding {
 
 	// Compare each allocation with those that begin near enough before it to reach it.
 	slices.SortFunc(lives, func(a, b life) int { return cmp.Compare(a.Addr, b.Addr) })
-	var longest uint64
+	var longest uint64 // the largest size among lives[:i]
 	for i, b := range lives {
 		for j := i - 1; j >= 0 && lives[j].Addr+message.Addr(longest) > b.Addr; j-- {
 			a := lives[j]
@@ -187,7 +189,7 @@ func checkWholeRun(e *Evidence) []Finding {
 		out = append(out, Finding{Check: Defect, Text: d})
 	}
 
-	if e.Full {
+	if e.Full { // the recorder has reached its limit
 		text := fmt.Sprintf("only %d calls could be recorded; use a shorter drill or fewer clients", len(e.Ops))
 		out = append(out, Finding{Check: Idle, Text: text})
 	}

@@ -11,7 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the scenarios (see scenario.go) that allocate and free memory.
+// This file has the scenarios (see scenario.go) that allocate and free memory. s.step sends a request, and checks that it
+// succeeds or has one of the listed codes. Once a scenario has ended (s.over), a step does nothing and returns an empty response.
+// s.id is a name that only this scenario uses, and s.linger sleeps for up to a second.
 
 // block is an allocation that a scenario has made, and the content that it should have.
 type block struct {
@@ -40,7 +42,7 @@ func (s *scenario) fill(b block) {
 // free frees a block, using each of three APIs in turn. It does so even if the scenario has ended, unless a rollback may already
 // have freed the block.
 func (s *scenario) free(b block) {
-	if b.address == 0 {
+	if b.address == 0 { // the block was never allocated
 		return
 	}
 
@@ -51,8 +53,8 @@ func (s *scenario) free(b block) {
 		newHTTP("POST /v1/batch/free").withBody(`{"frees":[{"address":"%s"}]}`, b.address),
 		newHTTP("POST /v1/transactions").withBody(`{"do":[{"free":{"address":"%s"}}]}`, b.address),
 	}
-	// In older formats, a transaction cannot free every block of a preallocated run, so omit that
-	// way.
+	// Settings.Runs enables runs: batches of small blocks that are allocated in advance. In older formats, a transaction cannot
+	// free every block of a run, so omit that way.
 	if s.settings.Runs > 0 && s.clusterFormat.Load() < message.RunTransactionsFormat {
 		ways = ways[:2]
 	}
@@ -86,7 +88,7 @@ func labels(s *scenario) {
 	at := []int{s.rng.IntN(60), s.rng.IntN(60)}
 	x := s.step(newHTTP("POST /v1/transactions").withBody(`{"do":[{"malloc":{"size":64,"as":"x"}},{"malloc":{"size":64,"as":"y"}},`+
 		`{"write":{"address":"x+%d","value":"text"}},{"write":{"address":"y+%d","value":"text"}}]}`, at[0], at[1]))
-	for i, e := range x.Done[:min(len(at), len(x.Done))] {
+	for i, e := range x.Done[:min(len(at), len(x.Done))] { // the results of the two mallocs, if the step has succeeded
 		b := block{e.Address, make([]byte, 64)}
 		copy(b.content[at[i]:], "text")
 		s.expectBody(b.read(), string(b.content))
@@ -114,7 +116,7 @@ func preallocated(s *scenario) {
 			s.expect(message.CodeOf(err) != message.NotAllocated, "a snapshot lacks the block at %s", b.address)
 		}
 	}
-	s.maySnapshot(allocate, checkSnapshot)
+	s.maySnapshot(allocate, checkSnapshot) // always allocates, and sometimes does so just before a snapshot freezes the companies
 	s.fillAndFree(all...)
 }
 
@@ -124,7 +126,7 @@ func preallocated(s *scenario) {
 func slowBlocks(s *scenario) {
 	ctx, cancel := context.WithTimeout(s.serving, rand.N(longestPause))
 	defer cancel()
-	size := 1001 + s.frees.Add(1)%1000*2
+	size := 1001 + s.frees.Add(1)%1000*2 // an odd number that differs from call to call; s.frees serves only as a counter
 	_ = s.slow.Atomically(ctx, func(tx *client.Tx) error {
 		_, err := tx.Malloc(size)
 		return cmp.Or(err, io.EOF) // any error aborts the transaction
@@ -148,6 +150,8 @@ func slowBlocks(s *scenario) {
 
 // repeatedMalloc repeats an allocation with an idempotency key many times, so that some attempt meets an outage of its company.
 func repeatedMalloc(s *scenario) {
+	// The request is in no history (unrecorded), so its cell only gives it a name in findings. As a step, it gets an idempotency
+	// key if the cluster's format has them.
 	q := &request{
 		name:       "malloc",
 		cells:      []*cell{{kind: keyCell, name: s.id}},
@@ -165,7 +169,7 @@ func repeatedMalloc(s *scenario) {
 	first, err := s.send(q, by, s.rng)
 	for i := 0; i < 8 && err == nil && by.key != ""; i++ {
 		s.linger()
-		s.repeat(q, by, s.since, first, s.rng)
+		s.repeat(q, by, s.since, first, s.rng) // reports a finding unless it gets the same address again
 	}
 	s.free(block{address: message.Addr(first.values[0])})
 }
@@ -221,7 +225,7 @@ func snapshots(s *scenario) {
 	}
 	path := "/v1/snapshots/" + id
 	defer s.discard("%s", path)
-	s.expectListed("/v1/snapshots", 1)
+	s.expectListed("/v1/snapshots", 1) // the listing has s.id once, as the snapshot's note
 
 	x := s.step(newHTTP("GET %s/memory/%s?size=%d", path, b.address, len(b.content)), message.Done, message.Missing)
 	s.expect(x.Error != nil || string(x.body) == string(b.content), "snapshot %.8s has %.40q instead of %.40q", id, x.body, b.content)

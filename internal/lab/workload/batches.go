@@ -26,7 +26,7 @@ func readBatch(r *run, c *cell, rng *rand.Rand) *request {
 		reads := jsonList(q.cells, func(c *cell) string { return fmt.Sprintf(`{"address":"%s","size":8}`, c.words[0]) })
 		q.viaHTTP = newHTTP("POST /v1/batch/read").withBody(`{"reads":%s}`, reads)
 		q.viaGo = func(ctx context.Context, h *client.Heap) (a reply, err error) {
-			reads := ranges(q.cells, 0)
+			reads := ranges(q.cells, 0) // zeroed buffers, which ReadBatch fills
 			err = h.ReadBatch(ctx, reads)
 			for i, x := range reads {
 				a.values[i] = decodeWord(x.Data)
@@ -66,7 +66,7 @@ func getBatch(ctx context.Context, h *client.Heap, table string, cells []*cell) 
 	return a, err
 }
 
-// ranges returns the memory of cells that hold v.
+// ranges returns, for each cell, its address and the bytes that represent the value v.
 func ranges(cells []*cell, v uint64) []batches.Range {
 	return mapped(cells, func(c *cell) batches.Range { return batches.Range{Address: c.words[0], Data: c.bytes(v)} })
 }

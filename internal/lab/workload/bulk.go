@@ -41,11 +41,11 @@ type bulkState struct {
 func makeBulk(ctx context.Context, r *run) error {
 	err := makeTable(ctx, r.heaps[0], r.object, "text", "text")
 	for i, c := range r.addCells(bulkCell, "b", 12) {
-		c.size = 20
-		c.roams = true
+		c.size = 20    // keys
+		c.roams = true // its keys are in several companies
 		c.bulk.failed = map[uint64]bool{}
 		if err == nil && i%3 > 0 {
-			err = r.preset(ctx, importRows(r, c))
+			err = r.preset(ctx, importRows(r, c)) // performs the import, and records it in the history
 		}
 	}
 	return err
@@ -75,13 +75,13 @@ func (r *run) newestImport(c *cell, rows []row) reply {
 			newest = max(newest, v)
 		}
 	}
-	return numberOf(imports[newest], c.imported)
+	return numberOf(imports[newest], c.imported) // torn unless these are exactly the rows of that import
 }
 
 // readBulk lists a cell's keys. The answer is inconclusive if it overlaps a change, or follows one with an unknown outcome.
 func readBulk(r *run, c *cell, rng *rand.Rand) *request {
-	settled := c.bulk.settled
-	cut := rng.IntN(c.size) // where pagedRows splits the listing
+	settled := c.bulk.settled // if begun equals this after the read, no change was in progress or has begun meanwhile
+	cut := rng.IntN(c.size)   // where pagedRows splits the listing
 	ifSettled := func(a reply, complete bool) reply {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -97,15 +97,16 @@ func readBulk(r *run, c *cell, rng *rand.Rand) *request {
 
 	viaHTTP := newHTTP("GET /v1/tables/%s?values=true&prefix=%s", r.object, c.name).withParser(func(x *response) reply {
 		a := r.newestImport(c, plainRows(x.Keys...))
-		return ifSettled(a, x.Next == "")
+		return ifSettled(a, x.Next == "") // Next is set if the listing has more pages
 	})
 	viaGo := func(ctx context.Context, h *client.Heap) (reply, error) {
-		a, err := scan(multistep.Begin(ctx), h) // it makes two listings, and a restore may come between them
+		// scan makes two listings, and a restore may come between them. With this context, the second one then fails.
+		a, err := scan(multistep.Begin(ctx), h)
 		return ifSettled(a, true), err
 	}
 	q := readRows(c, "scan in pages", viaHTTP, viaGo)
-	q.inSnapshot = scan
-	q.slow = false
+	q.inSnapshot = scan // a snapshot does not change, so its reader needs no ifSettled
+	q.slow = false      // unlike other reads of rows, it is not diverted to the slow client
 	return q
 }
 
@@ -131,7 +132,8 @@ func importRows(r *run, c *cell) *request {
 	}
 }
 
-// changeBulk reads a cell, and then fills or empties it.
+// changeBulk reads a cell, and then fills or empties it. It chooses the cell itself, uniformly, and needs one that no other
+// request is using.
 func changeBulk(r *run, _ *cell, rng *rand.Rand) *request {
 	c := r.cells[rng.IntN(len(r.cells))]
 	if c.open > 0 {
@@ -173,13 +175,15 @@ func (r *run) sendBulk(q *request, c *cell, rng *rand.Rand) {
 	if c.bulk.repeat != nil {
 		c.bulk.repeat(rng)
 	}
+
+	// Count a success, and prepare its repeat, which the next call sends.
 	c.bulk.repeat = nil
 	if err == nil {
 		r.count(q, by, a, 1)
 		r.tally(q.name, 1)
 	}
 	if err == nil && by.key != "" {
-		q.unrecorded = true
+		q.unrecorded = true // recordBulk has recorded it, and its repeat must add nothing to the history
 		c.bulk.repeat = func(rng *rand.Rand) { r.repeat(q, by, call, a, rng) }
 	}
 }
@@ -197,7 +201,7 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 		return
 	}
 
-	// If a restore has stopped the request, none of its steps may take effect after the restore.
+	// A request that a restore has stopped fails with TooOld. None of its steps may take effect after the restore.
 	stopped := code == message.TooOld && r.rolledBack(call)
 
 	// The first operation makes the cell's value unknown.

@@ -55,7 +55,7 @@ func lateAccess(s *scenario) {
 
 	var reference message.Reference // the result of the lookup, which the later access carries
 	s.throughGo(history.Read, "look up", func(ctx context.Context, h *client.Heap) error {
-		ctx = client.WithRestoreFence(ctx)
+		ctx = client.WithRestoreFence(ctx) // this context remembers its lookups of names, and byname.From returns them
 		a, err := h.Named(ctx, s.id)
 		reference, _ = byname.From(ctx).At(a)
 		return err
@@ -80,6 +80,7 @@ func lateAccess(s *scenario) {
 	checkable := reference.Tag != 0
 	if checkable {
 		s.throughGo(history.Write, "late access by name", func(ctx context.Context, h *client.Heap) error {
+			// Access a word within the block, with a context that has made the earlier lookup.
 			err := late(byname.Begin(ctx, reference), h, reference.Address+8)
 			refused = message.CodeOf(err) == message.NotAllocated
 			if refused {

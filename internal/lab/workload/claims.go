@@ -48,7 +48,8 @@ func textDeniesEffect(text string) bool {
 	return slices.ContainsFunc(claims, func(claim string) bool { return strings.Contains(text, claim) })
 }
 
-// codeDeniesEffect looks up the answer to "Was anything changed?" in docs/reference/errors.md.
+// codeDeniesEffect reports whether a code is documented to mean that nothing was changed. The field Done of its explanation is
+// the answer to "Was anything changed?" in docs/reference/errors.md.
 func codeDeniesEffect(code message.Code) bool {
 	answer := message.Explain(code).Done
 	return strings.HasPrefix(answer, "No.") || strings.HasPrefix(answer, "Not by this attempt.")
@@ -84,7 +85,7 @@ func (all attempts) deny(i int) bool {
 	return len(all) > 0
 }
 
-// denyAll is deny for all cells.
+// denyAll reports whether deny is true for every cell of q.
 func (all attempts) denyAll(q *request) bool {
 	for i := range q.cells {
 		if !all.deny(i) {
@@ -94,10 +95,10 @@ func (all attempts) denyAll(q *request) bool {
 	return true
 }
 
-// noteDenied remembers a call that claims to have had no effect. Set.mu is held.
+// noteDenied remembers a call whose error, claim, says that it has had no effect. checkCell uses such calls. Set.mu is held.
 func (c *cell) noteDenied(op history.Op, claim error) {
-	op.Via += fmt.Sprintf(": %q", claim)
-	c.denied = append(c.denied, optional(op))
+	op.Via += fmt.Sprintf(": %q", claim)      // Via is the call's description in findings
+	c.denied = append(c.denied, optional(op)) // optional: the checker may or may not let it take effect
 	if len(c.denied) > maxDenied {
 		c.denied = slices.Delete(c.denied, 0, 1)
 	}

@@ -12,7 +12,7 @@ import (
 
 // increment adds 1 to a key. The reply has the sum, so a lost or duplicated increment makes the history non-linearizable.
 func increment(r *run, c *cell, rng *rand.Rand) *request {
-	ttl := oneOf(rng, 0, randomTTL(rng))
+	ttl := oneOf(rng, 0, randomTTL(rng)) // 0 means none
 	// The history expects the value before the addition.
 	before := func(sum, version uint64) reply { return reply{values: [3]uint64{sum - 1}, version: version} }
 	return &request{
@@ -39,19 +39,22 @@ func incrementAll(r *run, c *cell, rng *rand.Rand) *request {
 	return r.transaction("increment in a transaction", cells, history.Op{Do: history.Add, Arg: 1, Blind: true}, t)
 }
 
+// putKeepingTTL replaces the value of a key, and keeps its deadline. The key must exist.
 func putKeepingTTL(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put that keeps the TTL", client.AnyVersion, client.KeepTTL)
 	q.op.Do = history.Update
-	q.refusals[message.Missing] = absent
+	q.refusals[message.Missing] = absent // this refusal shows that the key did not exist
 	return q
 }
 
+// expireKey gives an existing key a new TTL. For the history, a Renew keeps the value and replaces its deadline.
 func expireKey(r *run, c *cell, rng *rand.Rand) *request {
 	op := history.Op{Do: history.Renew, Blind: true}
 	change := client.TxChange{Kind: client.TxExpire, TTL: randomTTL(rng)}
 	return r.keyRequest("expire", c, op, change, client.AnyVersion)
 }
 
+// persistKey removes the TTL of an existing key.
 func persistKey(r *run, c *cell, _ *rand.Rand) *request {
 	op := history.Op{Do: history.Renew, Blind: true}
 	change := client.TxChange{Kind: client.TxPersist}

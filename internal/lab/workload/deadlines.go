@@ -16,7 +16,7 @@ func raceDeadline(r *run, c *cell, rng *rand.Rand) *request {
 	first := put(r, c, "put with a TTL", client.AnyVersion, ttl)
 	second := oneOf[builder](rng, putKey, putKey, putExpiring, expireKey, getKey)(r, c, rng)
 
-	// Send the changes without idempotency keys, because storing a key would delay them.
+	// Send the changes without idempotency keys or retries (once), because storing a key would delay them.
 	first.once = true
 	second.once = second.changes()
 
@@ -38,6 +38,7 @@ func raceDeadline(r *run, c *cell, rng *rand.Rand) *request {
 				r.tally("rewritten", 1)
 			}
 
+			// Read the key when the first deadline has passed. The history judges all answers, and the tallies are only statistics.
 			wait.Sleep(r.serving, ttl)
 			if a, _ := r.build(getKey, c, rng); a.code == message.Missing {
 				r.tally("expired", 1)
@@ -49,8 +50,9 @@ func raceDeadline(r *run, c *cell, rng *rand.Rand) *request {
 // unreadKey belongs to no cell and is never read, so only a leader's timer can remove it. The watchers must see its removal.
 const unreadKey = "unread"
 
+// putUnread puts unreadKey with a TTL.
 func putUnread(r *run, _ *cell, rng *rand.Rand) *request {
 	q := putExpiring(r, &cell{kind: keyCell, name: unreadKey}, rng)
-	q.noCell = true
+	q.noCell = true // keeps it out of the histories
 	return q
 }

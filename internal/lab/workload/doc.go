@@ -29,6 +29,13 @@
 //   - A window is the period of a fault or an operation that the user of the Set has announced. A rollback is a window in which
 //     the cluster returns to an earlier state, through a restore or a recovery.
 //   - A stamp is a time on the clock of the histories, in nanoseconds since Start. So rolledBack(0) asks about the whole run.
+//   - A reply a has the value of the request's i-th cell in a.values[i]. A cell's open counts its requests in progress, and its
+//     seen is what the latest reply has shown of it.
+//   - The Go clients: heaps are the two ordinary ones, slow and slower pause at their messages (slow.go), relayed reaches only
+//     one node, and producer belongs to one workload.
+//   - The contexts: loading ends when no new requests may start, and serving when everything must end.
+//   - A run's object is the name of its table or namespace. Set.value returns a number that was never written before.
+//   - Heap.Decided reads the current directory, with a linearizable read. A client.Past is a snapshot that is open for reading.
 //
 // A history.Op describes what a request does to a cell. Arg is the value that it writes or adds, Old is the value that a swap
 // expects, and Got is the value that it found. Blind means that the reply does not show the previous value. A cell that does not

@@ -32,8 +32,8 @@ func sum(entries []entry, rev uint64) reply {
 func makeDocuments(pager string) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
 		for i, c := range r.addCells(documentCell, "d", keysPerTable) {
-			c.live = pager == message.PagerLive
-			c.permanent = pager == "" && i%3 == 2
+			c.live = pager == message.PagerLive   // its changes are acknowledged before they are replicated
+			c.permanent = pager == "" && i%3 == 2 // no request removes it
 		}
 		_, err := r.heaps[0].MakeNamespace(ctx, r.object, message.Pager{Kind: pager})
 		return err
@@ -132,9 +132,9 @@ func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
 			_, err := h.EditDocument(ctx, r.path(c), edit, client.AnyVersion)
 			return answered(err), err
 		},
-		viaHTTP: newHTTP("PATCH /v1/documents/%s", r.path(c)).
-			withBody(`{%s"changes":[["+",0,{"n":%d}]]}`, field, v).
-			withParser(func(*response) reply { return answered(nil) }),
+		viaHTTP: newHTTP("PATCH /v1/documents/%s", r.path(c)). // the change ["+",0,BODY] inserts an entry at index 0
+									withBody(`{%s"changes":[["+",0,{"n":%d}]]}`, field, v).
+									withParser(func(*response) reply { return answered(nil) }),
 	}
 }
 
@@ -167,7 +167,7 @@ func servePager(r *run) {
 		config := client.PagerConfig{Write: accept, TTL: time.Second, Log: slog.New(slog.DiscardHandler)}
 		pager := h.NewPager(r.object, config)
 		r.servers.Go(func() {
-			for ok := true; ok; ok = wait.Sleep(r.serving, time.Second) {
+			for ok := true; ok; ok = wait.Sleep(r.serving, time.Second) { // start it again after an error, until the Set closes
 				if err := pager.Serve(r.serving); err != nil && message.CodeOf(err) != message.OutOfMemory {
 					r.addFinding(history.Defect, "the pager stopped: %v", err)
 				}

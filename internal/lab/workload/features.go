@@ -16,7 +16,7 @@ import (
 // feature describes a workload.
 type feature struct {
 	name   string
-	format int // the oldest cluster format that it runs on
+	format int // the oldest cluster format (the version of the cluster's data and protocol) that it runs on
 	// setUp creates the cells, and may be called again if it fails.
 	setUp func(context.Context, *run) error
 	// requests are drawn with equal probability, so a common one is listed twice.
@@ -75,7 +75,9 @@ func features() []feature {
 	return slices.Concat(cellFeatures(), scenarioFeatures())
 }
 
-// cellFeatures lists the workloads that are checked mainly through the histories of their cells.
+// cellFeatures lists the workloads that are checked mainly through the histories of their cells. Three functions combine
+// builders: race sends several changes at once, interleave sends other requests between the steps of a slow change, and
+// inTransaction makes a change within a transaction.
 func cellFeatures() []feature {
 	remove := onlyIf(removable, removeKey)
 	words := []builder{read, read, read, writeWord, onlyIf(isWord, swapWord), onlyIf(isWord, addToWord)}
@@ -279,7 +281,8 @@ func cellFeatures() []feature {
 	}
 }
 
-// scenarioFeatures lists the workloads that consist of scenarios, which check their own answers.
+// scenarioFeatures lists the workloads that consist of scenarios, which check their own answers. play makes a builder of a
+// scenario, modelOf makes one that runs the given steps in random order, and alone lets only one run at a time.
 func scenarioFeatures() []feature {
 	return []feature{
 		{
@@ -394,25 +397,25 @@ const (
 // cell is one object of a workload, with its history.
 type cell struct {
 	kind      kind
-	name      string // of the key, document, allocation or lock; for other kinds it only appears in findings
-	words     []message.Addr
-	register  uint64
-	size      int    // the number of its keys, or of the letters that follow its word
-	file      []byte // for a file, its only possible content; the key is the hash of that content
-	permanent bool   // no request removes it
-	live      bool   // its changes are acknowledged before they are replicated, so a leader's failure may lose them
-	dropped   bool   // its table is dropped now and then
-	roams     bool   // it depends on more than one company, so the recovery of any company may lose its changes
+	name      string         // of the key, document, allocation or lock; for other kinds it only appears in findings
+	words     []message.Addr // the addresses of its words; nil unless it is a wordCell or a groupCell
+	register  uint64         // the address of a registerCell
+	size      int            // the number of its keys, or of the letters that follow its word
+	file      []byte         // for a file, its only possible content; the key is the hash of that content
+	permanent bool           // no request removes it
+	live      bool           // its changes are acknowledged before they are replicated, so a leader's failure may lose them
+	dropped   bool           // its table is dropped now and then
+	roams     bool           // it depends on more than one company, so the recovery of any company may lose its changes
 
 	// Set.mu guards these.
-	ops    []history.Op
+	ops    []history.Op // its history
 	denied []history.Op // the latest calls that are not in ops because their errors said that nothing was changed
 	open   int          // requests in progress
 	seen   observation  // the latest observation, which conditional requests use as their condition
-	bulk   bulkState
-	tag    message.Tag // of an acknowledged write of a register
-	tagged int64       // when that write began
-	edits  []string    // the IDs of the acknowledged inserts into a permanent document
+	bulk   bulkState    // only for a bulkCell
+	tag    message.Tag  // the version of an acknowledged write of a register; later reads must not find a lower one
+	tagged int64        // when that write began
+	edits  []string     // the IDs of the acknowledged inserts into a permanent document
 }
 
 // observation is what a reply has shown of a cell.
@@ -455,5 +458,6 @@ func (r *run) storedIn(ctx context.Context, h *client.Heap, c *cell, company mes
 		home, err := h.TablePlace(ctx, r.object, c.name)
 		return home == company, err
 	}
+	// A recovery does not affect registers, and cells of the remaining kinds roam, except locks.
 	return c.kind == lockCell && company == lockCompany, nil
 }

@@ -48,6 +48,7 @@ func (s *Set) HurryAll() (end func()) {
 
 // hurry returns a hasty caller in place of by, unless the request needs an outcome and cannot be retried.
 func (r *run) hurry(q *request, by caller, rng *rand.Rand) caller {
+	// A hasty caller may never learn the outcome. That is acceptable if the history tolerates it and no script waits for it.
 	mayStayUnknown := q.abandonable() && !q.needsOutcome()
 	if !mayStayUnknown && !q.retriedBy(by) {
 		return by
@@ -57,7 +58,7 @@ func (r *run) hurry(q *request, by caller, rng *rand.Rand) caller {
 	overHTTP := by.heap == nil
 	if overHTTP && mayStayUnknown && rng.IntN(2) == 0 { // also cover HTTP requests without an idempotency key
 		by.key = ""
-		by.first = nil
+		by.first = nil // nor do its attempts report their age
 	}
 	if slices.Contains(r.heaps[:], by.heap) { // replace only an ordinary client; a special one was chosen on purpose
 		by.heap = oneOf(rng, by.heap, r.slow, r.relayed, r.relayed)
@@ -65,7 +66,8 @@ func (r *run) hurry(q *request, by caller, rng *rand.Rand) caller {
 	return by
 }
 
-// anew returns a patient caller whose request is not a retry of c's.
+// anew returns a patient caller whose request is not a retry of c's. It has the same client, but a new idempotency key, and the
+// age of its attempts (first) starts again.
 func (c caller) anew() caller {
 	fresh := caller{heap: c.heap}
 	if c.key != "" {
@@ -126,7 +128,7 @@ func (r *run) countGivenUp(ctx context.Context, q *request, by caller, err error
 	}
 }
 
-// dialRelayed connects the client whose requests the nodes relay. Without one, it uses a shared client.
+// dialRelayed connects the client whose requests the nodes relay. If the Config has none, it returns an ordinary client.
 func (s *Set) dialRelayed() *client.Heap {
 	if s.cfg.DialRelayed == nil {
 		return s.heaps[1]

@@ -41,6 +41,7 @@ type response struct {
 	etag   string
 	header http.Header
 
+	// The fields of the JSON body. Each route sets only a few of them.
 	Error         *wireError
 	Address       message.Addr
 	Old           number
@@ -58,7 +59,7 @@ type response struct {
 	Documents     []client.DocumentRow
 	Count         number
 	Removed       number
-	Results, Done []element
+	Results, Done []element // of a batch, and of a transaction
 }
 
 // element is the result of one part of a batch or a transaction.
@@ -129,7 +130,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 
 	// The header Idempotency-Age tells the node how long ago the first attempt began.
 	age := ""
-	if a := by.attempt(); a.Timed {
+	if a := by.attempt(); a.Timed { // only some callers report the age
 		age = fmt.Sprintf("%.9f", a.Age.Seconds())
 	}
 
@@ -138,7 +139,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 		{"Idempotency-Key", by.key},
 		{"Idempotency-Age", age},
 		{"Heap-Generation", q.generation},
-		{"Cluster-Id", s.cluster},
+		{"Cluster-Id", s.cluster}, // the cluster that the request is meant for
 		{"Receipt", q.receipt},
 	}
 	for _, h := range headers {
@@ -168,6 +169,7 @@ func (s *Set) call(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 		return reply{}, message.Errorf(message.Unavailable, "%v", err)
 	}
 
+	// Decode the body if it is a JSON object. Other bodies, such as memory or an export, stay in x.body.
 	isJSON := bytes.HasPrefix(x.body, []byte(`{"`)) && json.Valid(x.body)
 	isImportResult := a.StatusCode == http.StatusOK && strings.Contains(q.route, "/import/") // its "keys" is a number, not a list
 	if isJSON && !isImportResult {
@@ -177,7 +179,7 @@ func (s *Set) call(ctx context.Context, q httpRequest, by caller, rng *rand.Rand
 	}
 
 	err = x.err(a.StatusCode)
-	if q.answered != nil && !transient(err) {
+	if q.answered != nil && !transient(err) { // an error is transient if a retry may still get an answer
 		q.answered(&x)
 	}
 	switch {

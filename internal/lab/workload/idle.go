@@ -30,7 +30,7 @@ type idleState struct {
 // and then removes the filler keys, so that a compaction has something to do.
 func makeIdle(ctx context.Context, r *run) (err error) {
 	h := r.heaps[0]
-	r.addCells(keyCell, "k", 1)
+	r.addCells(keyCell, "k", 1) // every workload needs a cell, but this one is not among the idle keys
 	for n, values := range []string{`{"a":"text"}`, `{"a":"text","b":"int?"}`} {
 		var puts []tables.Put
 		for i := n * idleKeys; i < (n+1)*idleKeys; i++ {
@@ -43,6 +43,7 @@ func makeIdle(ctx context.Context, r *run) (err error) {
 			puts = append(puts, gap, idle)
 		}
 
+		// The first round creates the table, and the second adds its type. Taken can follow an earlier attempt at the setup.
 		table := message.Table{Name: r.object, Key: "text", Types: []json.RawMessage{[]byte(values)}}
 		_, err := h.MakeTable(ctx, table)
 		if err != nil && message.CodeOf(err) != message.Taken {
@@ -66,6 +67,7 @@ func makeIdle(ctx context.Context, r *run) (err error) {
 	return err
 }
 
+// readIdle reads the idle keys, and the lock as one more row.
 func (r *run) readIdle(ctx context.Context, h *client.Heap) (idleState, error) {
 	from := time.Now()
 	rows, err := allRows(ctx, h, r.object, client.TableQuery{Prefix: "idle", Values: true})
@@ -101,6 +103,8 @@ func checkIdle(s *scenario) {
 	if s.skewed(0) || s.Now() > longestRepeat {
 		slack = longTTL
 	}
+
+	// A recovery may lose keys, whereas a restore of a snapshot must keep them.
 	s.mu.Lock()
 	lossy := slices.ContainsFunc(s.windows, (*window).losesData)
 	s.mu.Unlock()

@@ -44,13 +44,13 @@ func getLock(_ *run, c *cell, _ *rand.Rand) *request {
 // acquire tries to take a lock, and sometimes waits for it. It also checks that tokens increase.
 func acquire(r *run, c *cell, rng *rand.Rand) *request {
 	patience := time.Duration(0) // how long it waits for the lock
-	taken := mismatch            // what the refusal Taken says about the lock
+	taken := mismatch            // what the refusal Taken says about the lock: normally, that it was not free
 	if rng.IntN(4) == 0 {
 		patience = lockTTL / 2
 		taken = noEffect // a waiter that gives up may have been behind another one while the lock was free
 	}
 
-	earlier := r.lastToken
+	earlier := r.lastToken // the largest token that was granted before this request began
 	granted := func(token uint64) reply {
 		if token <= earlier {
 			r.addFinding(history.Stale, "lock %s was granted with token %d after a lock with token %d", c.name, token, earlier)
@@ -65,7 +65,7 @@ func acquire(r *run, c *cell, rng *rand.Rand) *request {
 		name:     "acquire",
 		cells:    []*cell{c},
 		op:       history.Op{Do: history.Swap, Blind: true},
-		chosen:   true,
+		chosen:   true, // the cluster chooses the value that is swapped in: the token
 		ttl:      lockTTL,
 		waits:    patience > 0,
 		refusals: map[message.Code]meaning{message.Taken: taken},
@@ -83,6 +83,7 @@ func acquire(r *run, c *cell, rng *rand.Rand) *request {
 	}
 }
 
+// renew extends the lock under the token that was seen last. The refusal Fenced means that this token does not hold it.
 func renew(_ *run, c *cell, _ *rand.Rand) *request {
 	held := c.seen.value
 	return &request{
@@ -98,6 +99,7 @@ func renew(_ *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
+// release releases the lock under the token that was seen last.
 func release(_ *run, c *cell, _ *rand.Rand) *request {
 	held := c.seen.value
 	return &request{
@@ -118,6 +120,6 @@ func requireLock(r *run, c *cell, _ *rand.Rand) *request {
 	t := client.Transaction{If: []client.TxCheck{{Lock: c.name, Token: held}}}
 	q := r.transaction("require in a transaction", []*cell{c}, history.Op{Do: history.Read}, t)
 	q.refusals[message.Fenced] = noEffect
-	q.shows = held
+	q.shows = held // the history records a success as a read of this value
 	return q
 }

@@ -32,7 +32,7 @@ func (r *run) allocate(ctx context.Context, n int) (words []message.Addr, err er
 		if err != nil {
 			return nil, err
 		}
-		r.created = append(r.created, a.Address)
+		r.created = append(r.created, a.Address)                                             // for Set.Remove
 		starts[i] = (a.Address + message.PageSize - 1) / message.PageSize * message.PageSize // the first page boundary
 	}
 
@@ -70,13 +70,13 @@ func makeRanges(ctx context.Context, r *run) error {
 func makeLeased(ctx context.Context, r *run) error {
 	err := cmp.Or(makeWords(ctx, r), makeRanges(ctx, r))
 	for _, c := range r.cells {
-		c.live = r.settings.WriteBack
-		c.roams = true // transactions use these cells too; see makeTransactional
+		c.live = r.settings.WriteBack // live: an acknowledged change may be lost
+		c.roams = true                // transactions use these cells too, so the recovery of any company may affect them
 	}
 	return err
 }
 
-// bytes returns what the memory of a cell holds for a number.
+// bytes returns what the memory of a cell holds for a number: the number as a word, and then c.size letters that depend on it.
 func (c *cell) bytes(v uint64) []byte {
 	if v == 0 {
 		return make([]byte, 8+c.size)
@@ -84,7 +84,7 @@ func (c *cell) bytes(v uint64) []byte {
 	return append(encodeWord(v), letters(v, c.size)...)
 }
 
-// number is the inverse of bytes.
+// number is the inverse of bytes. The reply is torn if b represents no number.
 func (c *cell) number(b []byte) reply {
 	if !bytes.Equal(b, c.bytes(decodeWord(b))) {
 		return damaged(b)
@@ -172,7 +172,7 @@ func takeLease(_ *run, c *cell, rng *rand.Rand) *request {
 	return &request{
 		name:   "lease",
 		cells:  []*cell{c},
-		noCell: true,
+		noCell: true, // it neither reads nor changes the cell, so it is not in the history
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return acknowledged(h.Lease(ctx, c.words[0], mode, length))
 		},
@@ -189,7 +189,7 @@ func writeLeased(r *run, c *cell, _ *rand.Rand) *request {
 		name:  "write under a lease",
 		cells: q.cells,
 		op:    q.op,
-		noKey: true,
+		noKey: true, // it takes no idempotency key
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			_, _ = h.Lease(ctx, c.words[0], "w", time.Second) // the write is just as valid without the lease
 			return q.viaGo(ctx, h)
@@ -225,7 +225,7 @@ func syncLease(_ *run, c *cell, _ *rand.Rand) *request {
 
 func makeNames(_ context.Context, r *run) error {
 	for _, c := range r.addCells(nameCell, r.object, 6) {
-		c.roams = true
+		c.roams = true // its block may be in any company
 	}
 	return nil
 }
@@ -238,9 +238,9 @@ func lookUpName(_ *run, c *cell, _ *rand.Rand) *request {
 		cells: []*cell{c},
 		op:    history.Op{Do: history.Read},
 		refusals: map[message.Code]meaning{
-			message.NotAllocated:    absent,
+			message.NotAllocated:    absent, // the history records a read of 0
 			message.InvalidArgument: absent,
-			message.AlreadyFree:     noEffect,
+			message.AlreadyFree:     noEffect, // the history records nothing
 		},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			a, err := h.Named(ctx, c.name)
@@ -253,6 +253,7 @@ func lookUpName(_ *run, c *cell, _ *rand.Rand) *request {
 // address parses a response that has an address.
 func address(x *response) reply { return valueReply(uint64(x.Address)) }
 
+// mallocNamed allocates a block with the cell's name. For the history, it swaps 0 for an address that the cluster chooses.
 func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
 	return &request{
 		name:     "malloc",
@@ -310,7 +311,7 @@ func freeByName(r *run, c *cell, _ *rand.Rand) *request {
 			message.AlreadyFree:     absent,
 		},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			ctx = client.WithRestoreFence(ctx)
+			ctx = client.WithRestoreFence(ctx) // links the free to the lookup, so that it fails if a restore comes in between
 			a, err := h.Named(ctx, c.name)
 			if err != nil {
 				return reply{}, err
@@ -347,7 +348,7 @@ func parseNumber(text []byte) reply {
 // readRegister reads a register. It also checks that the register's tag, which orders its writes, is not below an acknowledged
 // one. The history alone would accept either of two concurrent writes as the winner.
 func readRegister(r *run, c *cell, _ *rand.Rand) *request {
-	tag, since := c.tag, c.tagged
+	tag, since := c.tag, c.tagged // the tag of an acknowledged write, and when that write began; see writeRegister
 	return &request{
 		name:  "read",
 		cells: []*cell{c},
@@ -383,6 +384,7 @@ func sumRegister(_ *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
+// writeRegister writes a new value. Through a Go client, it also notes the write's tag in the cell, for readRegister's check.
 func writeRegister(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
 	began := r.clock.Stamp()

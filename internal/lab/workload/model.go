@@ -26,7 +26,8 @@ const (
 
 // model is a scenario of random requests, whose answers it predicts from a copy of its objects (WORKLOAD8). Its objects are a
 // small region of memory and a few keys of a table, and nobody else uses them. Each step sends a request through ask, which
-// compares the answer with the prediction, and applies the same change to the copy.
+// compares the answer with the prediction, and applies the same change to the copy. A model ends early (over) when it can no
+// longer predict the answers.
 type model struct {
 	*scenario
 	modelState
@@ -57,11 +58,11 @@ func oneOf[T any](rng *rand.Rand, all ...T) T { return all[rng.IntN(len(all))] }
 // makeModel creates memory that is never freed during the run, so a late write cannot reach the data of others.
 func makeModel(ctx context.Context, r *run) (err error) {
 	// Two pages of each block stay spare: one for the alignment, and one because a model's memory extends into the next page.
-	r.regions, err = r.allocate(ctx, blocks*(blockSize/message.PageSize-2))
+	r.regions, err = r.allocate(ctx, blocks*(blockSize/message.PageSize-2)) // the addresses of the pages
 	return cmp.Or(
 		err,
-		makeScratch(ctx, r),
-		makeTable(ctx, r.heaps[0], r.object+"-keys", "name:text,n:int", "int"),
+		makeScratch(ctx, r), // the workload's own table, for write skew
+		makeTable(ctx, r.heaps[0], r.object+"-keys", "name:text,n:int", "int"), // the table of the models' keys
 	)
 }
 
@@ -89,6 +90,8 @@ func (m *model) play(steps []func(*model)) {
 	m.transact(client.Transaction{Do: []client.TxChange{initialize}}, message.Done)
 
 	if !m.leased {
+		// Test slot moves and the start of a watch once. Then keep a watcher for the rest of the run. The deferred calls wait for
+		// that watcher, stop it, and remove the keys.
 		defer m.removeKeys()
 		m.moveBack()
 		m.startWatch()
@@ -104,6 +107,7 @@ func (m *model) play(steps []func(*model)) {
 		if i >= modelSteps/4 && m.loading.Err() != nil { // the first steps run even if the load has stopped
 			break
 		}
+		// Space the steps like the requests of any workload, and skip them while the Set is paused.
 		seconds := m.rng.ExpFloat64() * float64(m.slowdown)
 		wait.Sleep(m.loading, time.Duration(seconds*float64(time.Second))/time.Duration(m.cfg.Rate))
 		if m.pauses.Load() == 0 {
@@ -124,7 +128,7 @@ func (m *model) expect(ok bool, format string, args ...any) {
 
 	latest := m.recent[max(0, len(m.recent)-12):]
 	text := fmt.Sprintf(format, args...) + ", after:\n\t" + strings.Join(latest, "\n\t")
-	m.txWrong = cmp.Or(m.txWrong, text)
+	m.txWrong = cmp.Or(m.txWrong, text)        // atomically reports it after the commit
 	m.scenario.expect(m.tx != nil, "%s", text) // outside a transaction, this reports the finding at once
 }
 
@@ -142,11 +146,14 @@ func (m *model) ask(
 	if !m.running() || m.txErr != nil {
 		return a
 	}
+
+	// Under write-back, a plain write may stay in the lease holder's cache. Remember the oldest one, for expect.
 	mayBeCached := m.leased && m.settings.WriteBack && do == history.Write && name != "transaction"
 	if mayBeCached {
 		m.unsynced = cmp.Or(m.unsynced, m.clock.Stamp())
 	}
 
+	// Build the request. It is in no history (unrecorded), so its cell only gives it a name in findings.
 	q := &request{
 		name:       name,
 		cells:      []*cell{{kind: keyCell, name: m.id}},
@@ -168,6 +175,7 @@ func (m *model) ask(
 		q.askForReceipt()
 	}
 
+	// Choose the caller.
 	overHTTP := m.rng.IntN(2) == 0
 	by := m.newCaller(q, overHTTP, m.rng)
 	clientIsFixed := m.next != nil || m.tx != nil
@@ -177,6 +185,7 @@ func (m *model) ask(
 	}
 	m.recent = append(m.recent, fmt.Sprintf("%s %.400s (%s, atomically: %t)", name, fmt.Sprint(args), by, m.tx != nil))
 
+	// Send it. Within a transaction, there is a single attempt, and m.tx is its context.
 	var err error
 	if m.tx == nil {
 		a, err = m.sendAndRepeat(q, by, m.rng)
@@ -212,7 +221,7 @@ func (q *request) askForReceipt() {
 	}
 }
 
-// verify reads everything.
+// verify reads all of the model's memory and keys, and compares them with the copy.
 func (m *model) verify() {
 	m.readMemory(0, regionSize)
 	if !m.leased {
@@ -237,15 +246,15 @@ func (m *model) transaction() {
 		}
 	}
 	if k := m.keys[key]; m.rng.IntN(3) == 0 {
-		version := oneOf(m.rng, k.version, k.version, k.outdated)
+		version := oneOf(m.rng, k.version, k.version, k.outdated) // the current version, or an earlier one
 		t.If = append(t.If, client.TxCheck{Table: m.table, Key: key, Version: version})
-		want = cmp.Or(want, k.check(version))
+		want = cmp.Or(want, k.check(version)) // Done is 0, so the first conflict prevails
 	}
 
 	// Choose the changes. Each is applied to the copy for now, because it decides which changes are valid after it.
 	for range 1 + m.rng.IntN(6) {
 		x := m.keyChange(oneOf(m.rng, key, m.anyKey()))
-		if m.leased || m.rng.IntN(4) == 0 || m.misses(x) {
+		if m.leased || m.rng.IntN(4) == 0 || m.misses(x) { // misses: x needs a key that does not exist
 			x = m.memoryChange()
 		}
 		m.apply(x)
@@ -300,7 +309,7 @@ func (m *model) atomically() {
 	m.txErr = nil
 	m.recent = append(m.recent, fmt.Sprint("commit: ", err))
 	m.scenario.expect(abort == nil || err != nil, "Atomically succeeded, although its function returned an error")
-	if !errors.Is(err, abort) { // the outcome is unknown
+	if !errors.Is(err, abort) { // neither the intended commit nor the intended abort, so the outcome is unknown
 		m.over = true
 	}
 	if err != nil {
@@ -318,7 +327,7 @@ func (m *model) apply(x client.TxChange) {
 		copy(m.memory[at:], x.Data)
 	case client.TxAdd:
 		copy(m.memory[at:], encodeWord(decodeWord(m.memory[at:])+x.Delta))
-	default:
+	default: // a change of a key
 		m.keys[x.Key] = m.keys[x.Key].after(x)
 	}
 }
@@ -426,7 +435,7 @@ func (m *model) lease() {
 	}
 
 	for range 3 {
-		m.next = other
+		m.next = other // if it is not nil, the other client makes the read
 		m.verify()
 		m.changeMemory()
 	}
@@ -437,6 +446,7 @@ func (m *model) sync() {
 	build := oneOf(m.rng, syncLease, releaseLease)
 	q := build(m.run, &cell{words: []message.Addr{m.base}}, nil)
 	_, err := m.attempt(m.serving, q, caller{heap: m.producer}, m.cfg.Timeout, m.rng)
+	// If a fault may already have lost the cached writes, unsynced must stay set, so that expect ends the model.
 	if err == nil && !m.announced(leaderLoss, m.unsynced) {
 		m.unsynced = 0
 	}

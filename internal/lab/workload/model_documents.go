@@ -14,7 +14,7 @@ import (
 // modelEdits is how many edits editStaleVersions makes.
 const modelEdits = 6
 
-// modelDocument is one version of a document. It merges edits without package document, which it checks.
+// modelDocument is one version of a document. It has its own code for merging edits, to check that of package document.
 type modelDocument struct {
 	entries []client.DocumentEntry
 	rev     uint64
@@ -31,7 +31,8 @@ func modelEntry(id string, n int) client.DocumentEntry {
 	return client.DocumentEntry{ID: id, Sig: fmt.Sprint(id, n), Body: message.JSON(entry{uint64(n)})}
 }
 
-// anyEdit returns a random edit with the number n, from a writer that has seen d. It changes no entry twice.
+// anyEdit returns a random edit with the number n, from a writer that has seen d. It changes no entry twice. A change's Was is
+// the Sig of the content that the writer has seen.
 func (d modelDocument) anyEdit(n int, rng *rand.Rand) *client.DocumentEdit {
 	e := &client.DocumentEdit{ID: fmt.Sprint("edit", n), Rev: d.rev}
 	ids := []string{"a", "b", "c", "d"}
@@ -76,6 +77,7 @@ func (d modelDocument) merged(e *client.DocumentEdit, late bool) (_ modelDocumen
 			}
 		}
 
+		// A move is a removal here, and an insertion below.
 		switch c.Kind {
 		case client.DocumentModify:
 			d.entries[at] = c.Entry
@@ -84,6 +86,7 @@ func (d modelDocument) merged(e *client.DocumentEdit, late bool) (_ modelDocumen
 			d.entries = slices.Delete(d.entries, at, at+1)
 		}
 
+		// After overrides Index, unless the entry that it names is gone.
 		if c.After != nil && (*c.After == "" || d.find(*c.After) >= 0) { // "" means the start of the document
 			c.Index = d.find(*c.After) + 1
 		}
@@ -107,7 +110,7 @@ func describeReport(x client.Edited) (text string) {
 
 // staleEdits occasionally starts the scenario editStaleVersions.
 func staleEdits(r *run, c *cell, rng *rand.Rand) *request {
-	if c.live || c.open > 0 {
+	if c.live || c.open > 0 { // the scenario cannot allow for the losses of a live document
 		return nil
 	}
 	if rng.IntN(4) > 0 || r.clusterFormat.Load() < message.DedupFormat {
@@ -135,6 +138,7 @@ func editStaleVersions(s *scenario) {
 		versions = append(versions, d)
 	}
 
+	// Each round edits a random earlier version, and compares the report and then the stored document with the prediction.
 	for range modelEdits {
 		last := versions[len(versions)-1]
 		base := oneOf(s.rng, versions...)
@@ -148,7 +152,7 @@ func editStaleVersions(s *scenario) {
 		storedReply := got.Repeated && gotText == "" // the reply to a retry may lack the report
 		s.expect(gotText == wantText || storedReply, "%+v of %s reported %q instead of %q", e, last, gotText, wantText)
 		if s.rng.IntN(3) == 0 {
-			s.edit(name, oneOf(s.rng, edits...))
+			s.edit(name, oneOf(s.rng, edits...)) // an edit that was already applied must change nothing
 		}
 
 		s.throughGo(history.Read, "get the merged document", func(ctx context.Context, h *client.Heap) error {

@@ -33,6 +33,7 @@ func (k modelKey) check(when uint64) message.Code {
 		return message.Done
 	}
 	mustExist := when != client.NoVersion
+	// NoVersion is 0, which is also the version of a key that does not exist.
 	versionMatches := when == k.version || when == client.ExistingVersion
 	if k.exists == mustExist && versionMatches {
 		return message.Done
@@ -85,7 +86,7 @@ func (m *model) anyCondition(key string) uint64 {
 func (m *model) keyChange(key string) client.TxChange {
 	ttl := oneOf(m.rng, ttlUnit, 2*ttlUnit)
 	put := client.TxChange{Kind: client.TxPut, Data: decimal(m.value()), TTL: oneOf(m.rng, 0, ttl, client.KeepTTL)}
-	add := client.TxChange{Kind: client.TxIncrement, Delta: m.rng.Uint64N(9) - 4, TTL: oneOf(m.rng, 0, ttl)}
+	add := client.TxChange{Kind: client.TxIncrement, Delta: m.rng.Uint64N(9) - 4, TTL: oneOf(m.rng, 0, ttl)} // from -4 to 4
 	remove := client.TxChange{Kind: client.TxRemove}
 	expire := client.TxChange{Kind: client.TxExpire, TTL: ttl}
 	persist := client.TxChange{Kind: client.TxPersist}
@@ -118,7 +119,7 @@ func (m *model) learn(key string, version uint64) {
 func (m *model) changeKey() {
 	x := m.keyChange(m.anyKey())
 	when := m.anyCondition(x.Key)
-	if x.Kind == client.TxIncrement || m.misses(x) {
+	if x.Kind == client.TxIncrement || m.misses(x) { // an increment takes no condition, and a miss must fail with Missing
 		when = client.AnyVersion
 	}
 	if m.tx == nil || !m.misses(x) { // in a transaction, a missing key might be reported only at the commit
@@ -133,6 +134,7 @@ func (m *model) get(key string) {
 	if !m.keys[key].exists {
 		want.code = message.Missing
 	}
+	// The empty httpRequest means that the request goes only through Go clients.
 	a := m.ask(history.Read, "get", key, want, httpRequest{}, func(ctx context.Context, h *client.Heap) (reply, error) {
 		row, err := h.TableGet(ctx, m.table, key)
 		return describeRows(row), err
@@ -158,7 +160,7 @@ func (m *model) sendChange(x client.TxChange, when uint64) {
 	}
 }
 
-// putBatch sends a batch in which some elements fail, and several have the same key.
+// putBatch sends a batch in which some elements fail, and several have the same key. The reply's text lists the code of each.
 func (m *model) putBatch() {
 	var puts []tables.Put
 	var want reply
@@ -254,7 +256,7 @@ func allRows(ctx context.Context, h *client.Heap, table string, q client.TableQu
 	return append(rows, rest...), err
 }
 
-// count sends a request that returns the number of keys with a prefix.
+// count sends a request, f, that returns the number of keys with a prefix, and checks that number against the copy.
 func (m *model) count(
 	do history.Action,
 	name, prefix string,
@@ -284,14 +286,14 @@ func (m *model) removeKeys() {
 
 	put := client.TxChange{Kind: client.TxPut, Table: m.table, Key: m.anyKey(), Data: decimal(1)}
 	done := make(chan error, 1)
-	m.servers.Go(func() {
+	m.servers.Go(func() { // the slow client pauses between its messages, so the puts below fall within the removal
 		_, err := m.slow.TableRemovePrefix(ctx, m.table, m.id+".")
 		done <- err
 	})
 	for i := 0; i < 8 && len(done) == 0 && wait.Sleep(ctx, longestPause/4); i++ {
 		m.sendChange(put, client.AnyVersion)
 	}
-	if err := <-done; err != nil {
+	if err := <-done; err != nil { // it is unknown which keys are left, so the model ends
 		m.over = true
 	}
 
@@ -331,11 +333,12 @@ func (m *model) watchKeys(ctx context.Context, h *client.Heap, o client.WatchOpt
 	m.servers.Go(func() {
 		for ok := true; ok; ok = wait.Sleep(ctx, retryPause/10) {
 			for e := range h.WatchTable(ctx, m.table, resumed) {
+				// receive updates the watcher's copy, w.contents, and checks the event against the previous one.
 				m.receive(w, event{kind: e.Kind, name: e.Row.Key, content: string(e.Row.Value), version: e.Row.Version})
 				resumed.Resume = cmp.Or(e.Position, resumed.Resume)
 				resumable := e.Position != "" && e.Row.Key != ""
 				if resumable && rng.IntN(3) == 0 {
-					break
+					break // disconnect
 				}
 			}
 		}

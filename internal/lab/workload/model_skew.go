@@ -34,7 +34,7 @@ func (m *model) newFlag(ctx context.Context) flag {
 // wordFlag returns a flag that is set by writing v to a word. The words are in the models' pages, in a part that no model's own
 // memory overlaps, and are used in rotation.
 func (m *model) wordFlag(v uint64) flag {
-	a := oneOf(m.rng, m.regions...) + regionSize + 8*message.Addr(m.flags.Add(1)%256)
+	a := oneOf(m.rng, m.regions...) + regionSize + 8*message.Addr(m.flags.Add(1)%256) // m.regions has the addresses of the pages
 	return flag{
 		set: func(ctx context.Context, h *client.Heap) error {
 			_, err := h.WriteAt(ctx, encodeWord(v), a)
@@ -52,8 +52,8 @@ func (m *model) wordFlag(v uint64) flag {
 func (m *model) keyFlag(ctx context.Context, v uint64) flag {
 	prefix := fmt.Sprint(v, ".")
 	scan := m.rng.IntN(3) > 0
-	key := prefix + oneOf(m.rng, "", "3x", "x", "x") // before, between or after its neighbors
-	neighbors := oneOf(m.rng, 0, 6, 6)
+	key := prefix + oneOf(m.rng, "", "3x", "x", "x")          // before, between or after its neighbors
+	neighbors := oneOf(m.rng, 0, 6, 6)                        // how many numbered keys share the prefix
 	_ = m.putNeighbors(ctx, prefix, neighbors, m.cfg.Timeout) // they expire soon; the test is also valid without them
 
 	return flag{
@@ -91,6 +91,7 @@ func (m *model) writeSkew() {
 		return err
 	}
 
+	// The first client uses a transaction. It signals when it has set and read the flags, or has failed before that.
 	committing := make(chan struct{})
 	first := make(chan error, 1)
 	signal := sync.OnceFunc(func() { close(committing) })
@@ -105,6 +106,7 @@ func (m *model) writeSkew() {
 		})
 	})
 
+	// The second client uses either a transaction or plain requests.
 	<-committing
 	wait.Sleep(ctx, time.Duration(m.rng.Int64N(int64(longestPause))))
 	var second error

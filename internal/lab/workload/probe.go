@@ -46,18 +46,19 @@ type variant struct {
 func (r *run) sendUntried() {
 	rng := r.newRNG()
 	for _, build := range r.feature.requests {
+		// r.tried has the variants that were answered, and the scripts that have run.
 		for _, overHTTP := range []bool{false, true} {
 			untried := func(q *request) bool { // a script chooses its own clients, so it has only one variant
 				return !r.tried[variant{name: q.name, overHTTP: overHTTP && q.script == nil}]
 			}
 			q := r.drawAnywhere(build, rng, untried)
 			switch {
-			case q == nil:
+			case q == nil: // already tried, or applicable to no cell
 			case q.script != nil:
 				r.perform(q, rng)
 			default:
-				_, _ = r.send(q, r.newCaller(q, overHTTP, rng), rng) // it reports a failure
-				r.release(q)
+				_, _ = r.send(q, r.newCaller(q, overHTTP, rng), rng) // send itself reports an unexplained error as a finding
+				r.release(q)                                         // ends drawAnywhere's reservation, as perform does
 			}
 		}
 	}
@@ -78,7 +79,7 @@ func (r *run) probe(ctx context.Context, q *request, rng *rand.Rand) (err error)
 	case <-ctx.Done():
 		err = errors.New("no answer")
 	case err = <-done:
-		if err == nil || q.noCell {
+		if err == nil || q.noCell { // a request that neither reads nor changes its cell, such as a lease, may fail
 			return nil
 		}
 		// An HTTP request without a key may fail on an idle connection to a process that has ended.
@@ -97,7 +98,8 @@ func (r *run) drawAnywhere(build builder, rng *rand.Rand, wanted func(*request) 
 	defer r.mu.Unlock()
 	for _, i := range rng.Perm(len(r.cells)) {
 		q := build(r, r.cells[i], rng)
-		if q != nil && wanted(q) && r.admit(q, true) { // true: even if the cell is being kept unchanged
+		// While a leader may be lost, admit normally refuses changes of some cells. The argument true overrides that.
+		if q != nil && wanted(q) && r.admit(q, true) {
 			q.reserve(1)
 			return q
 		}

@@ -15,14 +15,16 @@ const maxRounds = 6
 // race sends several changes of one cell at once, between two reads. Conditional ones all expect what the first read has found.
 func race(changes ...builder) builder {
 	return onlyIf(unused, func(r *run, c *cell, _ *rand.Rand) *request {
-		cells := slices.Repeat([]*cell{c}, maxOpen) // reserves all of the cell's capacity, with one change for each element
+		// A cell admits maxOpen requests at a time, and each element of a request's cells reserves one of them. So listing the
+		// cell that often keeps all other requests away. The script sends one change for each element.
+		cells := slices.Repeat([]*cell{c}, maxOpen)
 		return &request{
 			name:  "race",
 			cells: cells,
 			script: func(rng *rand.Rand) {
 				change := oneOf(rng, changes...)
 				overHTTP := rng.IntN(2) == 0
-				_, _ = r.build(read, c, rng) // here and below, the history records the outcome
+				_, _ = r.build(read, c, rng) // builds and sends a read; here and below, the history records the outcome
 				_ = wait.Each(cells, func(c *cell) (err error) {
 					rng := r.newRNG()
 					if q := r.newRequest(change, c, rng); q != nil {
@@ -63,7 +65,7 @@ func interleave(change builder, others ...builder) builder {
 				last := false
 				for i := 0; i < maxRounds && !last; i++ {
 					wait.Sleep(r.loading, rand.N(longestPause/2))
-					last = len(done) > 0 // the change has ended
+					last = len(done) > 0 // the change has ended, so this is the last round
 					for _, b := range others {
 						_, _ = r.send(r.newRequest(b, c, rng), faster, rng) // the history has all outcomes
 					}

@@ -13,6 +13,9 @@ import (
 // x is the result of its attempts.
 func (r *run) record(q *request, op history.Op, x delivery) {
 	failed := x.err != nil
+
+	// denyAll means that the error of every attempt has claimed that nothing was changed. An unrecorded request is a step that its
+	// script checks itself. A request with once is never retried, and one with noCell neither reads nor changes its cell.
 	if q.changes() && x.attempts.denyAll(q) {
 		r.countDenied()
 	}
@@ -25,7 +28,7 @@ func (r *run) record(q *request, op history.Op, x delivery) {
 	}
 
 	if failed {
-		op.Return = history.Forever
+		op.Return = history.Forever // it may take effect at any later time
 		op.Via += ": " + message.CodeOf(x.err).String()
 	}
 	op.Expires = r.expiry(q, op)
@@ -37,7 +40,7 @@ func (r *run) record(q *request, op history.Op, x delivery) {
 	}
 	for i, c := range q.cells {
 		if x.attempts.deny(i) {
-			c.noteDenied(op, x.err)
+			c.noteDenied(op, x.err) // it stays out of the history, and is remembered only to explain a violation
 		} else {
 			r.recordInCell(q, op, x, i)
 		}
@@ -46,7 +49,7 @@ func (r *run) record(q *request, op history.Op, x delivery) {
 
 // leavesStepUndone reports whether a step of a script has failed without a final refusal, and is not sent again.
 func (x delivery) leavesStepUndone(q *request) bool {
-	sentAnew := errors.As(x.err, new(givenUpError)) // sendAndRepeat then sends it again as a new request
+	sentAnew := errors.As(x.err, new(givenUpError)) // a hasty caller gave up, and sendAndRepeat sends it again as a new request
 	refused := x.attempts.denyAll(q) && !transient(x.err)
 	return x.err != nil && !sentAnew && !refused
 }
@@ -64,6 +67,7 @@ func (r *run) recordInCell(q *request, op history.Op, x delivery, i int) {
 		return
 	}
 
+	// A change may take effect more than once: if it is not atomic (extraEffects), and again after each loss.
 	if q.changes() {
 		r.recordOtherEffects(c, op, q.extraEffects+len(losses))
 	}
@@ -89,11 +93,14 @@ func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 	c.ops = append(c.ops, slices.Repeat([]history.Op{optional(op)}, n)...)
 	if op.Raced { // the lock was refused, but an earlier attempt may still win it later, and then releases it
 		late := optional(op)
+		// With Raced, the checker lets this copy take effect only after the refusal. That holds only if nothing was lost (n is 0).
 		late.Raced = n == 0
 		late.Return = op.Return + int64(r.cfg.Patience)
 		c.ops = append(c.ops, late)
 	}
 
+	// Add the effect that each restore may have undone. w.call and w.end are the stamps of the restore, and w.repeats counts how
+	// often it was tried again.
 	for _, w := range r.overlapping(c, op, history.Restore) {
 		undone := optional(op)
 		undone.Return = min(op.Return, w.end)
@@ -125,19 +132,19 @@ func (q *request) completed(op history.Op, a reply, i int) history.Op {
 	case absent, present: // the refusal has only shown the cell's value
 		op.Do = history.Read
 		op.Blind = false
-	case mismatch: // equivalent to a failed swap that does not show the value
+	case mismatch: // the cell did not hold op.Old; equivalent to a failed swap that does not show the value
 		op.Do = history.Swap
 		op.Blind = true
-	default:
+	default: // a success
 		// A blind swap that was not refused has succeeded. Any other has succeeded if it found the expected value.
 		op.Swapped = op.Do == history.Swap && (op.Blind || a.values[0] == op.Old)
 	}
 
-	if q.chosen && op.Swapped {
+	if q.chosen && op.Swapped { // the cluster has chosen the new value, such as a lock's token, and the reply has it
 		op.Arg = a.values[0]
 	}
 	if !op.Blind && op.Do != history.Write {
-		op.Got = a.values[min(i, len(a.values)-1)]
+		op.Got = a.values[min(i, len(a.values)-1)] // a request on all cells of a table has more cells than a reply has values
 		op.Torn = a.torn
 	}
 	return op
@@ -159,8 +166,8 @@ func (r *run) expiry(q *request, op history.Op) (at [2]int64) {
 	if q.ttl == 0 {
 		return at
 	}
-	slack := r.cfg.Skew + 2*time.Millisecond // deadlines are whole milliseconds
-	at = [2]int64{max(1, op.Call+int64(q.ttl-slack)), history.Forever}
+	slack := r.cfg.Skew + 2*time.Millisecond                           // deadlines are whole milliseconds
+	at = [2]int64{max(1, op.Call+int64(q.ttl-slack)), history.Forever} // at least 1, because 0 means that it never expires
 	if op.Return != history.Forever {
 		at[1] = op.Return + int64(q.ttl+slack)
 	}

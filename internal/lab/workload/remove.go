@@ -30,7 +30,7 @@ func (r *run) expectNoLeftovers(ctx context.Context) {
 		return
 	}
 
-	ofScenario := regexp.MustCompile(`"` + regexp.QuoteMeta(r.object) + `-\d+"`)
+	ofScenario := regexp.MustCompile(`"` + regexp.QuoteMeta(r.object) + `-\d+"`) // the form of a scenario's id
 	listed := message.JSON([]any{d.Tables, d.Jobs, d.Snapshots})
 	if name := ofScenario.Find(listed); name != nil {
 		r.addFinding(history.Unexpected, "the directory still lists %s, although its removal was acknowledged", name)
@@ -44,6 +44,7 @@ func (s *Set) Remove(ctx context.Context) (err error) {
 	err = wait.Each(s.created, func(a message.Addr) error { return s.heaps[0].Free(ctx, a) })
 	s.created = nil // a freed address may be someone else's at the next call
 
+	// Use the outer context, because an attempt may need longer than the Config.Timeout that retry gives it.
 	namedErr := s.retry(ctx, func(context.Context) error { return s.removeNamed(ctx, s.heaps[0]) })
 	return errors.Join(err, namedErr)
 }
@@ -90,6 +91,7 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 // AwaitEmpty follows Remove in a cluster that has no other users. It returns an error if an allocation has leaked. before lists
 // those that existed before Start.
 func (s *Set) AwaitEmpty(ctx context.Context, before []message.Allocation) error {
+	// Some leaks are legitimate, and then nothing is checked.
 	// A script cannot free a block that a rollback has brought back, or whose address it never received. An unanswered malloc
 	// from a preallocated run also leaks, because it has no idempotency key.
 	if s.rolledBack(0) || s.lostStep.Load() || s.settings.Runs > 0 {

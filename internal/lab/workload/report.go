@@ -107,8 +107,8 @@ func (x *Result) Check() []history.Finding {
 	return found
 }
 
-// begin returns the stamp at which a request begins, and marks the request as pending until recorded is called. Settle discards
-// no part of the histories from that stamp on.
+// begin returns the stamp at which a request begins, and marks the request as pending until recorded is called. Settle, below,
+// shortens the histories during a long run. It keeps everything from the start of the oldest pending request.
 func (r *run) begin() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,6 +132,8 @@ func (s *Set) Settle(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
+			// settled is the beginning of the history, which compact has removed. denied has the calls that were left out of the
+			// history because their errors said that nothing was changed.
 			settled, denied := r.compact(c)
 			if f := checkCell(c.name, settled, denied); f != nil {
 				r.mu.Lock()
@@ -150,7 +152,8 @@ func (s *Set) Settle(ctx context.Context) {
 	})
 }
 
-// compact shortens the history of a cell. It returns the calls that it has removed, which the caller must check.
+// compact shortens the history of a cell. It returns the calls that it has removed, which the caller must check, and a copy of
+// the cell's denied calls. It returns nothing once the workload has enough findings.
 func (r *run) compact(c *cell) (settled, denied []history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,7 +161,7 @@ func (r *run) compact(c *cell) (settled, denied []history.Op) {
 	// Keep everything from the start of the oldest request or window that has yet to be recorded.
 	before := slices.Min(append([]int64{r.clock.Stamp()}, r.pending...))
 	for _, w := range r.windows {
-		if _, ok := w.ops[c]; ok && w.end == history.Forever {
+		if _, ok := w.ops[c]; ok && w.end == history.Forever { // an open window adds its operation to the history when it ends
 			before = min(before, w.call)
 		}
 	}

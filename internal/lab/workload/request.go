@@ -107,7 +107,7 @@ func (q *request) retriedBy(by caller) bool {
 
 // needsNoSpace reports whether q must succeed on a full heap, because it deletes something or replaces an existing key's number.
 func (q *request) needsNoSpace() bool {
-	h := q.viaHTTP
+	h := q.viaHTTP // the HTTP form is the easiest to classify, whichever client sends the request
 	deletes := strings.HasPrefix(h.route, "DELETE ") && h.then == nil
 	overwrites := strings.HasPrefix(h.route, "PUT /v1/tables/") && h.header[0] == "If-Match"
 	return deletes || overwrites
@@ -127,7 +127,7 @@ type caller struct {
 	// first is when the first attempt began. It is nil if the attempts do not tell the cluster their age, and points to the zero
 	// time until the first attempt.
 	first *time.Time
-	haste
+	haste // if hurried, the caller gives up its first attempt at the time limit (haste.go)
 }
 
 // attempt returns the age of the attempt that is about to begin. The first call records the start time.
@@ -172,6 +172,7 @@ func (r *run) newCaller(q *request, overHTTP bool, rng *rand.Rand) (by caller) {
 	needsKey := by.heap == nil || q.step
 	if needsKey || rng.IntN(2) == 0 {
 		by.key = crand.Text()
+		// Half of the callers with a key also report the age of their attempts.
 		if rng.IntN(2) == 0 {
 			by.first = new(time.Time)
 		}
@@ -204,8 +205,8 @@ func (r *run) perform(q *request, rng *rand.Rand) {
 		return
 	}
 
-	// Most requests use a random client. Some that write a value use the producer, and some changes use the slow client, which
-	// then cancels them halfway.
+	// Most requests use a random client. Some that write a value use the producer, whose caches may be stale. Some changes use
+	// the slow client, which pauses for up to longestPause at a message, and cancel it halfway.
 	by := r.newCaller(q, rng.IntN(2) == 0, rng)
 	if q.viaGo != nil && q.op.Arg != 0 && rng.IntN(4) == 0 {
 		by = caller{heap: r.producer}
@@ -213,7 +214,7 @@ func (r *run) perform(q *request, rng *rand.Rand) {
 		longest := longestPause / 4 << rng.IntN(5)
 		by = caller{heap: r.slow, haste: haste{limit: 1 + rand.N(longest), cancels: true}}
 	}
-	_, _ = r.sendAndRepeat(q, by, rng) // it reports a failure
+	_, _ = r.sendAndRepeat(q, by, rng) // send has reported an unexplained error as a finding
 }
 
 // release ends the reservation of a request's cells.
@@ -235,7 +236,7 @@ func (r *run) sendAndRepeat(q *request, by caller, rng *rand.Rand) (reply, error
 	if q.slow && q.viaGo != nil && rng.IntN(2) == 0 {
 		by = caller{heap: r.slow}
 	}
-	hasty := r.hurries.Load() > 0 || rng.IntN(3) == 0
+	hasty := r.hurries.Load() > 0 || rng.IntN(3) == 0 // hurries is positive during HurryAll
 	if hasty && !by.hurried() {
 		by = r.hurry(q, by, rng)
 	}
@@ -250,6 +251,7 @@ func (r *run) sendAndRepeat(q *request, by caller, rng *rand.Rand) (reply, error
 		a, err = r.send(q, by, rng)
 	}
 
+	// Only a request with an idempotency key can be repeated. Its repeats are patient.
 	if err == nil && by.key != "" {
 		by.haste = haste{}
 		r.Set.requests.Go(func() { r.repeatLater(q, by, began, a, r.newRNG()) })
@@ -262,7 +264,7 @@ func (r *run) repeatLater(q *request, by caller, began int64, first reply, rng *
 	for r.loading.Err() == nil && rng.IntN(5) < 3 {
 		longest := time.Second
 		if rng.IntN(4) == 0 {
-			longest = r.cfg.Later // Finish cuts it short
+			longest = r.cfg.Later // Finish cuts it short, by ending the context r.delaying
 		}
 		// The logarithm of the delay is uniform, from 10 ms on.
 		factor := math.Pow(longest.Seconds()*100, rng.Float64())
@@ -282,7 +284,7 @@ func (r *run) send(q *request, by caller, rng *rand.Rand) (reply, error) {
 	op.Call = r.begin()
 	op.Via = fmt.Sprintf("%s, %s", q.name, by)
 	defer r.recorded(op.Call)
-	earlier := r.newestOf(q.cells[0])
+	earlier := r.newestOf(q.cells[0]) // the highest version seen so far, for checkVersion
 
 	x := r.deliver(q, by, op.Call, rng)
 	op.Return = r.clock.Stamp()
@@ -302,7 +304,8 @@ func (r *run) send(q *request, by caller, rng *rand.Rand) (reply, error) {
 		r.judgeFailure(q, by, op, x)
 	}
 
-	// A retry may be refused a lock while an earlier attempt is still in progress; see recordOtherEffects.
+	// A retry may be refused a lock while an earlier attempt is still in progress, and may yet win it. Raced makes record allow
+	// for that.
 	refusedLock := q.chosen && q.cells[0].kind == lockCell && x.reply.code == message.Taken
 	op.Raced = refusedLock && len(x.attempts) > 1
 	r.record(q, op, x)
@@ -330,6 +333,7 @@ func (r *run) deliver(q *request, by caller, began int64, rng *rand.Rand) (x del
 	x.attempts = attempts{x.err}
 	x.overdue = !time.Now().Before(deadline)
 
+	// A hasty caller that is told that nothing was changed does not retry, because a retry would hide a false claim.
 	retries := q.retriedBy(by)
 	wouldRetry := retries && transient(x.err)
 	believesDenial := by.hurried() && q.changes() && DeniesEffect(x.err)
@@ -338,6 +342,7 @@ func (r *run) deliver(q *request, by caller, began int64, rng *rand.Rand) (x del
 		return x
 	}
 
+	// Retry patiently, until there is an answer that is not to be ignored.
 	by.haste = haste{}
 	for retries && (ignore || transient(x.err)) && ctx.Err() == nil {
 		if n := len(x.attempts); n > 1 { // the first retry follows at once, and later ones back off
@@ -348,6 +353,7 @@ func (r *run) deliver(q *request, by caller, began int64, rng *rand.Rand) (x del
 		ignore = false
 	}
 
+	// The twin must have got the same answer, unless a fault may have made the cluster forget the stored outcome.
 	if twin != nil {
 		other := <-twin
 		x.attempts = slices.Insert(x.attempts, 0, other.err)
@@ -367,7 +373,7 @@ func (r *run) planFirstAttempt(
 	usual time.Duration,
 	rng *rand.Rand,
 ) (timeout time.Duration, ignore bool) {
-	mayRace := by.key != "" && !by.hurried()
+	mayRace := by.key != "" && !by.hurried() // with a key, the first attempt may safely overlap its retry
 	switch {
 	case by.heap == r.slow && q.changes() && !by.hurried() && rng.IntN(4) == 0: // abandon the change halfway
 		return upTo(rng, 300*time.Millisecond), false
@@ -427,7 +433,7 @@ func (r *run) lifetime(q *request) (context.Context, context.CancelFunc) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ctx, cancel := context.WithCancel(r.serving)
-	stop := context.AfterFunc(r.era, cancel)
+	stop := context.AfterFunc(r.era, cancel) // r.era ends at the next announcement of a rollback
 	return ctx, func() {
 		stop()
 		cancel()
@@ -437,7 +443,7 @@ func (r *run) lifetime(q *request) (context.Context, context.CancelFunc) {
 // sendTwin sometimes begins an attempt that races with the first one, and otherwise returns nil. Only atomic requests promise equal
 // answers to both.
 func (r *run) sendTwin(ctx context.Context, q *request, by caller, rng *rand.Rand) <-chan delivery {
-	mayRace := by.key != "" && by.first == nil && !by.hurried()
+	mayRace := by.key != "" && by.first == nil && !by.hurried() // two goroutines must not share by.first
 	if !mayRace || q.extraEffects > 0 || q.slow || rng.IntN(8) > 0 {
 		return nil
 	}
@@ -472,6 +478,7 @@ func (r *run) attempt(
 	}
 	r.countGivenUp(ctx, q, by, err)
 
+	// Translate the result. The error of a batch has a code for each element, so it is left as it is.
 	gaveUp := by.hurried() && time.Since(began) >= by.limit
 	_, batch := errors.AsType[*batches.Error](err)
 	switch code := message.CodeOf(err); {
@@ -502,7 +509,8 @@ func transient(err error) bool {
 	}
 }
 
-// evicted reports whether a retry was refused by a cluster that keeps so few outcomes that this load can evict one.
+// evicted reports whether a retry was refused by a cluster that keeps so few outcomes that this load can evict one. RetryRecords
+// limits the stored outcomes, and is 0 unless a test has lowered it.
 func (s *Set) evicted(err error) bool {
 	return s.settings.Thresholds.RetryRecords != 0 && message.CodeOf(err) == message.TooOld
 }
@@ -523,8 +531,8 @@ func (r *run) count(q *request, by caller, a reply, attempts int) {
 	}
 }
 
-// repeat sends an answered request again, and checks that the answer equals first (WORKLOAD2). The repeat is not recorded, so
-// any effect that it has violates WORKLOAD1.
+// repeat sends an answered request again, and checks that the answer equals first (WORKLOAD2). began is the stamp at which the
+// original request began. The repeat is not recorded, so any effect that it has violates WORKLOAD1.
 func (r *run) repeat(q *request, by caller, began int64, first reply, rng *rand.Rand) {
 	ctx, cancel := r.lifetime(q)
 	defer cancel()
@@ -539,7 +547,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, rng *rand.
 		return
 	}
 
-	if by.heap != nil {
+	if by.heap != nil { // the key must work through any Go client
 		by.heap = r.heaps[rng.IntN(len(r.heaps))]
 	}
 	op := q.op

@@ -30,7 +30,7 @@ func makeRows(keys ...int) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
 		for i, c := range r.addCells(rowsCell, "r", len(keys)) {
 			c.size = keys[i]
-			c.roams = true
+			c.roams = true // its keys are in several companies
 		}
 		return makeTable(ctx, r.heaps[0], r.object, "text", "text")
 	}
@@ -41,7 +41,7 @@ func (c *cell) key(i int) string { return fmt.Sprintf("%s-%02d", c.name, i) }
 
 // rows returns the rows that represent the number v, in order. v seeds the choice of the keys, and 0 has no rows.
 func (c *cell) rows(v uint64) (all []row) {
-	value := string(padded(v, largestRow))
+	value := string(padded(v, largestRow)) // v in decimal, followed by letters that depend on it
 	ranks := rand.New(rand.NewPCG(v, 0)).Perm(c.size)
 	for i, rank := range ranks {
 		if v != 0 && rank < c.size/2 {
@@ -56,7 +56,7 @@ func numberOf(found []row, model func(uint64) []row) (a reply) {
 	if len(found) == 0 {
 		return a
 	}
-	a = unpadded([]byte(found[0].value), largestRow)
+	a = unpadded([]byte(found[0].value), largestRow) // the number in the first row is the only candidate
 	if !slices.Equal(found, model(a.values[0])) {
 		a.torn = fmt.Sprintf("%d rows, %.12s", len(found), found[:min(len(found), 8)])
 	}
@@ -94,7 +94,7 @@ func (r *run) pagedRows(ctx context.Context, h *client.Heap, c *cell, cut int) (
 // readRows treats as a refusal without information.
 func inconclusive() reply { return reply{code: message.Taken} }
 
-// readRows makes a read of many keys. Missing means that the table has been dropped.
+// readRows makes a read of many keys, which often goes through the slow client. Missing means that the table has been dropped.
 func readRows(
 	c *cell,
 	name string,
@@ -130,7 +130,8 @@ func listRows(r *run, c *cell, _ *rand.Rand) *request {
 	return readRows(c, "listing", viaHTTP, viaGo)
 }
 
-// countRows counts the keys that begin with a cell's name. A keyCell has one.
+// countRows counts the keys that begin with a cell's name. A filled rowsCell has half of its keys. The function also serves a
+// keyCell, which has one key and the size 0.
 func countRows(r *run, c *cell, _ *rand.Rand) *request {
 	counted := func(n uint64) reply {
 		switch int(n) {
@@ -204,6 +205,7 @@ func writeRows(r *run, c *cell, _ *rand.Rand) *request {
 func addToRows(r *run, c *cell, rng *rand.Rand) *request {
 	cut := rng.IntN(c.size)
 	delta := rng.Uint64N(2)
+	// optimistic runs the function in a transaction, and records it as an addition of delta.
 	return optimistic(c, delta, func(tx *client.Tx, h *client.Heap) (reply, error) {
 		rows, err := r.pagedRows(tx, h, c, cut)
 		a := numberOf(rows, c.rows)
@@ -241,7 +243,7 @@ func refillRows(r *run, c *cell, rng *rand.Rand) *request {
 	create := &request{
 		name:   "create the table",
 		cells:  []*cell{c},
-		noCell: true,
+		noCell: true, // it does not change the cell's value, so it is not in the history
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return reply{}, makeTable(ctx, h, r.object, "text", "text")
 		},

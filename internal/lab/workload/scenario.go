@@ -23,13 +23,13 @@ type scenario struct {
 	*run
 	id         string // names its objects
 	rng        *rand.Rand
-	since      int64         // when it began
+	since      int64         // the stamp at which it began
 	generation string        // the heap generation that its requests require; after a restore, its addresses may be someone else's
 	check      string        // the kind of its findings
-	timeout    time.Duration // see httpRequest
+	timeout    time.Duration // of one attempt, if its requests need more than Config.Timeout
 	over       bool          // it has ended, so further steps do nothing
-	unsure     bool          // one of its requests may still take effect
-	key        string        // see keyFor
+	unsure     bool          // one of its HTTP requests may still take effect, so inNamespace must not reuse its id
+	key        string        // the idempotency key that its distinct requests share; see keyFor
 	sent       sync.Map      // the requests that have had that key
 }
 
@@ -48,6 +48,8 @@ func play(name string, steps func(*scenario)) builder {
 					check: history.Unexpected,
 					key:   crand.Text(),
 				}
+
+				// Read the heap's generation from the directory. If a fault prevents that, skip the scenario; another will follow.
 				ctx, cancel := context.WithTimeout(r.serving, r.cfg.Timeout)
 				defer cancel()
 				if d, err := r.heaps[0].Decided(ctx); err == nil {
@@ -67,7 +69,7 @@ func alone(b builder) builder {
 	return onlyIf(allUnused, b)
 }
 
-// build makes a request and sends it, for a script.
+// build makes a request with the builder b, and sends it as a step. It and newRequest serve all scripts, not only scenarios.
 func (r *run) build(b builder, c *cell, rng *rand.Rand) (reply, error) {
 	return r.do(r.newRequest(b, c, rng), rng)
 }
@@ -79,6 +81,7 @@ func (r *run) newRequest(b builder, c *cell, rng *rand.Rand) *request {
 	return b(r, c, rng)
 }
 
+// running reports whether the scenario can still predict its answers.
 func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }
 
 // expect ends the scenario with a finding unless ok is true. It reports nothing once the scenario has ended, or if registers may
@@ -121,12 +124,16 @@ func (s *scenario) keyFor(q httpRequest) string {
 
 // exchange sends a request until it is answered, and returns the response and its code. If that fails, the scenario ends.
 func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
-	var last atomic.Pointer[response] // repetitions write it too
+	// The request layer returns only a reply, so capture the whole response through a callback. It is atomic, because later
+	// repeats of the request call the callback too. The reply has the fields on which those repeats must agree.
+	var last atomic.Pointer[response]
 	last.Store(new(response))
 	via.answered = last.Store
 	via.timeout = s.timeout
 	via.parse = func(x *response) reply { return reply{text: x.outcome()} }
 
+	// The request is unrecorded, that is, in no history. It still needs a cell, whose name appears in findings, and an op, which
+	// tells the sender whether it is a change and so needs an idempotency key. The refusals are answers for the caller to judge.
 	q := &request{
 		name:       "step",
 		cells:      []*cell{{kind: keyCell, name: via.route}},
@@ -148,7 +155,8 @@ func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 	}
 	if strings.HasPrefix(via.route, "GET") || via.route == "POST /v1/jobs" { // the jobs here only read
 		q.op.Do = history.Read
-		q.once = strings.HasSuffix(via.route, "/file") // a large snapshot may outlast every attempt
+		// With once, the request is not retried. Every retry of the download of a large snapshot might time out again.
+		q.once = strings.HasSuffix(via.route, "/file")
 	}
 
 	a, err := s.do(q, s.rng)
@@ -158,14 +166,17 @@ func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 		if !heapFull { // only a full heap is known to have refused the request
 			s.unsure = true
 		}
-		if q.needsNoSpace() { // a full disk can refuse even a removal, which then leaves its object behind
+		// A removal needs no space, but a full disk can still refuse it. After any failure of one, its object may remain. The flag
+		// Set.lostStep then disables the final checks for leftover objects and leaked blocks.
+		if q.needsNoSpace() {
 			s.lostStep.Store(true)
 		}
 	}
 	return last.Load(), a.code
 }
 
-// throughGo sends a step through a Go client, and reports whether the scenario continues. Nothing calls f after it has returned.
+// throughGo sends the step f through a Go client, and reports whether the scenario continues. An error ends the scenario. The step
+// has no idempotency key (noKey), so it is never repeated later, and f may safely write to the caller's variables.
 func (s *scenario) throughGo(do history.Action, name string, f func(context.Context, *client.Heap) error) bool {
 	if s.running() {
 		q := &request{

@@ -16,7 +16,9 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the scenarios (see scenario.go) for tables, locks, documents and jobs.
+// This file has the scenarios (see scenario.go) for tables, locks, documents and jobs. s.step sends a request, and checks that it
+// succeeds or has one of the listed codes. s.id is a name that only this scenario uses, s.linger sleeps for up to a second, and
+// s.discard deletes an object, even if the scenario has ended early.
 
 // longTTL outlasts every scenario, even under a wrong clock.
 const longTTL = 24 * time.Hour
@@ -65,6 +67,7 @@ func copying(s *scenario) {
 	want := []row{{"-3", awkward}, {"9", "3"}, {"10", "2"}}
 	s.expect(slices.Equal(got, want), "importing %q gave the rows %s", file, got)
 
+	// The key 10 must have kept its deadline, unless the clocks have been wrong (skewed).
 	expiring := s.expectBody(newHTTP("GET %s/10", table), `"2"`)
 	left := time.Duration(expiring.number("Ms-Left")) * time.Millisecond
 	slack := 2*s.cfg.Skew + 5*time.Millisecond
@@ -74,7 +77,7 @@ func copying(s *scenario) {
 
 // fencing lets a lock expire while another client waits for it. Nothing that the first holder sends afterwards may have an effect.
 func fencing(s *scenario) {
-	s.check = history.Locks
+	s.check = history.Locks // the kind of this scenario's findings
 	lock := "/v1/locks/" + s.id
 	key := fmt.Sprintf("/v1/tables/%s/%s", s.object, s.id)
 	write := func(token number) httpRequest {
@@ -142,7 +145,7 @@ func renewing(s *scenario) {
 func inNamespace(steps func(*scenario)) func(*scenario) {
 	return func(s *scenario) {
 		select {
-		case earlier := <-s.vacated:
+		case earlier := <-s.vacated: // the channel has the finished scenarios whose names are free
 			if !s.rolledBack(earlier.since) {
 				s.id = earlier.id
 			}
@@ -152,12 +155,13 @@ func inNamespace(steps func(*scenario)) func(*scenario) {
 		s.step(newHTTP("PUT /v1/namespaces/%s", s.id).withBody("{}"))
 		steps(s)
 		s.discard("/v1/namespaces/%s", s.id)
-		if !s.unsure {
+		if !s.unsure { // none of its requests can still take effect
 			s.vacated <- s
 		}
 	}
 }
 
+// documentConditions checks conditional changes of a document, and that afterwards only an unrelated document is left.
 func documentConditions(s *scenario) {
 	id := s.step(newHTTP("POST /v1/documents/%s", s.id).withBody(`{"entries":[{"n":1}]}`)).ID
 	s.conditions("/v1/documents/"+s.id+"/d", `{"entries":[{"n":%d}]}`)
@@ -202,6 +206,7 @@ func (s *scenario) awaitEdit(seen *client.Seen, id string) {
 			return nil
 		})
 		cancel()
+		// Pause before the next try. The pause fails if the Set is closing, which means that the event never came.
 		s.expect(told || wait.Sleep(s.serving, retryPause), "a watcher was never told of %s: %v", id, err)
 	}
 }
@@ -210,8 +215,8 @@ func (s *scenario) awaitEdit(seen *client.Seen, id string) {
 // second insert.
 func busyDocument(s *scenario) {
 	q := appendEntry(s.run, &cell{kind: documentCell, name: s.id}, nil)
-	q.unrecorded = true
-	q.step = true
+	q.unrecorded = true // it is in no history
+	q.step = true       // so it gets an idempotency key
 	name := s.path(q.cells[0])
 	by := s.newCaller(q, s.rng.IntN(2) == 0, s.rng)
 	ctx, cancel := s.lifetime(q)

@@ -53,10 +53,10 @@ type Config struct {
 // begin and end windows.
 type Set struct {
 	cfg           Config
-	clock         *history.Recorder
-	settings      message.Settings
-	cluster       string // its ID, which the HTTP clients name
-	clusterFormat atomic.Int64
+	clock         *history.Recorder     // used only for its stamps
+	settings      message.Settings      // of the cluster
+	cluster       string                // its ID, which the HTTP clients name
+	clusterFormat atomic.Int64          // the cluster's current data format, which an upgrade raises
 	values        atomic.Uint64         // makes each written value unique
 	snapshots     atomic.Uint64         // numbers the snapshots
 	heaps         [2]*client.Heap       // the Go clients that all workloads share
@@ -97,10 +97,10 @@ type run struct {
 	watchers []*watcher
 
 	counts   Counts
-	tallies  map[string]int
-	pending  []int64 // when the requests in progress began, in order
+	tallies  map[string]int // becomes Result.Tally
+	pending  []int64        // when the requests in progress began, in order
 	findings []history.Finding
-	tried    map[variant]bool
+	tried    map[variant]bool // the kinds of requests that have been answered; Finish sends the others
 	featureState
 }
 
@@ -119,7 +119,7 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 			return s, fmt.Errorf("unknown workload %q: expected one of %s", name, strings.Join(Names(), ", "))
 		}
 	}
-	return s, s.Upgraded(ctx)
+	return s, s.Upgraded(ctx) // no workload is running yet, so this starts all that the format supports
 }
 
 // connect prepares s for the cluster that Config.Dial reaches.
@@ -152,7 +152,7 @@ func (s *Set) Moved(ctx context.Context) error {
 		r.producer = s.cfg.Dial()
 		// Write the registers that the backup may lack, because the workload expects every register to exist.
 		for _, c := range r.cells {
-			mayBeMissing := s.omitted(c) || (lossy && c.kind == registerCell)
+			mayBeMissing := s.omitted(c) || (lossy && c.kind == registerCell) // omitted: older formats' snapshots lack registers
 			if !mayBeMissing {
 				continue
 			}
@@ -199,6 +199,7 @@ func (s *Set) Upgraded(ctx context.Context) error {
 		}
 	}
 
+	// Set up the new workloads. They are s.runs[first:], and start below, once the new format is stored.
 	first := len(s.runs)
 	for _, f := range features() {
 		started := slices.ContainsFunc(s.runs, func(r *run) bool { return r.name == f.name })
@@ -215,7 +216,7 @@ func (s *Set) Upgraded(ctx context.Context) error {
 			tallies:  map[string]int{},
 			tried:    map[variant]bool{},
 		}
-		r.recreated = time.Now()
+		r.recreated = time.Now() // delays the first drop of its table
 		if err := s.retry(ctx, func(context.Context) error { return r.create(ctx) }); err != nil {
 			return fmt.Errorf("set up the workload %q: %w", f.name, err)
 		}
@@ -241,7 +242,7 @@ func (r *run) create(ctx context.Context) error {
 
 // start starts the workload's servers, and the goroutine that generates its requests.
 func (r *run) start() {
-	r.vacated = make(chan *scenario, maxOpen*len(r.cells))
+	r.vacated = make(chan *scenario, maxOpen*len(r.cells)) // holds all scenarios that can run at once, so a send never blocks
 	if r.serve != nil {
 		r.serve(r)
 	}
@@ -283,7 +284,7 @@ func (r *run) generate(ctx context.Context, interval time.Duration, rng *rand.Ra
 		if r.pauses.Load() > 0 {
 			continue
 		}
-		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
+		own := rand.New(rand.NewPCG(rng.Uint64(), 0)) // the request's goroutine needs a generator of its own
 		if q := r.draw(own); q != nil {
 			r.Set.requests.Go(func() { r.perform(q, own) })
 		}
@@ -309,9 +310,9 @@ func (r *run) draw(rng *rand.Rand) *request {
 		if q == nil {
 			continue
 		}
-		fits := q.exempt || !slices.ContainsFunc(q.cells, busy)
-		// While a leader may be lost, admit keeps some cells unchanged. The first cell is exempt, so that changes always
-		// continue.
+		fits := q.exempt || !slices.ContainsFunc(q.cells, busy) // maxOpen does not apply to an exempt request
+		// While a leader may be lost, admit refuses changes of some cells, so that reads can show that they lose nothing. Its second
+		// argument overrides that for the first cell, so that changes always continue.
 		if fits && r.admit(q, c == r.cells[0]) {
 			q.reserve(1)
 			return q
@@ -406,7 +407,7 @@ func (r *run) readAll() {
 	for _, c := range r.cells {
 		for _, overHTTP := range []bool{false, true} {
 			q := r.newRequest(read, c, rng)
-			_, _ = r.send(q, r.newCaller(q, overHTTP, rng), rng) // it reports a failure
+			_, _ = r.send(q, r.newCaller(q, overHTTP, rng), rng) // send itself reports an unexplained error as a finding
 		}
 	}
 }

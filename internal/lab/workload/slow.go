@@ -16,6 +16,7 @@ const longestPause = 40 * time.Millisecond
 // slowed makes a client pause at some of its messages. Its requests of several steps then last long enough for other requests,
 // snapshots and restores to come between the steps.
 func slowed(h *client.Heap, longest time.Duration) *client.Heap {
+	// The client calls its trace function synchronously, so sleeping there delays the message.
 	h.SetTrace(func(e client.Event) {
 		if e.Message != nil && rand.IntN(2) == 0 {
 			time.Sleep(rand.N(longest))
@@ -32,6 +33,8 @@ func (s *scenario) interrupt(op message.Op, steps, request func()) (stopped bool
 	// that wait for a channel let the virtual time of tests advance, which those that wait for a sync.Once do not.
 	first := make(chan bool, 1)
 	first <- true
+
+	// run runs steps, on its first call only. within says whether the request is paused at that moment.
 	run := func(within bool) {
 		if <-first {
 			defer close(first)
@@ -64,7 +67,7 @@ func (s *scenario) maySnapshot(steps func(), check func(*client.Past)) {
 	defer cancel()
 	var id string
 	takeSnapshot := func() {
-		x, _ := s.producer.Snap(ctx, s.object)
+		x, _ := s.producer.Snap(ctx, s.object) // after a failure, the ID is empty and nothing is checked
 		id = x.ID
 	}
 	stopped := s.interrupt(message.SNAP, steps, takeSnapshot)
@@ -91,10 +94,11 @@ func (s *scenario) claimSnapshot() bool {
 // must the data that another client's transaction checks.
 func (m *model) recall() {
 	write := func() {
-		c := &cell{words: []message.Addr{m.base}, size: regionSize/2 - 8} // the half of the memory before the page boundary
+		// A cell's memory is a word and size more bytes. This one is the half of the model's memory before the page boundary.
+		c := &cell{words: []message.Addr{m.base}, size: regionSize/2 - 8}
 		q := writeLeased(m.run, c, nil)
-		m.ask(q.op.Do, q.name, q.op.Arg, reply{}, q.viaHTTP, q.viaGo)
-		copy(m.memory, c.bytes(q.op.Arg))
+		m.ask(q.op.Do, q.name, q.op.Arg, reply{}, q.viaHTTP, q.viaGo) // sends it, and expects success
+		copy(m.memory, c.bytes(q.op.Arg))                             // m.memory is the model's copy
 	}
 	checkSnapshot := func(p *client.Past) {
 		b := make([]byte, regionSize)
@@ -103,7 +107,8 @@ func (m *model) recall() {
 	}
 	m.maySnapshot(write, checkSnapshot)
 
-	m.next = m.heaps[0]
+	// Have another client check the memory. The removal has no effect, because a leased model creates no keys.
+	m.next = m.heaps[0] // the client of the model's next request
 	t := client.Transaction{
 		If: []client.TxCheck{{Address: m.base, Data: slices.Clone(m.memory)}},
 		Do: []client.TxChange{{Kind: client.TxRemove, Table: m.table, Key: m.anyKey()}},
@@ -117,8 +122,8 @@ func (m *model) moveBack() {
 	ctx, cancel := context.WithTimeout(m.serving, m.cfg.Timeout)
 	defer cancel()
 	x := client.TxChange{Kind: client.TxIncrement, Table: m.table, Key: m.anyKey(), Delta: 1}
-	home, _ := m.heaps[0].TablePlace(ctx, m.table, x.Key)
-	d, err := m.slower.Decided(ctx)
+	home, _ := m.heaps[0].TablePlace(ctx, m.table, x.Key) // the company that stores the key
+	d, err := m.slower.Decided(ctx)                       // this is the directory that m.slower keeps using
 	if err != nil || d.Table(m.table) == nil || !m.running() {
 		return
 	}

@@ -24,6 +24,7 @@ type Saved struct {
 // Snapshot announces that a snapshot is being taken. Call end when it is complete, or has failed.
 func (s *Set) Snapshot() (saved *Saved, end func()) {
 	saved = &Saved{window: window{cause: saving}, number: s.snapshots.Add(1), versions: map[*cell]uint64{}}
+	// announce calls the function for each cell. It returns the cell's operation, and whether the snapshot covers the cell.
 	return saved, s.announce(&saved.window, func(c *cell) (history.Op, bool) {
 		saved.versions[c] = s.newest[c].version
 		return history.Op{Do: history.Save, Old: saved.number, Blind: true}, !s.omitted(c)
@@ -38,6 +39,7 @@ func (s *Set) omitted(c *cell) bool {
 // Restore announces that a snapshot is being restored (WORKLOAD3). The snapshot must include all running workloads. Call end when
 // the restore is complete.
 func (s *Set) Restore(saved *Saved) (end func()) {
+	// The undo snapshot and the restore share one window.
 	undo := &Saved{window: window{cause: rollback, restores: saved}, number: s.snapshots.Add(1)}
 	s.undo.Store(undo)
 	return s.announce(&undo.window, func(c *cell) (history.Op, bool) {
@@ -62,7 +64,7 @@ func (saved *Saved) resumeDrop(c *cell, from int64) {
 		overlaps := o.Call < saved.end && saved.call < o.Return
 		return o.Do == history.Write && o.Arg == 0 && overlaps
 	}
-	if c.dropped && slices.ContainsFunc(c.ops, removal) {
+	if c.dropped && slices.ContainsFunc(c.ops, removal) { // c.dropped: the workload drops this table now and then
 		drop := history.Op{Do: history.Write, Call: from, Return: history.Forever, Via: "the nodes finish a restored drop"}
 		c.ops = append(c.ops, optional(drop))
 	}
@@ -99,7 +101,7 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 			return fmt.Errorf("read the keys of snapshot %.8s: %w", id, err)
 		}
 		for _, c := range r.cells {
-			if _, ok := saved.ops[c]; !ok || c.kind == lockCell || (c.dropped && halfDropped) {
+			if _, ok := saved.ops[c]; !ok || c.kind == lockCell || (c.dropped && halfDropped) { // !ok: the snapshot lacks the cell
 				continue
 			}
 
@@ -109,6 +111,7 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 			}
 
 			outdated := a.version != 0 && a.version < saved.versions[c]
+			// A live document's latest changes may not be in the log yet, and a table that is created again may reuse versions.
 			if outdated && !c.live && !c.dropped {
 				r.addFinding(history.Stale, "snapshot %.8s has version %d of %s, which already had version %d",
 					id, a.version, c.name, saved.versions[c])
@@ -130,12 +133,12 @@ func (r *run) halfDropped(p *client.Past) (bool, error) {
 	if !isDropped || slices.ContainsFunc(p.Tables(), isOwn) {
 		return false, nil
 	}
-	return p.HasHiddenKeys()
+	return p.HasHiddenKeys() // keys whose table the snapshot does not list
 }
 
 // readSaved reads a cell from the snapshot p, which ctx must carry too.
 func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *cell) (a reply, err error) {
-	q := r.newRequest(read, c, r.newRNG())
+	q := r.newRequest(read, c, r.newRNG()) // the cell's plain read; inSnapshot is its special form for snapshots, if it has one
 	switch {
 	case q.inSnapshot != nil:
 		a, err = q.inSnapshot(ctx, h)
@@ -155,17 +158,18 @@ func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *
 			}
 			a.values[0] = decodeWord(b)
 		}
-	default:
+	default: // keys, documents and names: ctx makes the client read from the snapshot
 		a, err = q.viaGo(ctx, h)
 	}
 
-	if q.refusals[message.CodeOf(err)] == absent {
+	if q.refusals[message.CodeOf(err)] == absent { // the error means that the cell does not exist, so it holds 0
 		return reply{}, nil
 	}
 	return a, err
 }
 
-// recordSaved notes what a snapshot holds in a cell, and returns what was noted before.
+// recordSaved fills in the Save in the cell's history with the value that the snapshot holds. It returns the Save as it was
+// before, which is Blind if no earlier check has read a value.
 func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 
 const (
 	keysPerTable  = 12
-	recreateEvery = 2 * time.Second
+	recreateEvery = 2 * time.Second // the shortest time between two drops of a table
 )
 
 func makeTable(ctx context.Context, h *client.Heap, name, keys, values string) error {
@@ -34,7 +34,7 @@ func makeKeys(ctx context.Context, r *run) error {
 func makeCrowded(ctx context.Context, r *run) error {
 	err := makeKeys(ctx, r)
 	for _, c := range r.cells {
-		err = cmp.Or(err, r.putNeighbors(ctx, c.name+"-", 80, 0), r.preset(ctx, putKey(r, c, nil)))
+		err = cmp.Or(err, r.putNeighbors(ctx, c.name+"-", 80, 0), r.preset(ctx, putKey(r, c, nil))) // 80 keys without a TTL
 	}
 	return err
 }
@@ -60,7 +60,7 @@ func makeRecreated(ctx context.Context, r *run) error {
 	err := makeKeys(ctx, r)
 	for _, c := range r.cells {
 		c.dropped = true
-		c.roams = true
+		c.roams = true // the recovery of any company may affect it
 	}
 	return err
 }
@@ -99,7 +99,7 @@ func put(r *run, c *cell, name string, when uint64, ttl time.Duration) *request 
 	op := history.Op{Do: history.Write, Arg: v, Blind: true}
 	change := client.TxChange{Kind: client.TxPut, Data: decimal(v), TTL: ttl}
 	q := r.keyRequest(name, c, op, change, when)
-	q.refusals[message.Missing] = noEffect
+	q.refusals[message.Missing] = noEffect // it says nothing about the key's value
 	return q
 }
 
@@ -111,10 +111,10 @@ func (r *run) keyRequest(name string, c *cell, op history.Op, x client.TxChange,
 		name:     name,
 		cells:    []*cell{c},
 		op:       op,
-		ttl:      max(x.TTL, 0), // client.KeepTTL is negative
-		refusals: map[message.Code]meaning{message.Missing: absent},
+		ttl:      max(x.TTL, 0),                                     // client.KeepTTL is negative
+		refusals: map[message.Code]meaning{message.Missing: absent}, // the refusal shows that the key did not exist
 		viaHTTP:  keyOverHTTP(x, when),
-		lookedUp: true,
+		lookedUp: true, // the directory remembers its idempotency key, so not even a rollback lets a repeat take effect
 		viaGo: func(ctx context.Context, h *client.Heap) (_ reply, err error) {
 			var row client.TableRow
 			switch {
@@ -126,7 +126,7 @@ func (r *run) keyRequest(name string, c *cell, op history.Op, x client.TxChange,
 				err = h.TableExpire(ctx, x.Table, x.Key, when, x.TTL)
 			case x.Kind == client.TxPersist:
 				err = h.TablePersist(ctx, x.Table, x.Key, when)
-			case x.TTL == 0:
+			case x.TTL == 0: // this case and the next are puts
 				row, err = h.TablePut(ctx, x.Table, x.Key, x.Data, when)
 			default:
 				row, err = h.TablePutTTL(ctx, x.Table, x.Key, x.Data, when, x.TTL)
@@ -183,7 +183,7 @@ func randomTTL(rng *rand.Rand) time.Duration {
 func putKeyIfAbsent(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put if absent", client.NoVersion, 0)
 	q.op.Do = history.Swap
-	q.refusals[message.Conflict] = mismatch
+	q.refusals[message.Conflict] = mismatch // the refusal shows that the key existed
 	return q
 }
 
@@ -225,7 +225,7 @@ func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
 		name:         "remove by prefix",
 		cells:        []*cell{c},
 		op:           history.Op{Do: history.Write},
-		extraEffects: maxOpen - 1,
+		extraEffects: maxOpen - 1, // it may also remove the value of each other request in progress on the cell
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			n, err := h.TableRemovePrefix(ctx, r.object, c.name)
 			return valueReply(n), err
@@ -250,7 +250,7 @@ func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 		name:    "drop and create the table",
 		cells:   r.cells,
 		op:      history.Op{Do: history.Write},
-		exempt:  true,
+		exempt:  true, // from the limit on requests in progress, because one of so many cells is always busy
 		viaHTTP: drop,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			if err := h.DropTable(ctx, r.object); err != nil && message.CodeOf(err) != message.Missing {

@@ -36,7 +36,7 @@ func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Tr
 		name:    name,
 		cells:   cells,
 		op:      op,
-		slow:    true,
+		slow:    true, // it often goes through the slow client
 		viaHTTP: newHTTP("POST /v1/transactions").withBody(`{"if":%s,"do":%s}`, checks, changes),
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			_, _, err := h.Transact(ctx, t)
@@ -150,7 +150,7 @@ func readGroup(r *run, c *cell, _ *rand.Rand) *request {
 	q := r.transaction("read in a transaction", []*cell{c}, history.Op{Do: history.Read}, client.Transaction{If: holds(c, guess)})
 	q.viaHTTP.parse = func(*response) reply { return valueReply(guess) }
 	load := func(tx *client.Tx, _ *client.Heap) (reply, error) { return loadWords(tx, c) }
-	q.viaGo = optimistic(c, 0, load).viaGo
+	q.viaGo = optimistic(c, 0, load).viaGo // the Go form really reads, within Atomically
 	return q
 }
 
@@ -166,10 +166,11 @@ func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply
 		cells: []*cell{c},
 		op:    history.Op{Do: history.Add, Arg: delta},
 		slow:  true,
-		once:  true,
+		once:  true, // it has no idempotency key, and is not retried
 		viaGo: func(ctx context.Context, h *client.Heap) (a reply, err error) {
 			err = h.Atomically(ctx, func(tx *client.Tx) (err error) {
 				a, err = add(tx, h)
+				// After inconsistent reads, either fail or try to commit. Both must make Atomically run the function again.
 				if err == nil && a.torn != "" && rand.IntN(2) == 0 {
 					return errTorn
 				}
@@ -201,6 +202,8 @@ func inTransaction(change, write builder) builder {
 			}
 			return acknowledged(steps[1].viaGo(tx, h))
 		})
+
+		// For the history, the transaction is just the request alone.
 		q.name = alone.name + " atomically"
 		q.op = alone.op
 		q.refusals = alone.refusals
@@ -211,7 +214,7 @@ func inTransaction(change, write builder) builder {
 // addAtomically reads a cell and stores its value plus 1. That loses updates unless the commit validates the reads.
 func addAtomically(r *run, c *cell, _ *rand.Rand) *request {
 	return optimistic(c, 1, func(tx *client.Tx, h *client.Heap) (reply, error) {
-		a, err := loadWords(tx, c)
+		a, err := loadWords(tx, c) // reads nothing for a key, which has no words
 		if c.kind == keyCell {
 			a, err = getKey(r, c, nil).viaGo(tx, h)
 			if err == nil || message.CodeOf(err) == message.Missing {

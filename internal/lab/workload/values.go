@@ -38,7 +38,7 @@ func padded(v uint64, largest int) []byte {
 	return append(decimal(v), letters(v, sizeOf(v, largest))...)
 }
 
-// unpadded is the inverse of padded.
+// unpadded is the inverse of padded. The reply is torn if b is not the padded form of any number.
 func unpadded(b []byte, largest int) reply {
 	digits := bytes.TrimRightFunc(b, func(r rune) bool { return r > '9' })
 	a := parseNumber(digits)
@@ -59,15 +59,15 @@ func makeValues(ctx context.Context, r *run) error {
 // makeFiles stores the files during the setup, so that they exist for every fault. Only a few seeds get a file that exceeds the
 // default size of a chunk, because it is expensive.
 func makeFiles(ctx context.Context, r *run) error {
-	err := makeTable(ctx, r.heaps[0], r.object, "content", "bytes")
+	err := makeTable(ctx, r.heaps[0], r.object, "content", "bytes") // in such a table, a key is the hash of its value
 	for i, c := range r.addCells(valueCell, "", 6) {
 		size := 500 + 1500*i
-		getsLargeFile := r.cfg.Seed%7 == 3 && r.settings.Thresholds.FileChunkBytes == 0
+		getsLargeFile := r.cfg.Seed%7 == 3 && r.settings.Thresholds.FileChunkBytes == 0 // 0: chunks have their default size
 		if i == 5 && getsLargeFile {
 			size += message.MaxValue
 		}
 		c.file = letters(uint64(i), size)
-		c.roams = true
+		c.roams = true      // its chunks are in several companies
 		c.permanent = i > 2 // half of the files are never removed
 		c.name = fmt.Sprintf("%x", sha256.Sum256(c.file))
 		err = cmp.Or(err, r.preset(ctx, loadValue(r, c, nil)))
@@ -82,7 +82,7 @@ func (r *run) preset(ctx context.Context, q *request) error {
 	return err
 }
 
-// saveValue reads a value or a file with TableSave.
+// saveValue reads a value or a file with TableSave, which saves it from the table to a writer.
 func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 	found := func(b []byte) reply {
 		if c.file != nil && bytes.Equal(b, c.file) {
@@ -92,10 +92,11 @@ func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 	}
 
 	return &request{
-		name:     "save",
-		cells:    []*cell{c},
-		op:       history.Op{Do: history.Read},
-		once:     c.file != nil, // retries would never end if a recovery has lost a chunk, because each HTTP response is cut off
+		name:  "save",
+		cells: []*cell{c},
+		op:    history.Op{Do: history.Read},
+		// A file's read is not retried. Retries would never end if a recovery has lost a chunk, because each response is cut off.
+		once:     c.file != nil,
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			var b bytes.Buffer
@@ -107,7 +108,7 @@ func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 	}
 }
 
-// loadValue writes a value or a file with TableLoad.
+// loadValue writes a value or a file with TableLoad, which loads it from a reader into the table.
 func loadValue(r *run, c *cell, _ *rand.Rand) *request {
 	v := uint64(1)
 	data := c.file
@@ -122,8 +123,8 @@ func loadValue(r *run, c *cell, _ *rand.Rand) *request {
 		name:   "load",
 		cells:  []*cell{c},
 		op:     history.Op{Do: history.Write, Arg: v},
-		slow:   c.file != nil,
-		upload: c.file != nil,
+		slow:   c.file != nil, // it often goes through the slow client
+		upload: c.file != nil, // it may fail with Conflict if a rollback has removed its chunks
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			return acknowledged(h.TableLoad(ctx, r.object, c.name, bytes.NewReader(data), client.AnyVersion))
 		},

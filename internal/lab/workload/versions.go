@@ -11,8 +11,8 @@ import (
 type versioned struct {
 	version   uint64
 	value     uint64 // 0 if the call does not tell
-	call, end int64
-	reusable  bool // the format lets a new table repeat the versions of a dropped one
+	call, end int64  // the stamps of that call
+	reusable  bool   // the format lets a new table repeat the versions of a dropped one
 }
 
 // newestOf returns the highest version that any answer has shown for a cell.
@@ -20,7 +20,7 @@ func (s *Set) newestOf(c *cell) versioned {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := s.newest[c]
-	v.reusable = c.dropped && c.kind == keyCell && s.clusterFormat.Load() < message.VersionFloorFormat
+	v.reusable = c.dropped && c.kind == keyCell && s.clusterFormat.Load() < message.VersionFloorFormat // dropped: now and then
 	return v
 }
 
@@ -29,12 +29,12 @@ func (s *Set) newestOf(c *cell) versioned {
 // higher if the request has created it, or if a restore has come in between.
 func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned) {
 	showsNothing := a.code != message.Done && a.version == 0
-	if len(q.cells) != 1 || q.unrecorded || showsNothing {
+	if len(q.cells) != 1 || q.unrecorded || showsNothing { // an unrecorded step has no real cell
 		return
 	}
 
 	c := q.cells[0]
-	op = q.completed(op, a, 0)
+	op = q.completed(op, a, 0) // fills in the results from the reply
 	v := versioned{version: a.version, call: op.Call, end: op.Return}
 	issues := q.changes() && op.Do != history.Renew // the request creates a new version
 	switch {                                        // find the cell's value after the request
@@ -51,18 +51,20 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 		return
 	}
 
+	// Update the newest version, and find out what has happened to the cell since the call that showed earlier.
 	r.mu.Lock()
 	newest := r.newest[c]
 	if v.version > newest.version {
 		r.newest[c] = v
 	}
-	since := history.Op{Call: earlier.call, Return: op.Return}
-	fellBack := c.live && r.overlapping(c, since, history.Discard) != nil // a live cell may have lost its latest versions
+	since := history.Op{Call: earlier.call, Return: op.Return} // only a period, for overlapping
+	// A live cell acknowledges changes before they are replicated, so it may lose its latest versions with a leader.
+	fellBack := c.live && r.overlapping(c, since, history.Discard) != nil
 	inBetween := func(w *window) bool { return earlier.end < w.call && w.end < op.Call }
 	restored := slices.ContainsFunc(r.overlapping(c, since, history.Restore), inBetween)
 	r.mu.Unlock()
 
-	valuesDiffer := v.value != newest.value && min(v.value, newest.value) != 0
+	valuesDiffer := v.value != newest.value && min(v.value, newest.value) != 0 // 0 means that the value is not known
 	failedToGrow := v.version <= earlier.version && (issues || restored)
 	wentBack := v.version < earlier.version && !fellBack
 	switch {
@@ -83,7 +85,7 @@ func (s *Set) forgetUnknownVersions() {
 	// unknown age, or if the cluster's format ignores the backup's generation.
 	var taken int64
 	for _, w := range s.windows {
-		if w.restores != nil && w.isOpen() && s.clusterFormat.Load() >= message.MinGenerationFormat {
+		if w.restores != nil && w.isOpen() && s.clusterFormat.Load() >= message.MinGenerationFormat { // the restore of the backup
 			taken = w.restores.call
 		}
 	}

@@ -26,8 +26,8 @@ const (
 // Whoever gets the lock releases it at once, so it must soon be free, and nobody may be left waiting.
 type contest struct {
 	*run
-	lock  string
-	since int64
+	lock  string // its name
+	since int64  // the stamp at which the contest began
 
 	contenders sync.Map // the standing of each, by the name under which it would hold the lock
 }
@@ -44,7 +44,7 @@ const (
 
 // contestLock starts a contest unless one is in progress.
 func contestLock(r *run, _ *cell, _ *rand.Rand) *request {
-	if r.contested.open > 0 {
+	if r.contested.open > 0 { // r.contested is a cell without a history, which a contest reserves
 		return nil
 	}
 	return &request{
@@ -57,6 +57,7 @@ func contestLock(r *run, _ *cell, _ *rand.Rand) *request {
 	}
 }
 
+// play runs the contest.
 func (c *contest) play(rng *rand.Rand) {
 	var waiters sync.WaitGroup
 	defer waiters.Wait()
@@ -93,11 +94,12 @@ func (c *contest) drawQuitter(
 	untilRelease time.Duration,
 	rng *rand.Rand,
 ) (by caller, patience time.Duration) {
-	by = c.newCaller(c.acquisition("", 0), rng.IntN(3) == 0, rng)
+	by = c.newCaller(c.acquisition("", 0), rng.IntN(3) == 0, rng) // a third use HTTP; the request is only a sample
 	if by.heap != nil {
 		by.heap = oneOf(rng, shared, shared, by.heap)
 	}
 
+	// limit is when the waiter gives up. If it is canceled or has a deadline, its patience is too long to matter.
 	limit := untilRelease + upTo(rng, time.Millisecond<<rng.IntN(3))
 	if rng.IntN(3) == 0 {
 		limit = upTo(rng, untilRelease)
@@ -229,6 +231,7 @@ func (c *contest) judgeHolder(ctx context.Context, held client.LockInfo) {
 
 // disturbed reports whether a fault may have kept a client from undoing its request. The lock is then left to expire.
 func (c *contest) disturbed() bool {
+	// If the user of the Set does not announce outages, there may have been one at any time.
 	outage := !c.cfg.AnnouncesOutages || c.announced(leaderLoss, c.since)
 	return outage || c.rolledBack(c.since) || c.mayBeFull(c.since)
 }

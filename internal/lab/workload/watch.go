@@ -51,7 +51,8 @@ type event struct {
 	edits    []string
 }
 
-// watch runs a watcher until the workload ends. follow returns when a connection has ended.
+// watch runs a watcher until the workload ends. follow connects and passes events to receive, and returns when the connection has
+// ended. It is then called again.
 func (r *run) watch(name string, follow func(*watcher, *rand.Rand)) {
 	if name == httpWatcher && r.cfg.URLs == nil {
 		return
@@ -79,7 +80,7 @@ func (r *run) receive(w *watcher, e event) {
 	r.mu.Lock()
 	r.counts.Events++
 	wrong := w.apply(e)
-	isPermanent := func(c *cell) bool { return c.permanent && c.name == path.Base(e.name) }
+	isPermanent := func(c *cell) bool { return c.permanent && c.name == path.Base(e.name) } // a document's name has its namespace
 	removesExisting := e.gone() && w.last[e.name].version != 0
 	if removesExisting && intact && slices.ContainsFunc(r.cells, isPermanent) {
 		wrong = "although nothing removes it"
@@ -110,7 +111,7 @@ func (w *watcher) apply(e event) (wrong string) {
 
 	last := w.last[e.name]
 	switch e.kind {
-	case client.WatchReset:
+	case client.WatchReset: // the watch starts again with the whole state
 		clear(w.contents)
 	case client.WatchRemove, client.WatchExpire, client.DocumentGone:
 		delete(w.contents, e.name)
@@ -129,6 +130,7 @@ func (w *watcher) apply(e event) (wrong string) {
 
 // watchKeys starts a watcher of the workload's table through each kind of client.
 func watchKeys(r *run) {
+	// No request removes these three keys, so an event that reports their removal is wrong.
 	for _, i := range []int{2, 5, 8} {
 		r.cells[i].permanent = true
 	}
@@ -168,6 +170,7 @@ func watchDocuments(r *run) {
 	}
 
 	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
+		// Keep each document, and check that replaying an event's changes on it gives the hash that the event announces.
 		copies := map[string]*client.Document{}
 		err := r.heaps[0].WatchDocuments(r.serving, seen(w), func(e client.DocumentEvent) error {
 			if e.Kind == client.DocumentWhole {
@@ -198,6 +201,8 @@ func watchDocuments(r *run) {
 func (r *run) stream(w *watcher, q httpRequest, rng *rand.Rand) {
 	ctx, cancel := context.WithCancel(r.serving)
 	defer cancel()
+
+	// Two timers end the stream: one if the node stays silent, and one when it is time to move to another node.
 	silence := time.AfterFunc(r.cfg.Timeout, cancel)
 	defer silence.Stop()
 	stay := time.Duration(rng.Int64N(int64(longestStay)))
@@ -213,6 +218,7 @@ func (r *run) stream(w *watcher, q httpRequest, rng *rand.Rand) {
 		return
 	}
 	defer a.Body.Close()
+	// Another cluster's node answers StatusMisdirectedRequest.
 	explainedByFault := a.StatusCode == http.StatusMisdirectedRequest || a.StatusCode >= http.StatusInternalServerError
 	if a.StatusCode != http.StatusOK && !explainedByFault {
 		r.addFinding(history.Defect, "%s was refused with status %d", q.route, a.StatusCode)
@@ -283,7 +289,9 @@ func (r *run) checkCopy(ctx context.Context, w *watcher) error {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if skewed { // with wrong clocks, unreadKey may take very long to expire
+	// unreadKey belongs to no cell, so it is not in want, and the watcher must have seen it expire. With wrong clocks, that may
+	// take very long.
+	if skewed {
 		delete(w.contents, unreadKey)
 	}
 	if err == nil && !maps.Equal(w.contents, want) {

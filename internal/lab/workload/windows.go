@@ -32,7 +32,7 @@ const (
 type window struct {
 	cause     cause
 	ops       map[*cell]history.Op // what it does to cells; they join the histories when it ends
-	call, end int64                // end is history.Forever while it is open
+	call, end int64                // the stamps of its start and end; end is history.Forever while it is open
 	skew      time.Duration        // the additional difference between clocks
 	restores  *Saved               // nil if it is not a restore
 	repeats   int                  // how often the restore was repeated
@@ -48,7 +48,8 @@ func (w *window) losesData() bool { return w.cause == rollback && w.restores == 
 // with TooOld.
 const clockLag = 5 * time.Second
 
-// flushTime is twice the time for which a live document or a leased word may have a change that is not in the log.
+// flushTime is twice the time for which a live cell may have a change that is not in the log. A live cell is a live document or
+// a word under a write-back lease: its changes are acknowledged first, and written back (flushed) later.
 const flushTime = 2500 * time.Millisecond
 
 // announce begins a window. effect returns what the window does to a cell, or false if it does nothing. effect runs with s.mu held.
@@ -68,7 +69,7 @@ func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end fu
 	}
 
 	s.windows = append(s.windows, w)
-	if w.cause == rollback {
+	if w.cause == rollback { // ending the context s.era stops the attempts of the scripts' steps
 		s.endEra()
 		s.era, s.endEra = context.WithCancel(context.Background())
 	}
@@ -97,12 +98,13 @@ func (s *Set) end(w *window) {
 		op.Optional = true // each repeat of a restore may or may not have taken effect
 		c.ops = append(c.ops, slices.Repeat([]history.Op{op}, w.repeats)...)
 		if w.restores != nil {
-			w.restores.resumeDrop(c, w.call)
+			w.restores.resumeDrop(c, w.call) // allows the nodes to finish a drop of a table that the snapshot caught halfway
 		}
 	}
 }
 
-// mayLose begins a window in which some cells may lose changes.
+// mayLose begins a window in which the cells for which loses is true may lose changes. With no such cell, the window only marks
+// a period.
 func (s *Set) mayLose(why cause, loses func(*cell) bool) (end func()) {
 	return s.announce(&window{cause: why}, func(c *cell) (history.Op, bool) {
 		return history.Op{Do: history.Discard}, loses(c)
@@ -147,6 +149,7 @@ func (s *Set) MayLoseLeader() (end func()) {
 // flushed reports whether a live cell was last changed so long ago that it must have been written back. s.mu is held.
 func (s *Set) flushed(c *cell) bool {
 	recently := history.Op{Call: int64(s.Now() - flushTime), Return: history.Forever}
+	// It counts as flushed only if no request is in progress on it, it was last seen with a value, and it had no recent loss.
 	if c.open != 0 || c.seen.value == 0 || s.overlapping(c, recently, history.Discard) != nil {
 		return false
 	}
@@ -170,7 +173,7 @@ func (s *Set) admit(q *request, demand bool) bool {
 			if !c.live {
 				continue
 			}
-			if _, loses := w.ops[c]; !loses && !demand {
+			if _, loses := w.ops[c]; !loses && !demand { // the window has no operation for a cell that was flushed
 				return false
 			}
 			w.ops[c] = history.Op{Do: history.Discard}
@@ -185,7 +188,7 @@ func (s *Set) MayLose(ctx context.Context, h *client.Heap, company message.Compa
 	stored := map[*cell]bool{}
 	for _, r := range s.runs {
 		for _, c := range r.cells {
-			stored[c], err = r.storedIn(ctx, h, c, company)
+			stored[c], err = r.storedIn(ctx, h, c, company) // whether the cell depends on that company
 			if err != nil {
 				return nil, fmt.Errorf("locate %s of %s: %w", c.name, r.object, err)
 			}
@@ -212,7 +215,8 @@ func (s *Set) justRecovered(op history.Op) bool {
 	})
 }
 
-// forgotten reports whether the cluster may have lost the outcome of a request that began at a time.
+// forgotten reports whether the cluster may have lost the stored outcome of a request that began at the stamp since. That happens
+// in any rollback, and in a window that may lose changes of the request's cell.
 func (s *Set) forgotten(q *request, since int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,7 +237,7 @@ func (s *Set) rolledBack(since int64) bool { return s.announced(rollback, since)
 func (s *Set) mayBeFull(since int64) bool  { return s.announced(fullHeap, since) }
 func (s *Set) skewed(since int64) bool     { return s.announced(wrongClocks, since) }
 
-// overlapping returns the windows that did something to a cell while a call ran. s.mu is held.
+// overlapping returns the windows that overlap op in time, and whose operation on the cell is of the kind do. s.mu is held.
 func (s *Set) overlapping(c *cell, op history.Op, do history.Action) (all []*window) {
 	for _, w := range s.windows {
 		if w.end > op.Call && w.call < op.Return && w.ops[c].Do == do {
