@@ -19,7 +19,7 @@ type adversary struct {
 	records [registers][]signed.Record // every record that any client has tried to store
 	answers [registers][]signed.Reply  // the replies of honest replicas to REGSHOW and REGSTORE
 	reserve [registers][]signed.Record // certified writes of the Byzantine client, for later use
-	last    [registers]*attempt        // the attempt that equivocate repeats
+	last    [registers]*attempt        // the write whose tag the attack equivocate keeps reusing
 }
 
 // lie is one Byzantine strategy for answering a REGSHOW request q, which asks replica r for its record. say sends a reply.
@@ -44,7 +44,7 @@ func lies() []lie {
 // begin chooses the replicas' strategies, and schedules the client's attacks.
 func (p *adversary) begin(w *world) {
 	p.w = w
-	p.key = w.writer()
+	p.key = w.writer() // a new key, registered like that of any client
 
 	all := lies()
 	for range 1 + w.rng.IntN(2) {
@@ -59,19 +59,19 @@ func (p *adversary) begin(w *world) {
 		if w.chance(30) {
 			attack = choices[w.rng.IntN(len(choices))]
 		}
-		w.after(w.rng.IntN(busyTime), func() { attack(p, w.register()) })
+		w.after(w.rng.IntN(busyTime), func() { attack(p, w.register()) }) // on a random register
 	}
 }
 
 // observe lets the adversary see a message. It is called with a zero reply when request q is sent, and again with each reply of
 // an honest replica.
 func (p *adversary) observe(q *signed.Request, a signed.Reply) {
-	at := q.Register.Address
+	at := q.Register.Address // the register's number
 	if a.Claim == signed.Shown || a.Claim == signed.Stored {
 		p.answers[at] = append(p.answers[at], a)
 	}
 
-	if a.Claim == 0 && q.Op == message.REGSTORE {
+	if a.Claim == 0 && q.Op == message.REGSTORE { // the zero reply: the request is being sent
 		sameValue := func(r signed.Record) bool { return r.Digest == q.Record.Digest }
 		if !slices.ContainsFunc(p.records[at], sameValue) {
 			p.records[at] = append(p.records[at], q.Record)
@@ -119,7 +119,7 @@ func (p *adversary) showOther(r *replica, q *signed.Request, say func(signed.Rep
 		x.Tag.TS++
 		x.Digest = sha256.Sum256(x.Value)
 	}
-	say(r.judge().ShownAsItIs(q, x))
+	say(r.judge().ShownAsItIs(q, x)) // signs x even if its value does not match its digest
 }
 
 // showElsewhere replies with a record of the other register.
@@ -131,12 +131,12 @@ func (p *adversary) showElsewhere(r *replica, q *signed.Request, say func(signed
 func (p *adversary) impersonate(r *replica, q *signed.Request, say func(signed.Reply)) {
 	a := r.judge().Shown(q, p.anyRecord(q.Register.Address))
 	for _, other := range p.w.replicas {
-		a.By = other.key.Public()
+		a.By = other.key.Public() // the signature stays this replica's, so it is invalid
 		say(a)
 	}
 }
 
-// replay resends earlier replies of honest replicas.
+// replay claims that the register was never written, and then resends the oldest replies of honest replicas.
 func (p *adversary) replay(r *replica, q *signed.Request, say func(signed.Reply)) {
 	say(r.judge().Shown(q, signed.Record{}))
 	all := p.answers[q.Register.Address]
@@ -152,10 +152,11 @@ func (p *adversary) end(c *client) {
 	w := p.w
 	readRegister := func() (r signed.Record) {
 		c.read(0, func(x signed.Record) { r = x })
-		w.play()
+		w.play() // runs the simulation until the read has completed
 		return r
 	}
 
+	// Hoard a write, and sometimes another after an honest write. Then revoke the key.
 	p.hoard(0)
 	if w.chance(50) {
 		c.write(0, func() {})
@@ -167,6 +168,7 @@ func (p *adversary) end(c *client) {
 	w.play()
 	w.trace("the lying client's key is revoked")
 
+	// Store the hoarded writes in the order of their tags, and count those that change what the honest client reads.
 	seen := readRegister()
 	slices.SortFunc(p.reserve[0], func(a, b signed.Record) int { return a.Tag.Compare(b.Tag) })
 	i := 0
@@ -184,7 +186,7 @@ func (p *adversary) end(c *client) {
 			continue // it is older than the register's value, so it cannot take effect
 		}
 
-		p.store(0, x, 100) // on all replicas
+		p.store(0, x, 100) // on 100% of the replicas
 		next := readRegister()
 		if next.Digest != seen.Digest && next.Writer.By == p.key.Public() {
 			w.Left++
@@ -192,7 +194,7 @@ func (p *adversary) end(c *client) {
 		seen = next
 	}
 
-	if w.Left > 1+w.moves {
+	if w.Left > 1+w.moves { // moves counts the membership changes
 		w.fail("LIARS3: %d writes by the lying client took effect after its key was revoked; the membership changed %d times",
 			w.Left, w.moves)
 	}

@@ -40,7 +40,7 @@ func (p *adversary) ask(number int, q signed.Request, share int, take func(signe
 	q.Epoch = w.trust.Registers.Epoch
 	q.Nonce = w.nonce()
 	q.MaxSize = message.MaxSigned
-	p.observe(&q, signed.Reply{})
+	p.observe(&q, signed.Reply{}) // so that the Byzantine replicas know of the record
 
 	// During a membership change, a register has an old and a new group of replicas. Permits are requested from the first only.
 	groups := w.trust.Groups(q.Register)
@@ -86,7 +86,7 @@ func (p *adversary) store(number int, r signed.Record, share int) (statements []
 	return statements
 }
 
-// next returns the attempt that an honest writer would make.
+// next returns the attempt that an honest writer would make: it builds on the newest record of any honest replica.
 func (p *adversary) next(number int) *attempt {
 	x := &attempt{name: p.key.Public()}
 	p.ask(number, signed.Request{Op: message.REGSHOW}, 100, func(a signed.Reply) bool {
@@ -104,6 +104,8 @@ func (p *adversary) next(number int) *attempt {
 func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	w := p.w
 	t := w.trust
+
+	// Build the record, and the signed request for permits. A tag's Op holds its epoch.
 	r.Value = p.fresh(number)
 	r.Tag = message.Tag{TS: x.ts, Writer: x.name.Writer(), Op: t.Stamp()}
 	r.Digest = sha256.Sum256(r.Value)
@@ -116,7 +118,7 @@ func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 		Tag:      r.Tag,
 		Seal:     r.Digest,
 	})
-	q.Write.By = x.name
+	q.Write.By = x.name // if that is another client's name, the signature is invalid
 	r.Writer = signed.Mark{By: x.name, Sig: q.Write.Sig}
 
 	// Attach the proof that a quorum has the base: an unsigned statement, or real acknowledgements.
@@ -129,10 +131,11 @@ func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 			Tag:      x.base.Tag,
 		}
 		q.Base = []signed.Statement{base}
-	case !x.base.Tag.IsZero():
+	case !x.base.Tag.IsZero(): // the first write of a register needs no proof
 		q.Base = p.store(number, x.base, 100)
 	}
 
+	// Collect permits until the record passes the check of an honest participant.
 	p.ask(number, q, 100, func(a signed.Reply) bool {
 		r.Permits = append(r.Permits, signed.Mark{By: a.By, Sig: a.Sig})
 		ok = t.Check(idOf(number), &r) == nil
@@ -172,7 +175,7 @@ func (p *adversary) equivocate(number int) {
 		p.last[number] = p.next(number)
 	}
 	for range 2 {
-		p.try(number, p.last[number], 35) // each value reaches about a third of the honest replicas
+		p.try(number, p.last[number], 35) // each try has a new value, which reaches about a third of the honest replicas
 	}
 }
 
@@ -181,7 +184,7 @@ func (p *adversary) exhaust(number int) {
 	x := p.next(number)
 	x.ts = math.MaxUint64
 	x.bare = p.w.chance(50)
-	if x.bare {
+	if x.bare { // also claim a base from which that timestamp would follow
 		x.base.Tag.TS = math.MaxUint64 - 1
 	}
 	p.try(number, x, 100)
@@ -218,6 +221,7 @@ func (p *adversary) frame(number int) {
 			continue
 		}
 
+		// Accuse the replica of a forged record: first without the value's digest, and then with it.
 		accused, _ := w.trust.Member(shown.By)
 		e := signed.Evidence{
 			Cluster:     w.trust.Cluster,
@@ -229,6 +233,7 @@ func (p *adversary) frame(number int) {
 		e.Value = shown.Record.Digest
 		w.checkEvidence(e)
 
+		// Accuse it of showing an older record than one that it had stored, with acknowledgments that really came later.
 		for _, stored := range all[i:] {
 			e.Earlier = stored.Statement
 			if stored.Claim == signed.Stored && stored.By == shown.By {

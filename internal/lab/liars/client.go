@@ -33,7 +33,7 @@ func (c *client) next() {
 
 	again := func() { w.after(w.rng.IntN(30), c.next) }
 	if c.writes && w.chance(60) {
-		c.dies = w.chance(15)
+		c.dies = w.chance(15) // send acts on this
 		c.write(w.register(), again)
 		return
 	}
@@ -54,10 +54,11 @@ func (c *client) next() {
 	})
 }
 
+// write writes a new value to a register, and calls then when it has completed.
 func (c *client) write(number int, then func()) {
 	w := c.w
 	value := fmt.Sprintf("%s, value %d", c.name, w.events)
-	written := w.history.write(number, value, c.key.Public().Writer())
+	written := w.history.write(number, value, c.key.Public().Writer()) // records the call; written records the return
 	w.trace("%s writes %q to register %d", c.name, value, number)
 
 	c.trust = cmp.Or(c.trust, w.trust)
@@ -69,9 +70,10 @@ func (c *client) write(number int, then func()) {
 	})
 }
 
+// read reads a register, and passes its record to then.
 func (c *client) read(number int, then func(signed.Record)) {
 	w := c.w
-	seen := w.history.read(number)
+	seen := w.history.read(number) // records the call; seen records the result
 	w.trace("%s reads register %d", c.name, number)
 
 	c.trust = cmp.Or(c.trust, w.trust)
@@ -133,7 +135,7 @@ func (c *client) send() {
 		c.op = nil
 	}
 
-	w.adversary.observe(&q, signed.Reply{})
+	w.adversary.observe(&q, signed.Reply{}) // the adversary sees every request
 	for _, m := range to {
 		r := w.replicas[m.Node]
 		if r.lies {
@@ -144,7 +146,7 @@ func (c *client) send() {
 			continue
 		}
 		w.deliver(func() {
-			if a, err := r.answer(&q); err == nil {
+			if a, err := r.answer(&q); err == nil { // a refusal is not sent; the client resends
 				w.deliver(func() { hear(a) })
 			}
 		})
@@ -154,7 +156,7 @@ func (c *client) send() {
 // receive handles a reply. When a round has ended, it starts the next one or completes the operation.
 func (c *client) receive(op *signed.Operation, a signed.Reply) {
 	w := c.w
-	if c.op != op {
+	if c.op != op { // the operation is over, or the client has crashed
 		return
 	}
 
@@ -171,7 +173,7 @@ func (c *client) receive(op *signed.Operation, a signed.Reply) {
 	case !ended:
 	case !op.Done():
 		c.send()
-	case err != nil:
+	case err != nil: // an operation of an honest client must not fail
 		w.fail("LIARS2: %s: %v", c.name, err)
 	default:
 		c.op = nil

@@ -16,6 +16,8 @@
 //   - Evidence is a set of signed replies that proves that a replica has lied, and so convicts it. An audit is an operation that
 //     tries to obtain evidence against one replica.
 //   - Trust is a participant's view of the membership and of the registered keys.
+//   - A statement is a signed message, and its Claim says what it asserts: Shown, Stored, Written and so on. By is its signer. A
+//     replica's judge builds and signs such replies. w.trace adds a line to the story, the trace of a history.
 //
 // A history passes if these invariants hold:
 //

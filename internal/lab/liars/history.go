@@ -11,9 +11,9 @@ import (
 
 // recorder keeps the reads and writes of a run. The checker needs numbers, so each value is identified by the number of its write.
 type recorder struct {
-	clock   int64 // orders calls and returns
-	writes  uint64
-	numbers map[value]uint64
+	clock   int64            // orders calls and returns
+	writes  uint64           // writes started so far
+	numbers map[value]uint64 // the number of the write of each value, from 1
 	ops     []history.Op
 	wrong   error // the first read of a value that its writer never wrote
 }

@@ -35,7 +35,7 @@ func Many(ctx context.Context, cfg Config, count uint64, workers int, progress f
 
 	// Run the failed seed again, to get its trace.
 	if f := total.Failed; f != nil {
-		f.Config.Tell = true
+		f.Config.Tell = true // records the trace
 		*f = Run(f.Config)
 	}
 	return total, ctx.Err()

@@ -28,7 +28,7 @@ func (r *replica) judge() signed.Replica {
 // answer handles a request as an honest replica.
 func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
 	j := r.judge()
-	at := q.Register.Address
+	at := q.Register.Address // the register's number
 	if err := j.Validate(q); err != nil {
 		return a, err
 	}
@@ -42,13 +42,13 @@ func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
 		}
 		a = j.Stored(q)
 	default: // REGPERMIT
-		r.promises[at], err = j.Promise(q, r.promises[at])
+		r.promises[at], err = j.Promise(q, r.promises[at]) // fails if the permit would conflict with an earlier one
 		if err != nil {
 			return a, err
 		}
 		a = j.Permitted(q)
 	}
 
-	r.w.adversary.observe(q, a)
+	r.w.adversary.observe(q, a) // the adversary sees every reply
 	return a, nil
 }

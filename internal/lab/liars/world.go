@@ -76,6 +76,7 @@ func Run(cfg Config) Result {
 	sizes := []int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}
 	w.createCluster(sizes[w.rng.IntN(len(sizes))])
 
+	// Schedule the honest clients, the attacks, the restarts and perhaps a membership change.
 	clients := make([]*client, 2+w.rng.IntN(3))
 	for i := range clients {
 		clients[i] = &client{
@@ -96,6 +97,7 @@ func Run(cfg Config) Result {
 		w.after(w.rng.IntN(busyTime), w.move)
 	}
 
+	// Run all that. Then test the revocation of the Byzantine client's key, and check the whole history.
 	w.play()
 	w.adversary.end(&client{w: w, name: "the last client", key: w.writer()})
 	if w.Err == nil {
@@ -124,7 +126,7 @@ func (w *world) createCluster(n int) {
 			d.Nodes = append(d.Nodes, message.Node{ID: id})
 			d.Signers = append(d.Signers, message.Signer{Member: r.self})
 		}
-		d.Signers[id].Key = r.key.Public()
+		d.Signers[id].Key = r.key.Public() // Signers lists the replicas' public keys
 	}
 
 	w.directory = directory.New(d)
@@ -158,7 +160,7 @@ func (w *world) decide(op message.Op, value uint64, payload any) bool {
 
 // writer creates a writer's key and registers it in the directory.
 func (w *world) writer() key {
-	k := key{0: 2, 1: byte(w.directory.Index()), 2: byte(w.rng.Uint32())}
+	k := key{0: 2, 1: byte(w.directory.Index()), 2: byte(w.rng.Uint32())} // the log index differs for each key
 	w.decide(message.REGKEY, message.KeyRegister, message.Writer{Key: k.Public()})
 	return k
 }
@@ -177,6 +179,7 @@ func (w *world) restart() {
 
 // move replaces some members by spare nodes.
 func (w *world) move() {
+	// Shuffle the original members, and overwrite the first few with spares.
 	n := w.trust.Registers.Replicas
 	nodes := make([]message.NodeID, n)
 	for i, place := range w.rng.Perm(n) {
@@ -201,6 +204,7 @@ func (w *world) copyFrom(number int) {
 		return
 	}
 	c := &client{w: w, name: "the mover"}
+	// A copy is an operation that reads a register from its old replicas, and stores it on its new ones.
 	c.run(signed.NewCopy(w.trust, idOf(number), w.nonce()), func(signed.Record) { w.copyFrom(number + 1) })
 }
 
@@ -266,7 +270,7 @@ func (w *world) trace(format string, args ...any) {
 
 // checkEvidence checks LIARS5 for one piece of evidence, and reports whether the evidence convicts a replica.
 func (w *world) checkEvidence(e signed.Evidence) bool {
-	offense, err := w.trust.Convicts(&e)
+	offense, err := w.trust.Convicts(&e) // an error means that the evidence proves nothing
 	if err == nil && !w.replicas[e.Member.Node].lies {
 		w.fail("LIARS5: the evidence convicts honest replica %s: %s", e.Member, offense)
 	}

@@ -63,11 +63,11 @@ func (c *checker) event(p *program, event string) {
 	switch {
 	case event == enter || event == inherit:
 		c.holders[p.lock] = p
-		if holder != nil {
+		if holder != nil { // it has not left: either it is dead, or its next line will be a violation
 			holder.successor = p
 		}
 
-		if p.lock == flock {
+		if p.lock == flock { // a flock does not report the death of its previous holder
 			c.figures.Flock++
 			return
 		}
@@ -78,7 +78,7 @@ func (c *checker) event(p *program, event string) {
 		} else if holder != nil {
 			c.report(exclusion, p, "did not get EOWNERDEAD, although %v had not unlocked", holder)
 		}
-	case holder != p:
+	case holder != p: // hold or leave, from a program that is no longer the holder
 		c.report(exclusion, p, "still held the lock after %v had acquired it", p.successor)
 	case event == leave:
 		delete(c.holders, p.lock)
@@ -95,7 +95,7 @@ func (c *checker) failed(p *program, err error, stderr string) {
 	switch {
 	case !slices.ContainsFunc(strings.Split(stderr, "\n"), isReason):
 		c.report(silent, p, "failed (%v), and dmalloc did not say why; its standard error: %.500q", err, stderr)
-	case strings.Contains(stderr, "killing this program"):
+	case strings.Contains(stderr, "killing this program"): // its mapd has fenced it
 		c.figures.Fenced++
 	default:
 		c.figures.Failed++

@@ -52,7 +52,7 @@ func Serve(object Object, name, lock, id string) {
 		inputEnded = holdUntilReleased(id)
 		fmt.Println(id, leave)
 		must("unlock", unlock())
-		time.Sleep(holdTime)
+		time.Sleep(holdTime) // gives the others a turn
 	}
 }
 

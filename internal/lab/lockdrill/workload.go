@@ -56,7 +56,7 @@ type Heap interface {
 type program struct {
 	id        int
 	lock      string
-	node      message.NodeID
+	node      message.NodeID // whose mapd it uses
 	in        io.WriteCloser // its standard input; nil unless it started
 	kill      func()
 	killed    bool     // by the workload
@@ -80,14 +80,14 @@ type Workload struct {
 	library         string // the path of the preloaded C library
 	name            string // of the shared memory object
 	address         message.Addr
-	nodes           []message.NodeID // those that run on this machine
-	command         func(args ...string) *exec.Cmd
-	events          *os.File // the programs' standard output
+	nodes           []message.NodeID               // those that run on this machine
+	command         func(args ...string) *exec.Cmd // runs this executable
+	events          *os.File                       // the programs' standard output
 	cancel          context.CancelFunc
 	runners, reader sync.WaitGroup
 
-	mu sync.Mutex // guards what follows
-	checker
+	mu        sync.Mutex // guards what follows
+	checker              // its methods event, failed and report check the programs, and collect the findings
 	rng       *rand.Rand
 	programs  []*program // by ID, including those that have ended
 	schedules map[string]*schedule
@@ -107,6 +107,7 @@ func Start(ctx context.Context, heap Heap, nodes []message.NodeID, n int, seed u
 		name:    fmt.Sprintf("drill-locks-%08x", rand.Uint32()),
 		command: ctlsock.Self,
 	}
+	// A node runs on this machine if its control socket is here. If none does, the last error says why.
 	for _, node := range nodes {
 		_, err = ctlsock.Find(w.cluster, node)
 		if err == nil {
@@ -121,7 +122,7 @@ func Start(ctx context.Context, heap Heap, nodes []message.NodeID, n int, seed u
 	if err != nil {
 		return nil, err
 	}
-	memory, err := heap.Map(ctx, w.name, message.PageSize)
+	memory, err := heap.Map(ctx, w.name, message.PageSize) // creates the shared memory object
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +155,7 @@ func (w *Workload) start(ctx context.Context, n int, seed uint64) error {
 		}
 	})
 
-	ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx)) // only Finish ends the programs
 	for i := range n {
 		w.runners.Go(func() { w.keepRunning(ctx, mutex, i) })
 		w.runners.Go(func() { w.keepRunning(ctx, flock, i) })
@@ -173,7 +174,7 @@ func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 		}
 
 		w.mu.Lock()
-		if p.in != nil && !p.killed && ctx.Err() == nil {
+		if p.in != nil && !p.killed && ctx.Err() == nil { // it has started, and has failed by itself
 			w.failed(p, err, stderr)
 		}
 		accept := w.finishing && strings.Contains(stderr, "map accept")
@@ -185,7 +186,7 @@ func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
 			_ = w.heap.AcceptLoss(ctx, w.address) // otherwise the next program fails too
 		}
 
-		if !wait.Sleep(ctx, restartTime) {
+		if !wait.Sleep(ctx, restartTime) { // Finish has run out of time
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.report(history.Stuck, p, "did not get the lock after healing (%v); its standard error: %.500q", err, stderr)
@@ -200,6 +201,7 @@ func (w *Workload) run(ctx context.Context, p *program) (string, error) {
 	w.mu.Lock()
 	p.id = len(w.programs)
 	w.programs = append(w.programs, p)
+	// The program calls Serve. Its environment names its node's control socket, and has the preloaded library serve shared memory.
 	cmd := w.command("lock-probe", w.name, p.lock, strconv.Itoa(p.id))
 	cmd.Env = append(os.Environ(), ctlsock.SocketEnv+"="+ctlsock.Path(w.cluster, p.node), "LD_PRELOAD="+w.library, "DMALLOC=shm")
 	cmd.Stdout = w.events
@@ -242,6 +244,7 @@ func (w *Workload) handle(line string) {
 		return
 	}
 
+	// A program on a node that is about to fail keeps the lock. Any other releases it, unless a kill is due.
 	s := w.schedules[p.lock]
 	now := time.Now()
 	reply := byte(release)
@@ -254,7 +257,7 @@ func (w *Workload) handle(line string) {
 
 	s.previous = p
 	if !p.killed {
-		_, _ = p.in.Write([]byte{reply}) // its mapd may have killed it
+		_, _ = p.in.Write([]byte{reply}) // this fails if its mapd has killed it
 	}
 }
 

@@ -39,7 +39,7 @@ func (s *server) measure(o Command) (r Result, err error) {
 	pages := pagesOf(s.Bytes())
 	// read checks that the first word of page i has the value that an earlier Fill stored, which the caller passes in o.Arg.
 	read := func(i int) error {
-		if o.Verb == Acquire {
+		if o.Verb == Acquire { // request the page explicitly, instead of through a page fault
 			if err := s.Acquire(context.Background(), uint64(i)*pageSize, 8, mem.Read); err != nil {
 				return err
 			}
@@ -55,17 +55,17 @@ func (s *server) measure(o Command) (r Result, err error) {
 		for i := range pages {
 			pages[i][0].Store(o.Arg)
 		}
-	case Scan:
+	case Scan: // in order
 		for i := 0; i < len(pages) && err == nil; i++ {
 			err = read(i)
 		}
-	case Skip:
+	case Skip: // in random order
 		return timeEach(len(pages), read)
 	case Touch, Acquire:
 		err = together(len(pages), read)
 	case Spin:
 		r.Value = spin(&pages[0], o.Length)
-	case SpinLocal:
+	case SpinLocal: // the baseline for Spin, on ordinary shared memory
 		b, err := unix.Mmap(-1, 0, pageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_ANON)
 		if err != nil {
 			return r, err
@@ -73,13 +73,13 @@ func (s *server) measure(o Command) (r Result, err error) {
 		r.Value = spin(&pagesOf(b)[0], o.Length)
 		return r, unix.Munmap(b)
 	case Count:
-		// Read the clock only once in 64 adds.
+		// Increment words on random pages for o.Length. Read the clock only once in 64 adds.
 		began := time.Now()
 		for r.Value%64 != 0 || time.Since(began) < o.Length {
 			pages[rand.IntN(len(pages))][0].Add(1)
 			r.Value++
 		}
-	case Listen:
+	case Listen: // this and Trips measure plain TCP round trips, as the baseline for a page fault
 		r.Value, err = listen()
 	case Trips:
 		port := o.Arg

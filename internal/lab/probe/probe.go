@@ -69,12 +69,12 @@ type Probe struct {
 
 // Start starts a probe process, which maps the allocation at address a through a node. That node must run on this machine.
 func Start(ctx context.Context, cluster string, node message.NodeID, a message.Addr) (*Probe, error) {
-	socket, err := ctlsock.Find(cluster, node)
+	socket, err := ctlsock.Find(cluster, node) // the socket through which programs attach to the node
 	if err != nil {
 		return nil, err
 	}
 
-	cmd := ctlsock.Self("probe")
+	cmd := ctlsock.Self("probe") // runs this executable, which then calls Serve
 	cmd.Env = append(os.Environ(), ctlsock.SocketEnv+"="+socket)
 	cmd.Stderr = nil
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

@@ -14,7 +14,7 @@ import (
 
 // Serve is the main loop of the probe process. It returns at the end of its input.
 func Serve(in io.Reader, out io.Writer) error {
-	debug.SetPanicOnFault(true)
+	debug.SetPanicOnFault(true) // a SIGBUS then causes a panic, from which answer recovers
 	var s server
 	commands := json.NewDecoder(in)
 	results := json.NewEncoder(out)
@@ -52,10 +52,11 @@ func (s *server) answer(o Command) (r Result) {
 	return r
 }
 
+// do runs a command.
 func (s *server) do(o Command) (r Result, err error) {
 	switch {
 	case o.Verb == open:
-		s.Region, err = mem.Open(context.Background(), o.Address.String(), 0)
+		s.Region, err = mem.Open(context.Background(), o.Address.String(), 0) // maps the existing allocation
 		if err == nil {
 			err = s.Explicit() // fails if plain loads and stores do not work here without Acquire and Release
 		}
@@ -66,7 +67,7 @@ func (s *server) do(o Command) (r Result, err error) {
 		return s.measure(o)
 	}
 
-	p, err := mem.At[atomic.Uint64](s.Region, uint64(o.Address-s.Address()))
+	p, err := mem.At[atomic.Uint64](s.Region, uint64(o.Address-s.Address())) // the word at that offset in the region
 	if err != nil {
 		return r, err
 	}

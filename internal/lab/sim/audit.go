@@ -34,17 +34,20 @@ func (w *world) addAllocation(h *allocation) {
 // audit reads everything once more, frees everything, and checks that nothing is left.
 func (w *world) audit() {
 	c := w.newClient("the auditor", 0) // it starts no random operations
+
+	// The shared document: the devices must catch up with it.
 	if w.faults&Documents != 0 {
 		if !w.drain() { // abandoned edits may still arrive
 			return
 		}
-		w.doc.healed = w.now
+		w.doc.healed = w.now // their time limit starts again
 		if !w.settle("delivering the document to devices") {
 			return
 		}
 		w.doc.checkFinal()
 	}
 
+	// The cells and the registers: a final read of each joins its history.
 	final := map[*cell]uint64{}
 	for _, x := range w.shared {
 		c.cell(x, record{about: x.name, kind: opRead}, finishTimeout/2)
@@ -61,6 +64,7 @@ func (w *world) audit() {
 	}
 	w.checkCounters(final)
 
+	// The bank: one transaction reads all accounts.
 	if w.faults&Bank != 0 {
 		d := &bankTxn{c: c}
 		d.readAll()
@@ -74,6 +78,7 @@ func (w *world) audit() {
 		}
 	}
 
+	// The documents that clients have edited. checkEdits also removes them.
 	if w.faults&Edits != 0 {
 		if !w.drain() {
 			return
@@ -91,6 +96,7 @@ func (w *world) audit() {
 		}
 	}
 
+	// The clients' own allocations must hold what was written to their first and last words.
 	w.checkCachedWrites()
 	for _, h := range w.heldAllocations() {
 		for which := range h.edges {
@@ -128,7 +134,7 @@ func (w *world) freeAll(c *client) {
 		return
 	}
 
-	lost := slices.Clone(w.lostMallocs)
+	lost := slices.Clone(w.lostMallocs) // the mallocs with an unknown outcome; each explains at most one allocation
 	for _, x := range w.liveExtents() {
 		h := w.allocationAt(x)
 		if h == nil {
@@ -164,7 +170,7 @@ func (w *world) freeAll(c *client) {
 func (w *world) liveExtents() (all []company.Extent) {
 	for _, g := range w.groups[1:] { // group 0 is the directory
 		for o := range g.replicas {
-			for _, x := range o.heap.Extents(0, 1<<20) {
+			for _, x := range o.heap.Extents(0, 1<<20) { // the limit is high enough to list all
 				if x.State == message.Allocated {
 					all = append(all, x)
 				}

@@ -12,6 +12,8 @@ import (
 //
 //	bankTxn: read ─▶ PREPARE the others ─▶ CHANGE (decide) at the home ─▶ COMMITPREPARED the others ─▶ FINISH
 //	          └─ meets a prepared transaction ─▶ LOOK at its home ─▶ use the value, or COMMITPREPARED and read again
+//
+// The transactions are in txn.go. An item is one check or change within a CHANGE request.
 type bank struct {
 	accounts []*account
 	history  []history.LedgerTxn
@@ -40,7 +42,8 @@ const (
 	maxUnknownTxns = 5
 )
 
-// openBank creates the accounts, before the faults start and before other allocations take the space.
+// openBank creates the accounts, before the faults start and before other allocations take the space. It reports whether the
+// history can continue.
 func (w *world) openBank() bool {
 	w.bank = &bank{txns: map[message.Txn]bool{}}
 	// Invent a previous transfer, from account 0 to account 1, because the first transaction may already reverse the last one.
@@ -56,6 +59,7 @@ func (w *world) openBank() bool {
 		m := message.New(message.MALLOC)
 		m.Size = 8
 		s.do(id, m, noTimeout, func(a *message.Message, _ bool) {
+			// With shared set, clients do not read or write it as an allocation of their own.
 			w.addAllocation(&allocation{name: "an account", size: 8, at: a.Address, blocks: a.Blocks, shared: true})
 			word := &account{number: len(w.bank.accounts), company: id, at: a.Address}
 			key := &account{number: word.number + 1, company: id, key: []byte{'k', byte(id)}}
@@ -91,7 +95,8 @@ func (x *account) set(balance, delta uint64) message.Item {
 	return message.Item{Kind: message.SetKey, Key: x.key, Data: encodeWord(balance + delta)}
 }
 
-// check returns the item that verifies that an account is unchanged since it was read.
+// check returns the item that verifies that an account is unchanged since it was read: a word by its bytes, and a key by its
+// version.
 func (x *account) check(balance, version uint64) message.Item {
 	if x.at != 0 {
 		return message.Item{Kind: message.CheckBytes, Address: x.at, Size: 8, Data: encodeWord(balance)}

@@ -24,6 +24,7 @@ type cell struct {
 	uses, unknown     int    // operations, and those with an unknown outcome
 	added, maybeAdded uint64 // sums of the acknowledged adds, and of those with an unknown outcome
 
+	// These model the loss of cached writes (writeback.go).
 	committed uint64            // a word's value in the log
 	absorbed  []cachedWrite     // newer values in holders' caches
 	ends      map[uint64]uint64 // the log's value when each write-back lease ended, by token
@@ -31,7 +32,7 @@ type cell struct {
 
 // allocateShared allocates the shared cells before the faults start: two small allocations, and one that spans companies.
 func (w *world) allocateShared() bool {
-	c := w.newClient("the setup client", 0)
+	c := w.newClient("the setup client", 0)                                // 0: it starts no random operations
 	sizes := []uint64{64, 128, slices.Max(c.freeSpace) + message.PageSize} // the last one fits into no single company
 	for i, size := range sizes {
 		w.allocateSharedOne(c, i, size)
@@ -71,7 +72,7 @@ func (w *world) allocateSharedOne(c *client, i int, size uint64) {
 // locate computes the cell's company, address and block.
 func (x *cell) locate() {
 	var m *message.Message
-	x.company, m = x.h.bytesAt(x.which, message.READ)
+	x.company, m = x.h.bytesAt(x.which, message.READ) // a request for the cell shows how it is addressed
 	x.at = m.Address
 	x.txn = m.Txn
 	x.leaseNode = message.NoNode
@@ -81,7 +82,7 @@ func (x *cell) locate() {
 	x.block = cache.Extent{Address: x.h.at, Size: b.Size}
 	if m.Flags&message.PartOf != 0 { // the cell is in the last block of a spanning allocation
 		b = x.h.blocks[len(x.h.blocks)-1]
-		x.block = cache.Extent{Address: b.Behind, Size: b.Size, Txn: m.Txn}
+		x.block = cache.Extent{Address: b.Behind, Size: b.Size, Txn: m.Txn} // Behind is the block's address within its company
 	}
 }
 
@@ -99,6 +100,7 @@ func (c *client) useCell(x *cell) {
 		return
 	}
 
+	// In a record, in is the value that is written or added, and old is the value that a swap expects.
 	r := record{about: x.name, kind: opRead}
 	switch roll := w.rng.IntN(6); {
 	case roll < 2: // a read
@@ -161,6 +163,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 	end := c.begin(recordUnknown)
 
 	w.say(x.name, "%s begins: %s", c.name, r.describe())
+	// The request usually goes to the cell's lease holder first, if it has one.
 	c.s.doViaHolder(x, company, m, timeout, func(a *message.Message, sent bool) {
 		switch {
 		case a == nil && !sent: // the request certainly had no effect, so it stays out of the history
@@ -172,7 +175,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.describe(), a.Status, a.Text)
 		default:
 			r.ret = w.stamp()
-			r.out = a.WordReply().Old
+			r.out = a.WordReply().Old // the previous value, for a swap or an addition
 			r.swapped = a.WordReply().Changed
 			if r.kind == opRead {
 				r.out = decodeWord(a.Data)

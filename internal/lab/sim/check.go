@@ -105,7 +105,8 @@ func (w *world) checkLinearizable() {
 	}
 }
 
-// checkCounters checks that each counter includes every acknowledged add, and nothing that was not requested (SIM6).
+// checkCounters checks that each counter includes every acknowledged add, and nothing that was not requested (SIM6). final has
+// the result of each cell's last read.
 func (w *world) checkCounters(final map[*cell]uint64) {
 	for _, x := range w.shared {
 		if got := final[x]; x.counter && (got < x.added || got > x.added+x.maybeAdded) {

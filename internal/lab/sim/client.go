@@ -20,7 +20,7 @@ type client struct {
 	abandon    func() // records the running operation's outcome if the client crashes
 	held       []*allocation
 	allocCount int
-	focus      int   // how many of the next operations use the leased cell
+	focus      int   // how many of its next operations use the cell leased, so that the lease is exercised
 	leased     *cell // the cell of the client's latest lease request
 }
 
@@ -34,7 +34,7 @@ func (w *world) newClient(name string, ops int) *client {
 	return c
 }
 
-// newUser returns a session whose requests are checked for SIM13.
+// newUser returns a session whose requests are checked for SIM13, which forbids applying an abandoned request late.
 func (w *world) newUser(name string) *session {
 	s := w.newSession(name)
 	s.user = true
@@ -43,7 +43,7 @@ func (w *world) newUser(name string) *session {
 
 // die crashes the client: it abandons the running operation and starts a new session.
 func (c *client) die() {
-	c.s.closed = true
+	c.s.closed = true // the callbacks of its calls never run
 	c.w.count(statClientCrashed)
 	if c.busy && c.abandon != nil {
 		c.w.unknown++
@@ -121,7 +121,7 @@ func (c *client) work() {
 func (c *client) useMemoryOrRegister() {
 	w := c.w
 	switch roll := w.rng.IntN(10); {
-	case w.has(Wide) && roll%2 == 0:
+	case w.has(Wide) && roll%2 == 0: // the class Wide concentrates on allocations that span companies
 		c.useOwn()
 	case roll < 4 && len(w.shared) > 0:
 		c.useCell(w.shared[w.rng.IntN(len(w.shared))])
@@ -180,7 +180,7 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 // useOwn allocates, writes, reads or frees one of the client's own allocations.
 func (c *client) useOwn() {
 	w := c.w
-	if w.has(Wide) && w.oneIn(2) {
+	if w.has(Wide) && w.oneIn(2) { // read an edge of any client's allocation instead
 		if all := w.heldAllocations(); len(all) > 0 {
 			c.visit(all[w.rng.IntN(len(all))], w.rng.IntN(2))
 			return
@@ -193,7 +193,7 @@ func (c *client) useOwn() {
 		return
 	}
 
-	h := c.held[w.rng.IntN(len(c.held))]
+	h := c.held[w.rng.IntN(len(c.held))] // below, IntN(2) chooses its first or last word
 	switch roll := w.rng.IntN(5); {
 	case w.has(Wide) && w.oneIn(2):
 		c.freeOwn(h)
@@ -222,6 +222,7 @@ func (c *client) chooseSize() uint64 {
 	return pages*message.PageSize - 40 // so the last block ends in the middle of a page
 }
 
+// allocate allocates a block for the client. If the client crashes meanwhile, the final audit allows for a leaked one.
 func (c *client) allocate(size uint64) {
 	w := c.w
 	c.allocCount++
@@ -284,8 +285,8 @@ func lastWordOffset(b message.Block) uint64 { return (b.Size - 8) &^ 7 }
 // blocks of spanning allocations are stored, and it follows redirects. try counts the previous attempts.
 func (c *client) access(a message.Addr, request message.Message, timeout int64, try int, end func(*message.Message)) {
 	s := c.s
-	p, ok := s.spans.Find(a)
-	if !ok { // no cached list covers the address, so ask the company whose range contains it
+	p, ok := s.spans.Find(a) // p.Company stores the address at p.Backing, and p.Left bytes remain in that block
+	if !ok {                 // no cached list covers the address, so ask the company whose range contains it
 		p.Backing = a
 		p.Company, _ = a.Company()
 	}
@@ -312,7 +313,7 @@ func (c *client) access(a message.Addr, request message.Message, timeout int64, 
 // learnPlacement updates the cached block lists from a reply, and reports whether the request must be sent again.
 func (c *client) learnPlacement(a message.Addr, p span.Place, answer *message.Message) (again bool) {
 	old := c.s.spans
-	again = c.s.spans.Heard(a, p, answer)
+	again = c.s.spans.Heard(a, p, answer) // a redirect has the status Elsewhere
 	if c.w.cfg.planted == staleBlockLists && answer.Status == message.Elsewhere && old.Len() > 0 {
 		c.s.spans = old // the planted bug discards the update
 	}
@@ -328,8 +329,8 @@ func (c *client) writeEdge(h *allocation, which int) {
 	write.Data = encodeWord(value)
 
 	e := &h.edges[which]
-	e.tried = append(e.tried, value)
-	recordUnknown := func() { e.maybe = append(e.maybe, value) }
+	e.tried = append(e.tried, value)                             // other clients may read any of these; see visit
+	recordUnknown := func() { e.maybe = append(e.maybe, value) } // the writes with an unknown outcome
 	w.say(h.name, "%s writes %d to the %s of %s", c.name, value, edgeName(which), h.name)
 	c.accessEdge(h, which, write, c.timeout(), recordUnknown, func([]byte) { e.value = value })
 }
@@ -362,7 +363,7 @@ func (c *client) accessEdge(
 func edgeName(which int) string { return [...]string{"begin", "end"}[which] }
 
 // readEdge checks that an edge word holds what the client wrote, or zero (SIM7). It also accepts the value of a write with an
-// unknown outcome, either to this word or to a freed allocation (see world.lateWrites).
+// unknown outcome, either to this word (e.maybe) or to a freed allocation whose address it may have reused (w.lateWrites).
 func (c *client) readEdge(h *allocation, which int, timeout int64) {
 	w := c.w
 	e := &h.edges[which]

@@ -21,7 +21,7 @@ type Config struct {
 	Without Faults // fault classes that are off regardless of the seed
 	Tell    bool   // keep the story (event log) even if the history passes; it costs time but does not change the history
 
-	planted bug
+	planted bug    // a deliberate mistake that a test switches on
 	with    Faults // fault classes that are on regardless of the seed, to expose a planted bug
 }
 

@@ -29,7 +29,7 @@ type device struct {
 	board   watch.Board
 	watcher watch.Watcher
 	cursor  uint64         // the position in the change feed
-	pollSeq int            // identifies the current feed poll; replies to others are ignored
+	pollSeq int            // identifies the current feed poll; incrementing it makes the device ignore that poll's reply and timer
 	from    message.NodeID // the owner that it polls
 	rev     uint64         // the last revision that the watcher received
 	hash    string         // that revision's hash
@@ -131,6 +131,8 @@ func (v *device) change() {
 	n := len(next.Entries)
 	e := document.Entry{ID: w.newID("e"), Sig: w.newID("s")}
 	at := w.rng.IntN(n + 1)
+	// Insert, delete or move an entry, set the link to the next document, or change an entry's content. An empty document always
+	// gets an insert.
 	switch roll := w.rng.IntN(12); {
 	case n == 0, roll < 4 && n < maxEntries:
 		next = next.InsertAt(at, e)
@@ -146,7 +148,7 @@ func (v *device) change() {
 	}
 
 	want := docText(next)
-	if want == docText(v.copy.shown()) {
+	if want == docText(v.copy.shown()) { // such as a move to the same place
 		return
 	}
 	v.copy = v.copy.edit(next)
@@ -164,15 +166,15 @@ func (v *device) send() {
 	}
 
 	w := v.doc.w
-	next, e := v.copy.send()
+	next, e := v.copy.send() // e is nil if there is nothing to send
 	v.copy = next
 	if e == nil {
 		return
 	}
-	v.saved = next
+	v.saved = next // so that the edit keeps its ID across a crash
 	v.sending = true
 	id := e.ID
-	e.Of = documentID
+	e.Of = documentID                                      // the document that it is for
 	if v.unackedID == id && w.cfg.planted == editRenamed { // the planted bug gives a retry a new ID
 		e.ID = w.newID("g")
 	}
@@ -204,8 +206,8 @@ func (v *device) send() {
 	})
 }
 
-// editMessage returns the CHANGE request for an edit. The request first checks that goneKey does not exist.
-// The field Value of the edit is the type of the stored value.
+// editMessage returns the CHANGE request for an edit. Like a real client's, it first checks that goneKey does not exist, which
+// would mark a namespace that is being removed. The field Value of the edit is the type of the stored value.
 func editMessage(e *document.Edit) *message.Message {
 	return withItems(message.CHANGE, message.Item{Kind: message.CheckKey, Key: goneKey},
 		message.Item{Kind: message.EditKey, Key: documentKey, Value: 1, Data: document.AppendEdit(nil, e)})
@@ -214,7 +216,7 @@ func editMessage(e *document.Edit) *message.Message {
 // answered handles the reply to edit id. The cluster knows the edit as sentID, which differs only with a planted bug.
 func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 	w := v.doc.w
-	if r.Repeated {
+	if r.Repeated { // the document had already applied the edit
 		w.count(statDeviceEditDeduplicated)
 		if w.cfg.planted == conflictsNotReported {
 			r.Met = nil
@@ -224,7 +226,7 @@ func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 		w.fail("SIM18", aboutDocument, "edit %s of %s was acknowledged at version %d, but is missing from that version",
 			sentID, v.name, rev)
 	}
-	v.reported[sentID] = append(v.reported[sentID], r.Met...)
+	v.reported[sentID] = append(v.reported[sentID], r.Met...) // the conflicts that the edit has met
 	v.copy = v.copy.answered(id, rev, r)
 	if v.copy.needsFullRead() {
 		v.read(nil) // for the copy, and not for the Board
@@ -233,7 +235,7 @@ func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 
 // recoverReply substitutes the current document for the reply to an edit whose conflict report is no longer available.
 func (v *device) recoverReply(id, sentID string) {
-	v.sending = true
+	v.sending = true // no other edit is sent meanwhile
 	v.s.do(v.doc.company, getKey(documentKey), backgroundTimeout, func(a *message.Message, _ bool) {
 		v.sending = false
 		if !succeeded(a) {
@@ -265,6 +267,7 @@ func (v *device) connect() {
 		v.hash = e.hash
 	}
 
+	// Tell the Board which revision the device already has.
 	seen := watch.Seen{Company: v.doc.company, Key: documentID, Name: documentID, Rev: v.rev, Hash: v.hash}
 	v.board.Join(&v.watcher, []watch.Seen{seen})
 	v.poll()
@@ -275,7 +278,7 @@ func (v *device) disconnect() {
 	if v.online {
 		v.online = false
 		v.board.Leave(&v.watcher)
-		v.board.End(v.doc.company)
+		v.board.End(v.doc.company) // the change feed has ended
 		v.pollSeq++
 	}
 }
@@ -287,6 +290,7 @@ func (v *device) poll() {
 	if known == nil || w.oneIn(5) { // the session's directory may be stale, so sometimes use the current one
 		known = w.directory().Company(v.doc.company)
 	}
+	// Keep polling the same owner, unless it is no longer one, or by chance.
 	isPolled := func(o message.Owner) bool { return o.Node == v.from }
 	if w.oneIn(4) || !slices.ContainsFunc(known.Owners, isPolled) {
 		v.from = known.Owners[w.rng.IntN(len(known.Owners))].Node
@@ -303,9 +307,10 @@ func (v *device) poll() {
 		}
 	})
 
+	// The owner reads its feed, and replies. A node that cannot do so stays silent, so the timer above fires.
 	w.sendTo(from, func(n *node) {
 		o := w.groups[v.doc.company].ownerOn(n.id)
-		if o == nil || !o.up() || o.applied == 0 {
+		if o == nil || !o.up() || o.applied == 0 { // with nothing applied, the next cursor would be 0, which means none
 			return
 		}
 		rows, next, lost := o.feedSince(cursor)
@@ -335,11 +340,11 @@ func (v *device) poll() {
 func (v *device) drive() {
 	v.board.Woken() // clears the list of woken watchers; the result is not needed, because there is only one watcher
 	for e, ok := v.board.Next(&v.watcher); ok; e, ok = v.board.Next(&v.watcher) {
-		if e.Kind != watch.Reachability {
+		if e.Kind != watch.Reachability { // such an event says nothing about the document's content
 			v.onEvent(&e)
 		}
 	}
-	for _, c := range v.board.Reads(v.doc.company, 1) {
+	for _, c := range v.board.Reads(v.doc.company, 1) { // here and below, at most one
 		v.read(c)
 	}
 	for _, k := range v.board.Checks(v.doc.company, 1) {
@@ -347,7 +352,8 @@ func (v *device) drive() {
 	}
 }
 
-// read fetches the document for the Board or, if c is nil, for the device's own copy.
+// read fetches the document. c is the Board's record of the document, if the Board has asked for the read. If c is nil, the read
+// is for the device's own copy.
 func (v *device) read(c *watch.Copy) {
 	v.s.do(v.doc.company, getKey(documentKey), backgroundTimeout, func(a *message.Message, _ bool) {
 		var s *watch.State // stays nil if the read has failed
@@ -356,7 +362,7 @@ func (v *device) read(c *watch.Copy) {
 		case a.Status != message.Done:
 			v.doc.w.fail("SIM9", aboutDocument, "%s read the document and got %s: %s", v.name, a.Status, a.Text)
 		case a.GetReply().Version == 0: // the document does not exist
-			s = watch.Missing(a.Index, a.GetReply().Newest)
+			s = watch.Missing(a.Index, a.GetReply().Newest) // a.Index is the log index at which the owner has read
 		default:
 			s, _ = watch.Read(a.GetReply().Version, a.Data)
 		}
@@ -384,7 +390,7 @@ func (v *device) read(c *watch.Copy) {
 func (v *device) check(k watch.Check) {
 	v.s.do(v.doc.company, getKey(goneKey), backgroundTimeout, func(now *message.Message, _ bool) {
 		if now == nil {
-			v.board.Unchecked(k)
+			v.board.Unchecked(k) // the check got no answer
 			return
 		}
 		m := withItems(message.LOOK, message.Item{Kind: message.CheckKey, Key: documentKey, Value: k.Rev})
@@ -404,7 +410,7 @@ func (v *device) check(k watch.Check) {
 // onEvent checks a watch event (SIM19) and passes it to the copy.
 func (v *device) onEvent(e *watch.Event) {
 	w := v.doc.w
-	logged := v.doc.at(e.State.Rev)
+	logged := v.doc.at(e.State.Rev) // that version as the log produced it, or nil
 	switch {
 	case e.Kind == watch.Gone:
 		if versions := v.doc.versions; len(versions) > 0 && versions[0].version <= e.State.Rev {
@@ -415,7 +421,7 @@ func (v *device) onEvent(e *watch.Event) {
 	case logged == nil || logged.hash != e.Hash:
 		w.fail("SIM19", aboutDocument, "%s was notified of version %d with hash %s, which the document never had",
 			v.name, e.State.Rev, e.Hash)
-	case e.Kind != watch.Current && e.State.Rev <= v.rev:
+	case e.Kind != watch.Current && e.State.Rev <= v.rev: // Current only confirms the revision that the watcher has
 		w.fail("SIM19", aboutDocument, "%s was notified of version %d after version %d", v.name, e.State.Rev, v.rev)
 	}
 

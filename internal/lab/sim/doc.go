@@ -38,7 +38,21 @@
 // request is usually named m or q, and its reply a. A nil reply means that the caller gave up waiting.
 //
 // The calls w.say, w.count and w.trace only record an event, in the story, the statistics and the trace hash respectively.
-// w.fail reports a violated invariant.
+// w.fail reports a violated invariant, with its label and the subject by which the story is filtered.
+//
+// These names recur in all files:
+//
+//   - s.do(company, m, timeout, end) sends a request through a session, with retries. end gets the reply and sent, which says
+//     whether an unanswered request may have taken effect. Company 0 is the directory.
+//   - c.begin(abandon) marks a client as busy, and returns the function that ends its operation. If the client crashes first,
+//     abandon records the unknown outcome.
+//   - w.after schedules an event. The later of a node or an owner does too, but its event is dropped if that stops first.
+//     w.transmit and w.sendTo pass through the network, which may lose, delay or duplicate the message.
+//   - w.run(done) executes events until done is true, and w.settle until the clients and the cluster are idle. Both return false
+//     if the history has failed or is stuck.
+//   - w.plan is the initial directory, w.directory() the true current one, and the dir of a node or a session its own stale view.
+//   - w.faults has the seed's classes. w.has is false outside the phase with faults, when w.faultFree is set.
+//   - A group is a company's Raft group, and an owner is one of its replicas. cfg.Tell is set if the story is being recorded.
 //
 // # Invariants
 //

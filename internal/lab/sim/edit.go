@@ -30,7 +30,7 @@ type editedDoc struct {
 // note is an entry that a client has inserted into a document.
 type note struct {
 	id                string
-	inserted, removed outcome // notApplied means not requested
+	inserted, removed outcome // of the edits that insert and remove it; notApplied means that there was none
 }
 
 // maxEditsPerDoc is fewer edits than a document remembers, so that each can be resent at any time.
@@ -68,7 +68,7 @@ func (c *client) useEdits() {
 	w := c.w
 	p := w.edits.docs[w.rng.IntN(len(w.edits.docs))]
 	p.edits++
-	if p.edits > maxEditsPerDoc {
+	if p.edits > maxEditsPerDoc { // use the client's own memory instead
 		c.useOwn()
 		return
 	}
@@ -87,7 +87,7 @@ func (c *client) useEdits() {
 		result = &n.inserted
 		e.Changes = []document.Change{{Kind: document.Insert, Entry: document.Entry{ID: n.id, Sig: "s"}}}
 	}
-	*result = maybeApplied
+	*result = maybeApplied // until a reply arrives
 
 	seen := p.version // the edit must create a later version than any that was known before it began
 	end := c.begin(nil)
@@ -145,7 +145,7 @@ func (w *world) checkEdits(c *client) {
 // checkEditedDoc compares the reply to a GET of a document with what the clients know about its notes.
 func (w *world) checkEditedDoc(p *editedDoc, a *message.Message) {
 	present := map[string]bool{}
-	if a.GetReply().Version > 0 {
+	if a.GetReply().Version > 0 { // the document exists
 		s, err := document.ParseStored(a.Data[:a.Size])
 		if err != nil {
 			w.fail("SIM16", aboutEdits, "cannot read the document in company %s: %v", p.company, err)

@@ -23,6 +23,7 @@ func (w *world) injectFault() {
 		duration += 900 // enough for the node's replicas to be reassigned
 	}
 
+	// Draw a kind of fault. If its class is off, or it does not apply to the node, nothing happens this time.
 	switch w.rng.IntN(10) {
 	case 0:
 		if w.has(Crash) && n.up {
@@ -103,8 +104,8 @@ func (n *node) thaw() {
 	n.w.say("", "node %s resumes", n.id)
 	n.frozen = false
 	n.frozenFor += n.w.now - n.frozenAt
-	if n.w.now-n.frozenAt > minStall {
-		n.stalls++
+	if n.w.now-n.frozenAt > minStall { // long enough for the process to notice
+		n.stalls++ // so it refuses the logged requests that have waited meanwhile (late.go)
 	}
 
 	held := n.deferred
@@ -133,7 +134,7 @@ func (n *node) rejoin() {
 func (w *world) heal() {
 	w.say("", "all faults are healed")
 	w.faultFree = true
-	w.doc.healed = w.now
+	w.doc.healed = w.now // the devices have a limited time from now on to catch up
 	for _, n := range w.nodes {
 		n.rejoin()
 		n.thaw()
@@ -145,7 +146,7 @@ func (w *world) heal() {
 // Each register must keep enough old replicas to intersect every quorum, and a quorum of its new replicas.
 func (w *world) mayLoseDisk(n *node) bool {
 	for _, o := range n.owners {
-		if o.lost {
+		if o.lost { // this replica's data is already gone
 			continue
 		}
 		keepsDisk := func(x *owner) bool { return !x.lost && x != o }
@@ -153,7 +154,7 @@ func (w *world) mayLoseDisk(n *node) bool {
 			return false
 		}
 	}
-	if n.gone() {
+	if n.gone() { // it has left the cluster
 		return false
 	}
 

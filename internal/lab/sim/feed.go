@@ -25,7 +25,7 @@ func (o *owner) recordFeed(a *company.Applied) {
 }
 
 // feedSince returns the changes after the log entry cursor, and the next cursor. A cursor of 0 starts a new feed at the current
-// entry. lost means that the feed does not reach back to cursor.
+// entry. lost means that the feed does not reach back to cursor, because the owner has restarted or installed a snapshot.
 func (o *owner) feedSince(cursor uint64) (rows []message.FeedRow, next uint64, lost bool) {
 	if cursor == 0 || cursor < o.feedStart {
 		return nil, o.applied, cursor != 0
@@ -35,12 +35,12 @@ func (o *owner) feedSince(cursor uint64) (rows []message.FeedRow, next uint64, l
 			rows = append(rows, r)
 		}
 	}
-	return rows, max(cursor, o.applied), false
+	return rows, max(cursor, o.applied), false // the cursor may come from an owner that is further ahead
 }
 
 // findEdit parses a CHANGE and returns the index of its edit, or -1.
 func findEdit(data []byte) (items []message.Item, at int) {
-	items, _ = message.ParseItems(data)
+	items, _ = message.ParseItems(data) // the simulation sends only valid requests
 	return items, slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.EditKey })
 }
 

@@ -9,9 +9,9 @@ import (
 // upgradeSpread is how much later than the first node the others may learn of an upgrade.
 const upgradeSpread = 100
 
-// chooseFormat chooses the data format of the history. Half of all seeds run in the latest format, a quarter run in format 5,
-// and a quarter upgrade while they run. The choice has its own generator, so that the rest of the scenario does not depend on
-// it.
+// chooseFormat chooses the data format of the history, by setting the time of the upgrade from format 5 to the latest. Half of all
+// seeds run in the latest format, a quarter run in format 5, and a quarter upgrade while they run. The choice has its own
+// generator, so that the rest of the scenario does not depend on it.
 func (w *world) chooseFormat() {
 	rng := rand.New(rand.NewPCG(w.cfg.Seed, 0xf06a))
 	switch rng.IntN(4) {

@@ -25,7 +25,7 @@ type group struct {
 	w            *world
 	id           message.CompanyID
 	cfg          company.Config
-	owners       []*owner // including defunct ones
+	owners       []*owner // including defunct ones, which have lost their data or were removed
 	entries      []*message.Batch
 	term         uint64
 	leader       *owner                    // of the current term; nil before the first election
@@ -33,8 +33,8 @@ type group struct {
 	resultHashes []uint64                  // per entry, from the first owner that applied it
 	loggedTerm   uint64                    // the highest term with a TERM entry in the log
 	token        uint64                    // the last lease token issued
-	learners     map[uint64]message.NodeID // non-voting replicas
-	gone         map[uint64]bool           // removed replicas
+	learners     map[uint64]message.NodeID // non-voting replicas, by replica ID
+	gone         map[uint64]bool           // removed replicas, by replica ID
 	endedTokens  map[uint64]bool           // tokens of leases that have ended
 	newest       int64                     // the latest start time of any applied request, for SIM13
 	waited       map[uint64]bool           // indexes of entries that waited for a quorum, which SIM13 allows to follow newer ones
@@ -88,6 +88,7 @@ func (g *group) tick() {
 		g.elect()
 	}
 
+	// An owner follows if it is a voter or a learner. Both messages reach it after a delay.
 	for _, o := range g.owners {
 		if o.up() && o.follows() && o.applied < g.length() {
 			o.learnCommit(g.length())
@@ -160,7 +161,7 @@ func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 			w.count(statDeposedEntry)
 		}
 		g.append(b)
-		if try > 0 {
+		if try > 0 { // the check for late requests (SIM13) must excuse this entry
 			g.waited[g.length()] = true
 		}
 		if w.has(Proposals) && w.oneIn(14) {
@@ -192,7 +193,7 @@ func (g *group) lose(b *message.Batch, why string) {
 func (g *group) append(b *message.Batch) {
 	w := g.w
 	g.entries = append(g.entries, b)
-	g.resultHashes = append(g.resultHashes, 0)
+	g.resultHashes = append(g.resultHashes, 0) // 0 until an owner has applied the entry
 	for _, m := range b.Messages {
 		if m.Op == message.TERM {
 			g.loggedTerm = max(g.loggedTerm, m.Term)
@@ -206,7 +207,7 @@ func (g *group) append(b *message.Batch) {
 
 	if g.truth != nil { // this is the directory's group
 		g.truth.Apply(g.length(), b)
-		w.syncWithDirectory()
+		w.syncWithDirectory() // creates the nodes and companies that the entry has added
 	}
 	for _, o := range g.owners {
 		if o.up() && o.follows() {

@@ -17,7 +17,7 @@ import (
 //	leader ──▶ relinquish: Revoke ─▶ flush dirty bytes ─▶ wait until Gone ─▶ reply
 //
 // Begin, End, Buffer, Revoke and Gone are methods of the cache, which does no I/O. It returns the dirty ranges ("pieces") that
-// the holder must write back. The write path is in holderwrite.go.
+// the holder must write back. h.flush sends them to the log. It and the rest of the write path are in holderwrite.go.
 //
 // If the holder cannot serve a request, it says so immediately, and the client sends the request to the leader with the same
 // sequence number.
@@ -27,12 +27,12 @@ type holder struct {
 	session   uint64                                 // identifies the node's process to the companies; see node.session
 	maxIndex  map[message.CompanyID]uint64           // the highest log index in any reply
 	running   map[requestID][]func(*message.Message) // reply functions of a running request and its duplicates
-	tried     map[requestID]bool                     // writes that were offered to the cache, and whether it absorbed them
+	tried     map[requestID]bool                     // has each write that was offered to the cache; true if the cache absorbed it
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
 	syncing   []pendingSync                          // syncs that wait for a write-back
 	released  []message.Lease                        // released leases, whose writes must not be lost any more
-	ticked    time.Duration                          // when tick was last called
-	ticks     int
+	ticked    time.Duration                          // when tick was last called; only a planted bug uses it
+	ticks     int                                    // calls of tick
 }
 
 // requestID identifies a request across its retries.
@@ -93,7 +93,8 @@ func (h *holder) observeIndex(id message.CompanyID, a *message.Message) {
 	}
 }
 
-// do sends the holder's own request for a range, which is in a part of a spanning allocation if m has a transaction ID.
+// do sends the holder's own request for a range, through its node's session. If m has a transaction ID, the range is in a part
+// of a spanning allocation.
 func (h *holder) do(id message.CompanyID, m *message.Message, timeout int64, end func(a *message.Message, sent bool)) {
 	if !m.Txn.IsZero() {
 		m.Flags |= message.PartOf
@@ -126,6 +127,7 @@ func (n *node) requestLease(x *cell, exclusive, writeBack, all bool, length uint
 		m.Flags |= message.WriteBack
 	}
 
+	// Register the request with the cache, and send it once the range is clean, unless the process has restarted meanwhile.
 	q := h.cache.BeginRequest(m.Address, m.Size)
 	h.flushForLease(q, 0, func(ready bool) {
 		if ready && n.holder == h {
@@ -155,7 +157,7 @@ func (h *holder) flushForLease(q *cache.LeaseRequest, try int, then func(ready b
 func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseRequest) {
 	n, w := h.n, h.n.w
 	writeBack := m.Flags&message.WriteBack != 0
-	sent := h.clock()
+	sent := h.clock() // the holder counts the lease's length from before the request, and so from earlier than the leader does
 	h.do(x.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
 		defer func() { h.cache.EndRequest(q, a != nil) }() // without a reply, the outcome is unknown
 		if !succeeded(a) {
@@ -177,8 +179,8 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseR
 			sent = h.clock()
 		}
 		ok, lost := h.cache.Granted(l, sent, h.clock())
-		h.recordLosses(lost)
-		if !ok { // the cache cannot use the lease
+		h.recordLosses(lost) // cached writes that the cache has had to give up
+		if !ok {             // the cache cannot use the lease
 			h.release(l)
 			return
 		}
@@ -187,7 +189,7 @@ func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseR
 		w.trace(traceLease, uint64(w.now), uint64(n.id), a.Token)
 		w.say(w.leaseSubject(l), "node %s uses a lease (mode %s) in company %s with token %d, for %d ms",
 			n.id, mode, x.company, a.Token, a.Length)
-		h.relabel(l)
+		h.relabel(l) // the simulator's records of cached writes in this range now belong to the new lease
 		w.checkLeaseExclusion(n, l)
 	})
 }
@@ -233,7 +235,7 @@ func (h *holder) handle(x *cell, m *message.Message, writeBack bool, reply func(
 		}
 		delete(h.running, key)
 	}
-	if writeBack && !isRetry {
+	if writeBack && !isRetry { // a retry that the cache does not have may already be in the log, so it must go there again
 		h.tried[key] = false
 		h.absorb(x, m, end)
 		return
@@ -296,8 +298,8 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 			return h.clock()
 		})
 	})
-	w.paused = append(w.paused, stop)
-	next() // runs the read up to the yield
+	w.paused = append(w.paused, stop) // the end of the history stops the coroutine, in case it never resumes
+	next()                            // runs the read up to the yield
 	n.later(1+w.rng.Int64N(3), func() {
 		next() // runs the rest of the read
 		finish(ok)
@@ -307,11 +309,12 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 // fill loads the part of a cell's block that is in the cell's page.
 func (h *holder) fill(x *cell, end func()) {
 	f, ok := h.cache.BeginFill(x.at, 8)
-	if !ok {
+	if !ok { // the cache cannot be filled now, as when there is no lease
 		end()
 		return
 	}
 
+	// Read where the cell's block overlaps the range f that the cache wants, under the lease's token.
 	q := message.New(message.READ)
 	q.Address = max(x.block.Address, f.Address)
 	blockEnd := uint64(x.block.Address) + x.block.Size
@@ -333,7 +336,7 @@ func (h *holder) relinquish(l message.Lease, gone func()) {
 		h.cache.Abandon(l) // the planted bug drops the dirty bytes, and does not report their loss
 	}
 	pieces := h.cache.Revoke(l)
-	if h.n.w.cfg.planted == flushAfterRevoke {
+	if h.n.w.cfg.planted == flushAfterRevoke { // the planted bug does not wait for the write-back
 		h.recordReleased(l)
 		gone()
 	} else {
@@ -351,7 +354,7 @@ func (h *holder) finishPending() {
 		x.gone()
 	}
 
-	isWritten := func(s pendingSync) bool { return h.cache.Unwritten(s.x.at, 8) == 0 }
+	isWritten := func(s pendingSync) bool { return h.cache.Unwritten(s.x.at, 8) == 0 } // no dirty bytes remain
 	for _, s := range extract(&h.syncing, isWritten) {
 		h.synced(s)
 	}
@@ -381,7 +384,7 @@ func (h *holder) sync(x *cell) {
 func (h *holder) synced(s pendingSync) {
 	w := h.n.w
 	w.count(statSynced)
-	for _, a := range s.x.absorbed {
+	for _, a := range s.x.absorbed { // the cached writes of the cell that have not reached the log
 		if a.by == h && !a.lost && a.since < s.began {
 			w.fail("SIM11", s.x.name, "node %s acknowledged a sync without writing back its cached value %d", h.n.id, a.value)
 		}

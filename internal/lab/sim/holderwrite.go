@@ -9,7 +9,8 @@ import (
 // the write in its cache, and flushes it to the log later. Otherwise it writes through: the write goes to the log first, with
 // the lease's token, and the cache is updated afterwards.
 
-// absorb caches a write if possible, and otherwise writes it through to the log.
+// absorb caches a write if possible, and otherwise writes it through to the log. If the cache does not take the write at first,
+// absorb loads the cell's page into the cache (fill) and tries once more.
 func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message)) {
 	if h.tryToCache(x, m, end) {
 		return
@@ -31,8 +32,9 @@ func (h *holder) tryToCache(x *cell, m *message.Message, end func(*message.Messa
 
 	w := h.n.w
 	value := decodeWord(m.Data)
-	h.tried[requestID{m.Client, m.Seq}] = true
+	h.tried[requestID{m.Client, m.Seq}] = true // so that a retry is only acknowledged
 	w.count(statWriteCached)
+	// Record the write for the checks, which follow it until it reaches the log or is lost.
 	x.absorbed = append(x.absorbed, cachedWrite{by: h, value: value, token: token, since: w.stamp()})
 	w.say(x.name, "node %s caches a write of %d under token %d", h.n.id, value, token)
 	if outcome == cache.Buffered {
@@ -67,26 +69,27 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 			return
 		}
 		h.flush(pieces, func(all bool) {
-			if !all {
-				h.recordLosses(h.cache.End(u, cache.Refused, nil))
-				h.finishPending()
+			if !all { // a flush has failed, so the write is not sent
+				h.recordLosses(h.cache.End(u, cache.Refused, nil)) // End returns the dirty ranges that are lost, if any
+				h.finishPending()                                  // a release or a sync may have been waiting for the write
 				end(unavailable(m))
 				return
 			}
 
-			before := h.maxIndex[x.company]
+			before := h.maxIndex[x.company] // the highest log index seen so far; see end
 			q := *m
 			q.Token = u.Token
 			if h.n.w.cfg.planted == readUnderWrite {
 				h.cache.End(u, cache.Refused, nil) // the planted bug ends the write early, so that reads are served during it
 			}
+			// forward keeps the client's ID and sequence number, so the company recognizes the client's own retry.
 			h.n.self.forward(x.company, &q, 300, func(a *message.Message, sent bool) {
 				h.observeIndex(x.company, a)
 				h.end(u, m, a, sent, before)
 				switch {
 				case a == nil && sent: // the outcome is unknown
 					end(m.Answer(message.Retry, ""))
-				case a == nil || a.Status == message.Fenced:
+				case a == nil || a.Status == message.Fenced: // it had no effect; Fenced means that the lease has ended
 					end(unavailable(m))
 				default:
 					end(a)
@@ -169,7 +172,7 @@ func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 				outcome = cache.Refused
 			case a == nil:
 				outcome = cache.Unknown
-			case a.Status != message.Done:
+			case a.Status != message.Done: // any refusal counts as the end of the lease
 				outcome = cache.Fenced
 			default:
 				h.n.w.count(statWrittenBack)

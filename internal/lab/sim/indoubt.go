@@ -16,7 +16,7 @@ func (c *call) resolveRead(from message.NodeID, a *message.Message) {
 	if err != nil {
 		c.s.w.fail("SIM9", aboutBank, "%v", err)
 	}
-	c.try++ // cancels the attempt's timeout, so that no retry runs meanwhile
+	c.try++ // the attempt's timer acts only while this number is unchanged, so no retry runs meanwhile
 	c.askHomes(from, a, doubts)
 }
 
@@ -36,12 +36,12 @@ func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []messag
 	}
 
 	w.count(statInDoubtRead)
-	m := message.New(message.LOOK)
+	m := message.New(message.LOOK) // asks for the transaction's state
 	m.Txn = doubts[0].Txn
 	readAgain := func() { c.attempt(from) }
 	c.s.do(doubts[0].Home, m, c.timeLeft(), func(reply *message.Message, _ bool) {
 		switch {
-		case c.finished:
+		case c.finished: // a reply to an earlier attempt has ended the call
 		case reply == nil:
 			readAgain()
 		case reply.LookReply().State == message.TxnCommitted:

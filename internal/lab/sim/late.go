@@ -21,6 +21,7 @@ type requestTimes struct{ began, gaveUp int64 }
 // later.
 type lateTracker map[requestID]*requestTimes
 
+// newLateTracker returns nil if the fault classes f make the check invalid. The methods of a nil tracker do nothing.
 func newLateTracker(f Faults) lateTracker {
 	mayDelay := f&(Tail|Deposed|Leases) != 0
 	mayAcceptDuplicate := f&Snaps != 0 && f&Proposals != 0
@@ -32,7 +33,7 @@ func newLateTracker(f Faults) lateTracker {
 
 // recordStart records the start of a user's request.
 func (l lateTracker) recordStart(m *message.Message, now int64) {
-	if l != nil && m.Op.Logged() {
+	if l != nil && m.Op.Logged() { // only requests that go into the log can be applied late
 		l[requestID{m.Client, m.Seq}] = &requestTimes{began: now}
 	}
 }
@@ -56,8 +57,8 @@ func (g *group) checkNotLate(index uint64, b *message.Batch, a *company.Applied)
 			continue
 		}
 
-		overtaken := x.gaveUp != 0 && g.newest > x.gaveUp+lateSlack
-		if overtaken && !g.waited[index] { // an entry that had to wait for a quorum may be late
+		overtaken := x.gaveUp != 0 && g.newest > x.gaveUp+lateSlack // g.newest is the latest start of any applied request
+		if overtaken && !g.waited[index] {                          // an entry that had to wait for a quorum may be late
 			g.w.fail("SIM13", g.w.subject(g.id, m), "%s was abandoned at t=%d but applied at t=%d, after a request that began at t=%d",
 				describe(m), x.gaveUp, g.w.now, g.newest)
 		}
@@ -79,7 +80,7 @@ func (w *world) sendRequest(
 		if !n.up {
 			return
 		}
-		stalls := n.stalls
+		stalls := n.stalls // it grows when the node thaws after more than minStall
 		n.whenRunning(n.unlessRestarted(func() {
 			if n.stalls != stalls && m.Op.Logged() && w.cfg.planted != doneLate {
 				w.count(statLateRefused)

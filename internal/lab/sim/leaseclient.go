@@ -8,10 +8,11 @@ func (c *client) useLease() {
 	w := c.w
 	x := w.shared[w.rng.IntN(len(w.shared))]
 	id := message.NodeID(w.rng.IntN(len(w.nodes)))
-	if x.leaseNode != message.NoNode && !w.oneIn(4) {
+	if x.leaseNode != message.NoNode && !w.oneIn(4) { // usually the node that was last asked to lease the cell
 		id = x.leaseNode
 	}
 
+	// The client does not wait for the result. It only stays busy for a moment.
 	end := c.begin(nil)
 	w.after(20+w.rng.Int64N(40), end)
 	release := w.oneIn(12)
@@ -35,10 +36,10 @@ func (c *client) useLease() {
 	length := uint64(200 + w.rng.Int64N(3000))
 	w.say(x.name, "%s has node %s request a lease (exclusive: %t, write-back: %t) for %d ms", c.name, id, exclusive, writeBack, length)
 	x.leaseNode = id
-	c.focus = 6
+	c.focus = 6 // the number of its next operations that use the cell
 	c.leased = x
 	w.sendTo(id, func(n *node) {
-		if !w.faultFree {
+		if !w.faultFree { // no new leases once the faults are over
 			n.requestLease(x, exclusive, writeBack, all, length)
 		}
 	})
@@ -56,7 +57,7 @@ func (s *session) doViaHolder(
 	c := s.newCall(company, m, timeout, end)
 	if w.has(Leases) && x.leaseNode != message.NoNode && !w.oneIn(9) {
 		id := x.leaseNode
-		if w.oneIn(8) {
+		if w.oneIn(8) { // sometimes the client presumes wrongly
 			id = message.NodeID(w.rng.IntN(len(w.nodes)))
 		}
 		c.x = x
@@ -66,7 +67,7 @@ func (s *session) doViaHolder(
 	c.attempt(s.leader(company))
 }
 
-// forward sends another client's request under that client's ID and sequence number.
+// forward sends another client's request under that client's ID and sequence number. A holder does that for a write-through.
 func (s *session) forward(
 	company message.CompanyID,
 	m *message.Message,
@@ -79,7 +80,7 @@ func (s *session) forward(
 		m:       m,
 		until:   s.w.now + timeout,
 		turn:    s.w.rng.IntN(8), // start at a random owner
-		foreign: true,
+		foreign: true,            // the sequence number is not this session's to retire
 		end:     end,
 	}
 	c.attempt(s.leader(company))
@@ -92,7 +93,7 @@ func (c *call) askHolder() {
 	to := h.n.id
 	x := c.x
 	m := c.m
-	try := c.try
+	try := c.try // the number of this attempt
 	writeBack := c.mayCache
 
 	w.say(x.name, "%s sends to lease holder %s: %s%s", c.s.name, to, describe(m), attemptSuffix(try))
@@ -103,9 +104,9 @@ func (c *call) askHolder() {
 		}
 	})
 
-	c.markSent()
+	c.markSent() // from now on, the request may take effect
 	w.after(attemptTimeout, func() {
-		if c.try != try || c.finished {
+		if c.try != try || c.finished { // a reply has come, so this timer is out of date
 			return
 		}
 		if !writeBack {

@@ -29,7 +29,8 @@ func (w *world) driftOf(id message.NodeID) int64 {
 	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100 // from -100 to 100, without a random draw
 }
 
-// updateLeaseWatch passes an entry's lease events to the owner's lease timers, as package lessor does with leases.Timers.
+// updateLeaseWatch passes an entry's lease events to the owner's lease timers, as package lessor does with leases.Timers. In a,
+// Leases lists the leases that began or ended, and Term is set if the entry begins a term.
 func (o *owner) updateLeaseWatch(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return
@@ -45,7 +46,7 @@ func (o *owner) updateLeaseWatch(a *company.Applied) {
 	}
 
 	if a.Term != 0 { // the entry begins a new term
-		o.watch.SteppedDown()
+		o.watch.SteppedDown() // whatever this owner did as the leader of an earlier term is over
 		if a.Leader == o.n.id {
 			all := o.heap.AllLeases()
 			o.watch.BecameLeader(all, now)
@@ -94,7 +95,7 @@ func (o *owner) expireDue() {
 
 // expire proposes the end of a lease.
 func (o *owner) expire(token uint64) {
-	o.handle(request{expiry(o.g.id, o.term, token), func(*message.Message) {}})
+	o.handle(request{expiry(o.g.id, o.term, token), func(*message.Message) {}}) // the reply is not needed
 }
 
 // expiry returns the EXPIRE request that the leader of a term makes for a lease.
@@ -131,7 +132,7 @@ func (o *owner) tokensAt(m *message.Message, match func(leases.Lease) bool) (tok
 func (o *owner) revoke(l leases.Lease) {
 	w := o.g.w
 	w.count(statLeaseRevoked)
-	shown := l.Message(o.g.id, o.g.id.Base())
+	shown := l.Message(o.g.id, o.g.id.Base()) // the lease as its holder knows it, with addresses instead of pages
 	w.say(w.leaseSubject(shown), "node %s, the leader of company %s, revokes the lease of node %s with token %d",
 		o.n.id, o.g.id, l.Node, l.Token)
 
@@ -141,7 +142,7 @@ func (o *owner) revoke(l leases.Lease) {
 		n.leaseHolder().relinquish(shown, func() {
 			w.sendTo(o.n.id, func(*node) {
 				if o.up() {
-					o.watch.Released(l.Token)
+					o.watch.Released(l.Token) // makes the lease due at once
 					o.expireDue()
 				}
 			})
@@ -166,7 +167,7 @@ func (o *owner) proposeStaleExpiries(term uint64) {
 	}
 
 	w.after(1+w.rng.Int64N(150), func() {
-		if g.loggedTerm > term && g.hasQuorum() && !w.faultFree {
+		if g.loggedTerm > term && g.hasQuorum() && !w.faultFree { // only after the log has the start of a later term
 			w.count(statStaleExpiry)
 			g.append(b)
 		}

@@ -59,18 +59,19 @@ func (p *offlineCopy) settled() bool             { return p.c.Settled() }
 func (p *offlineCopy) needsFullRead() bool       { return false }
 
 func (p *offlineCopy) rev() uint64 {
-	if p.c.Stale {
+	if p.c.Stale { // it has missed a change
 		return 0
 	}
 	return p.c.Rev
 }
 
 func (p *offlineCopy) edit(next *document.Document) localCopy {
+	// When is the time of the edit, which does not matter here.
 	return p.do(&offline.Step{Kind: offline.Edited, Changes: offline.Changes(p.c.Shown(), next), When: 1})
 }
 
 func (p *offlineCopy) send() (localCopy, *document.Edit) {
-	if !p.c.Ready() {
+	if !p.c.Ready() { // there is nothing to send
 		return p, nil
 	}
 	if p.c.Sent == nil { // no edit is in flight, so turn the unsent changes into one
@@ -91,7 +92,7 @@ func (p *offlineCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 	x := &offline.Step{Kind: offline.Heard, Rev: e.State.Rev, Hash: e.Hash}
 	if s != nil {
 		x.Document = &s.Document
-		x.Edits = s.Edits()
+		x.Edits = s.Edits() // the IDs of the recent edits that this revision includes
 	}
 	if e.Kind == watch.Changes { // give the copy only the difference from the previous revision
 		if from, err := document.ParseStored(e.From.Stored); err == nil {
@@ -123,16 +124,16 @@ func (p rebasedCopy) needsFullRead() bool       { return p.sent != nil && p.acke
 func (p rebasedCopy) rev() uint64               { return p.seen }
 
 func (p rebasedCopy) edit(next *document.Document) localCopy {
-	d := document.Commit(p.d, next, p.w.newID("g"))
-	d.Changes = document.Annotate(d.Changes, cmp.Or(d.Base, p.d))
+	d := document.Commit(p.d, next, p.w.newID("g"))               // records the difference as unsynced changes
+	d.Changes = document.Annotate(d.Changes, cmp.Or(d.Base, p.d)) // notes in each change the content that it is based on
 	p.d = d
 	return p
 }
 
 func (p rebasedCopy) send() (localCopy, *document.Edit) {
 	if p.sent == nil {
-		set := cmp.Or(p.d.Base, p.d)
-		if set.ChangesID == "" { // there are no unsynced changes
+		set := cmp.Or(p.d.Base, p.d) // the oldest unsynced change set
+		if set.ChangesID == "" {     // there are no unsynced changes
 			return p, nil
 		}
 		p.sent = &document.Edit{ID: set.ChangesID, Rev: p.seen, Changes: set.Changes}
@@ -174,6 +175,7 @@ func (p rebasedCopy) heard(e *watch.Event, s *document.Stored) localCopy {
 		p.d = document.MarkSynced(p.d, p.sent.ID)
 	}
 
+	// The rebase has changed what the later changes are based on, so annotate them again.
 	if p.d.Base != nil {
 		d := *p.d
 		d.Changes = document.Annotate(d.Changes, d.Base)

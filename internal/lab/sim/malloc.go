@@ -75,13 +75,13 @@ func (m *mallocCall) next() {
 	q.Size = m.size
 	m.s.do(to, q, m.timeout(), func(a *message.Message, sent bool) {
 		switch {
-		case a == nil && !sent && m.timeout() > 0:
+		case a == nil && !sent && m.timeout() > 0: // it certainly had no effect, and there is time left
 			m.next()
 		case a == nil:
 			m.unknown = m.unknown || sent
 			m.finish(nil)
 		case a.Status == message.OutOfMemory:
-			m.c.freeSpace[to] = a.AllocReply().Largest
+			m.c.freeSpace[to] = a.AllocReply().Largest // the company's largest free range
 			m.next()
 		case a.Status == message.Done:
 			m.c.debit(to, m.size)
@@ -97,7 +97,7 @@ func (m *mallocCall) next() {
 // seems to have room, but only after the first two refreshes. Otherwise it spreads the allocation over several companies.
 func (m *mallocCall) refreshFreeSpace() {
 	m.c.w.after(m.c.w.delay(), func() {
-		if m.s.closed {
+		if m.s.closed { // the client has crashed
 			return
 		}
 		for id := 1; id < len(m.c.w.groups); id++ {
@@ -130,7 +130,7 @@ func (m *mallocCall) span() {
 		return
 	}
 
-	seq, _ := m.s.begin()
+	seq, _ := m.s.begin() // the transaction's ID is a sequence number, which stays open until m.s.finished
 	m.txn = message.Txn{Client: m.s.id, Seq: seq}
 	m.reserve(1) // block 0 is the home's, which COMMIT allocates
 }
@@ -211,11 +211,12 @@ func (m *mallocCall) abort() {
 	})
 }
 
-// confirm turns the reservations into parts of the allocation. If a CONFIRM is lost, the owners repeat it.
+// confirm turns the reservations into parts of the allocation. a is the home's reply, which describes the committed allocation. If
+// a CONFIRM is lost, the owners repeat it.
 func (m *mallocCall) confirm(a *message.Message) {
 	m.c.w.count(statSpanCommitted)
 	h := &allocation{size: m.size, at: a.Address, blocks: a.Blocks, txn: m.txn}
-	m.s.spans.Learn(a.Blocks, m.txn)
+	m.s.spans.Learn(a.Blocks, m.txn) // caches where its blocks are
 
 	left := len(h.blocks) - 1
 	for _, b := range h.blocks {
@@ -278,6 +279,7 @@ func (c *client) spread(size uint64) (blocks []message.Block) {
 func (c *client) free(h *allocation, timeout int64, end func()) {
 	s := c.s
 	h.freeRequested = true
+	// Unanswered writes to this allocation may still arrive, and then change whichever allocation has the address.
 	c.w.lateWrites = slices.Concat(c.w.lateWrites, h.edges[0].maybe, h.edges[1].maybe)
 
 	home, _ := h.at.Company()
@@ -295,7 +297,7 @@ func (c *client) free(h *allocation, timeout int64, end func()) {
 			end()
 		case len(a.Blocks) < 2: // it has no parts in other companies
 			end()
-		default:
+		default: // drop the parts, and then tell the home that they are gone
 			s.conclude(message.DROP, home, h.at, a.Txn, companiesOf(a.Blocks[1:]), timeout, func(bool) { end() })
 		}
 	})

@@ -39,7 +39,7 @@ func Many(ctx context.Context, base Config, n uint64, workers int, progress func
 	engine.Play(ctx, base.Seed, n, workers, playSeed, collect)
 
 	if total.Failed != nil {
-		shrunk := Shrink(ctx, total.Failed.Config)
+		shrunk := Shrink(ctx, total.Failed.Config) // a smaller history that violates the same invariant
 		total.Failed = &shrunk
 	}
 	return total, context.Cause(ctx)

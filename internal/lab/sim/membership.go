@@ -38,7 +38,7 @@ func (w *world) syncWithDirectory() {
 		n := newNode(w, message.NodeID(len(w.nodes)))
 		n.dir = d
 		n.downAt = w.now
-		n.admitted = true
+		n.admitted = true // it stays down until join has the directory's reply
 		n.registers = newRegisterReplica(n, message.Member{Node: n.id}, message.Registers{})
 		w.nodes = append(w.nodes, n)
 	}
@@ -56,7 +56,7 @@ func (w *world) syncWithDirectory() {
 		w.count(statCompanyCreated)
 		for k, o := range g.owners {
 			if o.n.incarnation != c.Founders[k].Incarnation { // the node had lost its disk before the directory chose it
-				o.lost = true
+				o.lost = true // so this replica never runs
 			} else if o.n.up {
 				o.start()
 			}
@@ -68,7 +68,7 @@ func (w *world) syncWithDirectory() {
 func (w *world) join() {
 	w.lastNodeKey++
 	m := message.New(message.ADMIT)
-	m.Data = message.JSON(message.Node{Key: w.lastNodeKey, Address: "there"})
+	m.Data = message.JSON(message.Node{Key: w.lastNodeKey, Address: "there"}) // the key identifies it; the address is a dummy
 	w.admin.do(0, m, noTimeout, func(a *message.Message, _ bool) {
 		if a.Status == message.NoSuchNode {
 			return // it was removed, and has left, before the admission was acknowledged
@@ -81,7 +81,7 @@ func (w *world) join() {
 		n := w.nodes[a.Value] // Value is the ID that the directory gave the node
 		w.after(1+w.rng.Int64N(60), func() {
 			n.admitted = false
-			n.revive()
+			n.revive() // starts its process for the first time
 			w.count(statNodeJoined)
 		})
 	})
@@ -132,7 +132,7 @@ func (n *node) exit() {
 // proposeChange has the directory's leader propose the next change of the cluster's layout.
 func (n *node) proposeChange(o *owner) {
 	w := n.w
-	if !w.dynamicMembership() || n.planning {
+	if !w.dynamicMembership() || n.planning { // planning: its previous proposal has not been answered yet
 		return
 	}
 
@@ -144,6 +144,9 @@ func (n *node) proposeChange(o *owner) {
 	}
 
 	c := w.nextChange(o.dir.Current(), dead)
+
+	// Encode the change: a replica moves (MOVE), a company is created (FOUND), a node has left (GONE), or the registers get new
+	// members (REGCHANGE).
 	m := message.New(c.Op)
 	switch c.Op {
 	case message.NONE:
@@ -185,7 +188,7 @@ func (o *owner) updateCapacity() {
 	if !o.g.w.dynamicMembership() || c == nil {
 		return
 	}
-	want := o.heap.ClampCapacity(c.Capacity, directory.Latest)
+	want := o.heap.ClampCapacity(c.Capacity, directory.Latest) // what the company would make of that capacity
 	if want == o.heap.Status().Capacity {
 		return
 	}
@@ -223,7 +226,7 @@ func (g *group) replica(id uint64) *owner {
 func (o *owner) reconcileMembers() {
 	g, w := o.g, o.g.w
 	c := o.n.dir.Company(g.id)
-	if c == nil || !c.Changing() {
+	if c == nil || !c.Changing() { // the directory asks for no change of its owners
 		return
 	}
 
@@ -239,20 +242,22 @@ func (o *owner) reconcileMembers() {
 		return x != nil && x.up() && x.applied >= o.applied
 	}
 	dead := func(id message.NodeID) bool { return w.nodes[id].silentFor() >= deadAfter }
+
+	// Take steps for as long as o leads. A step that involves the directory or a new leader ends this round.
 	for g.leader == o && g.hasQuorum() && o.leading {
 		s := ring.NextStep(c, g.members(), o.replica, caughtUp, dead)
 		if w.cfg.Tell && s.Kind != ring.Wait && s.Kind != ring.Settled {
 			w.say("", "node %s, which leads company %s: step %d of replica %d on node %s", o.n.id, g.id, s.Kind, s.Replica, s.Node)
 		}
 		switch s.Kind {
-		case ring.Join:
+		case ring.Join: // as a learner, which does not vote yet
 			g.learners[s.Replica] = s.Node
 		case ring.Promote:
 			delete(g.learners, s.Replica)
 			g.replica(s.Replica).voting = true
 		case ring.Remove:
 			g.remove(s.Replica)
-		case ring.Handover:
+		case ring.Handover: // of the leadership
 			g.lead(g.replica(s.Replica))
 			return
 		case ring.Record, ring.Forget:
@@ -268,7 +273,7 @@ func (o *owner) reconcileMembers() {
 			m.Data = message.JSON(move)
 			o.n.self.do(0, m, backgroundTimeout, func(*message.Message, bool) {})
 			return
-		default:
+		default: // there is nothing to do now
 			return
 		}
 	}
@@ -309,6 +314,7 @@ func (n *node) applyAssignments() {
 		n.holder.releaseAll()
 	}
 
+	// Stop the replicas that are no longer listed.
 	for _, o := range n.owners {
 		c := n.dir.Company(o.g.id)
 		// c.Next is the next unused replica ID. A replica with that ID or a higher one is missing only because this view is
@@ -321,6 +327,7 @@ func (n *node) applyAssignments() {
 		}
 	}
 
+	// Start the replicas that are to join on this node.
 	for i := range n.dir.Companies {
 		for _, assigned := range n.dir.Companies[i].Owners {
 			joinsHere := assigned.Node == n.id && assigned.Joining

@@ -22,14 +22,14 @@ type registerMover struct {
 	adopted []message.Member                     // members that have adopted config, and so refuse requests of older epochs
 	rows    map[message.Member][]registers.Entry // each member's listing
 	listed  []message.Member                     // members whose listing has arrived
-	copies  []*registers.Operation               // nil until enough listings have arrived
+	copies  []*registers.Operation               // one for each register that moves; nil until enough listings have arrived
 	done    bool
 }
 
 // moveRegisters advances the membership change in progress, if there is one.
 func (n *node) moveRegisters() {
 	c := n.dir.Registers
-	if len(c.Next) == 0 { // no change is in progress
+	if len(c.Next) == 0 { // Next has the new members, so no change is in progress
 		n.mover = nil
 		return
 	}
@@ -39,7 +39,8 @@ func (n *node) moveRegisters() {
 	n.mover.step()
 }
 
-// step sends the configuration to all old and new members, and resends the copies' unanswered requests.
+// step sends the configuration to all old and new members, and resends the copies' unanswered requests. The node calls it at each
+// tick, which makes up for lost messages.
 func (m *registerMover) step() {
 	w := m.n.w
 	groups := registers.Groups{m.config.Members, m.config.Next}
@@ -116,7 +117,7 @@ func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 	}
 
 	w := m.n.w
-	m.copies = []*registers.Operation{}
+	m.copies = []*registers.Operation{} // not nil, even if no register moves
 	for i, r := range m.listedRegisters() {
 		if g := w.replicasOf(m.config, r); len(g) == 2 { // the register moves
 			// The sequence number combines the epoch and the position, so that each copy has its own ID.
@@ -138,7 +139,7 @@ func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 func (m *registerMover) listedRegisters() (all []message.RegisterID) {
 	lists := registers.NewLists(m.listed...)
 	for {
-		for _, p := range lists.Want() {
+		for _, p := range lists.Want() { // the pages that the merge needs next
 			beforePage := func(e registers.Entry) bool { return e.Register.Less(p.From) }
 			rows := slices.DeleteFunc(slices.Clone(m.rows[p.Member]), beforePage)
 			n := min(len(rows), listPage)

@@ -13,21 +13,21 @@ type node struct {
 	incarnation uint64 // incremented when the node loses its disk
 	starts      uint64 // of this incarnation
 	up          bool
-	frozen      bool
-	cutOff      bool
+	frozen      bool     // paused; its events wait in deferred
+	cutOff      bool     // partitioned from the other nodes
 	deferred    []func() // events that arrived while it was frozen
-	owners      []*owner // including defunct ones
+	owners      []*owner // its replicas of companies, including those whose data is lost or that were removed
 	registers   *registerReplica
 	holder      *holder            // nil before its first lease
 	drift       int64              // of its clock, in hundredths of a percent
 	dir         *message.Directory // this node's view of the directory, which may be stale
 	self        *session           // for the node's own requests
-	mover       *registerMover
-	run         int // incremented at each start and stop, which cancels its pending events
+	mover       *registerMover     // set while it carries out a change of the registers' members
+	run         int                // incremented at each start and stop, which cancels its pending events
 	downAt      int64
 	frozenAt    int64
 	frozenFor   int64 // total time spent frozen
-	stalls      int   // how many stalls it has noticed
+	stalls      int   // how often it was frozen for long enough to notice; see sendRequest
 	admitted    bool  // it was admitted, but its process has not started yet
 	planning    bool  // a change that it proposed is on its way to the directory
 	retiring    bool  // its disk is lost, and the directory does not know its new incarnation yet
@@ -85,11 +85,11 @@ func (n *node) start() {
 	n.planning = false
 
 	for _, o := range n.owners {
-		if !o.lost {
+		if !o.lost { // a lost replica has no data any more
 			o.start()
 		}
 	}
-	n.learn(n.dir)
+	n.learn(n.dir) // acts on the directory that it had before
 	n.announce()
 	n.later(10+n.w.rng.Int64N(40), n.tick)
 }
@@ -118,7 +118,7 @@ func (n *node) announce() {
 	m := message.New(message.BOOT)
 	m.Data = message.JSON(message.Node{ID: n.id, Address: "there", Boot: n.starts, Incarnation: n.incarnation})
 	n.self.do(0, m, noTimeout, func(a *message.Message, _ bool) {
-		if a.Status == message.NoSuchNode && n.gone() {
+		if a.Status == message.NoSuchNode && n.gone() { // it has been removed from the cluster
 			n.exit()
 		} else if a.Status != message.Done {
 			n.w.fail("SIM9", "", "the directory rejected the start of node %s: %s", n.id, a.Text)
@@ -205,6 +205,7 @@ func (n *node) loseDisk() {
 	n.dir = w.directory()
 	n.registers = newRegisterReplica(n, message.Member{Node: n.id, Incarnation: n.incarnation}, message.Registers{})
 
+	// The admin tells the directory of the new incarnation. Until then, retiring keeps the node from being restarted.
 	m := message.New(message.RETIRE)
 	m.Data = message.JSON(message.Node{ID: n.id, Incarnation: n.incarnation})
 	w.admin.do(0, m, noTimeout, func(a *message.Message, _ bool) {
@@ -232,7 +233,7 @@ func (w *world) changeRegisterMembers() {
 			nodes = append(nodes, n.id)
 		}
 	}
-	for len(nodes) < min(2, len(w.nodes)) {
+	for len(nodes) < min(2, len(w.nodes)) { // at least two
 		if id := w.anyNode(); !slices.Contains(nodes, id) {
 			nodes = append(nodes, id)
 		}

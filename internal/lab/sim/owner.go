@@ -34,7 +34,7 @@ type owner struct {
 	// In memory.
 	boot        int              // incremented whenever its memory is discarded, which cancels its timers
 	heap        *company.Company // nil while the node is down, and in the directory's group
-	dir         *directory.State
+	dir         *directory.State // takes the place of heap in the directory's group
 	applied     uint64
 	known       uint64 // the commit index, as far as this owner knows
 	term        uint64 // the latest term that it knows of
@@ -47,12 +47,12 @@ type owner struct {
 	number      uint64      // the number of its last batch
 	last        int64       // when the last batch was made
 	readers     []pendingRead
-	pendingTxns map[company.PendingKey]*pendingTxn
-	watch       *leases.Timers // tracks when the company's leases end
-	alarmAt     int64          // when the lease timer fires next
-	treeCache   company.ChunkCache
-	feed        []message.FeedRow // the shared document's change feed
-	feedStart   uint64            // the feed is complete after this entry
+	pendingTxns map[company.PendingKey]*pendingTxn // the unfinished transactions that it has seen as the leader
+	watch       *leases.Timers                     // tracks when the company's leases end
+	alarmAt     int64                              // when the lease timer fires next
+	treeCache   company.ChunkCache                 // for snapshots of the heap, which are unrelated to the Raft snapshot above
+	feed        []message.FeedRow                  // the shared document's change feed
+	feedStart   uint64                             // the feed is complete after this entry
 }
 
 // request is a message and the function that sends its reply.
@@ -84,7 +84,7 @@ func (o *owner) up() bool { return o.n.up && !o.lost }
 
 // start starts the owner from its disk.
 func (o *owner) start() {
-	o.stop()
+	o.stop() // clears the memory, and increments boot
 	o.applied = o.snapshotIndex
 	o.known = 0
 	o.term = 0
@@ -201,7 +201,7 @@ func (o *owner) learnLeader(leader *owner, term uint64) {
 // flight as unknown (OWNER3).
 func (o *owner) setLeader(leader *owner, term uint64) {
 	if o.leading {
-		o.proposeStaleExpiries(o.term)
+		o.proposeStaleExpiries(o.term) // a simulated fault: the deposed leader may still try to expire its leases
 	}
 
 	o.term = term
@@ -306,13 +306,14 @@ func (o *owner) propose() {
 			Number:   o.number,
 			Term:     o.term,
 			Node:     o.n.id,
-			Elapsed:  uint64(o.g.w.now - o.last),
+			Elapsed:  uint64(o.g.w.now - o.last), // advances the company's replicated clock
 			Messages: make([]*message.Message, len(o.queue)),
 		}
 		for i, q := range o.queue {
 			b.Messages[i] = q.m
 		}
 
+		// Send the batch to the log. If it is still in flight after entryTimeout, its requests have an unknown outcome.
 		o.last = o.g.w.now
 		o.inFlight = append(o.inFlight, &proposal{b, o.queue})
 		o.queue = nil
@@ -389,11 +390,12 @@ func (o *owner) apply(index uint64, b *message.Batch) {
 	o.applied = index
 	o.buildTrees(a.Cuts) // if the entry has captured the company for a snapshot of the heap
 	o.g.checkSameResults(o, index, b, &a)
-	o.recordFeed(&a)
+	o.recordFeed(&a) // for the devices that watch the shared document
 	if o.heap != nil {
-		o.updateLeaseWatch(&a)
+		o.updateLeaseWatch(&a) // starts and stops the timers of leases
 	}
 
+	// Only the owner that proposed the batch finds it among its proposals.
 	for i, q := range o.takeProposal(b) {
 		if a.Results[i].Index != index { // the result was stored by an earlier entry
 			o.g.w.count(statDeduplicated)

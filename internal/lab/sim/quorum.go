@@ -35,8 +35,8 @@ func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64
 	call := registers.Call{
 		ID:       registers.OpID{Client: s.id, Seq: s.writes},
 		Register: id,
-		Epoch:    s.config.Epoch,
-		Groups:   s.w.replicasOf(s.config, id),
+		Epoch:    s.config.Epoch,               // numbers the configuration, which lists the registers' members
+		Groups:   s.w.replicasOf(s.config, id), // the register's replicas; during a membership change, both old and new ones
 	}
 	r := &quorumRun{s: s, until: s.w.now + timeout, end: end, write: value != 0}
 	if r.write {
@@ -45,7 +45,7 @@ func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64
 		r.op = registers.NewRead(call)
 	}
 
-	s.run = r
+	s.run = r // so that follow can restart it
 	r.send(r.op.Start())
 	r.resendLater()
 	return r
@@ -101,8 +101,8 @@ func (r *quorumRun) onReply(a registers.Reply) {
 	switch {
 	case r.finished || r.s.closed:
 	case !a.Rejected:
-		_, before := r.op.Phase()
-		out := r.op.Step(a)
+		_, before := r.op.Phase() // the phases are compared only for the statistics
+		out := r.op.Step(a)       // the next requests, if the reply has completed a phase
 		_, after := r.op.Phase()
 		if !r.write && before == registers.Get && after == registers.Put {
 			w.count(statReadWroteBack)

@@ -21,12 +21,13 @@ func (o *owner) read(q request) {
 		return
 	}
 
+	// The two delays model the request to the leader and its reply. Without a leader, the read times out.
 	o.later(1+w.rng.Int64N(4), func() {
 		if !o.reachesLeader() {
 			o.later(entryTimeout, func() { q.reply(q.m.Answer(message.Retry, "")) })
 			return
 		}
-		length := o.g.length()
+		length := o.g.length() // the commit index
 		o.later(1+w.rng.Int64N(4), func() {
 			o.readers = append(o.readers, pendingRead{length, q})
 			o.serveReads()
@@ -54,7 +55,7 @@ func (o *owner) serveReads() {
 // answer reads from the owner's current state. If write-back leases block the read, it revokes them.
 func (o *owner) answer(m *message.Message) *message.Message {
 	var a *message.Message
-	if o.dir != nil {
+	if o.dir != nil { // this is a replica of the directory
 		a = o.dir.Read(m)
 	} else {
 		a = o.heap.Read(m)

@@ -74,15 +74,15 @@ func (r *registerReplica) handle(q registers.Request, reply func(registers.Reply
 
 	replica := r.replicaFor(q)
 	switch replica.Decide(q) {
-	case registers.Show:
+	case registers.Show: // a valid read
 		x := r.disk[q.Register]
 		reply(replica.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
-	case registers.Store:
+	case registers.Store: // a valid write, which is acknowledged after the next sync
 		r.pending = append(r.pending, pendingPut{q, reply})
 		if len(r.pending) == 1 { // otherwise a sync is already scheduled
 			r.syncSoon()
 		}
-	default:
+	default: // such as a request of another epoch
 		reply(replica.Refused(q))
 	}
 }
@@ -112,7 +112,7 @@ func (r *registerReplica) sync() {
 	r.pending = nil
 	for _, p := range pending {
 		id := p.q.Register
-		if stored, ok := r.disk[id]; !ok || p.q.Tag.Compare(stored.tag) > 0 {
+		if stored, ok := r.disk[id]; !ok || p.q.Tag.Compare(stored.tag) > 0 { // an older write is only acknowledged
 			r.disk[id] = storedRegister{p.q.Tag, p.q.Value}
 		}
 		if w := r.n.w; w.cfg.Tell {

@@ -51,6 +51,7 @@ func play(c Config) Result {
 
 // simulate runs all phases of a history, but not the checks of the recorded operations.
 func (w *world) simulate() {
+	// Set up the workloads and the shared cells, without faults.
 	ready := w.openBank() && w.openDoc() && w.allocateShared() && w.runUntil(max(faultsStartAt, w.now))
 	if !ready {
 		w.stuck("the shared allocations were not created")
@@ -60,6 +61,7 @@ func (w *world) simulate() {
 		w.startSnapshots()
 	}
 
+	// Run the clients under faults.
 	w.faultFree = false
 	for i := range w.cfg.Clients {
 		w.newClient(fmt.Sprintf("client %d", i+1), w.cfg.Ops).workSoon()
@@ -71,6 +73,7 @@ func (w *world) simulate() {
 		return
 	}
 
+	// End the faults. Once all work has finished, read everything, free it, and check that nothing is left.
 	w.heal()
 	if w.settle("the clients' work") {
 		w.audit()
@@ -90,7 +93,7 @@ func (w *world) clientsIdle() bool {
 	if w.snapshots != nil && w.snapshots.busy > 0 {
 		return false
 	}
-	working := func(c *client) bool { return c.left > 0 || c.busy }
+	working := func(c *client) bool { return c.left > 0 || c.busy } // left counts the operations that it has yet to start
 	return !slices.ContainsFunc(w.clients, working) && w.doc.settled()
 }
 
@@ -113,7 +116,7 @@ func (w *world) pendingWork() string {
 				return fmt.Sprintf("replica %d on node %s is joining company %d", o.Replica, o.Node, i)
 			}
 		}
-		for o := range g.replicas {
+		for o := range g.replicas { // omits the owners that were lost or removed
 			switch {
 			case !o.up() || len(o.queue)+len(o.inFlight) > 0:
 				return "an owner is down or has unanswered requests"
@@ -125,7 +128,7 @@ func (w *world) pendingWork() string {
 		}
 	}
 
-	down := func(n *node) bool { return !n.gone() && (n.retiring || !n.up) }
+	down := func(n *node) bool { return !n.gone() && (n.retiring || !n.up) } // retiring: it is replacing a lost disk
 	if slices.ContainsFunc(w.nodes, down) {
 		return "a node is down"
 	}

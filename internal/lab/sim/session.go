@@ -35,7 +35,7 @@ func (w *world) newSession(name string) *session {
 	return &session{w: w, name: name, id: w.newClientID(), config: w.plan.Registers, dir: w.plan}
 }
 
-// begin returns a new sequence number, and the lowest one that may still be retried.
+// begin returns a new sequence number, and the lowest one that may still be retried. A company may forget the replies below that.
 func (s *session) begin() (seq, low uint64) {
 	s.lastSeq++
 	s.open = append(s.open, s.lastSeq)
@@ -107,11 +107,12 @@ func (c *call) finish(a *message.Message) {
 	c.end(a, c.sent || a != nil)
 }
 
-// target returns the presumed leader, or else the owners in rotation.
+// target returns hint, the presumed leader, or if that is NoNode the owners in rotation.
 func (c *call) target(hint message.NodeID) message.NodeID {
 	if hint != message.NoNode {
 		return hint
 	}
+	// The session's directory may not have a new company yet.
 	owners := cmp.Or(c.s.dir.Company(c.company), c.s.w.directory().Company(c.company)).Owners
 	c.turn++
 	return owners[c.turn%len(owners)].Node
@@ -168,6 +169,7 @@ func (c *call) attempt(hint message.NodeID) {
 		c.markSent()
 	}
 
+	// If nothing has come of this attempt in time, its outcome is unknown. Forget the leader, and try the next owner.
 	backoff := int64(1 + min(try/3, 4))
 	w.after(attemptTimeout*backoff, func() {
 		if c.try == try && !c.finished {
@@ -218,21 +220,21 @@ func (c *call) onReply(from message.NodeID, try int, a *message.Message) {
 	}
 
 	switch a.Status {
-	case message.NotLeader:
+	case message.NotLeader: // Final names the leader, if the owner knows it
 		if leader := a.Final; leader != message.NoNode && leader != from {
 			c.later(3, leader)
 		} else {
 			c.later(15, message.NoNode)
 		}
-	case message.Retry:
+	case message.Retry: // the outcome is unknown, unless the reply has data
 		if len(a.Data) > 0 { // the read met prepared transactions
 			c.resolveRead(from, a)
 			return
 		}
-		c.via = nil
+		c.via = nil // the next attempt bypasses the lease holder
 		c.markSent()
 		c.later(10, message.NoNode)
-	case message.Leased:
+	case message.Leased: // a lease is in the way, and the leader is revoking it
 		// This refusal is not stored, so a duplicate of the entry may still succeed later.
 		c.markSent()
 		c.later(10, from)

@@ -22,10 +22,10 @@ type sharedDoc struct {
 	w        *world
 	company  message.CompanyID
 	devices  []*device
-	ids      int // how many IDs newID has issued
+	ids      int // how many IDs of edits, entries and signatures newID has issued
 	versions []docVersion
 	edits    map[string]*appliedEdit // by edit ID
-	sigs     map[string]bool         // every entry that ever existed, by entryName, and whether it still does
+	sigs     map[string]bool         // every entry that ever existed, as "id:sig", and whether it still does
 	away     *device                 // the device that stays offline until the faults end
 	stopped  bool                    // the devices no longer edit or watch
 	healed   int64                   // when the faults ended
@@ -34,7 +34,7 @@ type sharedDoc struct {
 // docVersion is the document after one log entry.
 type docVersion struct {
 	version uint64
-	stored  []byte
+	stored  []byte // the encoded form of Stored
 	hash    string
 	*document.Stored
 }
@@ -59,7 +59,8 @@ var (
 	goneKey     = []byte("gone") // never exists here; in a real cluster, such a key marks a namespace that is being removed
 )
 
-// openDoc chooses the document's company, and reserves space there before other allocations take it.
+// openDoc chooses the document's company, and reserves space there before other allocations take it. It reports whether the
+// history can continue.
 func (w *world) openDoc() bool {
 	d := w.doc
 	if w.faults&Documents == 0 {
@@ -94,8 +95,8 @@ func (d *sharedDoc) startDevices() {
 			interval: interval,
 			reported: map[string][]document.Met{},
 		}
-		v.copy = newLocalCopy(w, w.oneIn(2))
-		v.saved = v.copy
+		v.copy = newLocalCopy(w, w.oneIn(2)) // one of the two implementations, at random
+		v.saved = v.copy                     // what survives a crash
 		d.devices = append(d.devices, v)
 		v.start()
 	}
@@ -107,12 +108,13 @@ func (d *sharedDoc) editRapidly(s *session, times int) {
 		return
 	}
 	id := d.w.newID("g")
-	changes := []document.Change{{Kind: document.SetHead, Link: id}}
+	changes := []document.Change{{Kind: document.SetHead, Link: id}} // a change that touches no entry
 	m := editMessage(&document.Edit{ID: id, Of: documentID, Changes: changes})
 	s.do(d.company, m, editTimeout, func(*message.Message, bool) { d.editRapidly(s, times-1) })
 }
 
-// settled reports whether all devices have sent their changes and learned the document's latest version.
+// settled reports whether all devices have sent their changes and learned the document's latest version. If that takes too long
+// after the faults have ended, it fails the history.
 func (d *sharedDoc) settled() bool {
 	if d.w.faults&Documents == 0 || d.stopped {
 		return true
@@ -149,6 +151,7 @@ func (d *sharedDoc) checkFinal() {
 		if got, want := docText(v.copy.shown()), docText(&d.last().Document); got != want {
 			d.w.fail("SIM20", aboutDocument, "%s ended with %s, but the document is %s", v.name, got, want)
 		}
+		// Each entry that one of its edits has replaced unseen must be among the conflicts that the device was told of.
 		for id, reported := range v.reported {
 			for _, x := range d.edits[id].unseen {
 				namesEntry := func(m document.Met) bool { return entryName(&m.Entry) == x }
@@ -190,6 +193,7 @@ func (d *sharedDoc) onApply(a *company.Applied) {
 // checkEdit checks an edit against the document before and after it, and records the new version.
 func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 	w, was := d.w, d.last()
+	// k.Version is the version that the edit has created, and k.Before the one that it was applied to.
 	if k.Version <= was.version || k.Before != was.version {
 		w.fail("SIM19", aboutDocument, "the document went to version %d from %d, but the log gives its previous version as %d",
 			k.Version, was.version, k.Before)
@@ -214,14 +218,14 @@ func (d *sharedDoc) checkEdit(k *company.KeyChange) {
 	e.ID, _, _ = strings.Cut(e.ID, "/")
 
 	w.count(statDeviceEdit)
-	d.versions = append(d.versions, docVersion{k.Version, next, r.Hash, s})
+	d.versions = append(d.versions, docVersion{k.Version, next, r.Hash, s}) // was still refers to the previous version
 
 	// An edit may be applied a second time only if the document has forgotten the first. A document remembers only its latest
 	// edits, and may have forgotten those up to the version was.Forgotten.
 	edit := &appliedEdit{version: k.Version}
 	forgotten := false
 	if earlier := d.edits[e.ID]; earlier != nil {
-		forgotten = was.Stored != nil && e.Rev < was.Forgotten
+		forgotten = was.Stored != nil && e.Rev < was.Forgotten // e.Rev is the version that the edit is based on
 		if !forgotten {
 			w.fail("SIM17", aboutDocument, "edit %s was applied in version %d and again in version %d",
 				e.ID, earlier.version, k.Version)
@@ -262,11 +266,12 @@ func (d *sharedDoc) checkReplaced(
 	s *document.Stored,
 ) {
 	name := entryName(x)
-	if i := s.Index(x.ID); i >= 0 && s.Entries[i].Sig == x.Sig {
+	if i := s.Index(x.ID); i >= 0 && s.Entries[i].Sig == x.Sig { // x is unchanged
 		return
 	}
 
 	d.sigs[name] = false
+	// A change's Was is the signature that its writer had seen.
 	sawEntry := func(c document.Change) bool { return c.Entry.ID == x.ID && c.Was == x.Sig }
 	if slices.ContainsFunc(e.Changes, sawEntry) {
 		return

@@ -32,6 +32,8 @@ func Shrink(ctx context.Context, c Config) Result {
 	w := newWorld(c) // to learn what the seed chose
 	c.Clients = w.cfg.Clients
 	c.Ops = w.cfg.Ops
+
+	// Try to omit each fault class, one client, and a third of the operations, until none of that keeps the failure.
 	for shrunk := true; shrunk; {
 		shrunk = false
 		for f := Faults(1); f < faultsEnd; f <<= 1 {

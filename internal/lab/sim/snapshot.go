@@ -32,7 +32,7 @@ type snapshotWorkload struct {
 // cut identifies one company's part of a snapshot.
 type cut struct {
 	company message.CompanyID
-	token   uint64
+	token   uint64 // identifies the snapshot
 	index   uint64 // of the log entry
 }
 
@@ -177,13 +177,13 @@ func (s *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok
 	})
 }
 
-// buildTrees builds the chunk trees for an entry's cuts. All owners must build the same tree, and a second cut during one freeze must
-// capture the same memory.
+// buildTrees builds the chunk trees for an entry's cuts, each of which is a Moment. All owners must build the same tree, and a
+// second cut during one freeze must capture the same memory. A Name is the hash of a tree.
 func (o *owner) buildTrees(all []company.Moment) {
 	s := o.g.w.snapshots
 	for _, m := range all {
 		name, im, err := m.WriteChunks(s.chunks, &o.treeCache)
-		m.End()
+		m.End() // releases the captured state
 		if err != nil {
 			o.g.w.fail("SIM14", "", "node %s cannot build the chunk tree of company %s: %v", o.n.id, o.g.id, err)
 			return

@@ -156,7 +156,7 @@ func isRelevant(line, failure string) bool {
 	switch {
 	case failure == "", line == "", line == failure:
 		return true
-	case strings.HasPrefix(failure, "register "):
+	case strings.HasPrefix(failure, "register "): // registers depend on no company's log
 		return line == aboutRegisters
 	case line == aboutLeaders:
 		return true

@@ -16,17 +16,17 @@ type bankTxn struct {
 	c                *client
 	s                *session
 	ops              []accountOp
-	singleRead       bool  // it reads one account and commits nothing
-	hasCheckOnlyKey  bool  // it changes one key and only checks another
-	deadline         int64 // simulated time after which the client stops retrying
-	callStamp        int64 // the start of the current attempt, for the history
-	mayHaveCommitted bool  // the deciding request was sent to the home
-	end              func()
-	outcome          outcome
-	allocs           txnAllocs
+	singleRead       bool      // it reads one account and commits nothing
+	hasCheckOnlyKey  bool      // it changes one key and only checks another
+	deadline         int64     // simulated time after which the client stops retrying
+	callStamp        int64     // the start of the current attempt, for the history
+	mayHaveCommitted bool      // the deciding request was sent to the home
+	end              func()    // ends the client's operation
+	outcome          outcome   // what the client knows: notApplied, maybeApplied or applied
+	allocs           txnAllocs // what it allocates and frees besides (txnalloc.go)
 
 	txn   message.Txn
-	parts map[message.CompanyID][]byte // encoded items, by company
+	parts map[message.CompanyID][]byte // the encoded checks and changes, by company
 	order []message.CompanyID          // participants; the home is first
 }
 
@@ -72,7 +72,7 @@ func (c *client) useBank() {
 			{x: b.accounts[from], reads: true, add: -n},
 			{x: b.accounts[to], reads: b.accounts[to].at == 0, add: n}, // a key must be read, but a word can be incremented blindly
 		}
-		t.chooseAllocs()
+		t.chooseAllocs() // it may also allocate or free a block
 	}
 	t.start(c.timeout())
 }
@@ -149,7 +149,7 @@ func (t *bankTxn) begin() {
 // retry restarts the transaction after a conflict, in which nothing was applied.
 func (t *bankTxn) retry() {
 	t.c.w.count(statTxnConflict)
-	t.abortReservation()
+	t.abortReservation() // of the block that it was going to allocate, if any
 	if t.c.w.now >= t.deadline {
 		t.end()
 		return
@@ -168,7 +168,7 @@ func (t *bankTxn) read(i int) {
 		i++
 	}
 	if i == len(t.ops) {
-		t.reserveAndCommit()
+		t.reserveAndCommit() // reserves the block to allocate, if any, and calls commit
 		return
 	}
 
@@ -205,7 +205,7 @@ func (t *bankTxn) groupByCompany() (changes bool) {
 			changes = true
 		}
 	}
-	if h := t.allocs.allocated; h != nil {
+	if h := t.allocs.allocated; h != nil { // TakeBlock turns the reserved block into an allocation
 		take := message.Item{Kind: message.TakeBlock, Of: t.allocs.reservation, Address: h.at, Size: h.size}
 		add(h.blocks[0].Company, take)
 		changes = true
@@ -271,7 +271,7 @@ func (t *bankTxn) validateReads(try int, before []uint64) {
 		switch {
 		case refused != nil:
 			t.refused(refused.Company, refused)
-		case !all:
+		case !all: // a company has not answered
 			t.end()
 		case stable || t.c.w.cfg.planted == validatesOnce:
 			t.record(t.c.w.stamp())
@@ -311,7 +311,7 @@ func (t *bankTxn) askAll(
 // twoPhaseCommit commits atomically across several companies. It first asks every participant except the home to validate and
 // hold its part.
 func (t *bankTxn) twoPhaseCommit() {
-	seq, _ := t.s.begin()
+	seq, _ := t.s.begin() // the transaction's ID is a sequence number, which stays open until t.s.finished
 	t.txn = message.Txn{Client: t.s.id, Seq: seq}
 	t.c.w.bank.txns[t.txn] = true
 
@@ -322,7 +322,7 @@ func (t *bankTxn) twoPhaseCommit() {
 		switch {
 		case all:
 			t.decide()
-		case refused == nil:
+		case refused == nil: // a participant has not answered
 			t.abort(func(bool) { t.end() })
 		default:
 			t.abort(func(bool) { t.refused(refused.Company, refused) })
@@ -400,6 +400,7 @@ func (t *bankTxn) committed() {
 
 	s, seq := t.s, t.txn.Seq
 	home, others := t.order[0], t.order[1:]
+	// conclude commits the others and then lets the home forget the transaction. Its address argument is only for frees.
 	s.conclude(message.COMMITPREPARED, home, 0, t.txn, others, backgroundTimeout, func(bool) { s.finished(seq) })
 	t.end()
 }
@@ -409,10 +410,10 @@ const abortTimeout = 400
 
 // abort aborts the transaction, first at its home. It may turn out to have committed.
 func (t *bankTxn) abort(end func(committed bool)) {
-	m := message.New(message.OUTCOME)
+	m := message.New(message.OUTCOME) // aborts the transaction at the home, unless it has committed
 	m.Txn = t.txn
 	t.s.do(t.order[0], m, abortTimeout, func(a *message.Message, _ bool) {
-		if !succeeded(a) {
+		if !succeeded(a) { // the owners will resolve it later
 			end(false)
 			return
 		}

@@ -37,7 +37,7 @@ func (t *bankTxn) chooseAllocs() {
 	if h := c.held[i]; len(h.blocks) == 1 { // groupByCompany handles only allocations within one company
 		c.held = slices.Delete(c.held, i, i+1)
 		t.allocs.freed = h
-		h.freeRequested = true
+		h.freeRequested = true // finishAllocs undoes this if the transaction is not applied
 	}
 }
 
@@ -49,7 +49,7 @@ func (t *bankTxn) reserveAndCommit() {
 		return
 	}
 
-	seq, _ := t.s.begin()
+	seq, _ := t.s.begin() // a new sequence number serves as the reservation's ID
 	of := message.Txn{Client: t.s.id, Seq: seq}
 	m := message.New(message.RESERVE)
 	m.Txn = of
@@ -89,6 +89,7 @@ func (t *bankTxn) finishAllocs() {
 			t.c.held = append(t.c.held, h)
 		default:
 			h.freed = t.outcome == applied
+			// Unanswered writes to the freed block may still arrive, and then change whichever allocation has the address.
 			w.lateWrites = slices.Concat(w.lateWrites, h.edges[0].maybe, h.edges[1].maybe)
 		}
 	}
@@ -98,7 +99,7 @@ func (t *bankTxn) finishAllocs() {
 		case notApplied:
 			t.abortReservation()
 		case maybeApplied:
-			w.lostMallocs = append(w.lostMallocs, h)
+			w.lostMallocs = append(w.lostMallocs, h) // the final audit then accepts the block, although no client holds it
 		case applied:
 			w.count(statTxnAllocated)
 			w.addAllocation(h)

@@ -20,6 +20,7 @@ type pendingTxn struct {
 
 // recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/transactions.go does.
 func (o *owner) recoverTxns() {
+	// Rebuild the map, so that finished transactions drop out of it.
 	now, before := o.g.w.now, o.pendingTxns
 	o.pendingTxns = map[company.PendingKey]*pendingTxn{}
 	for _, p := range o.heap.Pending() {
@@ -69,7 +70,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 		abortsWrongly := planted == abortCommitted || (planted == abortDecided && !isAllocation)
 		end := message.New(message.ABORT)
 		if a.OutcomeReply().Committed && !abortsWrongly {
-			end = message.New(message.CONFIRM)
+			end = message.New(message.CONFIRM) // turns a reservation into a part of the allocation
 			end.Address = a.Address
 			if !isAllocation {
 				end.Op = message.COMMITPREPARED

@@ -36,20 +36,20 @@ type world struct {
 	nodes        []*node
 	groups       []*group // by company; the first is the directory's
 	clients      []*client
-	admin        *session // the operator, who changes membership and replaces disks
-	placements   map[placementKey][][]message.Member
-	shared       []*cell // the cells that all clients use
-	lastValue    uint64  // the last result of newValue
-	lastNodeKey  uint64  // the key with which the last joining node identified itself
-	lastClientID uint64  // client IDs are never reused
-	lastOrigin   uint64  // see owner.origin
+	admin        *session                            // the operator, who changes membership and replaces disks
+	placements   map[placementKey][][]message.Member // caches the results of replicasOf
+	shared       []*cell                             // the cells that all clients use
+	lastValue    uint64                              // the last result of newValue
+	lastNodeKey  uint64                              // the key with which the last joining node identified itself
+	lastClientID uint64                              // client IDs are never reused
+	lastOrigin   uint64                              // numbers the owners' starts, so that each recognizes its own batches
 
 	upgradeAt int64 // when the first node begins to propose in the latest format
 
 	ops, unknown int // operations started, and those that ended without a reply
 	stats        Stats
-	late         lateTracker
-	history      []record
+	late         lateTracker   // for SIM13
+	history      []record      // the operations on cells and registers, for the linearizability check
 	allocations  []*allocation // the clients' records, including freed allocations
 	lostMallocs  []*allocation // mallocs with an unknown outcome
 	// lateWrites holds the values of unanswered writes to allocations that were then freed. Such a write may still be applied, to
@@ -110,7 +110,7 @@ func (w *world) chooseScenario() {
 		w.faults &^= Documents
 	}
 	w.faults &= allFaults
-	w.faults |= w.cfg.with
+	w.faults |= w.cfg.with // the classes that a test forces on
 	w.faults &^= w.cfg.Without
 	w.late = newLateTracker(w.faults)
 
@@ -150,7 +150,7 @@ func (w *world) createCluster() {
 		n.start()
 	}
 	w.admin = w.newSession("the admin")
-	w.openEdits()
+	w.openEdits() // only chooses the keys of the documents
 }
 
 // has reports whether a fault class is active now.

@@ -14,7 +14,8 @@ import (
 //
 // If the holder dies, or the lease ends before the write-back, the write is lost and the word reverts to its value in the log.
 // The linearizability check models this as one more write (opRevert), which stores the value that the log had at the end of the
-// lease.
+// lease. A cell x has its cached writes in x.absorbed, its value in the log in x.committed, and in x.ends the value that the log
+// had at the end of each lease.
 //
 // The revert starts after the lost write, because until then the holder could read its own cached value. It returns once two
 // things have happened: the log has ended the lease, before which no other node can read the word, and the holder has noticed
@@ -47,7 +48,7 @@ func (h *holder) tokenOf(x *cell) uint64 {
 // outcome.
 func (h *holder) relabel(l message.Lease) {
 	for _, x := range h.n.w.shared {
-		if !x.in(l) || h.cache.Unwritten(x.at, 8) == 0 {
+		if !x.in(l) || h.cache.Unwritten(x.at, 8) == 0 { // outside the lease, or without dirty bytes
 			continue
 		}
 		for i := range x.absorbed {
@@ -112,7 +113,7 @@ func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied)
 	w := g.w
 	g.checkNotLate(index, b, a)
 	w.doc.onApply(a)
-	if w.faults&Leases == 0 || g.id == 0 {
+	if w.faults&Leases == 0 || g.id == 0 { // the rest tracks leases and cached writes, which the directory does not have
 		return
 	}
 
@@ -172,7 +173,7 @@ func (g *group) onLeaseEnded(l leases.Lease) {
 	w := g.w
 	w.count(statLeaseEnded)
 	g.endedTokens[l.Token] = true
-	shown := l.Message(g.id, g.id.Base())
+	shown := l.Message(g.id, g.id.Base()) // the lease with addresses instead of pages
 	w.say(w.leaseSubject(shown), "the lease of node %s with token %d ends", l.Node, l.Token)
 
 	for _, x := range w.shared {

@@ -40,11 +40,11 @@ func Start(argv, env []string, out *os.File) (*Process, error) {
 		return nil, err
 	}
 
-	cmd := ctlsock.Self(append([]string{Verb, "--"}, argv...)...)
+	cmd := ctlsock.Self(append([]string{Verb, "--"}, argv...)...) // runs this executable
 	cmd.Env = env
 	cmd.Stdout = out
 	cmd.Stderr = out
-	cmd.ExtraFiles = []*os.File{statusOut}                // becomes statusFD
+	cmd.ExtraFiles = []*os.File{statusOut}                // becomes descriptor 3, where Serve expects it
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C then reaches only the caller, which decides what to do
 	control, err := cmd.StdinPipe()
 	if err == nil {

@@ -19,7 +19,7 @@ const statusFD = 3
 // Serve is the main function of the supervisor process, and runs the program argv. Only the goroutine that calls Serve reaps
 // children and signals them, so it never signals a process ID that has been reused.
 func Serve(argv []string) error {
-	syscall.CloseOnExec(statusFD)
+	syscall.CloseOnExec(statusFD) // the program must not inherit it
 	status := json.NewEncoder(os.NewFile(statusFD, "status"))
 	exited := make(chan os.Signal, 1)
 	quit := make(chan os.Signal, 1)
@@ -81,7 +81,7 @@ func launch(argv []string) (pid int, err error) {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = platform.ChildAttr()
+	cmd.SysProcAttr = platform.ChildAttr() // its own process group and, on Linux, the parent-death signal
 	if err := cmd.Start(); err != nil {
 		return 0, err
 	}

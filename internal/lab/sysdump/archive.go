@@ -59,7 +59,7 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 
 	say("querying the cluster")
 	limit := max(o.Timeout, NodeTime)
-	cluster, d := collectCluster(ctx, s, limit)
+	cluster, d := collectCluster(ctx, s, limit) // a part is the files and problems of one source; d lists the nodes
 	if err := a.part(cluster); err != nil {
 		return a.sum, err
 	}
@@ -87,7 +87,7 @@ func eachNode(ctx context.Context, s Source, d *message.Directory, limit time.Du
 	defer tasks.Wait()
 	defer cancel()
 
-	nodes := d.Present()
+	nodes := d.Present()   // all that have not left the cluster
 	var parts []chan *part // of the nodes queried so far
 	for i := range nodes {
 		// Keep a window of width nodes queried, starting at node i.

@@ -78,7 +78,7 @@ func (p *part) addJSON(name string, data []byte) {
 	p.add(name, clean)
 }
 
-// collectCluster collects this client's view of the cluster.
+// collectCluster collects this client's view of the cluster. It also returns the directory, which is empty if it could not be read.
 func collectCluster(ctx context.Context, s Source, limit time.Duration) (*part, *message.Directory) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -113,6 +113,7 @@ func collectCluster(ctx context.Context, s Source, limit time.Duration) (*part, 
 	}
 	keep("settings.json", d.Settings, nil)
 
+	// The versions bypass addJSON, whose filter would remove strings under member names that it does not know.
 	versions := map[message.NodeID]string{}
 	for _, n := range report.Nodes {
 		versions[n.ID] = n.Version
@@ -168,9 +169,10 @@ func nodeRequests(d *message.Directory, n message.NodeID) []nodeRequest {
 		{"tables/nodes.json", query("SELECT * FROM nodes ORDER BY id"), nil},
 	}
 	if len(d.Snapshots) > 0 { // otherwise the request could make a node open its snapshot store needlessly
-		all = append(all, nodeRequest{"snapshots.json", message.New(message.KEPT), nil})
+		all = append(all, nodeRequest{"snapshots.json", message.New(message.KEPT), nil}) // the snapshots that the node stores
 	}
 
+	// Ask for the latest Raft log entries of each company of which the node has a replica.
 	for i := range d.Companies {
 		for _, o := range d.Companies[i].Owners {
 			if o.Node == n {

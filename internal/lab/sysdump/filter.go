@@ -52,7 +52,7 @@ func filterJSON(data []byte) ([]byte, error) {
 // filterMember returns what the archive may contain of the value v of a JSON member. name is the member's name, and parent is
 // the name of the member that contains it. filterMember modifies objects and arrays in place.
 func filterMember(parent, name string, v any) any {
-	if secretName.MatchString(name) || slices.Contains(opaqueMembers, name) {
+	if secretName.MatchString(name) || slices.Contains(opaqueMembers, name) { // names such as "token" or "password"
 		return removed
 	}
 	switch v := v.(type) {
@@ -62,11 +62,11 @@ func filterMember(parent, name string, v any) any {
 		}
 	case []any:
 		for i := range v {
-			v[i] = filterMember(parent, name, v[i])
+			v[i] = filterMember(parent, name, v[i]) // an element counts as a value of the array's member
 		}
 	case string:
 		if v == "" || slices.Contains(safeMembers, name) || slices.Contains(safeMembers, parent+"."+name) {
-			break
+			break // keep it
 		}
 		if name == "error" {
 			return filterError(v)

@@ -66,7 +66,7 @@ var textAttribute = regexp.MustCompile(`^(\w+)=("(?:[^"\\]|\\.)*"|[^" ]*)(?: |$)
 
 // filterTextRecord filters a line of name=value attributes.
 func filterTextRecord(line string) string {
-	var r record
+	var r record // remembers earlier attributes of the line, which decide what is kept of later ones
 	var attributes []string
 	for line != "" {
 		m := textAttribute.FindStringSubmatch(line)
@@ -77,7 +77,7 @@ func filterTextRecord(line string) string {
 
 		name, encoded := m[1], m[2]
 		value, err := strconv.Unquote(encoded)
-		if err != nil {
+		if err != nil { // it is not quoted
 			value = encoded
 		}
 		if kept := r.filter(name, value); kept != value {
@@ -129,7 +129,7 @@ func (r *record) filter(name, value string) string {
 	case "msg":
 		r.message = value
 		// dmalloc puts no user data in a message, but Dragonboat formats errors and log entries into its own.
-		if i := strings.IndexAny(value, `"{`); i >= 0 {
+		if i := strings.IndexAny(value, `"{`); i >= 0 { // filterError keeps only known phrases, such as "timeout"
 			return value[:i] + filterError(value[i:])
 		}
 		return value
@@ -139,8 +139,8 @@ func (r *record) filter(name, value string) string {
 		}
 		return filterError(value)
 	case "stack":
-		return string(filterStacks([]byte(value)))
-	case "request", "message":
+		return string(filterStacks([]byte(value))) // removes the calls' arguments
+	case "request", "message": // "message" names a protocol message, unlike "msg"
 		return r.filterRequest(value)
 	case "target":
 		return r.filterTarget(value)

@@ -27,7 +27,8 @@ static int attach(const char *name) {
 	return mutex == MAP_FAILED ? errno : 0;
 }
 
-// The page is saved, because a mutex that reverted to zeros would not be robust.
+// initialize creates a robust mutex that processes can share. It then saves the page with dm_sync, a function of the preloaded
+// library, because a mutex that reverted to zeros after a failure would not be robust.
 static int initialize(void) {
 	int (*save)(const void *, size_t) = (int (*)(const void *, size_t))dlsym(RTLD_DEFAULT, "dm_sync");
 
