@@ -92,6 +92,7 @@ func (l library) install(ctx context.Context) (string, error) {
 		err = fmt.Errorf("the path %q contains a space or a colon, which LD_PRELOAD does not allow", cache)
 	}
 	path := filepath.Join(cache, "dmalloc", l.fileName())
+	// err is about the cache directory, and is reported below.
 	if s, missing := os.Stat(path); err == nil && missing == nil && s.Size() > 0 {
 		return path, nil // it is installed already
 	}
@@ -110,6 +111,7 @@ func (l library) install(ctx context.Context) (string, error) {
 	}
 	defer os.RemoveAll(work)
 
+	// Unpack all embedded files. If build.sh has compiled the library, it is among them, in lib.
 	made := filepath.Join(work, "lib", l.fileName())
 	if err := os.CopyFS(work, files); err != nil {
 		return "", fmt.Errorf("unpack the preload library: %w", err)

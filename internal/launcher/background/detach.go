@@ -51,6 +51,7 @@ func Start(note string) (report []byte, err error) {
 		read <- b
 	}()
 
+	// The child's output ends when it calls Ready or exits. Only Ready writes a report.
 	select {
 	case report = <-read:
 		if len(report) > 0 {
@@ -75,13 +76,14 @@ type Child struct {
 	stdin     *os.File // the original os.Stdin; without this reference, its finalizer would close descriptor 0
 }
 
-// Started returns nil unless Start has started this process. Call it once, before starting other processes.
+// Started is the child's side of Start. It returns nil unless Start has started this process. Call it once, before starting other
+// processes. Below, "the caller" is whoever ran the original command, such as a shell.
 func Started() *Child {
 	c := &Child{Note: os.Getenv(childVariable)}
 	if c.Note == "" {
 		return nil
 	}
-	_ = os.Unsetenv(childVariable)
+	_ = os.Unsetenv(childVariable) // so that this process's own children do not inherit it
 
 	// The reader of standard error may exit early, as head does, and SIGPIPE must not end this process then. The signal is
 	// caught and not ignored, because processes that are started later would inherit an ignored signal.
@@ -117,7 +119,7 @@ func (c *Child) Ready(report []byte) error {
 	}
 	defer null.Close()
 
-	if c.stdin != nil {
+	if c.stdin != nil { // os.Stdin is the copy that Started has made
 		_ = os.Stdin.Close()
 	}
 	for _, fd := range c.inherited {
@@ -137,6 +139,6 @@ func (c *Child) Ready(report []byte) error {
 			return err
 		}
 	}
-	_, _ = out.Write(report)
+	_, _ = out.Write(report) // the caller may be gone; closing out ends Start's read
 	return nil
 }

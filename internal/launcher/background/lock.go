@@ -56,8 +56,8 @@ type Claim struct {
 	withdrawn bool   // Publish does nothing from now on
 }
 
-// NewClaim claims a directory that the caller has already locked. The claim lasts until the process ends, so that Stop returns
-// only after the launcher has exited.
+// NewClaim claims a directory by locking launcher.lock. The caller must already hold the data directory's own lock, which is a
+// different one. The claim lasts until the process ends, so that Stop returns only after the launcher has exited.
 func NewClaim(ctx context.Context, dir string) (_ *Claim, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -70,9 +70,11 @@ func NewClaim(ctx context.Context, dir string) (_ *Claim, err error) {
 		}
 	}()
 
+	// A record that a crashed launcher has left must be gone before the lock is held (BACKGROUND2).
 	if err := root.Remove(recordFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+	// Stop compares the boot ID with its own, to learn whether the launcher runs on the same machine.
 	if err := root.WriteFile(lockFile, []byte(platform.BootID()), 0o600); err != nil {
 		return nil, err
 	}
@@ -124,7 +126,7 @@ func (c *Claim) Withdraw() {
 	_ = c.dir.Remove(recordFile) // the next launcher tries again
 }
 
-// openLock opens the lock file of a running launcher, and returns its process ID.
+// openLock opens the lock file of a running launcher, and returns its process ID. The error is ErrNotRunning if there is none.
 func openLock(dir string) (f *os.File, pid int, err error) {
 	f, err = os.Open(filepath.Join(dir, lockFile))
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
@@ -144,6 +146,7 @@ func openLock(dir string) (f *os.File, pid int, err error) {
 // holder returns the ID of the process that has locked f. The ID is not positive if the process is on another machine or in another
 // PID namespace.
 func holder(f *os.File) (pid int, err error) {
+	// F_GETLK takes no lock. It describes the lock that would conflict, or sets the type to F_UNLCK.
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	if err := unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock); err != nil {
 		return 0, fmt.Errorf("cannot query the lock on %s: %w", f.Name(), err)

@@ -48,7 +48,7 @@ type Job struct {
 
 // rank is the launcher's end of a supervisor.
 type rank struct {
-	*link
+	*link    // its fail method closes the link, and ctx ends then
 	number   int
 	node     message.NodeID
 	host     string        // empty for this machine
@@ -75,10 +75,10 @@ type event struct {
 
 // coordinator is the state of Run. Only Run's goroutine uses the fields below events.
 type coordinator struct {
-	threads bool // Spec.Threads
-	ranks   []*rank
-	outputs [streams]*output
-	orphans atomic.Bool // a supervisor on this host may have left its processes to the launcher
+	threads bool             // Spec.Threads
+	ranks   []*rank          // by number
+	outputs [streams]*output // the job's standard output and standard error; the entry for stdin is unused
+	orphans atomic.Bool      // a supervisor on this host may have left its processes to the launcher
 	events  chan event
 
 	waiting map[string][]*rank // by host: the ranks whose supervisors may not be started yet
@@ -105,6 +105,7 @@ func Run(ctx context.Context, job Job) *Failure {
 		waiting: map[string][]*rank{},
 		counts:  map[kind]int{},
 	}
+	// Become a subreaper, so that the ranks of a supervisor that crashes become children of this process, which can kill them.
 	adoptErr := platform.AdoptOrphans()
 	placeErr := c.place(ctx, job)
 	if err := errors.Join(adoptErr, placeErr); err != nil {
@@ -124,6 +125,7 @@ func Run(ctx context.Context, job Job) *Failure {
 	go c.outputs[stderr].forward(c.notices, func() {}) // ends with the process
 	gone, flushed := c.startSupervisors()
 
+	// The main loop runs until all output has been written. grace is the time between a supervisor's SIGTERM and its SIGKILL.
 	var flushTimeout <-chan time.Time
 	for {
 		select {
@@ -133,7 +135,7 @@ func Run(ctx context.Context, job Job) *Failure {
 			c.forward(sig.(syscall.Signal))
 		case err := <-outputErrs:
 			c.failOutput(err)
-		case <-c.lingering:
+		case <-c.lingering: // see handleExit; the user's next signal ends the job (see forward)
 			if !c.ending {
 				c.notices <- fmt.Appendf(nil, "dmalloc: waiting for %s to finish after %s; send the signal again to end the job\n",
 					c.running(), unix.SignalName(c.interrupt))
@@ -185,7 +187,7 @@ func (c *coordinator) startSupervisors() (gone, flushed chan struct{}) {
 
 // abandonOutput ends an interrupted job without waiting for its output to be written. It returns once gone is closed.
 func (c *coordinator) abandonOutput(gone <-chan struct{}) *Failure {
-	c.fail(statusSignal+int(c.interrupt), "")
+	c.fail(statusSignal+int(c.interrupt), "") // statusSignal is 128, as in a shell
 	c.closeLinks()
 	for {
 		select {
@@ -256,6 +258,7 @@ func (c *coordinator) handleFinished(e event) {
 		}
 	}
 
+	// In the frame finished, N is 1 if the rank needed SIGKILL.
 	r.finished = true
 	if neededKill := e.N != 0; neededKill {
 		c.killed = append(c.killed, strconv.Itoa(r.number))
@@ -278,7 +281,7 @@ func (c *coordinator) handleReady(e event) {
 		c.admit(r.host, maxLogins-1)
 	}
 
-	c.started = c.countRank(ready)
+	c.started = c.countRank(ready) // true once the last supervisor is ready
 	if c.started {
 		c.broadcast(frame{Kind: start, Text: c.heap})
 		if !c.threads { // with threads, rank 0 has inherited standard input
@@ -304,7 +307,7 @@ func (c *coordinator) handleExit(r *rank, status syscall.WaitStatus) {
 			failure.Text = ""
 		}
 	}
-	c.failure = cmp.Or(c.failure, failure)
+	c.failure = cmp.Or(c.failure, failure) // the first failure stays
 
 	failedUnprompted := failure != nil && !c.stopping
 	switch {
@@ -448,7 +451,8 @@ func (c *coordinator) suspend() {
 	c.broadcast(frame{Kind: resume})
 }
 
-// attend runs a rank's supervisor, and returns when that process, or its remote shell, has exited.
+// attend runs a rank's supervisor, and returns when that process, or its remote shell, has exited. It waits for the rank's turn,
+// starts the process, and sends the frames of its link to c.events, followed by the loss of the link.
 func (c *coordinator) attend(r *rank) {
 	defer close(r.chunks[stdout])
 	defer close(r.chunks[stderr])
@@ -461,7 +465,7 @@ func (c *coordinator) attend(r *rank) {
 	var errOutput tail
 	r.cmd.SysProcAttr = detached()
 	r.cmd.Stderr = &errOutput
-	r.cmd.WaitDelay = heartbeatInterval
+	r.cmd.WaitDelay = heartbeatInterval // bounds Wait if a descendant keeps standard error open
 	in, inErr := r.cmd.StdinPipe()
 	out, outErr := r.cmd.StdoutPipe()
 	startErr := r.cmd.Start()
@@ -498,7 +502,8 @@ func (c *coordinator) attend(r *rank) {
 		c.events <- event{rank: r, lost: cause}
 	}
 
-	// A remote shell may be stuck on a cut network. A supervisor treats SIGTERM like the end of its link.
+	// Wait for the process to exit, and signal it if it does not. A remote shell may be stuck on a cut network. A supervisor
+	// treats SIGTERM like the end of its link.
 	term := time.AfterFunc(heartbeatInterval, func() { _ = r.cmd.Process.Signal(syscall.SIGTERM) })
 	kill := time.AfterFunc(2*grace, func() { _ = r.cmd.Process.Kill() })
 	_ = r.cmd.Wait() // ProcessState has the result
@@ -517,7 +522,8 @@ func (c *coordinator) attend(r *rank) {
 	}
 }
 
-// explainExit returns the error for a supervisor or remote shell that has exited unexpectedly. It quotes the last line of errOutput.
+// explainExit returns the error for a supervisor or remote shell that has exited unexpectedly. It quotes the last line of
+// errOutput. greeted says that the supervisor's greeting has arrived, so the login has worked.
 func (r *rank) explainExit(greeted bool, errOutput tail) error {
 	text := fmt.Sprintf("its supervisor ended unexpectedly (%v)", r.cmd.ProcessState)
 	if r.host != "" {

@@ -78,7 +78,7 @@ type link struct {
 	chunks  [streams]chan []byte    // received and not yet consumed
 	unacked [streams]chan struct{}  // one value for each chunk in flight
 	missed  atomic.Int32            // heartbeat intervals since the last byte arrived
-	patient atomic.Bool             // missed heartbeats do not count
+	patient atomic.Bool             // missed heartbeats do not count; set by a supervisor whose launcher is local or suspended
 }
 
 func newLink(ctx context.Context) *link {
@@ -106,11 +106,11 @@ func (l *link) sendStream(stream int, r io.Reader) {
 	for {
 		n, _ := io.ReadAtLeast(r, buf, 1) // any error ends the stream
 		select {
-		case l.unacked[stream] <- struct{}{}:
+		case l.unacked[stream] <- struct{}{}: // blocks while the window is full
 			l.send(frame{Kind: chunk, N: stream, Data: append([]byte(nil), buf[:n]...)})
 		case <-l.ctx.Done():
 		}
-		if n == 0 {
+		if n == 0 { // the empty chunk has told the peer that the stream has ended
 			return
 		}
 	}
@@ -219,7 +219,7 @@ func (p progress) Read(b []byte) (int, error) {
 func awaitGreeting(r *bufio.Reader) error {
 	for {
 		line, err := r.ReadSlice('\n')
-		if err != nil && err != bufio.ErrBufferFull {
+		if err != nil && err != bufio.ErrBufferFull { // a very long line is skipped in pieces
 			return err
 		}
 

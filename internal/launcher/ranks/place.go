@@ -53,6 +53,8 @@ func (c *coordinator) place(ctx context.Context, job Job) (err error) {
 		}
 
 		r.cmd, err = job.command(r.host)
+		// A remote rank of an ordinary job runs in the launcher's working directory. Rank 0 of a threaded program gets the
+		// launcher's streams (RANKS5).
 		if err == nil && spec.Remote && !spec.Threads {
 			spec.Dir, err = os.Getwd()
 		}
@@ -63,7 +65,7 @@ func (c *coordinator) place(ctx context.Context, job Job) (err error) {
 			return fmt.Errorf("cannot start %s: %w", r, err)
 		}
 
-		r.send(frame{Kind: prepare, Spec: &spec})
+		r.send(frame{Kind: prepare, Spec: &spec}) // the frame waits in the link's queue until the supervisor runs
 		r.first = len(c.waiting[r.host]) == 0
 		c.ranks = append(c.ranks, r)
 		c.waiting[r.host] = append(c.waiting[r.host], r)
@@ -71,9 +73,9 @@ func (c *coordinator) place(ctx context.Context, job Job) (err error) {
 	return nil
 }
 
-// command returns the command that starts a supervisor on a host.
+// command returns the command that starts a supervisor on a host. An empty host means this machine.
 func (job Job) command(host string) (*exec.Cmd, error) {
-	if host == "" {
+	if host == "" { // this executable again
 		return ctlsock.Self(job.SupervisorArgs...), nil
 	}
 	words, err := launcher.RemoteCommand(job.RemoteShell, host, job.RemoteBinary)

@@ -57,7 +57,7 @@ func (o *output) forward(chunks <-chan []byte, taken func()) {
 		}
 
 		select {
-		case <-stalled:
+		case <-stalled: // the rest of a long line is late, so let the other ranks write
 			s.unlock()
 		case <-prompt:
 			s.write(s.pending)
@@ -65,7 +65,7 @@ func (o *output) forward(chunks <-chan []byte, taken func()) {
 			s.pending = s.pending[:0]
 			prompt = nil
 		case data := <-chunks:
-			if len(data) == 0 {
+			if len(data) == 0 { // the stream has ended
 				s.write(s.pending)
 				return
 			}

@@ -101,6 +101,7 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 	s := &supervisor{link: newLink(ctx), release: func() {}}
 	defer func() { s.release() }()
 
+	// Serve the link in the background. The commands are executed by the loop below.
 	commands := make(chan frame, maxQueued)
 	fmt.Println(greeting + version)
 	local := false
@@ -132,7 +133,7 @@ func Supervise(ctx context.Context, resolve Resolver) error {
 		s.reap()
 	}
 
-	if err := context.Cause(s.ctx); err != io.EOF {
+	if err := context.Cause(s.ctx); err != io.EOF { // io.EOF is the normal end: the launcher has closed the link
 		return fmt.Errorf("the supervisor has ended the rank: %w", err)
 	}
 	return nil
@@ -152,7 +153,7 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 		s.spec = *f.Spec
 		failure = s.prepare(resolve)
 	case f.Kind == start:
-		if err := s.start(f.Text); err != nil {
+		if err := s.start(f.Text); err != nil { // f.Text identifies the job's heap
 			text := fmt.Sprintf("cannot run %s: %v", message.Quote(s.spec.Args[0]), err)
 			failure = &Failure{Status: statusCannotRun, Text: text}
 		}
@@ -167,7 +168,7 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 		s.signal(syscall.SIGSTOP)
 	case f.Kind == resume:
 		s.signal(syscall.SIGCONT)
-	case f.Kind == departed && s.departures != nil:
+	case f.Kind == departed && s.departures != nil: // f.N is the number of the first rank that has exited
 		fmt.Fprint(s.departures, f.N)
 	case f.Kind == end:
 		s.end()
@@ -178,7 +179,7 @@ func (s *supervisor) obey(f frame, resolve Resolver) {
 	}
 }
 
-// interrupts reports whether a forwarded signal asks a program to end.
+// interrupts reports whether a forwarded signal asks a program to end. All do, except SIGUSR1 and SIGUSR2.
 func interrupts(sig syscall.Signal) bool { return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 }
 
 // prepare enters the working directory, finds the program, creates the job's heap if this is rank 0, and reports ready.
@@ -214,7 +215,7 @@ func (s *supervisor) createHeap() string {
 
 	var flags uint64
 	if s.spec.Threads {
-		flags = ctlsock.Protected
+		flags = ctlsock.Protected // other programs must not be able to access the memory
 	}
 	heap, err := ctlsock.NewHeap(ctx, s.program.Socket, flags)
 	if err != nil {
@@ -252,7 +253,8 @@ func (s *supervisor) openStreams() (theirs, ours []*os.File, err error) {
 	return theirs, ours, nil
 }
 
-// environment returns the rank's environment. It also creates s.departures, which the rank reads through /proc.
+// environment returns the rank's environment. It also creates s.departures, an unlinked file that the rank reads through /proc to
+// learn which rank has exited first.
 func (s *supervisor) environment(heap string) []string {
 	env := append(s.program.Env,
 		"DMALLOC_RANK="+strconv.Itoa(s.spec.Rank),
@@ -362,8 +364,8 @@ func (s *supervisor) end() {
 	s.terminate()
 }
 
-// terminate sends SIGTERM to the rank and its descendants. It spares the processes that are still handling the user's own signal,
-// because many programs take a second one as "abort now".
+// terminate sends SIGTERM to the rank and its descendants, but never twice to the same process. It spares the processes that are
+// still handling the user's own signal, because many programs take a second one as "abort now".
 func (s *supervisor) terminate() {
 	// The user's signal went to the rank's process group. Once the rank itself has exited, the rest of the group is spared only
 	// if that signal was SIGTERM, which it then already has.
@@ -401,7 +403,7 @@ func (s *supervisor) reap() {
 	}
 }
 
-// finish sends the frame finished, after the rest of the rank's output.
+// finish reports to the launcher that no process is left. It sends the frame finished, after the rest of the rank's output.
 func (s *supervisor) finish() {
 	if s.over {
 		return
@@ -413,7 +415,7 @@ func (s *supervisor) finish() {
 
 	last := frame{Kind: finished}
 	if s.killed {
-		last.N = 1
+		last.N = 1 // the rank needed SIGKILL
 	}
 	go func() { // ends with the process
 		s.forwarding.Wait()

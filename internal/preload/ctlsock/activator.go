@@ -60,14 +60,14 @@ const LeaveTime = 30 * time.Second
 // Activator implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
 // cluster without programs pays nothing for it.
 type Activator struct {
-	path     string        // of the control socket
-	lock     *os.File      // its lock file (CTLSOCK2)
-	alias    alias         // the second socket (CTLSOCK7); its listener is in config
-	listener *os.File      // the control socket; mapd accepts its connections, and the Activator only watches for them
-	changed  chan struct{} // capacity 1; the Config has changed
-	dialed   chan struct{} // capacity 1; a connection may be pending
-	quit     chan struct{}
-	running  sync.WaitGroup
+	path     string         // of the control socket
+	lock     *os.File       // its lock file (CTLSOCK2)
+	alias    alias          // the second socket (CTLSOCK7); its listener is in config
+	listener *os.File       // the control socket; mapd accepts its connections, and the Activator only watches for them
+	changed  chan struct{}  // capacity 1; the Config has changed
+	dialed   chan struct{}  // capacity 1; a connection may be pending
+	quit     chan struct{}  // closed by Close or Detach
+	running  sync.WaitGroup // the Activator's goroutines
 	closing  sync.Once
 
 	mu     sync.Mutex // guards what follows
@@ -85,7 +85,7 @@ type process struct {
 // Listen creates a node's control socket and starts to listen on it. If the node's previous process has left a mapd running, Listen
 // takes over that mapd and its socket instead.
 func Listen(b Config) (*Activator, error) {
-	if !platform.Native {
+	if !platform.Native { // only Linux has mapd
 		return nil, ErrPlatform
 	}
 
@@ -101,6 +101,7 @@ func Listen(b Config) (*Activator, error) {
 		p.alias.path = filepath.Join(dir, name)
 	}
 
+	// Take over the socket of a mapd that is still running, or else create a new one.
 	orphan, output := p.findOrphan(name)
 	if orphan == nil {
 		if err := p.create(name); err != nil {
@@ -108,6 +109,7 @@ func Listen(b Config) (*Activator, error) {
 		}
 	}
 
+	// From now on, notice the programs that connect. restoreAlias creates the second socket, and maintain keeps both in place.
 	p.config.Socket = p.path
 	_ = os.Remove(linkPath(p.path)) // if the path was an alias before, its link to a main socket is now wrong
 	p.watch(p.listener)
@@ -155,7 +157,7 @@ func (p *Activator) findOrphan(name string) (orphan *Conn, output *os.File) {
 		var takesAlias bool
 		orphan, p.listener, output, takesAlias = adopt(p.path)
 		if orphan != nil {
-			if !takesAlias {
+			if !takesAlias { // that mapd could not use a new alias, so create none
 				p.alias.path = ""
 			}
 			break
@@ -196,7 +198,8 @@ func (p *Activator) createAt(path string) (err error) {
 	return nil
 }
 
-// claim takes the listening lock of the socket at path. The error is EAGAIN if another Activator holds it.
+// claim takes the listening lock of the socket at path, and returns the lock file. The error is EAGAIN if another Activator holds
+// it.
 func claim(path string) (*os.File, error) {
 	_ = os.Mkdir(filepath.Dir(path), 0o700) // it usually exists
 	if err := checkPrivate(filepath.Dir(path)); err != nil {
@@ -287,6 +290,7 @@ func (p *Activator) current() Config {
 // run starts mapd whenever a program connects and none is running, until the Activator is closed.
 func (p *Activator) run() {
 	for l := p.awaitProgram(); l != nil; l = p.awaitProgram() {
+		// While the running lock is held, other processes can see that mapd runs (CTLSOCK2).
 		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
 		if err := p.runMapd(); err != nil {
 			refuse(l, message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
@@ -304,8 +308,8 @@ func refuse(listener *os.File, why error) {
 	if c, err := Socket(fd); err == nil {
 		defer c.Close()
 		_ = c.SetDeadline(time.Now().Add(time.Second))
-		q, _ := c.Receive()
-		q.Close()
+		q, _ := c.Receive() // read the request first, so that the program's write does not fail
+		q.Close()           // closes any descriptor that came with it
 		_ = c.Send(Refusal(why))
 	}
 }
@@ -342,7 +346,7 @@ func (p *Activator) runMapd() error {
 	cmd.Stdout = stdout
 	cmd.ExtraFiles = []*os.File{p.listener, output} // listenerFD and outputFD, which mapd passes on to a node that adopts it
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	in, err := Start(cmd)
+	in, err := Start(cmd) // in sends Configs to mapd's standard input
 	_ = stdout.Close()
 	if err != nil {
 		_ = output.Close()
@@ -413,8 +417,8 @@ func (p *Activator) control(m *process, in *ConfigWriter) (ended, detached bool)
 	}
 }
 
-// Update updates mapd's configuration. Like Leave and Close, it does nothing on a nil Activator, which stands for a node without a
-// control socket.
+// Update changes mapd's Config, which control then sends. Like Leave and Close, it does nothing on a nil Activator, which stands
+// for a node without a control socket.
 func (p *Activator) Update(change func(*Config)) {
 	if p == nil {
 		return
@@ -472,6 +476,7 @@ func (p *Activator) Close() { p.close(false) }
 // Detach closes the Activator, but leaves mapd running with its socket, as a crash of this process would (CTLSOCK5).
 func (p *Activator) Detach() { p.close(true) }
 
+// close implements Close and Detach. outlive says that a running mapd is to keep running.
 func (p *Activator) close(outlive bool) {
 	if p == nil {
 		return
@@ -486,6 +491,7 @@ func (p *Activator) close(outlive bool) {
 			p.alias.remove()
 			removeFiles(p.path)
 		}
+		// Some of these files may be nil, and no error matters now.
 		_ = errors.Join(
 			p.listener.Close(),
 			p.current().AliasListener.Close(),

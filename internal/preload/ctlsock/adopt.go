@@ -41,6 +41,7 @@ func adopt(path string) (c *Conn, listener, output *os.File, takesAlias bool) {
 	c = &Conn{UnixConn: nc.(*net.UnixConn)}
 	_ = c.SetReadDeadline(time.Now().Add(adoptTime)) // it fails only on a closed connection
 
+	// The messages have the descriptors of the control socket and of mapd's output. After an error, they have none.
 	first, _ := c.Receive()
 	second, _ := c.Receive()
 	if len(first.FDs) == 0 || len(second.FDs) == 0 { // mapd has just exited
@@ -87,10 +88,10 @@ func offer(path string, alias *os.File, adopters chan<- adopter) *net.UnixListen
 	return l
 }
 
-// greet sends the messages that adopt expects.
+// greet sends a node the two messages that the function adopt expects.
 func (a adopter) greet() error {
 	first := Message{Args: [6]uint64{1}, FDs: []int{listenerFD}} // 1: this mapd accepts a new alias
-	if a.alias != nil {
+	if a.alias != nil {                                          // the node gets the alias as its control socket
 		first = Message{FDs: []int{int(a.alias.Fd())}}
 	}
 	return errors.Join(a.Send(first), a.Send(Message{FDs: []int{outputFD}}))
@@ -112,7 +113,7 @@ func Configs() <-chan Config {
 // configRelay merges the configurations from a mapd's successive nodes into one channel.
 type configRelay struct {
 	out             chan<- Config
-	last            Config
+	last            Config            // the latest configuration that was passed on
 	atMain, atAlias *net.UnixListener // the adoption sockets; nil until they are needed
 	adopters        chan adopter
 }
@@ -120,6 +121,7 @@ type configRelay struct {
 // run forwards the configurations of the first node, and then those of each node that adopts mapd.
 func (r *configRelay) run() {
 	r.forward(ReadConfigs())
+	// Each round begins when a node has exited. It tells mapd that it is an orphan, and waits for the next node.
 	for r.last.Outlive && r.atMain != nil {
 		r.last.Orphan = true
 		r.out <- r.last

@@ -16,7 +16,7 @@ import (
 // ConfigWriter sends configurations to one of mapd's processes.
 type ConfigWriter struct {
 	conn *Conn
-	sent *os.File // the latest AliasListener
+	sent *os.File // the AliasListener whose descriptor was sent last
 }
 
 // Start starts a process with a Unix socket as its standard input, and returns the writer for that socket. The process must call
@@ -62,9 +62,10 @@ func (w *ConfigWriter) Close() error { return w.conn.Close() }
 // configReader reads what a ConfigWriter sends.
 type configReader struct {
 	conn     *net.UnixConn
-	received *os.File // the latest AliasListener
+	received *os.File // the AliasListener whose descriptor arrived last
 }
 
+// Read reads bytes of the JSON lines, and keeps a descriptor that arrives with them in r.received.
 func (r *configReader) Read(b []byte) (int, error) {
 	control := make([]byte, unix.CmsgSpace(4)) // room for one descriptor
 	n, controls, _, _, err := r.conn.ReadMsgUnix(b, control)
@@ -79,10 +80,11 @@ func (r *configReader) Read(b []byte) (int, error) {
 
 // ReadConfigs decodes configurations from standard input until it ends. There are none unless Start has started the process.
 func ReadConfigs() <-chan Config {
-	c, _ := net.FileConn(os.Stdin)
+	c, _ := net.FileConn(os.Stdin) // after an error c is nil, and readConfigs delivers nothing
 	return readConfigs(c)
 }
 
+// readConfigs decodes configurations from c in the background, and closes the channel when c ends.
 func readConfigs(c net.Conn) <-chan Config {
 	all := make(chan Config)
 	go func() { // ends with c, or with the process

@@ -110,6 +110,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	if !platform.Native {
 		return "", ErrPlatform
 	}
+	// A program under `dmalloc run` uses the node that it was started on.
 	if path := os.Getenv(SocketEnv); path != "" && cluster == "" && node == message.NoNode {
 		return inherited(path), nil
 	}

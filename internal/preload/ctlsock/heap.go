@@ -11,8 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// HeapEnv is the environment variable that gives the ranks of a parallel program their heap for dm_malloc. It lists the address,
-// token and maximum size of each arena, or has "!" and the reason why there is no heap.
+// HeapEnv is the environment variable that gives the ranks of a parallel program their heap for dm_malloc. That heap has one
+// arena, a shared memory object, in each company. The variable lists the address, token and maximum size of each arena, or has
+// "!" and the reason why there is no heap.
 const HeapEnv = "DMALLOC_HEAP"
 
 // Heap is the shared heap of the ranks of a parallel program. It is freed once no program maps it, and this process has let go of it

@@ -84,7 +84,7 @@ func (p *Activator) restoreAlias() {
 		return
 	}
 
-	_ = a.lock.Close()
+	_ = a.lock.Close() // the lock on the file that a logout has removed, or nil
 	a.lock, _ = claim(a.path)
 	if a.lock == nil {
 		return
@@ -92,6 +92,7 @@ func (p *Activator) restoreAlias() {
 
 	_ = os.Remove(linkPath(a.path)) // left by the previous Activator
 	_ = os.Symlink(p.path, linkPath(a.path))
+	// Replace the old listener. The Config carries the new one to mapd.
 	if listener, err := listen(a.path); err == nil { // the path may be too long for a socket
 		unwatch(p.current().AliasListener)
 		p.Update(func(b *Config) {
@@ -102,6 +103,7 @@ func (p *Activator) restoreAlias() {
 	}
 }
 
+// remove deletes the alias's files, if this Activator has claimed them.
 func (a *alias) remove() {
 	if a.lock != nil {
 		removeFiles(a.path)

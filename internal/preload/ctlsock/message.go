@@ -240,7 +240,7 @@ func (c *Conn) Ask(ctx context.Context, q Message) (a Message, err error) {
 		return a, ctx.Err()
 	case err != nil:
 		return a, ErrBroken
-	case a.Op != 0:
+	case a.Op != 0: // in a reply, Op is the error code
 		return a, &message.Error{Code: message.Code(a.Op), Text: string(a.Data)}
 	}
 	return a, nil

@@ -39,9 +39,9 @@ type Config struct {
 type Service struct {
 	host  service.Host
 	cfg   Config
-	slots chan struct{}
+	slots chan struct{} // a semaphore that enforces maxRequests
 
-	pruning atomic.Bool
+	pruning atomic.Bool // prune is running (prune.go)
 }
 
 // New returns the service.
@@ -60,6 +60,7 @@ func (s *Service) Service() service.Service {
 	return service.Service{Name: "controlplane", Handlers: handlers, Tick: s.tick}
 }
 
+// handle serves a request in a goroutine of its own, because it may take minutes.
 func (s *Service) handle(m *message.Message, reply service.Reply) {
 	started := s.host.Go(func() { reply(s.serve(m)) })
 	if !started {
@@ -91,6 +92,7 @@ func (s *Service) serve(m *message.Message) *message.Message {
 		}
 	}
 
+	// Act in the launcher's place.
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
@@ -124,6 +126,7 @@ func (s *Service) execute(ctx context.Context, m *message.Message) (any, error) 
 			return nil, err
 		}
 		return s.host.Heap().Raise(ctx)
+	// A FAULTS with the Size AllProcesses asks for the state of the nodes' processes, which only a launcher knows.
 	case m.Op == message.FAULT, m.Op == message.HEAL, m.Op == message.FAULTS && m.Size != message.AllProcesses:
 		return s.cfg.Faults(ctx, m)
 	}
@@ -143,8 +146,8 @@ func (s *Service) decided(ctx context.Context, action string) (*message.Director
 
 // remove begins a node's removal, unless it has begun, and reports its progress. The directory's planner does the rest.
 func (s *Service) remove(ctx context.Context, m *message.Message) (message.Removal, error) {
-	id := message.NodeID(min(m.Value, message.MaxNodes))
-	polls := m.Size == message.RemovePoll // the client only asks for the progress of a removal that it has begun
+	id := message.NodeID(min(m.Value, message.MaxNodes)) // Value is the node to remove; min keeps a huge one from wrapping around
+	polls := m.Size == message.RemovePoll                // the client only asks for the progress of a removal that it has begun
 	d, err := s.decided(ctx, "remove node "+id.String())
 	if err != nil && polls { // the removal goes on, so the client should go on waiting
 		return message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving, but the directory has no majority", id)}, nil
@@ -152,10 +155,13 @@ func (s *Service) remove(ctx context.Context, m *message.Message) (message.Remov
 	if err != nil {
 		return message.Removal{}, err
 	}
+	// The removal has begun already, perhaps on another node, so only report its progress (CONTROLPLANE2). A new request for a
+	// node that is gone goes on to the check below.
 	if n := d.Node(id); n != nil && n.Leaving && (polls || !n.Gone) { // CONTROLPLANE2
 		return ring.Removal(d, id), nil
 	}
 
+	// Check that the cluster can do without the node, and then record in the directory that it is leaving (Dismiss).
 	companies, err := s.host.Heap().Companies(ctx)
 	if err != nil {
 		return message.Removal{}, err

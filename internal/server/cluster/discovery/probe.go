@@ -48,13 +48,14 @@ func (p Prober) Probe(ctx context.Context, address string) founding.Answer {
 	return founding.Answer{Address: address, Report: report}
 }
 
+// ask connects to an address as a client, and returns the report of the node that listens there.
 func (p Prober) ask(ctx context.Context, address string) (*founding.Report, error) {
 	t, err := transport.New(transport.Config{Self: message.NoNode, TLS: p.TLS, Guard: p.Guard, Keys: p.Keys})
 	if err != nil {
 		return nil, err
 	}
 	defer t.Close()
-	identity, err := t.Enter(ctx, address)
+	identity, err := t.Enter(ctx, address) // the handshake says which node and cluster it is
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +73,7 @@ func (p Prober) ask(ctx context.Context, address string) (*founding.Report, erro
 
 	var report founding.Report
 	err = call(message.PEER, &report)
-	if message.CodeOf(err) == message.InvalidArgument { // an older binary
+	if message.CodeOf(err) == message.InvalidArgument { // an older binary, which lacks PEER, so build the report from its status
 		var s message.NodeStatus
 		err = call(message.STATUS, &s)
 		report = founding.Report{

@@ -31,8 +31,8 @@ type Peers struct {
 
 // Config is what the service needs besides its host.
 type Config struct {
-	Peers  *Peers // nil if a launcher says where the nodes are; the service then only answers
-	Record founding.Record
+	Peers  *Peers          // nil if a launcher says where the nodes are; the service then only answers
+	Record founding.Record // how the cluster was founded; sent to nodes that ask
 	Prober Prober
 
 	Self     message.Node              // this start of this node
@@ -49,7 +49,7 @@ type Service struct {
 
 	mu      sync.Mutex // guards what follows, and orders the calls of Apply
 	table   table
-	unsaved bool
+	unsaved bool            // the table has changed since save last stored it
 	foreign map[string]bool // addresses of other clusters' nodes, which have been logged
 
 	notified map[message.NodeID]bool // nodes that know this node's address; only Run uses it
@@ -59,7 +59,7 @@ type Service struct {
 // New returns the service.
 func New(host service.Host, cfg Config) *Service {
 	s := &Service{host: host, cfg: cfg, table: table{}, foreign: map[string]bool{}, notified: map[message.NodeID]bool{}}
-	s.table.merge([]message.Node{cfg.Self}, true)
+	s.table.merge([]message.Node{cfg.Self}, true) // true: this node knows its own address first-hand
 	return s
 }
 
@@ -75,10 +75,12 @@ func (s *Service) Service() service.Service {
 // handle answers PEER, and merges the sender's table.
 func (s *Service) handle(m *message.Message, reply service.Reply) {
 	var theirs []message.Node
-	if m.Source != message.NoNode && json.Unmarshal(m.Data, &theirs) == nil { // DISCOVERY2
+	// Only members send a table (DISCOVERY2); a probe comes from a client.
+	if m.Source != message.NoNode && json.Unmarshal(m.Data, &theirs) == nil {
 		s.merge(theirs, false)
 	}
 
+	// The reply has both this node's table and the addresses that the directory has recorded.
 	recorded := table{}
 	recorded.merge(s.host.Directory().Nodes, false)
 	a := m.Answer(message.Done, "")
@@ -140,7 +142,7 @@ func (s *Service) run() {
 
 // round probes the addresses at which no live member is known, and exchanges tables with the members that need it.
 func (s *Service) round(ctx context.Context, known []message.Node) {
-	unclaimed := map[string]bool{} // the addresses to probe
+	unclaimed := map[string]bool{} // the addresses to probe, because no live member is known to be there
 	for _, address := range s.cfg.Peers.Seeds {
 		unclaimed[address] = true
 	}
@@ -175,7 +177,7 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 			delete(unclaimed, n.Address)
 			continue
 		}
-		if s.notified[n.ID] { // gossip can work over the other side's connection, so only this proves the address
+		if s.notified[n.ID] { // a member may seem alive through a connection that it has dialed; only an exchange proves its address
 			delete(unclaimed, n.Address)
 		}
 		if !s.notified[n.ID] || i == s.turn%len(live) {
@@ -206,7 +208,7 @@ func (s *Service) probe(ctx context.Context, address string) (id message.NodeID,
 		return 0, false
 	case r.Cluster == "": // it has no cluster yet
 		return 0, false
-	case r.Cluster == s.cfg.Record.Settings.Cluster && r.Node.ID == s.cfg.Self.ID:
+	case r.Cluster == s.cfg.Record.Settings.Cluster && r.Node.ID == s.cfg.Self.ID: // it is this node itself
 		return 0, false
 	case r.Cluster != s.cfg.Record.Settings.Cluster: // DISCOVERY2
 		s.mu.Lock()
@@ -222,7 +224,7 @@ func (s *Service) probe(ctx context.Context, address string) (id message.NodeID,
 	member.Address = address // it is known to work from here
 	s.merge([]message.Node{member}, true)
 
-	// A node that joined later may know none of the present members from its first directory.
+	// Fetch the member's directory if it is newer. This node's own may be so old that it lists none of the present members.
 	m := message.New(message.DIRECTORY)
 	m.Epoch = s.host.Directory().Epoch
 	var d message.Directory
@@ -246,6 +248,7 @@ func (s *Service) exchange(ctx context.Context, id message.NodeID) bool {
 	return a != nil && (a.Status == message.Done || a.Status == message.InvalidArgument) // an older binary has no table
 }
 
+// ask sends one request to a member. It returns nil if there is no reply in time.
 func (s *Service) ask(ctx context.Context, id message.NodeID, m *message.Message) *message.Message {
 	ctx, cancel := wait.Within(ctx, exchangeTimeout)
 	defer cancel()

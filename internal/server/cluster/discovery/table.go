@@ -16,8 +16,8 @@ func Compare(a, b message.Node) int {
 	return cmp.Or(cmp.Compare(a.Incarnation, b.Incarnation), cmp.Compare(a.Boot, b.Boot))
 }
 
-// merge takes the entries that describe later starts, and reports whether there were any. With seen, it also takes
-// those that describe the same start, because this node has just reached them at that address.
+// merge takes the entries that describe later starts, and reports whether the table has changed. seen says that this node has
+// just reached the nodes at these addresses. An entry then also replaces one for the same start.
 func (t table) merge(nodes []message.Node, seen bool) (changed bool) {
 	for _, n := range nodes {
 		empty := n.Address == "" && n.Incarnation == 0 && !n.Gone

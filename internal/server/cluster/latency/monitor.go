@@ -14,15 +14,15 @@ import (
 type Config struct {
 	Self        message.NodeID
 	Directory   func() *message.Directory
-	Suspected   func(message.NodeID) bool
+	Suspected   func(message.NodeID) bool                    // reports whether a node seems to be down
 	Send        func(to message.NodeID, packet []byte) error // must not block
-	ObserveSync func(time.Duration)
+	ObserveSync func(time.Duration)                          // receives the duration of each sync, for metrics; may be nil
 }
 
 // Monitor is a timing.Tracker that is safe for concurrent use. That type documents the methods that they share.
 type Monitor struct {
 	cfg   Config
-	slack atomic.Int64 // many requests read it
+	slack atomic.Int64 // the result of Slack; atomic, because many requests read it
 
 	mu      sync.Mutex
 	tracker *timing.Tracker
@@ -31,7 +31,8 @@ type Monitor struct {
 // New returns a Monitor without measurements.
 func New(cfg Config) *Monitor { return &Monitor{cfg: cfg, tracker: timing.New(cfg.Self)} }
 
-// Step updates the timeouts, sends the reports that are due, and returns the node's distance from its majorities.
+// Step updates the timeouts, and sends other nodes the reports of this node's measurements that are due. It returns the
+// round-trip time from this node to its majorities. electing says that one of its replicas has no leader.
 func (m *Monitor) Step(electing bool) (distance time.Duration) {
 	if m.cfg.Directory == nil {
 		return 0
@@ -41,7 +42,7 @@ func (m *Monitor) Step(electing bool) (distance time.Duration) {
 	m.mu.Lock()
 	now := coalesce.Now()
 	d := m.cfg.Directory()
-	if m.tracker.Step(now, d, electing) {
+	if m.tracker.Step(now, d, electing) { // true if it is time for reports
 		reports = m.tracker.Reports(now, d, m.cfg.Suspected)
 		m.slack.Store(int64(timing.Slack(m.tracker.Slowest(now))))
 	}
@@ -63,7 +64,8 @@ func (m *Monitor) Receive(from message.NodeID, packet []byte) {
 	}
 }
 
-// TimeWrite runs a write that Raft waits for. syncs says whether it is known to sync; otherwise only its duration can show that.
+// TimeWrite runs a write that Raft waits for, and measures it. While it runs, the tracker knows that the disk is busy. syncs says
+// that the write is known to sync. Any other write counts as a sync only if it is slow.
 func (m *Monitor) TimeWrite(syncs bool, write func() error) error {
 	m.mu.Lock()
 	began := coalesce.Now()
@@ -119,12 +121,14 @@ func (m *Monitor) Slack() time.Duration { return time.Duration(m.slack.Load()) }
 // Allowance returns the time to add to a timeout that was chosen for a fast cluster. It covers several consecutive writes.
 func (m *Monitor) Allowance() time.Duration { return 3 * m.Slack() }
 
+// Disconnected records that the connection to a node has closed.
 func (m *Monitor) Disconnected(id message.NodeID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.tracker.Disconnected(id)
 }
 
+// Timeouts returns the election timeouts of a replica with the given leader.
 func (m *Monitor) Timeouts(leader message.NodeID) timing.Timeouts {
 	return query(m, m.tracker.Timeouts, leader)
 }

@@ -33,7 +33,7 @@ type Balancer struct {
 	boots            map[message.NodeID]uint64 // the last start in which each node was seen alive
 	restarted        time.Time                 // time of a restart that has not triggered balancing yet; zero if none
 
-	due      atomic.Bool     // the leadership may be uneven
+	due      atomic.Bool     // the leadership may be uneven; set by tick, and cleared when no transfer is left
 	transfer wait.SingleTask // runs transferNext
 }
 
@@ -48,13 +48,13 @@ func (b *Balancer) Service() service.Service { return service.Service{Name: "bal
 // tick starts one leadership transfer, chosen by ring.NextTransfer, if this node leads the directory, a rebalance is due, and no
 // membership change is in progress. Transfers run one at a time.
 func (b *Balancer) tick() {
-	r := b.host.Replica(0)
+	r := b.host.Replica(0) // company 0 is the directory
 	d := b.host.Directory()
-	if r != nil && b.noLauncher {
+	if r != nil && b.noLauncher { // every owner of the directory takes note, because it may become the leader
 		b.noteRestarts(d)
 	}
 	leadsDirectory := r != nil && r.Leads()
-	if !leadsDirectory || b.host.Stopping() || d.Settings.Learn { // with Learn, leadership stays where it is
+	if !leadsDirectory || b.host.Stopping() || d.Settings.Learn { // a cluster for watching Raft (Learn) is never rebalanced
 		b.nodes = 0
 		b.companies = 0
 		b.due.Store(false)
@@ -75,7 +75,7 @@ func (b *Balancer) tick() {
 		b.quietTicks = 0
 	}
 
-	// It begins once the cluster has been quiet for a while.
+	// The rebalance begins once no owners have changed for balanceAfterTicks.
 	if b.host.ChangeInProgress() {
 		b.quietTicks = 0
 	}
@@ -101,13 +101,14 @@ func (b *Balancer) transferNext(d *message.Directory) {
 		b.due.Store(false)
 		return
 	}
-	if !caughtUp(ctx, b.host.Heap(), d.Company(c), to) {
+	if !caughtUp(ctx, b.host.Heap(), d.Company(c), to) { // a later tick tries again
 		return
 	}
 
 	err := admin.Rebalance(ctx, b.host.Heap().AdminClient, c, to)
 	if err != nil && b.host.Context().Err() == nil {
 		b.host.Log().Warn("failed to rebalance leadership", "company", c, "to", to, "error", err)
+		// The pause keeps this task running, so that ticks start no other meanwhile.
 		select {
 		case <-time.After(balanceRetryDelay):
 		case <-b.host.Context().Done():
@@ -156,7 +157,7 @@ func (b *Balancer) Leaders(ctx context.Context, d *message.Directory) (all []rin
 	return all, true
 }
 
-// mayLead reports whether an owner is a lasting voter on a healthy node.
+// mayLead reports whether an owner is a voter that is not about to leave, on a node that is alive and has no slow disk.
 func (b *Balancer) mayLead(d *message.Directory, o message.Owner) bool {
 	node := d.Node(o.Node)
 	if o.Joining || o.Leaving || node == nil || node.Leaving {

@@ -104,6 +104,7 @@ func (m *Master) HasYielded(company message.CompanyID, leads bool, term uint64) 
 // tick runs on the master. It requests the leadership of each company in which this node votes and another node leads.
 func (m *Master) tick() {
 	d := m.host.Directory()
+	// Do nothing unless this node is the master and fit to lead. It cannot serve before the directory has recorded its start.
 	if !m.isMaster(d) || !m.host.StartRecorded() || m.host.Stopping() || m.host.SlowDisk(m.host.ID()) {
 		clear(m.backoffs)
 		return
@@ -121,7 +122,7 @@ func (m *Master) tick() {
 		}
 
 		updated, elapsed := m.backoffs[r.ID].next(now)
-		if !elapsed || m.takeover.Running() {
+		if !elapsed || m.takeover.Running() { // while earlier requests run, the backoff is left unchanged
 			continue
 		}
 		if m.backoffs == nil {
@@ -161,7 +162,7 @@ func (m *Master) takeOver(d *message.Directory, r *owner.Replica) {
 	if !known {
 		return
 	}
-	allowed := m.beginRequest(r.ID, cancel)
+	allowed := m.beginRequest(r.ID, cancel) // lets yield cancel this request
 	if !allowed || !m.ReadyToTakeOver(ctx, d.Company(r.ID), leader) {
 		return
 	}

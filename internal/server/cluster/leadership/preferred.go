@@ -30,9 +30,9 @@ func (t *Transfers) ToPreferred(r *owner.Replica) {
 	switch {
 	case ownedByMaster(t.host.Directory(), c): // the master claims the leadership itself
 		delete(t.preferredPending, r.ID)
-	case first.Node == t.host.ID() || t.cfg.Learn || t.host.NotAlive(first.Node):
+	case first.Node == t.host.ID() || t.cfg.Learn || t.host.NotAlive(first.Node): // it is there already, or must not or cannot move
 		delete(t.preferredPending, r.ID)
-	default:
+	default: // transfer it if that owner has caught up; otherwise a later call tries again
 		ctx, cancel := wait.Within(t.host.Context(), time.Second)
 		defer cancel()
 		applied := r.Status().Applied
@@ -55,7 +55,7 @@ func (t *Transfers) BalanceInitial(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, max(initialBalanceTimeout, t.cfg.ElectionTimeout))
 	defer cancel()
 	for {
-		mine := 0
+		mine := 0 // the companies that this node still has to give away
 		var transfers sync.WaitGroup
 		for _, r := range t.host.Replicas() {
 			c := t.host.Directory().Company(r.ID)

@@ -19,11 +19,13 @@ const (
 	peerTimeout   = time.Second // for another node to report its status, or to take over one company
 )
 
-// Resign transfers the leadership of every company that this node leads and that has other owners.
+// Resign transfers the leadership of every company that this node leads and that has other owners. A node calls it before a
+// planned stop. It repeats its attempts until none is left, or resignTimeout has passed.
 func (t *Transfers) Resign(ctx context.Context) error {
 	ctx, cancel := wait.Within(ctx, resignTimeout)
 	defer cancel()
 	for {
+		// Find the companies that this node still leads, and the nodes of their other voters.
 		d := t.host.Directory()
 		var led []*owner.Replica
 		var ids []message.CompanyID
@@ -66,13 +68,14 @@ func (t *Transfers) transferAll(
 ) (possible bool) {
 	var transfers sync.WaitGroup
 	for _, r := range led {
+		// The result later says that some owner is not ready now, but may be soon.
 		to, found, later := successor(t.otherVoters(d.Company(r.ID)), r.Status(), peers)
 		possible = possible || found || later
 		if !found {
 			continue
 		}
 
-		peers[to.Node].leads++
+		peers[to.Node].leads++ // so that the next company prefers another node
 		transfers.Go(func() {
 			ctx, cancel := wait.Within(ctx, peerTimeout)
 			defer cancel()

@@ -80,14 +80,15 @@ func (t *Transfers) askCandidate(ctx context.Context, id message.NodeID) *candid
 	return c
 }
 
-// successor chooses the next leader among the owners that have caught up: one that is not leaving and has finished starting,
-// then the master, then the one that leads the fewest companies. later reports that some owner may qualify soon.
+// successor chooses the next leader among the owners that have caught up. own is the status of the leader's replica, and peers
+// has the nodes that are up. In this order, it prefers an owner that is not leaving, a node that has finished starting, the
+// master, and the node that leads the fewest companies. later reports that some owner is not ready, but may be soon.
 func successor(
 	owners []message.Owner,
 	own message.ReplicaStatus,
 	peers map[message.NodeID]*candidate,
 ) (to message.Owner, found, later bool) {
-	var best []int
+	var best []int // the rank of to; ranks are compared element by element, and the lowest wins
 	for _, o := range owners {
 		c := peers[o.Node]
 		if c == nil {
@@ -100,7 +101,7 @@ func successor(
 			later = true
 			continue
 		}
-		rank := []int{lastIf(o.Leaving), lastIf(!c.CaughtUp), lastIf(!c.master), c.leads}
+		rank := []int{lastIf(o.Leaving), lastIf(!c.CaughtUp), lastIf(!c.master), c.leads} // CaughtUp: the node has finished starting
 		if !found || slices.Compare(rank, best) < 0 {
 			to = o
 			found = true
@@ -123,6 +124,7 @@ func lastIf(b bool) int {
 func readyToLead(target message.ReplicaStatus, applied, configChangeID uint64) bool {
 	exists := target.Replica != 0
 	caughtUp := target.Applied+maxLag >= applied
+	// Members is the index of the last membership change that the replica has applied.
 	knowsPromotion := target.Members >= configChangeID || target.Members == 0 // 0: an older version that does not report it
 	return exists && caughtUp && knowsPromotion
 }

@@ -56,7 +56,7 @@ func (t *Transfers) handleLeader(m *message.Message, reply service.Reply) {
 		t.host.Redirect(m, reply)
 		return
 	}
-	if r.Held() {
+	if r.Held() { // under the fault `raft hold`, a transfer could not complete
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("company %s is held; start an election with `raft timeout NODE`, or run `raft release` first", r.ID)))
 		return
 	}
@@ -66,7 +66,7 @@ func (t *Transfers) handleLeader(m *message.Message, reply service.Reply) {
 		a := m.Answer(message.NotLeader, fmt.Sprintf("node %s is not the leader of company %s", t.host.ID(), m.Company))
 		a.Term = term
 		if known {
-			a.Final = leader
+			a.Final = leader // in a NotLeader reply, Final names the leader
 		}
 		reply(a)
 		return
@@ -89,7 +89,7 @@ func (t *Transfers) handleLeader(m *message.Message, reply service.Reply) {
 		return
 	}
 
-	if t.master.isMaster(t.host.Directory()) {
+	if t.master.isMaster(t.host.Directory()) { // otherwise the master would take the leadership back at once
 		t.master.yield(m.Company, term)
 	}
 	cause := election.Transfer
@@ -104,7 +104,7 @@ func (t *Transfers) handleLeader(m *message.Message, reply service.Reply) {
 // missed an election.
 func (t *Transfers) confirmLeadership(r *owner.Replica, m *message.Message, reply service.Reply) {
 	service.Query(t.host, m, reply, confirmTimeout, func(ctx context.Context) (any, error) {
-		if err := r.CatchUp(ctx); err != nil {
+		if err := r.CatchUp(ctx); err != nil { // a ReadIndex, which needs a majority
 			return nil, message.Errorf(message.Unavailable, "node %s could not confirm its leadership of company %s with a majority; try again", t.host.ID(), m.Company)
 		}
 		if !r.Leads() {
@@ -142,8 +142,9 @@ func (t *Transfers) FromSlowDisk(r *owner.Replica) {
 	}
 }
 
-// ToServingOwner gives up a leadership that this node cannot use, because the directory has not recorded its restart. An
-// owner whose start is recorded can serve without the directory.
+// ToServingOwner gives up a leadership that this node cannot use, because the directory has not recorded its restart. Until then,
+// a node serves nothing, because it cannot know whether the company was recovered while it was down. An owner whose start is
+// recorded can serve without the directory.
 func (t *Transfers) ToServingOwner(r *owner.Replica) {
 	if t.host.StartRecorded() || t.cfg.FirstStart || time.Since(t.cfg.Started) < recordGrace {
 		return
@@ -163,9 +164,9 @@ func (t *Transfers) ToServingOwner(r *owner.Replica) {
 	}
 }
 
-// CanTransferTo reports whether the target of a transfer has caught up with the leader, and has applied the membership change that
-// made it a voter. A replica that does not know that it is a voter ignores the transfer, and the company then accepts no requests
-// until the transfer times out.
+// CanTransferTo reports whether the target of a transfer, the replica in s, has caught up with the leader's applied index, and
+// has applied the membership change configChangeID, which made it a voter. A replica that does not know that it is a voter
+// ignores the transfer, and the company then accepts no requests until the transfer times out.
 func (t *Transfers) CanTransferTo(
 	ctx context.Context,
 	company message.CompanyID,

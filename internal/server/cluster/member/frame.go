@@ -20,8 +20,8 @@ const (
 // frame is a parsed unit of what the Transport carries: a memberlist packet, or one part of a stream message.
 type frame struct {
 	kind        byte
-	stream      uint64
-	part, parts int
+	stream      uint64 // the ID of the exchange; it and the next two are unused in a packet
+	part, parts int    // this part's number from 0, and the number of parts
 	payload     []byte
 }
 
@@ -84,7 +84,7 @@ func readFrame(cluster uint32, b []byte) (f frame, ok bool) {
 // assembly reassembles a message from parts that arrive in any order.
 type assembly struct {
 	parts [][]byte
-	have  int
+	have  int // the number of parts that have arrived
 }
 
 // add stores a part, and returns the message if it is now complete. It ignores duplicates, and parts with a different count.

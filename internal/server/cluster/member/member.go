@@ -84,11 +84,11 @@ func (c Config) WithDefaults() (Config, error) {
 type Members struct {
 	cfg     Config
 	network *network
-	list    *memberlist.Memberlist
+	list    *memberlist.Memberlist // set by run
 	logs    *logWriter
 
-	table atomic.Pointer[table]
-	known atomic.Pointer[map[message.NodeID]bool]
+	table atomic.Pointer[table]                   // the published status of every node
+	known atomic.Pointer[map[message.NodeID]bool] // the nodes in the directory
 
 	refreshNow     chan struct{} // wakes the watcher, because a state may have changed
 	rejoin         chan struct{} // wakes rejoinLoop
@@ -114,13 +114,14 @@ func New(cfg Config) (*Members, error) {
 		done:       make(chan struct{}),
 	}
 	m.setKnown(cfg.Nodes)
+	// In the first table, this node is alive, and all others are unknown.
 	first, _ := newTable(nil).next(m.ids(), cfg.Self, nil, time.Now())
 	m.table.Store(first)
 
 	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.isKnown)
 	m.network.onGossip = m.requestRefresh
 	m.network.far = cfg.Far
-	m.network.quietUntil.Store(int64(coalesce.Now() + cfg.StartupGrace))
+	m.network.quietUntil.Store(int64(coalesce.Now() + cfg.StartupGrace)) // the end of the quiet period
 
 	m.running.Go(m.run)
 	return m, nil

@@ -50,7 +50,8 @@ var fieldLimits = map[string]struct {
 	"Nack": {'b', 1}, "Join": {'b', 1},
 }
 
-// readFields parses a map that has each of the wanted keys once, and no others. The last optional keys of want may be missing.
+// readFields parses a map that has each of the keys in want once, and no others. optional is the number of keys at the end of
+// want that may be missing.
 func readFields(b []byte, want []string, optional int) (f fields, rest []byte, ok bool) {
 	if len(b) == 0 || b[0] < 0x80 || b[0] > 0x8f { // not a map of up to 15 keys
 		return f, nil, false
@@ -79,7 +80,7 @@ func readFields(b []byte, want []string, optional int) (f fields, rest []byte, o
 		found |= 1 << i
 	}
 
-	needed := uint(1)<<(len(want)-optional) - 1
+	needed := uint(1)<<(len(want)-optional) - 1 // the bits of the keys that are not optional
 	return f, b, found&needed == needed
 }
 
@@ -180,7 +181,7 @@ func readBytes(b []byte, n uint64) (value, []byte, bool) {
 }
 
 // withUnsignedCount returns a stream message whose number of nodes is encoded as an unsigned integer. From 128 nodes on,
-// memberlist's encoder writes a signed one, which released nodes reject.
+// memberlist's encoder writes a signed one, which earlier releases of dmalloc reject. Only the tag byte after the key differs.
 func withUnsignedCount(m []byte) []byte {
 	const key, signed16, unsigned16 = "\xa5Nodes", 0xd1, 0xcd
 	_, rest, _ := bytes.Cut(m, []byte(key))

@@ -16,12 +16,13 @@ import (
 
 var errClosed = errors.New("the failure detector is closed")
 
-// network is memberlist's transport over a Transport.
+// network implements memberlist's transport interface on top of a Transport. memberlist uses packets for probes and gossip, and
+// streams for exchanging whole tables.
 type network struct {
 	self       message.NodeID
 	cluster    uint32
 	carrier    Transport
-	known      func(message.NodeID) bool
+	known      func(message.NodeID) bool // reports whether a node is in the directory
 	far        func(message.NodeID) bool // Config.Far
 	onGossip   func()                    // called when a packet with gossip is sent or received
 	quietUntil atomic.Int64              // end of Config.StartupGrace, by coalesce.Now; only streams are sent before it
@@ -44,6 +45,7 @@ type network struct {
 	indirects   int                            // indirect probes requested since windowStart
 }
 
+// dialed is a request of this node, with the parts of its response that have arrived.
 type dialed struct {
 	stream *stream
 	assembly
@@ -101,7 +103,7 @@ func (n *network) WriteToAddress(b []byte, to memberlist.Address) (time.Time, er
 		if isProbe(b) && n.far != nil && n.far(id) {
 			err = errFar // it is still sent, for the gossip that it carries
 		} else if isProbe(b) {
-			n.unanswered[id%message.MaxNodes].Add(1)
+			n.unanswered[id%message.MaxNodes].Add(1) // reset by any frame from that node; read by Members.Unheard
 		}
 		n.send(id, packetFrame(n.cluster, b))
 	}
@@ -117,6 +119,7 @@ var (
 	errFar      = errors.New("the node is too far away for a probe")
 )
 
+// send passes a frame to the Transport, unless the network is closed or the node is not in the directory.
 func (n *network) send(to message.NodeID, frame []byte) {
 	select {
 	case <-n.done:
@@ -229,6 +232,7 @@ func (n *network) receive(from message.NodeID, b []byte) {
 	}
 }
 
+// receivePacket validates a packet of memberlist, and queues it for memberlist.
 func (n *network) receivePacket(from message.NodeID, b []byte) {
 	now := time.Now()
 	indirects, ok := checkPacket(b)
@@ -265,6 +269,7 @@ func (n *network) allowIndirects(indirects int, now time.Time) bool {
 	return n.indirects <= maxIndirects
 }
 
+// receiveRequest handles one part of another node's request. Once the request is complete and valid, memberlist serves it.
 func (n *network) receiveRequest(from message.NodeID, f frame) {
 	m := n.assemble(from, f)
 	if m == nil {
@@ -287,7 +292,7 @@ func (n *network) assemble(from message.NodeID, f frame) []byte {
 	key := requestKey{from, f.stream}
 	now := time.Now()
 	q := n.arriving[key]
-	if q == nil {
+	if q == nil { // a new request; first make space for it
 		for k, old := range n.arriving {
 			if now.Sub(old.since) > streamTimeout {
 				delete(n.arriving, k) // a part was lost, or the sender died
@@ -308,7 +313,7 @@ func (n *network) assemble(from message.NodeID, f frame) []byte {
 	return m
 }
 
-// serve passes a request to memberlist, and reports whether it was accepted.
+// serve passes a request to memberlist as a new stream, and reports whether it was accepted. send gets the response.
 func (n *network) serve(peer message.NodeID, request []byte, send func([]byte) error) bool {
 	var s *stream
 	s = newStream(n.self, peer, send, func() {
@@ -335,6 +340,7 @@ func (n *network) serve(peer message.NodeID, request []byte, send func([]byte) e
 	return false
 }
 
+// receiveResponse handles one part of a response. Once that is complete and valid, the stream that sent the request gets it.
 func (n *network) receiveResponse(from message.NodeID, f frame) {
 	n.mu.Lock()
 	d := n.dialed[f.stream]

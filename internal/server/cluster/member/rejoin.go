@@ -10,6 +10,7 @@ import (
 // rejoinLoop joins the nodes that are not alive: all of them at startup, and later those that have died or are new (MEMBER5). It
 // tries one node per interval, round-robin. All nodes do so, so a cluster of n makes about n attempts per interval.
 func (m *Members) rejoinLoop() {
+	// Wait for the end of the quiet period at startup.
 	select {
 	case <-m.cfg.Started:
 	case <-time.After(m.cfg.StartupGrace):
@@ -28,13 +29,13 @@ func (m *Members) rejoinLoop() {
 		case <-timer.C:
 		}
 
-		if m.stalled.Swap(false) {
+		if m.stalled.Swap(false) { // the watcher has noticed that this process was stalled
 			m.resync()
 		}
 
 		gone, alone := m.missing()
 		pause = rejoinInterval/2 + rand.N(rejoinInterval)
-		if alone {
+		if alone { // a node without any peer tries more often
 			pause = m.cfg.ProbeInterval
 		}
 		if len(gone) > 0 {
@@ -66,7 +67,7 @@ func (m *Members) join(id message.NodeID) {
 		if !m.exchange(id) {
 			return
 		}
-		seen, ok := m.entries()
+		seen, ok := m.entries() // memberlist's own table; the published one may be older
 		e, listed := seen[id]
 		joined := listed && e.state != Dead
 		if !ok || joined {
@@ -75,6 +76,7 @@ func (m *Members) join(id message.NodeID) {
 	}
 }
 
+// exchange makes memberlist exchange tables with a node once, and reports whether that succeeded.
 func (m *Members) exchange(id message.NodeID) bool {
 	n, err := m.list.Join([]string{name(id) + "/" + hostport(id)})
 	return err == nil && n > 0

@@ -18,8 +18,8 @@ type stream struct {
 
 	mu            sync.Mutex    // guards what follows
 	changed       chan struct{} // closed and replaced to wake a blocked Read
-	in            []byte
-	arrived       bool
+	in            []byte        // the unread part of the peer's message
+	arrived       bool          // the peer's message has arrived
 	wrote         bool
 	closed        bool
 	readDeadline  time.Time
@@ -51,9 +51,10 @@ func (s *stream) deliver(m []byte) {
 func (s *stream) Read(p []byte) (int, error) {
 	for {
 		n, changed, deadline, err := s.tryRead(p)
-		if changed == nil {
+		if changed == nil { // the read is complete, or has failed
 			return n, err
 		}
+		// Wait for a change or for the deadline. The next tryRead finds out which it was.
 		var late <-chan time.Time
 		var timer *time.Timer
 		if !deadline.IsZero() {

@@ -42,6 +42,7 @@ var schemas = map[byte]struct {
 	typeAlive:    {[]string{"Incarnation", "Node", "Addr", "Port", "Meta", "Vsn"}, 0},
 }
 
+// The fields of stream messages: the header and the entries of a table (a "push-pull" message), and an error response.
 var (
 	stateHeader = []string{"Nodes", "UserStateLen", "Join"}
 	stateEntry  = []string{"Name", "Addr", "Port", "Meta", "Incarnation", "State", "Vsn"}
@@ -154,7 +155,7 @@ func readState(b []byte) ([]entry, bool) {
 		return nil, false
 	}
 	head, rest, ok := readFields(b[1:], stateHeader, 0)
-	if !ok || head.userStateLen != 0 || head.nodes > message.MaxNodes {
+	if !ok || head.userStateLen != 0 || head.nodes > message.MaxNodes { // dmalloc attaches no state of its own
 		return nil, false
 	}
 

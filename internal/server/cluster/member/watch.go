@@ -13,12 +13,12 @@ import (
 var tableRequest = append([]byte{typePushPull}, "\x83\xa5Nodes\x00\xacUserStateLen\x00\xa4Join\xc2"...)
 
 // watch reads memberlist's table whenever it may have changed. memberlist has no callback for suspicions, so any gossip triggers
-// a refresh.
+// a refresh. Once in each watchInterval, watch also checks for a stall of this process, and for a change of the load.
 func (m *Members) watch() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	throttle := loadThrottle{last: time.Now()}
-	last := time.Now()
+	last := time.Now() // when the timer last fired
 	ticks := 0
 	for {
 		select {
@@ -32,10 +32,11 @@ func (m *Members) watch() {
 
 		timer.Reset(coalesce.Until(watchInterval))
 		ticks++
-		if ticks%forcedRefreshTicks == 1 {
+		if ticks%forcedRefreshTicks == 1 { // the first tick, and every tenth after it
 			m.refresh()
 		}
 
+		// If the timer is far overdue, this process was stalled, and others may have declared it dead. rejoinLoop then resyncs.
 		now := time.Now()
 		if now.Sub(last) > stallThreshold {
 			m.stalled.Store(true)
@@ -120,7 +121,7 @@ func (s *loadThrottle) due(advertised, load uint16, now time.Time) bool {
 		return false
 	}
 	wait := smallLoadChangeDelay
-	if apart := max(load, advertised) - min(load, advertised); apart > advertised/4 {
+	if apart := max(load, advertised) - min(load, advertised); apart > advertised/4 { // it has changed by more than a quarter
 		wait = largeLoadChangeDelay
 	}
 	if now.Sub(s.last) < wait {

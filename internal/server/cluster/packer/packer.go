@@ -27,7 +27,7 @@ type Service struct {
 	readCPU func() cgroup.CPU // may be nil
 
 	companies [message.MaxCompany + 1]tally
-	widened   atomic.Pointer[message.Directory] // the first directory with the current Widened; nil while that is 0
+	widened   atomic.Pointer[message.Directory] // the first known directory with the current value of Widened: see learn
 
 	// Only tick uses these.
 	measured time.Time
@@ -36,12 +36,12 @@ type Service struct {
 
 // tally is what the service keeps for one company.
 type tally struct {
-	free     atomic.Uint64 // the largest allocation that fitted after this node's last proposal
+	free     atomic.Uint64 // the largest allocation that fitted after this node's last proposal; read by Answered
 	requests atomic.Uint64 // served since the last measurement
 
 	// Only tick uses these.
 	applying time.Duration // Replica.Applying at the last measurement
-	limited  int           // consecutive measurements
+	limited  int           // consecutive measurements in which this leader limited throughput
 }
 
 // New returns the service. Without readCPU, load never puts another company to use.
@@ -54,7 +54,8 @@ func (s *Service) Service() service.Service {
 	return service.Service{Name: "packer", Applied: s.applied, Learn: s.learn, Tick: s.tick}
 }
 
-// applied notes the free space here, because a reply that asked for it would have to wait while the next entry is applied.
+// applied runs after each entry, and notes the company's free space for Answered. If Answered read the state itself, each reply
+// would have to wait while the next entry is applied.
 func (s *Service) applied(id message.CompanyID, a *company.Applied) {
 	if a.NoWaiter || id == 0 { // with NoWaiter, this node has no reply to send, and so needs no hint
 		return
@@ -77,7 +78,8 @@ func (s *Service) learn(d *message.Directory) {
 	}
 }
 
-// Answered counts a request that a company has served, and adds the hints for packing to the reply to an allocation.
+// Answered is called with each request m and its reply a. It counts a request that a company has served, and adds the hints for
+// packing to the reply to an allocation.
 func (s *Service) Answered(m, a *message.Message) {
 	if a.Status != message.Done || a.Company == 0 || int(a.Company) >= len(s.companies) {
 		return
@@ -92,7 +94,8 @@ func (s *Service) Answered(m, a *message.Message) {
 	}
 }
 
-// tick measures the companies that this node leads, and asks for another once one of them has been limited for long enough.
+// tick measures the companies that this node leads. Once one leader has limited the throughput in packing.Sustained consecutive
+// measurements, it asks the directory to put more companies to use.
 func (s *Service) tick() {
 	d := s.host.Directory()
 	elapsed := time.Since(s.measured)
@@ -102,7 +105,7 @@ func (s *Service) tick() {
 
 	before := s.cpu
 	s.measured = time.Now()
-	s.cpu = cgroup.CPU{}
+	s.cpu = cgroup.CPU{} // load reads the times again if a company is busy
 	widen := false
 	for _, r := range s.host.Replicas() {
 		c := &s.companies[r.ID]
@@ -122,7 +125,8 @@ func (s *Service) tick() {
 	}
 }
 
-// load returns a company's load since the last measurement, or zero if more companies could not relieve this node of it.
+// load returns a company's load since the last measurement, or zero if more companies could not relieve this node of it. before
+// has the processors' times at that measurement.
 func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU, elapsed time.Duration) packing.Load {
 	c := &s.companies[r.ID]
 	applying := r.Applying()
@@ -131,7 +135,7 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 		Applying: (applying - c.applying).Seconds() / elapsed.Seconds(),
 	}
 	c.applying = applying
-	if !l.Busy() || !r.Leads() || !packing.HasSpare(d, r.ID) {
+	if !l.Busy() || !r.Leads() || !packing.HasSpare(d, r.ID) { // HasSpare: an unused company has the same owners
 		return packing.Load{}
 	}
 
@@ -143,6 +147,8 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 		return packing.Load{}
 	}
 
+	// Add the cores that this process has used, that were idle, and that it may use. Apart says that no other owner shares its
+	// host.
 	l.Own, l.Idle = s.cpu.Since(before, elapsed)
 	l.Allowed = min(s.cpu.Limit(), float64(runtime.GOMAXPROCS(0)))
 	self := d.Node(s.host.ID())
@@ -157,7 +163,7 @@ func (s *Service) widen(d *message.Directory) {
 	ctx, cancel := wait.Within(s.host.Context(), widenTimeout)
 	defer cancel()
 	m := message.New(message.WIDEN)
-	m.Value = uint64(d.Widened) + 1
+	m.Value = uint64(d.Widened) + 1 // the next value, so that concurrent requests widen only once
 	if a, err := s.host.Heap().Forward(ctx, 0, m); err == nil && a.Status == message.Done {
 		s.host.Log().Info("one leader limits throughput; using more companies", "companies_per_owner_set", m.Value+1)
 	}

@@ -41,7 +41,7 @@ func (s *Service) ReconcileMembership(r *owner.Replica, audit bool) {
 // membershipTimeout limits the membership changes of one company in one round.
 const membershipTimeout = 3 * time.Second
 
-// knownToBeSettled reports whether the membership that a replica last saw matches the directory.
+// knownToBeSettled reports whether the membership that a replica last saw matches the directory. It contacts no other node.
 func (s *Service) knownToBeSettled(r *owner.Replica, d *message.Directory, c *message.Company) bool {
 	members, known := r.KnownMembers(d)
 	if !known || c.Changing() {
@@ -58,6 +58,8 @@ func (s *Service) stepMembership(ctx context.Context, r *owner.Replica, d *messa
 		return false
 	}
 	applied := r.Status().Applied
+	// caughtUp reports whether a learner has applied enough of the log to become a voter. The heartbeat makes Raft resume a
+	// replication that has stalled.
 	caughtUp := func(replica uint64) bool {
 		for _, o := range c.Owners {
 			if o.Replica == replica {
@@ -72,22 +74,23 @@ func (s *Service) stepMembership(ctx context.Context, r *owner.Replica, d *messa
 	switch step.Kind {
 	case ring.Settled, ring.Wait:
 		return false
-	case ring.Record, ring.Forget:
+	case ring.Record, ring.Forget: // Raft has promoted or removed a replica, and the directory must learn of it
 		s.recordMembership(ctx, r, step, members)
 		return false
-	case ring.Handover: // the new leader continues the change
+	case ring.Handover: // this leader is to be removed; the new leader continues the change
 		if s.cfg.Transfers.CanTransferTo(ctx, r.ID, step, applied, configChangeID) {
 			s.cfg.Transfers.Start(r, message.Owner{Node: step.Node, Replica: step.Replica}, election.Rebalance)
 		}
 		return false
 	case ring.Join:
-		if !r.CompactForJoin() {
+		if !r.CompactForJoin() { // a long log is first replaced by a snapshot
 			return false // retry at a later tick
 		}
 	}
 
+	// The step is Join, Promote or Remove.
 	err = r.ChangeMembership(ctx, step, d.Node(step.Node).Incarnation, configChangeID)
-	if err != nil && err != owner.ErrHeld {
+	if err != nil && err != owner.ErrHeld { // under the fault `raft hold`, the change waits for the user's steps
 		s.host.Log().Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
 	}
 	return err == nil
@@ -108,9 +111,10 @@ func (s *Service) recordMembership(ctx context.Context, r *owner.Replica, step r
 		Replica: step.Replica,
 		Voters:  slices.Sorted(maps.Keys(members.Voting)),
 	}
-	if step.Kind == ring.Forget {
+	if step.Kind == ring.Forget { // the replica was removed, and has no node any more
 		move.Node = message.NoNode
 	}
+	// After a failure, the next round chooses the same step again.
 	if err := s.host.Heap().Change(ctx, message.REPLACE, move); err != nil {
 		return
 	}

@@ -28,7 +28,7 @@ const (
 // response to nodes that join, leave or stay dead. It relies on this node's own view of which nodes are dead. That is safe: if
 // this node is the one that is partitioned, it has no majority and cannot commit a change.
 func (s *Service) tick() {
-	r := s.host.Replica(0)
+	r := s.host.Replica(0) // company 0 is the directory
 	if r == nil || !r.Leads() {
 		return
 	}
@@ -49,6 +49,7 @@ func (s *Service) planChanges(r *owner.Replica) {
 		}
 
 		if err := s.commitPlanned(c); err != nil {
+			// Stale only means that the directory has changed since the plan.
 			if message.CodeOf(err) != message.Stale && s.host.Context().Err() == nil {
 				s.host.Log().Warn("failed to plan a placement change", "change", c, "error", err)
 			}
@@ -63,6 +64,8 @@ func (s *Service) planChanges(r *owner.Replica) {
 // nextChange returns the planner's next change to d.
 func (s *Service) nextChange(d *message.Directory) ring.Change {
 	lost := s.host.LostNodes()
+	// The planner replaces the replicas of Dead nodes, avoids Down nodes for new replicas, and founds no company on one that is
+	// Away.
 	beliefs := ring.Liveness{
 		Dead:  func(id message.NodeID) bool { return lost[id] },
 		Down:  func(id message.NodeID) bool { return s.host.DeadOrUnknown(id) || d.Nodes[id].DiskFull },
@@ -89,8 +92,8 @@ func (s *Service) commitPlanned(c ring.Change) error {
 
 // stillNeeded reports whether a leaving node may have data that the others lack. If so, it pauses, because it has asked every node.
 func (s *Service) stillNeeded(ctx context.Context, id message.NodeID) bool {
-	// The others count a copy until they find it damaged, so they read their snapshots last of all. If that outlasts ctx, they
-	// continue, and a later round has the result.
+	// The other nodes count their copy of a snapshot until they find it damaged. So once they seem to have everything, make them
+	// verify their snapshots, and ask again. If that outlasts ctx, they continue, and a later round has the result.
 	needed := s.othersLack(ctx, id)
 	if !needed {
 		err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots)
@@ -105,7 +108,7 @@ func (s *Service) stillNeeded(ctx context.Context, id message.NodeID) bool {
 // othersLack reports whether the other nodes may lack data that a node has.
 func (s *Service) othersLack(ctx context.Context, id message.NodeID) bool {
 	report, err := s.host.Heap().Status(ctx)
-	why, _ := report.Needs(id)
+	why, _ := report.Needs(id) // why the cluster still needs the node, or ""
 	return why != "" || err != nil
 }
 

@@ -23,13 +23,13 @@ const (
 )
 
 // DiskStalled returns for how long the disk has not responded, or 0 if it works (RESOURCES3). A disk that has completed a probe too
-// late counts as hanging until it completes one in time.
+// late counts as hanging until it completes one in time. A probe is a synced write, which probeLoop makes periodically.
 func (s *Service) DiskStalled() time.Duration {
 	var longest time.Duration
-	if began := s.probeBegan.Load(); began != nil {
+	if began := s.probeBegan.Load(); began != nil { // a probe is in progress
 		longest = time.Since(*began)
 	}
-	longest = max(longest, time.Duration(s.lastProbe.Load()))
+	longest = max(longest, time.Duration(s.lastProbe.Load())) // lastProbe is the duration of the last complete probe
 	if longest < stalledAfter {
 		return 0
 	}
@@ -41,7 +41,7 @@ func (s *Service) nextProbe() time.Duration {
 	if s.DiskStalled() > 0 {
 		return 0
 	}
-	return coalesce.Until(probeInterval)
+	return coalesce.Until(probeInterval) // the next multiple of the interval, so that an idle node's timers fire together
 }
 
 // probeLoop probes the disk until the node stops. It writes to the lock file, whose contents mean nothing.
@@ -62,6 +62,7 @@ func (s *Service) probeLoop() {
 		s.cfg.Probed(took)
 	}
 
+	// The loop has ended because the node is stopping, or because a probe has failed, which stops the node.
 	id, dir := s.host.ID(), s.host.Dir()
 	if errors.Is(err, fs.ErrNotExist) {
 		s.cfg.Fail(message.Errorf(message.Unavailable, "the files of node %s in %s were deleted or moved while it was running, so it cannot store changes; put them back, or run `revive %[1]s --wipe`", id, dir))
@@ -78,10 +79,11 @@ func (s *Service) probe(ctx context.Context, lock *os.File) error {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
-	if !os.SameFile(opened, current) {
+	if !os.SameFile(opened, current) { // the directory was replaced by another
 		return fs.ErrNotExist
 	}
 
+	// Injected faults and tests can make the probe as slow as the writes of the logs.
 	s.awaitSyncDelay(ctx)
 	if s.cfg.AwaitDisk != nil {
 		s.cfg.AwaitDisk()
@@ -90,13 +92,15 @@ func (s *Service) probe(ctx context.Context, lock *os.File) error {
 	if err == nil {
 		err = lock.Sync()
 	}
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) { // the logs may still have preallocated space
+	// A full disk is no failure: the logs may still have preallocated space.
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		return nil
 	}
 	return err
 }
 
-// awaitSyncDelay sleeps for the delay of the injected fault `disk slow`. It sleeps in steps, because the fault may end meanwhile.
+// awaitSyncDelay sleeps for the delay of the injected fault `disk slow`. It sleeps in short steps (coalesce.Beat is 100 ms),
+// because the fault may end meanwhile.
 func (s *Service) awaitSyncDelay(ctx context.Context) {
 	began := time.Now()
 	for time.Since(began) < s.cfg.SyncDelay() {

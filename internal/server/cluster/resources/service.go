@@ -32,7 +32,7 @@ type Config struct {
 	Zone      string                      // likewise its --zone
 	DiskSpace func() (free, total uint64) // of the data directory; zeros if they are unknown
 	SyncDelay func() time.Duration        // of the injected fault `disk slow`
-	AwaitDisk func()                      // as in node.Config; may be nil
+	AwaitDisk func()                      // a test hook that simulates a slow disk, as in node.Config; may be nil
 	Probed    func(took time.Duration)    // receives the duration of each probe of the disk
 	Admitted  func() bool                 // the cached directory records this start of the node
 	Down      func(message.NodeID) bool   // the failure detector has declared the node dead
@@ -49,8 +49,8 @@ type Service struct {
 	probeBegan atomic.Pointer[time.Time] // nil between probes
 	lastProbe  atomic.Int64              // the time.Duration that the last complete probe took
 
-	estimate ring.Usage // of EstimateUsage
-	measured time.Time
+	estimate ring.Usage // the last result of EstimateUsage
+	measured time.Time  // when it was measured
 }
 
 // New returns the service.
@@ -76,7 +76,8 @@ func (s *Service) AwaitMemory(ctx context.Context) {
 	}
 }
 
-// tick starts a report if the directory's record is out of date. A later tick repeats one that fails.
+// tick compares the directory's record of this node with its --memory, its --zone and the state of its disk. If the record is out
+// of date, it starts a report. A later tick repeats one that fails.
 func (s *Service) tick() {
 	if !s.cfg.Admitted() {
 		return
@@ -92,17 +93,17 @@ func (s *Service) tick() {
 	}
 	unsupported := directory.CanChangeResources(d) // an error if the cluster's data format cannot record a change
 	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
-	if d.Format() >= message.ZonesFormat { // BOOT did not record it if the node started before `upgrade`
+	if d.Format() >= message.ZonesFormat { // the start of the node (BOOT) did not record the zone if it preceded `upgrade`
 		want.Zone = cmp.Or(s.cfg.Zone, recorded.Zone)
 	}
 
 	upToDate := want.Memory == d.Memory(want.ID) && want.Zone == recorded.Zone && want.DiskFull == recorded.DiskFull
 	switch {
 	case upToDate:
-		if slices.ContainsFunc(d.Companies, s.needsLess) {
+		if slices.ContainsFunc(d.Companies, s.needsLess) { // the companies' shares of the memory may be outdated
 			s.reporting.Start(s.host.Go, s.updateNeeds)
 		}
-	case unsupported != nil:
+	case unsupported != nil: // only the memory can differ then
 		s.cfg.Fail(message.Errorf(message.InvalidArgument, "node %s has --memory %s, which cannot be changed in data format %d; start it with that size, run `upgrade`, and then change it",
 			want.ID, message.FormatSize(d.Memory(want.ID)), d.Format()))
 	default:
@@ -136,7 +137,8 @@ func (s *Service) updateNeeds() {
 // DiskLow reports whether the disk has an alarm, or is close to one.
 func (s *Service) DiskLow() bool { return s.diskFull(true) }
 
-// diskFull reports whether the disk is nearly full. An alarm needs more space to end than to begin, so that it does not flap.
+// diskFull reports whether the disk is nearly full. alarm says that it is recorded as such already. An alarm needs more space to
+// end than to begin, so that it does not flap.
 func (s *Service) diskFull(alarm bool) bool {
 	free, total := s.cfg.DiskSpace()
 	return total > 0 && free < s.diskReserve(total, alarm)
@@ -163,7 +165,7 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 
 	if want.Memory < d.Memory(want.ID) && !s.mayShrink(ctx, d, want.Memory) {
 		want.Memory = d.Memory(want.ID)
-		if want.DiskFull == before.DiskFull {
+		if want.DiskFull == before.DiskFull { // nothing else to report
 			return
 		}
 	}
@@ -179,6 +181,7 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 // data does not fit (RESOURCES1).
 func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory uint64) bool {
 	id := s.host.ID()
+	// Measure the companies whose capacity would shrink. next is the directory as it would be with the smaller memory.
 	used := ring.Usage{}
 	next := ring.WithMemory(d, id, memory)
 	for _, c := range d.Companies {
@@ -239,7 +242,7 @@ func (s *Service) Capacity(c *message.Company) uint64 {
 // ExplainRefusal names the full disk in a company's OutOfMemory reply, if there is one.
 func (s *Service) ExplainRefusal(a *message.Message) {
 	if node, full := s.fullOwner(a.Company); full {
-		a.Final = node
+		a.Final = node // Final names the node
 		a.Text = message.DiskFullText(node)
 	}
 }

@@ -33,6 +33,7 @@ func (s *Service) EstimateUsage(maxAge time.Duration) ring.Usage {
 	return s.estimate
 }
 
+// estimateUsage measures the usage of all companies for EstimateUsage. It returns nil if it cannot list them.
 func (s *Service) estimateUsage(ctx context.Context) ring.Usage {
 	brief, cancel := wait.Within(ctx, confirmTimeout)
 	defer cancel()
@@ -44,7 +45,8 @@ func (s *Service) estimateUsage(ctx context.Context) ring.Usage {
 
 	used := admin.Usage(companies)
 	for _, c := range companies {
-		// A company without a majority cannot grow, so a surviving owner knows what it stores.
+		// A company without a majority cannot grow, so a surviving owner knows what it stores, unless it is still loading its
+		// state.
 		frozen := c.Alive > 0 && 2*c.Alive <= len(c.Owners) && !c.Loading
 		if unconfirmed[c.ID] && !frozen {
 			used[c.ID] = max(used[c.ID], c.Capacity)
@@ -59,7 +61,7 @@ func (s *Service) unconfirmed(ctx context.Context) map[message.CompanyID]bool {
 	var mu sync.Mutex
 	var reads sync.WaitGroup
 	failed := map[message.CompanyID]bool{}
-	for _, c := range s.host.Directory().Companies[1:] {
+	for _, c := range s.host.Directory().Companies[1:] { // all but company 0, the directory
 		reads.Go(func() {
 			a, err := s.host.Heap().Forward(ctx, c.ID, message.New(message.LOOK))
 			if err != nil || a.Err() != nil {

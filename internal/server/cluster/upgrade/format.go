@@ -17,8 +17,8 @@ const formatCheckTimeout = time.Second
 // formats lack. It returns 0 if every format supports m. It also returns 0 for the directory's operations up to format 5, because
 // the directory checks those itself when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
-	format = m.ItemsFormat()
-	switch { // the newest format first
+	format = m.ItemsFormat() // what the items of a CHANGE or PREPARE need, or 0
+	switch {                 // the newest format first
 	case len(m.NameChecks) > 0:
 		return message.AccessByNameFormat, "checking a name with each request"
 	case format == message.LargeTransactionsFormat:
@@ -31,10 +31,12 @@ func formatFor(m *message.Message) (format int, lacks string) {
 		return format, "keys that expire or move"
 	}
 
-	if m.Op == message.MAP && m.Value > message.MapExpire { // a leader that has not heard of the upgrade would log it under the old rules
+	// The steps of MAP after MapExpire came with the same format as REAP. A leader that has not heard of the upgrade would log
+	// them under the old rules.
+	if m.Op == message.MAP && m.Value > message.MapExpire { // Value is the step
 		return message.REAP.Spec().Format, "resizable shared memory objects"
 	}
-	if spec := m.Op.Spec(); spec.Format > message.OldestFormat {
+	if spec := m.Op.Spec(); spec.Format > message.OldestFormat { // the operation itself is newer
 		return spec.Format, spec.Lacks
 	}
 	allocates := m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT
@@ -55,6 +57,7 @@ func (s *Service) Allows(m *message.Message, reply service.Reply) bool {
 		return true
 	}
 
+	// Refuse the request, but first find out which refusal is true. Slow runs the function in the background, and replies.
 	s.host.Slow(m, reply, formatCheckTimeout, func(ctx context.Context) (*message.Message, error) {
 		if d, err := s.host.Heap().Decided(ctx); err == nil { // the cached directory may be from before an upgrade
 			s.host.SetDirectory(d)

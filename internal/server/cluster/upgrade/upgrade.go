@@ -48,7 +48,8 @@ func (s *Service) Service() service.Service {
 	}}
 }
 
-// handleJoiner handles ADMIT and BOOT. It refuses a node whose program does not support the cluster's format.
+// handleJoiner handles ADMIT, with which a new node joins, and BOOT, which records each start of a node. It refuses a node whose
+// program does not support the cluster's format.
 func (s *Service) handleJoiner(m *message.Message, reply service.Reply) {
 	d := s.host.Directory()
 	supported := directory.Announced(m)
@@ -86,7 +87,8 @@ func (s *Service) dismissNewcomer(d *message.Directory, boot *message.Message) {
 	})
 }
 
-// neverStarted reports whether a node was admitted, but the directory has accepted no BOOT from it.
+// neverStarted reports whether a node was admitted, but the directory has accepted no BOOT from it. Only a node that has joined
+// by ADMIT has a Key.
 func neverStarted(x *message.Node) bool {
 	return x != nil && x.Key != 0 && x.Boot == 0 && x.Incarnation == 0
 }
@@ -110,13 +112,14 @@ func (s *Service) handleUpgrade(m *message.Message, reply service.Reply) {
 
 // checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal.
 func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed func()) {
-	r := s.host.Replica(0)
+	r := s.host.Replica(0) // company 0 is the directory
 	m.Company = 0
 	if r == nil {
 		s.host.Redirect(m, reply)
 		return
 	}
 
+	// decide receives the verdict of surveyFormats.
 	decide := func(a *message.Message) {
 		if a.Status == message.Done {
 			allowed()
@@ -124,9 +127,10 @@ func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed 
 			reply(a)
 		}
 	}
+	// A read of the directory succeeds only on its leader, and only the leader is sure to know all members.
 	read := *m
 	read.Op = message.DIRECTORY
-	r.Read(&read, func(a *message.Message) { // only the leader knows all members
+	r.Read(&read, func(a *message.Message) { // otherwise a redirects the client
 		if a.Status != message.Done {
 			reply(a)
 			return
@@ -141,7 +145,7 @@ func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed 
 func (s *Service) surveyFormats(ctx context.Context, r *owner.Replica, m *message.Message) *message.Message {
 	var (
 		d        *message.Directory
-		programs directory.Programs
+		programs directory.Programs // the format that each node announced at its last start
 		index    uint64
 	)
 	r.View(func(state owner.Machine) {
@@ -163,7 +167,7 @@ func (s *Service) surveyFormats(ctx context.Context, r *owner.Replica, m *messag
 	blockers := make([]string, len(members))
 	var wg sync.WaitGroup
 	for i, x := range members {
-		if !neverStarted(&x) { // BOOT checks those
+		if !neverStarted(&x) { // the others are checked when they send BOOT
 			wg.Go(func() { blockers[i] = s.upgradeBlocker(ctx, x.ID, programs[x.ID], format) })
 		}
 	}
@@ -192,6 +196,7 @@ func (s *Service) upgradeBlocker(ctx context.Context, id message.NodeID, announc
 	case a != nil && a.Status == message.Done:
 		supported = int(a.Value)
 	case a != nil && a.Status == message.InvalidArgument: // its program does not know FORMAT
+		// Unannounced is the newest format that such a program can know.
 		supported = min(cmp.Or(announced, directory.Unannounced), directory.Unannounced)
 	default: // it may return with any version, and would then be refused
 		return fmt.Sprintf("node %s is unreachable", id)

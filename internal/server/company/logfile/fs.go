@@ -54,12 +54,12 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	}
 	file, isSystemFile := inner.(systemFile)
 	if !isSystemFile || !f.o.Log(path) { // direct I/O needs a file of the operating system, not one in memory
-		inner, _ = f.wrapBulk(path, inner, nil)
+		inner, _ = f.wrapBulk(path, inner, nil) // it fails only if it is given an error
 		return f.wrapSibling(path, inner, nil)
 	}
 
 	l := newLogFile(diskFile{file}, f.filler())
-	remove := func() {}
+	remove := func() {} // unregisters the log from the journal
 	if j := f.o.Journal; j != nil {
 		name, err := filepath.Rel(filepath.Dir(j.path), path)
 		if err != nil {
@@ -99,6 +99,7 @@ func (f *filesystem) syncLogs(path string) error {
 
 // Open opens a file for reading. For a log that is being written, the reader also sees the data that was still buffered.
 func (f *filesystem) Open(path string, opts ...vfs.OpenOption) (vfs.File, error) {
+	// If the file is a log that is being written, its reader must stop at end, before the preallocated space.
 	end, limited, err := f.endOf(path)
 	if err != nil {
 		return nil, err
@@ -110,7 +111,8 @@ func (f *filesystem) Open(path string, opts ...vfs.OpenOption) (vfs.File, error)
 	return f.wrapSibling(path, inner, err)
 }
 
-// endOf flushes the log at path and returns its logical end. limited is false if no such log is being written.
+// endOf flushes the log at path and returns the end of its data. limited says that preallocated space may follow. It is false if
+// no such log is being written.
 func (f *filesystem) endOf(path string) (end int64, limited bool, err error) {
 	if l, ok := f.logs.Load(path); ok {
 		return l.(*logFile).syncForRead()

@@ -44,7 +44,7 @@ type Journal struct {
 	framed     []byte            // the current record as it is written; likewise
 	failed     error             // the first failure (LOGFILE3)
 
-	recorded int64 // the length of file that recordLength last wrote
+	recorded int64 // the length of file that recordLength last saved (length.go)
 }
 
 // Commits counts how logs were made durable.
@@ -80,6 +80,8 @@ func NewJournal(path string, frame Framer, pattern []byte, maxBytes int) (*Journ
 
 // reset atomically replaces the journal with an empty file. A journal therefore always exists, and a missing one has been lost.
 func (j *Journal) reset() error {
+	// The new journal is written under a temporary name. Between resets, a file of that name holds the recorded length
+	// (length.go).
 	f, err := powerfs.OpenFile(j.path+nextSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -142,6 +144,7 @@ func (j *Journal) Commit(dirs ...string) error {
 		return syncAll(pending)
 	}
 
+	// Divide the logs into those whose data goes into one record of the journal, and those that sync themselves.
 	j.mu.Lock()
 	shared, own := j.buildRecord(pending)
 	j.own.Add(uint64(len(own)))
@@ -199,10 +202,11 @@ func (j *Journal) write(shared []journaledLog) error {
 	if err := j.file.syncNow(); err != nil {
 		return err
 	}
-	if err := j.recordLength(); err != nil {
+	if err := j.recordLength(); err != nil { // so that a later truncation of the journal is detected
 		return err
 	}
 
+	// The logs' data is durable now, which completes their Syncs.
 	for _, s := range shared {
 		j.dependents[s.logFile] = true
 		s.mu.Lock()
@@ -229,7 +233,7 @@ func (f *logFile) needsCommit() bool {
 func (j *Journal) addPiece(f *logFile) (end int64, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	from := max(f.journaled, f.written)
+	from := max(f.journaled, f.written)                        // the log's file or the journal has the data before this offset
 	mustSyncItself := f.plain || f.unsynced || f.failed != nil // a replay needs the log to be durable up to from
 	tooLarge := len(f.buffer) > maxBuffered || f.end()-from > maxPiece
 	if mustSyncItself || tooLarge {

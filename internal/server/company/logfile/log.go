@@ -164,6 +164,7 @@ func (f *logFile) flush(sync bool) error {
 		return f.failed
 	}
 	if f.end() > f.written {
+		// Write with direct I/O if possible, and otherwise through the page cache.
 		if !f.cached {
 			f.failed = f.flushDirect(sync)
 		}
@@ -180,12 +181,13 @@ func (f *logFile) flush(sync bool) error {
 		f.keepTail()
 	}
 
+	// A direct write with sync is durable by itself. Any other change needs a sync of the file.
 	if sync && f.unsynced {
 		f.failed = f.disk.Datasync()
 		f.unsynced = f.failed != nil
 	}
 	if sync && f.failed == nil {
-		f.syncRequested = false
+		f.syncRequested = false // this also completes a Sync that waits for a Commit
 	}
 	return f.failed
 }
@@ -257,7 +259,8 @@ func (f *logFile) switchToCached() error {
 	return err
 }
 
-// keepTail drops the flushed data from the buffer, except for the last partial sector, which the next flush writes again.
+// keepTail records that the buffer has been written, and drops its data, except for the last partial sector, which the next flush
+// writes again.
 func (f *logFile) keepTail() {
 	f.written = f.end()
 	from := len(f.buffer) - len(f.buffer)%sector
@@ -294,7 +297,8 @@ func (f *logFile) syncForRead() (end int64, limited bool, err error) {
 	return f.end(), true, err
 }
 
-// makePlain turns the log into an ordinary file, before an operation that logs do not support.
+// makePlain turns the log into an ordinary file, before an operation that logs do not support: a read, a write at an offset, or a
+// seek.
 func (f *logFile) makePlain() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

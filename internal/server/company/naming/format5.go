@@ -11,7 +11,8 @@ import (
 // reused as soon as the free is applied, so the leader removes the names first, and restores them if the free is refused. This is
 // not atomic: a leader that dies in between leaves an allocation without its name.
 //
-// possible is the prediction of freedNames that m will succeed.
+// names are the directory's entries for the allocations that m frees, and possible is the prediction of freedNames that m will
+// succeed. next executes m.
 func (s *Server) freeUntagged(
 	names []message.Name,
 	possible bool,
@@ -19,7 +20,8 @@ func (s *Server) freeUntagged(
 	reply service.Reply,
 	next service.Handler,
 ) {
-	// replyAfter changes the names on a best-effort basis, because the answer stands either way.
+	// replyAfter removes or restores names in the background, and then sends the reply a. It ignores failures, because the answer
+	// stands either way.
 	replyAfter := func(a *message.Message, names []message.Name, remove bool) {
 		if len(names) == 0 {
 			reply(a)
@@ -48,6 +50,7 @@ func (s *Server) freeUntagged(
 		})
 
 	default:
+		// Remove the names, free the allocations, and put the names back if the free is refused.
 		s.beforeLogging(m, reply, func(ctx context.Context) {
 			removed, err := s.setNames(ctx, names, removeNames)
 			if err != nil {
@@ -93,8 +96,9 @@ func stillAllocated(a *message.Message) bool {
 		return false
 	case message.NotLeader, message.Busy, message.Leased, message.InUse:
 		return true
-	case message.Retry: // with data, the change is applied and waits for acknowledgements
+	// Without an index, the outcome is unknown. With data, the free is applied, and only waits for acknowledgments.
+	case message.Retry:
 		return a.Index != 0 && len(a.Data) == 0
 	}
-	return a.Index != 0 // the log has refused it
+	return a.Index != 0 // only a reply from the log has an index, and the log has refused the request
 }

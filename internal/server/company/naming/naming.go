@@ -17,7 +17,8 @@ type Cluster interface {
 }
 
 // Complete asks the directory for the name of a pending tag, and confirms or rejects the tag accordingly. The caller has seen it
-// pending in the given generation of its company. The epoch is that of the directory if its list of names has changed, and otherwise 0.
+// pending in the given generation of its company. adopting says that the tag is for an entry from format 5, which the directory
+// already has. If the directory's list of names has changed, Complete returns the directory's new epoch, and otherwise 0.
 func Complete(
 	ctx context.Context,
 	c Cluster,
@@ -35,6 +36,7 @@ func Complete(
 		return 0, err
 	}
 
+	// Pass the directory's decision to the company, in the status and the text of a TAG. decision.Value is the epoch.
 	m := message.New(message.TAG)
 	m.Address = n.Address
 	m.Status = decision.Status
@@ -64,7 +66,7 @@ func claim(
 	generation uint64,
 ) (*message.Message, error) {
 	for {
-		a, err := c.Forward(ctx, 0, entryMessage(step, n, generation))
+		a, err := c.Forward(ctx, 0, entryMessage(step, n, generation)) // company 0 is the directory
 		if err != nil {
 			return nil, err
 		}
@@ -78,6 +80,7 @@ func claim(
 			return a, err
 		}
 
+		// Only the holder's company knows whether its tag has ended.
 		if home := homeOf(holders[0]); holders[0].Tag != 0 && d.Company(home) == nil {
 			return nil, message.Errorf(message.Stale, "cannot check whether the name %s is in use: company %s is not in this node's copy of the directory yet; try again", n.Name, home)
 		}
@@ -101,7 +104,7 @@ func Set(
 	retry := slices.ContainsFunc(d.Names, func(e message.Name) bool {
 		return e.Name == n.Name && e.Address == n.Address
 	})
-	olderClient := request.Size != message.KnowsIndex
+	olderClient := request.Size != message.KnowsIndex // a newer client says in Size that it knows the whole index
 	listFull := d.MoreNames || len(d.Names) >= message.MaxListedNames
 	if olderClient && !retry && listFull {
 		return request.Answer(message.OutOfMemory, fmt.Sprintf("cannot create a name: the cluster has at least %d names, which is the limit for this older client; use a current version of dmalloc", message.MaxListedNames)), nil
@@ -119,7 +122,7 @@ func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.
 		return nil, err
 	}
 	entries, err := message.ParseNames(selected.Data)
-	if err != nil || len(entries) == 0 {
+	if err != nil || len(entries) == 0 { // no entry was selected, and the reply says why
 		return selected, err
 	}
 
@@ -130,13 +133,15 @@ func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.
 	message.Set(m, message.NameStep{Step: message.TagEnd, Tag: n.Tag, Generation: generation})
 	a, err := c.Forward(ctx, homeOf(n), m)
 
+	// Purge the entry at once, because older clients ignore tags. After a failure, Sync purges it later.
 	if err == nil && a.Status == message.Done {
-		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // older clients ignore tags; after a failure, Sync purges it
+		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // NAMING2
 	}
 	return a, err
 }
 
-// numberedAs returns a message with the client ID and sequence number of a request.
+// numberedAs returns a message for the given step, with the client ID and sequence number of a request. A company then recognizes
+// a retry of that step as it would a retry of the request.
 func numberedAs(request *message.Message, op message.Op, step uint64) *message.Message {
 	m := message.New(op)
 	m.Value = step
@@ -151,7 +156,7 @@ func numberedAs(request *message.Message, op message.Op, step uint64) *message.M
 
 // Purge removes those of the entries whose tags have ended (NAMING2), and returns how many they were.
 func Purge(ctx context.Context, c Cluster, d *message.Directory, entries []message.Name) (int, error) {
-	ended, unknown := c.EndedNames(ctx, d, entries)
+	ended, unknown := c.EndedNames(ctx, d, entries) // unknown is an error if some tags could not be checked
 	for i, n := range ended {
 		purge := entryMessage(message.NamePurge, n, d.Company(homeOf(n)).Generation)
 		if err := send(ctx, c, 0, purge); err != nil {
@@ -183,7 +188,7 @@ func Load(ctx context.Context, c Cluster, report message.NameReport, generation 
 		return a.Err()
 	}
 
-	duplicates, err := message.ParseNames(a.Data)
+	duplicates, err := message.ParseNames(a.Data) // the names that other allocations have
 	for _, n := range duplicates {
 		m := message.New(message.TAG)
 		m.Address = n.Address
@@ -205,7 +210,8 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 		return err
 	}
 
-	// The company may have had the tag before, if an older client took the snapshot that was restored. Then the entry still lacks it.
+	// Give the entry the tag. The company may have had the tag before, if an older client took the snapshot that was restored,
+	// and then the entry still lacks it. If the company has refused the tag for good, purge the entry instead.
 	step := uint64(message.NamePurge)
 	if a.Status == message.Done {
 		step = message.NameAdopt

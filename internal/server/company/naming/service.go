@@ -33,7 +33,8 @@ type Server struct {
 
 	tasks    [2]atomic.Int32 // running tasks: for the directory, and for all other companies
 	sweeping sync.Map        // the set of companies that are being swept
-	// listedAt is the newest epoch at which the directory listed a name for this node. An older cached directory lacks that name.
+	// listedAt is the newest epoch at which the directory has added a name at this node's request. An older cached directory
+	// lacks that name.
 	listedAt atomic.Uint64
 }
 
@@ -62,6 +63,7 @@ func (s *Server) readTags(m *message.Message, reply service.Reply) {
 		return
 	}
 	s.host.Submit(m, func(a *message.Message) {
+		// Remove what describes the allocation.
 		a.Size = 0
 		a.Txn = message.Txn{}
 		reply(a)
@@ -71,7 +73,7 @@ func (s *Server) readTags(m *message.Message, reply service.Reply) {
 // spawn runs f in the background. It returns false if the node is stopping or already runs too many such tasks.
 func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) bool {
 	// Tasks of companies wait for tasks of the directory, so the two kinds must not compete for slots.
-	running := &s.tasks[min(company, 1)]
+	running := &s.tasks[min(company, 1)] // 0 for the directory, 1 for any other company
 	if running.Add(1) > maxTasks {
 		running.Add(-1)
 		return false
@@ -89,7 +91,8 @@ func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) b
 	return started
 }
 
-// beforeLogging is spawn for work that precedes a request's log entry.
+// beforeLogging runs f in the background, for work that must precede a request's log entry. f must see to the reply. If it cannot
+// be started, beforeLogging replies Busy.
 func (s *Server) beforeLogging(m *message.Message, reply service.Reply, f func(ctx context.Context)) {
 	if !s.spawn(m.Company, f) {
 		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is stopping or has too many pending name requests; nothing was changed; try again", s.host.ID())))
@@ -124,7 +127,7 @@ func (s *Server) raiseListedAt(epoch uint64) {
 	}
 }
 
-// handleTag handles TAG.
+// handleTag handles TAG, whose Value is the step. The steps that issue a pending tag must also complete it.
 func (s *Server) handleTag(m *message.Message, reply service.Reply) {
 	if m.Value == message.TagIssue || m.Value == message.TagAdopt {
 		s.submitWithName(m, reply, s.submit)
@@ -161,7 +164,7 @@ func (s *Server) submitWithName(m *message.Message, reply service.Reply, next se
 			n := message.Name{Name: string(m.Data), Address: a.Address, Tag: a.AllocReply().Tag}
 			adopting := m.Op == message.TAG && m.Value == message.TagAdopt
 			if err := s.complete(ctx, r, n, adopting); err != nil {
-				reply(a)
+				reply(a) // the client retries
 				return
 			}
 			next(m, reply) // fetches the stored answer, and waits for all owners if the request asks for that
@@ -171,12 +174,13 @@ func (s *Server) submitWithName(m *message.Message, reply service.Reply, next se
 		}
 	}
 
+	// Tags came with format 6. A client with a newer epoch may know of an upgrade that the cached directory lacks.
 	if d := s.host.Directory(); directory.HasTags(d) || m.Epoch <= d.Epoch {
 		next(m, complete)
 		return
 	}
-	s.beforeLogging(m, reply, func(ctx context.Context) { // the client may know of an upgrade
-		_, _ = s.freshDirectory(ctx) // in the old format, the client names the allocation afterwards
+	s.beforeLogging(m, reply, func(ctx context.Context) { // so fetch the directory first
+		_, _ = s.freshDirectory(ctx) // after a failure the old format applies, in which the client sets the name afterward
 		next(m, complete)
 	})
 }
@@ -263,7 +267,7 @@ func (s *Server) mayLackNames(d *message.Directory, m *message.Message) bool {
 // until Sweep has adopted them. A batch of frees waits for that.
 func (s *Server) AwaitAdoption(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
-		if m.Value != uint64(message.FREE) || s.leading(m.Company) == nil {
+		if m.Value != uint64(message.FREE) || s.leading(m.Company) == nil { // the Value of a BATCH is the kind of its elements
 			next(m, reply)
 			return
 		}
@@ -281,7 +285,7 @@ func (s *Server) AwaitAdoption(next service.Handler) service.Handler {
 			admit(d)
 			return
 		}
-		s.beforeLogging(m, reply, func(ctx context.Context) { // the client knows of an upgrade
+		s.beforeLogging(m, reply, func(ctx context.Context) { // format 5 has no BATCH, so the client knows of an upgrade
 			d, _ := s.freshDirectory(ctx)
 			admit(d)
 		})
@@ -317,7 +321,7 @@ func mayFreeNames(d *message.Directory, m *message.Message) bool {
 	case message.CHANGE, message.PREPARE:
 		return len(message.FreedBy(m.Data)) > 0
 	}
-	return true
+	return true // the other steps of a transaction do not list what they free
 }
 
 // freeWithNames passes a request that may free named allocations to next. The log entry that frees an allocation also ends the tags
@@ -336,7 +340,7 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 	// Purging the listed entries before the reply keeps cached directories, and clients that do not know tags, up to date. Sweep
 	// purges the others, and these after a failure.
 	purge := func(a *message.Message) {
-		if a.Status != message.Done || m.Op == message.PREPARE {
+		if a.Status != message.Done || m.Op == message.PREPARE { // a PREPARE frees nothing yet
 			reply(a)
 			return
 		}
@@ -354,6 +358,7 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 		return
 	}
 
+	// Some entries are from format 5, so adopt them first.
 	s.beforeLogging(m, reply, func(ctx context.Context) {
 		for _, e := range names {
 			if e.Tag != 0 {

@@ -21,7 +21,7 @@ func (s *Server) Sweep(r *owner.Replica) {
 	if !directory.HasTags(d) {
 		return
 	}
-	if c := d.Company(r.ID); c != nil && c.Unindexed {
+	if c := d.Company(r.ID); c != nil && c.Unindexed { // restored or recovered, and the directory lacks its names
 		s.sweep(r, func(context.Context) { s.load(r) })
 		return
 	}
@@ -46,10 +46,10 @@ func (s *Server) Sweep(r *owner.Replica) {
 		s.completePending(ctx, r, pending)
 
 		for _, e := range untagged {
-			_ = Adopt(ctx, s.host.Heap(), d, e)
+			_ = Adopt(ctx, s.host.Heap(), d, e) // the next sweep repeats a failure
 		}
 		if len(untagged) > 0 {
-			_, _ = s.freshDirectory(ctx)
+			_, _ = s.freshDirectory(ctx) // so that the next sweep sees the tags
 		}
 	})
 }
@@ -100,6 +100,7 @@ func (s *Server) sweep(r *owner.Replica, f func(context.Context)) {
 
 // load sends all names of a company to the directory. Each batch has its own timeout. After a failure, the next sweep starts again.
 func (s *Server) load(r *owner.Replica) {
+	// step runs one step with its own timeout, and reports whether it succeeded while this node leads.
 	step := func(f func(context.Context) error) bool {
 		ctx, cancel := wait.Within(s.host.Context(), loadTimeout)
 		defer cancel()
@@ -111,12 +112,13 @@ func (s *Server) load(r *owner.Replica) {
 		return
 	}
 
-	for _, n := range inheritedTags(r) { // NAMING4
+	for _, n := range inheritedTags(r) { // reject the tags that were pending before a recovery (NAMING4)
 		if !step(func(ctx context.Context) error { return Discard(ctx, s.host.Heap(), n, r.Generation) }) {
 			return
 		}
 	}
 
+	// Send the names in batches, by address. An empty batch tells the directory that the list is complete.
 	from := r.ID.Base()
 	report := message.NameReport{Company: r.ID}
 	for !report.Complete {
@@ -130,6 +132,7 @@ func (s *Server) load(r *owner.Replica) {
 		}
 	}
 
+	// Update the cached directory, so that the next sweep does not load the names again.
 	step(func(ctx context.Context) error {
 		_, err := s.freshDirectory(ctx)
 		return err

@@ -27,7 +27,7 @@ import (
 
 const (
 	ackWaitTimeout      = 400 * time.Millisecond // how long a request waits before its client is told which nodes lag
-	ackCheckInterval    = 50 * time.Millisecond
+	ackCheckInterval    = 50 * time.Millisecond  // how often ackTracker.check runs while changes are pending
 	queryResendInterval = time.Second            // after this, an unanswered query is sent again
 	queryRetryDelay     = 200 * time.Millisecond // pause after a query that failed or showed no progress
 	ackRetention        = 10 * time.Second       // how long a timed-out change is kept for its client's retry
@@ -72,12 +72,13 @@ type ackTracker struct {
 	peers          []*peer                   // nil until the membership is known
 	configVersion  uint64                    // machine.configVersion when peers was last refreshed
 	lastQueryID    uint64                    // IDs start at 1
-	checkScheduled bool
+	checkScheduled bool                      // a timer will call check
 	closed         bool
 }
 
 // needsAllAcks reports whether every owner must apply the request m before its result x is acknowledged. That is so only if the
-// request has changed a heap company, and `--acks all` applies to it. A WRITE or an OUTCOME can opt out with AcksMajority.
+// request has changed a heap company, and `--acks all` applies to it. The result says so in x.Acks, or leaves it to the cluster's
+// setting. A WRITE or an OUTCOME (the decision of a transaction) can also opt out with AcksMajority.
 func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 	isDirectory := r.ID == 0
 	if x.Code != message.Done || isDirectory || !x.Acks.All(r.host.cfg.Settings.Acks) {
@@ -91,7 +92,7 @@ func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 	case message.WRITE:
 		return m.Acks() != message.AcksMajority
 	case message.BATCH:
-		return len(x.Blocks) > 0
+		return len(x.Blocks) > 0 // Blocks lists the elements that were applied
 	case message.CAS:
 		return x.View().WordReply().Changed
 	case message.OUTCOME:
@@ -145,7 +146,8 @@ func (a *ackTracker) firstAfter(index uint64) int {
 	return at
 }
 
-// rejoin attaches a retried request to its pending change, and reports whether it did.
+// rejoin attaches a retried request to its pending change, and reports whether it did. Replica.Do calls it for every request. It
+// finds only the changes that have timed out before, which takeOverdue has put into a.retryable.
 func (a *ackTracker) rejoin(m *message.Message, reply func(*message.Message)) bool {
 	if a.numRetryable.Load() == 0 {
 		return false
@@ -157,7 +159,7 @@ func (a *ackTracker) rejoin(m *message.Message, reply func(*message.Message)) bo
 	if ack == nil || len(ack.replies) >= maxDuplicates {
 		return false
 	}
-	if len(ack.replies) == 0 {
+	if len(ack.replies) == 0 { // nobody was waiting, so the deadline was that for dropping the change
 		ack.deadline = time.Now().Add(ackWaitTimeout)
 	}
 	ack.replies = append(ack.replies, reply)
@@ -172,10 +174,11 @@ func (a *ackTracker) refreshPeers(force bool) {
 		return
 	}
 	voters := a.r.host.voters(a.r.shard())
-	if voters == nil {
+	if voters == nil { // unknown for now; a later call tries again
 		return
 	}
 
+	// Keep the peers that are already known, with their progress, and add the new ones.
 	next := make([]*peer, 0, len(voters))
 	for replica, address := range voters {
 		if replica == a.r.Replica {
@@ -209,7 +212,7 @@ func (h *Host) voters(shard uint64) map[uint64]string {
 
 // minApplied returns the highest index that all peers have applied. a.mu is held.
 func (a *ackTracker) minApplied() uint64 {
-	if a.peers == nil {
+	if a.peers == nil { // the membership is unknown, so nothing may be acknowledged
 		return 0
 	}
 	applied := uint64(math.MaxUint64)
@@ -251,11 +254,11 @@ func (a *ackTracker) dueQueries(now time.Time) (all []appliedQuery) {
 			continue
 		}
 		at := a.firstAfter(p.applied)
-		if at == len(a.waiting) {
+		if at == len(a.waiting) { // the peer has every pending change
 			continue
 		}
 
-		if p.cancel != nil {
+		if p.cancel != nil { // the previous query has had no reply for queryResendInterval
 			p.cancel()
 		}
 		a.lastQueryID++
@@ -297,7 +300,7 @@ func (a *ackTracker) handleReply(q appliedQuery, m *message.Message, err error) 
 
 	a.mu.Lock()
 	progress := err == nil && m.Status == message.Done && m.Index > p.applied
-	if p.queryID == q.id {
+	if p.queryID == q.id { // otherwise a newer query has replaced q, and stays pending
 		p.clearQuery(now)
 		if !progress {
 			p.nextQuery = now.Add(queryRetryDelay)
@@ -367,6 +370,7 @@ func (a *ackTracker) check() {
 // takeOverdue returns the changes whose callers have waited until their deadline. It keeps each for its client's retry if it can,
 // and drops the changes whose clients have not retried in time. a.mu is held.
 func (a *ackTracker) takeOverdue(now time.Time) (overdue []overdueAck) {
+	// The callback returns true to remove a change. One without callers has timed out before, and its client has not retried.
 	a.waiting = slices.DeleteFunc(a.waiting, func(ack *pendingAck) bool {
 		if now.Before(ack.deadline) {
 			return false
@@ -445,7 +449,7 @@ func (a *ackTracker) close() {
 	a.abortAll()
 }
 
-// retryReply returns a reply that tells the client to send the request again.
+// retryReply returns a copy of the delayed reply, without its results, that tells the client to send the request again.
 func (ack *pendingAck) retryReply(text string) *message.Message {
 	m := *ack.answer
 	m.Status = message.Retry

@@ -8,8 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// applyWaiters holds the APPLIED queries that wait for this replica to apply an entry. It is the follower's side of acks.go and
-// handover.go. Each node has at most one pending query, and a newer one replaces it.
+// applyWaiters holds the APPLIED queries that wait for this replica to apply an entry. With such a query, a leader asks a
+// follower to reply once it has reached an index. A leader sends them for `--acks all` (acks.go), and before it transfers its
+// leadership (handover.go). Each node has at most one pending query, and a newer one replaces it.
 type applyWaiters struct {
 	minIndex atomic.Uint64 // the lowest Raft index that a query waits for; 0 if there is none
 
@@ -33,7 +34,7 @@ func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	if m.Text != "" { // the query comes from HandOver, and names the cause of the transfer
-		r.observed.ExpectTransfer(m.Text)
+		r.observed.ExpectTransfer(m.Text) // so that the election history can show that cause
 	}
 
 	c := r.machine
@@ -90,7 +91,7 @@ func (c *machine) replyApplied(q applyWaiter) {
 	q.reply(a)
 }
 
-// notifyApplied replies to the queries whose entries have been applied.
+// notifyApplied replies to the queries whose entries have been applied. The machine calls it whenever its applied index advances.
 func (c *machine) notifyApplied() {
 	x := &c.applyWaiters
 	applied := c.applied.Load()

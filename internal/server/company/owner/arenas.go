@@ -23,10 +23,12 @@ const maxStepPause = 50 * time.Millisecond
 // CompactValues begins a pass of compaction in the background, if one is due. The leader calls it periodically.
 func (r *Replica) CompactValues() {
 	if r.valuesNeedCompaction() {
-		wait.Signal(r.fragmented)
+		wait.Signal(r.fragmented) // wakes compactValuesLoop
 	}
 }
 
+// valuesNeedCompaction reports whether this replica leads, its values have too many gaps, and the cluster's data format allows
+// COMPACT requests.
 func (r *Replica) valuesNeedCompaction() (due bool) {
 	r.viewAsLeader(func(c *company.Company) { due = c.NeedsCompaction() })
 	return due && r.host.cfg.Format() >= message.CompactionFormat
@@ -56,6 +58,7 @@ func (r *Replica) compactValuesLoop() {
 		}
 
 		var waited time.Duration // the part of the pass that was not spent planning
+		// Compaction plans each step when the loop asks for it, and stops if this replica no longer leads.
 		for m := range company.Compaction(r.viewAsLeader) {
 			sent := time.Now()
 			m.Company = r.ID

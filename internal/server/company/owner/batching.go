@@ -18,7 +18,7 @@ const (
 	minDistance      = 5 * time.Millisecond        // a majority with at least this round-trip time counts as far away
 	freeEntries      = 16                          // entries that may be in flight before further ones are spaced out
 	spacedEntries    = 64                          // spaced entries that may start in one round trip
-	nearFor          = 2 * time.Second             // see batchPolicy.near
+	nearFor          = 2 * time.Second             // how long one quick entry prevents pipelining: see batchPolicy.near
 	minSpacing       = time.Millisecond            // the shortest time between two spaced entries
 	maxPipelineBytes = 8 << 20                     // with this many bytes in flight, the pipeline is not extended
 	maxEntries       = freeEntries + spacedEntries // the limit for entries in flight
@@ -57,8 +57,9 @@ type batchPolicy struct {
 // manyClients reports whether there are enough clients to make a delay worthwhile.
 func (p *batchPolicy) manyClients() bool { return p.clients > maxFewClients }
 
-// due reports whether a worker should take the queued requests. waiting and bytes are their number and size. delayElapsed means
-// that nothing has been in flight for the time that delay returns.
+// due reports whether a worker should take the queued requests, by the table above. waiting and bytes are their number and size,
+// and inFlight is the number of requests in the entries in flight. delayElapsed means that nothing has been in flight for the
+// time that delay returns.
 func (p *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool {
 	switch {
 	case waiting == 0:
@@ -67,7 +68,7 @@ func (p *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool 
 		return waiting >= inFlight
 	}
 
-	mostClientsWait := 4*waiting >= 3*p.clients
+	mostClientsWait := 4*waiting >= 3*p.clients // at least three quarters
 	waitedEnough := inFlight == 0 && delayElapsed
 	return mostClientsWait || waitedEnough
 }
@@ -84,7 +85,7 @@ func (p *batchPolicy) spacing(roundTrip time.Duration, entries int) (_ time.Dura
 	return max(roundTrip/spacedEntries, minSpacing), pipelined
 }
 
-// noteEnqueue updates the estimate after a request was queued.
+// noteEnqueue updates the estimated number of clients after a request was queued.
 func (p *batchPolicy) noteEnqueue(waiting, inFlight int) {
 	p.clients = max(p.clients, waiting+inFlight)
 }
@@ -97,7 +98,7 @@ func (p *batchPolicy) noteTake(waiting, inFlight int) {
 
 // noteLatency records how long an entry took.
 func (p *batchPolicy) noteLatency(took time.Duration) {
-	if p.latency == 0 {
+	if p.latency == 0 { // the first measurement starts the average
 		p.latency = took
 	}
 	p.latency += (took - p.latency) / 8

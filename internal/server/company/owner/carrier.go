@@ -20,6 +20,9 @@ import (
 // This file replaces Dragonboat's network transport, so that Raft's traffic uses the node's own connections. Outgoing messages
 // pass through connection to a Sender, and incoming ones through Inbox to Dragonboat. On both paths, other parts of this package
 // inspect the messages and drop some of them, which Raft treats as message loss.
+//
+// The code reaches the Host through the tick scheduler, as scheduler.h. The calls of its tracer only record events for users who
+// watch Raft.
 
 // Sender sends Raft's traffic to other nodes. Package transport implements it. It may drop a batch that it cannot deliver,
 // because Raft retransmits. It must return an error for a snapshot chunk that it cannot deliver.
@@ -36,7 +39,8 @@ type Inbox struct {
 	Refused   atomic.Uint64 // batches and chunks that were dropped as malformed or misdirected
 }
 
-// acquire returns the transport to deliver to, or nil if none is open. The caller must call gate.RUnlock on a non-nil result.
+// acquire returns the transport to deliver to, or nil if none is open. It locks the transport's gate for reading, which keeps the
+// transport open. The caller must call gate.RUnlock on a non-nil result.
 func (in *Inbox) acquire() *raftTransport {
 	t := in.transport.Load()
 	if t == nil || !t.enter() {
@@ -71,19 +75,21 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	}
 
 	h := t.scheduler.h
-	if h.diverged(batch.Requests) {
+	if h.diverged(batch.Requests) { // the leader's log contradicts ours, so the node is exiting (OWNER19)
 		return
 	}
 	t.observe(trace.Received, from, batch.Requests)
-	h.detectNewLeaders(batch.Requests)
+	h.detectNewLeaders(batch.Requests) // a deposed leader on this node steps down before Raft sees the messages (OWNER18)
 
-	// Under the fault `raft hold`, arriving messages are counted. That needs a copy, because the filters below modify the batch.
+	// Under the fault `raft hold`, noteArrivals counts the messages at the end, so that a step can wait for one to arrive. That
+	// needs a copy, because the filters below modify the batch.
 	var arrived []pb.Message
 	if h.held.Load() != nil {
 		arrived = withoutIdleHeartbeats(slices.Clone(batch.Requests))
 	}
 
 	batch.Requests = filterMessages(batch.Requests, h.admit)
+	// The tick scheduler wakes idle replicas, and consumes the idle heartbeats, which Raft does not know.
 	batch.Requests = t.scheduler.filterIncoming(nodeAddr{from, incarnation}, batch.Requests)
 	if len(batch.Requests) > 0 {
 		t.messages(*batch)
@@ -94,22 +100,23 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 // admit lets the receiving replica inspect an incoming message, and reports whether Raft gets that message.
 func (h *Host) admit(m *pb.Message) bool {
 	r := h.findReplica(m.ShardID, m.To)
-	if r == nil {
+	if r == nil { // no such replica runs here; Dragonboat deals with the message
 		return true
 	}
-	if r.aged.Load() { // only after the user has run `raft timeout` during a hold
+	if r.aged.Load() { // the user has run `raft timeout` during a hold, so Raft must not ignore vote requests
 		r.admitAged(m)
 	}
 
 	switch {
 	case m.Type == pb.Quiesce && r.Held(): // a held replica ignores idle heartbeats
 		return false
-	case confirmsRead(m):
+	case confirmsRead(m): // a follower's reply to the heartbeat of a ReadIndex, which also offers a lease
 		offeredLeaseMS := m.LogTerm // OWNER20
 		r.offers.add(offeredLeaseMS)
 	case m.Type == pb.Propose: // only membership changes are forwarded, and they end the lease (OWNER22)
 		r.memberChanges.Add(1)
 	case m.Type == pb.Replicate:
+		// Flow control: Admit strips the entries if this follower is catching up and has too many left to apply.
 		r.machine.backlog.Admit(m, r.machine.applied.Load())
 	case m.Type == pb.ReplicateResp && r.Leads():
 		// A rejection says where the follower's log ends. If that is far behind, Raft must not learn it until the log has been
@@ -118,7 +125,7 @@ func (h *Host) admit(m *pb.Message) bool {
 		if m.Reject && !r.compactForFollower(followerLastIndex) {
 			return false
 		}
-		r.machine.lagging.Responded(m, r.machine.applied.Load())
+		r.machine.lagging.Responded(m, r.machine.applied.Load()) // tracks which entries the follower still needs
 	}
 	return true
 }
@@ -151,8 +158,8 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 
 // observe sees every Raft message that Dragonboat sends to a peer, or is about to receive from one. It must not block.
 func (t *raftTransport) observe(way trace.Way, peer message.NodeID, batch []pb.Message) {
-	t.votes.trace(batch)
-	t.scheduler.h.record(batch, way == trace.Sent)
+	t.votes.trace(batch)                           // for Config.OnVote
+	t.scheduler.h.record(batch, way == trace.Sent) // for the election history and for Inspect
 	t.scheduler.h.tracer.Messages(way, peer, batch)
 }
 
@@ -185,6 +192,7 @@ type transportFactory struct{ h *Host }
 
 func (f *transportFactory) Create(
 	nh config.NodeHostConfig,
+	// Dragonboat passes the two functions through which it receives messages and chunks.
 	messages raftio.MessageHandler,
 	chunks raftio.ChunkHandler,
 ) raftio.ITransport {
@@ -294,6 +302,7 @@ func isLocal(t pb.MessageType) bool {
 
 func (t *raftTransport) Name() string { return "dmalloc" }
 
+// Start makes the transport available to the tick scheduler and the Inbox, which both deliver messages through it.
 func (t *raftTransport) Start() error {
 	t.scheduler.transport.Store(t)
 	t.owner.Inbox.transport.Store(t)
@@ -329,7 +338,7 @@ func (t *raftTransport) connect(ctx context.Context, address string) (*connectio
 type connection struct {
 	ctx      context.Context
 	t        *raftTransport
-	lastSent sentIndexes // used only by the goroutine that sends batches
+	lastSent sentIndexes // for the traffic counters; used only by the goroutine that sends batches
 	to       nodeAddr
 }
 
@@ -338,9 +347,11 @@ func (c *connection) Close() {}
 // SendMessageBatch silently drops a batch that cannot be sent. After an error, Dragonboat would back off from the peer for longer
 // than the Sender needs to reconnect.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
+	// A held replica's messages are already in the queue of its hold, so these copies are discarded.
 	b.Requests = c.t.scheduler.h.withoutHeld(b.Requests)
 	c.t.scheduler.observeOutgoing(c.to, b.Requests)
 	b.Requests = filterMessages(b.Requests, c.allow)
+	// Messages that only announce a commit index may wait for the next entry (notices.go).
 	b.Requests = c.t.scheduler.h.deferNotices(c.to, b.Requests)
 	if len(b.Requests) == 0 {
 		return nil
@@ -361,7 +372,7 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	return nil
 }
 
-// allow reports whether the lease guard lets a message pass.
+// allow reports whether the lease guard lets a message pass. The guard withholds, above all, votes that would break a promise.
 func (c *connection) allow(m *pb.Message) bool {
 	ok := c.t.guard.allow(m)
 	if !ok {
@@ -370,6 +381,7 @@ func (c *connection) allow(m *pb.Message) bool {
 	return ok
 }
 
+// SendChunk sends one chunk of a snapshot. Under the fault `raft hold`, it first waits until the user delivers the snapshot.
 func (c *connection) SendChunk(chunk pb.Chunk) error {
 	payload, err := chunk.Marshal()
 	if err != nil {
@@ -380,6 +392,8 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 		if err := r.awaitSnapshotStep(c.ctx, chunk.ReplicaID); err != nil {
 			return err
 		}
+		// Tell the compaction of the log that a follower is receiving a snapshot, and will need the entries after it
+		// (compact.go).
 		r.machine.lagging.sent.Store(true)
 		r.machine.lagging.Sending(&chunk)
 	}

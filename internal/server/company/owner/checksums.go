@@ -121,6 +121,7 @@ func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Dura
 		defer c.mu.Unlock()
 		return stateAt{c.state.Index(), c.state.Snapshot()}
 	}
+	// From now on, checksums.applied looks at each entry, and sends the state to w.result when the index is reached.
 	c.checksums.want.Store(w)
 	c.mu.Unlock()
 
@@ -133,6 +134,7 @@ func (c *machine) stateAfter(ctx context.Context, from uint64, timeout time.Dura
 	case <-ctx.Done():
 	}
 
+	// Withdraw the request, and use the current state instead.
 	if !c.checksums.want.CompareAndSwap(w, nil) {
 		return <-w.result // the entry has just been applied
 	}

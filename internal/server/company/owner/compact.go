@@ -68,17 +68,20 @@ func (c *machine) slack() uint64 { return max(minSlackBytes, c.state.Bytes()/sla
 // entriesToKeep returns how many entries a snapshot leaves in the log for lagging followers. It keeps at most half of those since
 // the previous snapshot, so that the older log file can be deleted. An idle replica with a small state keeps none: its followers
 // have had time to catch up, and a snapshot is cheap to send to one that was down.
+//
+// Here and below, c.log has the statistics of the log since the last snapshot (retention.go).
 func (c *machine) entriesToKeep() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	idle := time.Since(c.log.applied) >= c.snapshotGap
-	if idle && c.log.size(c.state.Bytes()) < tanFileSize {
+	idle := time.Since(c.log.applied) >= c.snapshotGap     // c.log.applied is the time of the last entry
+	if idle && c.log.size(c.state.Bytes()) < tanFileSize { // the expected size of a snapshot is below that of one log file
 		return 0
 	}
 	return min(c.recent.countWithin(c.slack()), (c.log.entries+1)/2)
 }
 
-// requestSnapshot requests a snapshot unless one is pending. It does not block.
+// requestSnapshot asks snapshotLoop for a snapshot, unless one is pending. It does not block. Host.snapshot clears
+// snapshotPending when it has finished.
 func (c *machine) requestSnapshot() {
 	if c.snapshotPending.CompareAndSwap(false, true) {
 		c.enqueueSnapshot()
@@ -96,7 +99,7 @@ func (r *Replica) CompactForJoin() bool {
 	}
 
 	c.mu.RLock()
-	short := c.log.cost() <= c.slack()
+	short := c.log.cost() <= c.slack() // the cost is the log's size plus a charge for each entry
 	c.mu.RUnlock()
 	if short {
 		return true
@@ -112,11 +115,11 @@ func (r *Replica) CompactForJoin() bool {
 
 // lagging is what a leader knows about followers that are far behind.
 type lagging struct {
-	catchup.Followers
-	round     atomic.Pointer[catchUpRound] // see CatchUpTarget
-	postponed atomic.Pointer[time.Time]    // when a snapshot was last postponed because these followers need the log
-	waiting   atomic.Uint64                // followers whose logs end before this index wait for the pending snapshot
-	sent      atomic.Bool                  // a snapshot has been sent since the last one began
+	catchup.Followers                              // how far each of them has come
+	round             atomic.Pointer[catchUpRound] // the index that a joining replica must reach: see CatchUpTarget
+	postponed         atomic.Pointer[time.Time]    // when a snapshot was last postponed because these followers need the log
+	waiting           atomic.Uint64                // followers whose logs end before this index wait for the pending snapshot
+	sent              atomic.Bool                  // a snapshot has been sent since the last one began
 }
 
 // compactForFollower is like CompactForJoin, for a returning follower whose log ends at index last. It reports whether Raft may
@@ -127,7 +130,7 @@ type lagging struct {
 // each transfer of a snapshot could be followed by another.
 func (r *Replica) compactForFollower(last uint64) bool {
 	c := r.machine
-	if c.snapshotPending.Load() {
+	if c.snapshotPending.Load() { // only the followers for which it was requested have to wait
 		return last >= c.lagging.waiting.Load()
 	}
 
@@ -135,12 +138,13 @@ func (r *Replica) compactForFollower(last uint64) bool {
 	c.mu.RLock()
 	missedEntries := min(applied-min(applied, last), c.log.entries) // the inner min prevents an underflow
 	averageSize := c.log.bytes / max(1, c.log.entries)
-	far := missedEntries*averageSize > max(busyLog, c.slack())
+	far := missedEntries*averageSize > max(busyLog, c.slack()) // the follower lacks too much of the log
 	c.mu.RUnlock()
 
 	if !far || c.lagging.sent.Load() || r.CompactForJoin() {
 		return true
 	}
+	// CompactForJoin has requested a snapshot. Later calls return false for this follower until Host.snapshot resets waiting.
 	c.lagging.waiting.Store(last + 1)
 	return false
 }
@@ -168,13 +172,13 @@ func (h *Host) snapshot(r *Replica) {
 	ctx, cancel := wait.Within(h.ctx, timeout)
 	defer cancel()
 
-	// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
+	// Choose how many entries to keep: the usual few, or the lag of the slowest follower that is catching up if that is more.
 	kept := c.entriesToKeep()
 	applied := c.applied.Load()
 	lag, postpone := r.neededByFollowers(applied)
 	kept = max(kept, lag)
 	if postpone {
-		c.lagging.postponed.Store(new(time.Now()))
+		c.lagging.postponed.Store(new(time.Now())) // compactIfDue then makes no new request for a moment
 	} else {
 		cut := dragonboat.SnapshotOption{CompactionOverhead: kept}
 		// Followers need the entries from a fixed index on. CompactionOverhead would count back from the snapshot's index
@@ -183,9 +187,11 @@ func (h *Host) snapshot(r *Replica) {
 			cut = dragonboat.SnapshotOption{CompactionIndex: applied - kept}
 		}
 		c.lagging.sent.Store(false)
+		// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
 		r.snapshot(ctx, cut)
 	}
 
+	// Record the end of the request, whether or not a snapshot was taken.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kept == 0 && c.log.entries == 0 { // the log is empty, so its older file has been deleted
@@ -215,10 +221,11 @@ func (h *Host) initSnapshotTrigger(m *machine, id message.CompanyID) {
 		select {
 		case h.snapshotRequests <- id:
 		default:
-			m.snapshotPending.Store(false)
+			m.snapshotPending.Store(false) // the request is dropped, so allow another
 		}
 	}
 
+	// The thresholds are settings with which tests force more snapshots.
 	thresholds := &h.cfg.Settings.Thresholds
 	m.snapshotGap = h.snapshotGap
 	m.log.began = time.Now()
@@ -226,6 +233,7 @@ func (h *Host) initSnapshotTrigger(m *machine, id message.CompanyID) {
 	m.log.whenIdle = thresholds.RaftIdleMS > 0
 	m.reloadEntries = thresholds.ReloadEntries
 
+	// The timer starts out stopped. It is started whenever a snapshot would be due if no further entry came.
 	m.idleTimer = time.AfterFunc(m.snapshotGap, m.compactIfIdle)
 	m.idleTimer.Stop()
 }

@@ -39,9 +39,9 @@ func (r *Replica) stepDown(term uint64) {
 
 		// Compare and swap, so that a report that arrives at this moment is not overwritten.
 		if r.lead.CompareAndSwap(old, noLeader(old.term)) {
-			close(old.over)
+			close(old.over) // wakes everything that waits under the old leadership
 			r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
-			r.acks.abortAll()
+			r.acks.abortAll() // the replies that wait for `--acks all` become Retry
 			return
 		}
 	}

@@ -41,7 +41,7 @@ type diskGuard struct {
 	disk    faultfs.Disk     // injects faults; may be nil
 	journal *logfile.Journal // may be nil
 
-	meter    *catchup.Meter
+	meter    *catchup.Meter            // reports the progress of long work
 	counting atomic.Pointer[time.Time] // the time from which syncs count as progress, or nil: see countSyncs
 	syncs    atomic.Uint64             // the number of syncs that have counted
 
@@ -75,6 +75,7 @@ func (s *diskGuard) wrap() {
 		FillPattern: tanlog.FillPattern(),
 		Journal:     s.journal,
 	})
+	// faultfs calls gone to learn whether a missing file means that the node's directory has vanished.
 	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure, Gone: s.gone, Synced: s.synced})
 }
 
@@ -82,8 +83,9 @@ func (s *diskGuard) wrap() {
 // On a slow disk, that takes longer than a launcher or systemd waits without a sign of progress.
 func (s *diskGuard) countSyncs() (stop func()) {
 	began := new(time.Now())
+	// Host.Status also reads counting, as a sign that Dragonboat may be locked while it changes files.
 	s.counting.Store(began)
-	return func() { s.counting.CompareAndSwap(began, nil) }
+	return func() { s.counting.CompareAndSwap(began, nil) } // has no effect after a later countSyncs
 }
 
 // synced is called after each sync. It reports progress if countSyncs has been in effect for at least a second.
@@ -168,6 +170,7 @@ var remedies = []struct {
 }
 
 // explain returns the error that tells the user about a disk failure, with its remedy.
+// op and path are the operation that failed, and its file.
 func (s *diskGuard) explain(op, path string, cause error) error {
 	if rel, err := filepath.Rel(s.dir, path); err == nil {
 		path = rel
@@ -219,7 +222,7 @@ func (s *diskGuard) prepare(dir string) error {
 	if err == nil {
 		err = s.syncTree(dir)
 	}
-	if failure := s.failure(); failure != nil {
+	if failure := s.failure(); failure != nil { // it explains the cause and the remedy, so it takes precedence over err
 		return failure
 	}
 	return err
@@ -314,7 +317,7 @@ func syncEach[T any](all []T, f func(T) error) (err error) {
 func (s *diskGuard) syncEntry(path string) error {
 	info, err := s.fs.Stat(path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist): // nothing to sync
 	case err != nil:
 		return err
 	case info.IsDir():
@@ -378,7 +381,8 @@ func (s *diskGuard) syncAncestors() {
 	}
 }
 
-// open starts Dragonboat. This happens in the caller's goroutine, so disk failures and panics can be returned as errors.
+// open starts Dragonboat. This happens in the caller's goroutine, so disk failures and panics can be returned as errors. format
+// is the cluster's data format. If open succeeds, it arms the guard.
 func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -395,6 +399,7 @@ func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.
 		s.armed.Store(err == nil)
 	}()
 
+	// Dragonboat gets paths that do not depend on the node's directory or host name (paths.go).
 	cfg.Expert.FS, cfg.NodeHostDir, err = s.virtualize(format, cfg.DeploymentID)
 	if err != nil {
 		return nil, err
@@ -404,7 +409,7 @@ func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.
 
 // run calls f, which may use the disk. If the disk fails, run returns the failure even though f is blocked forever.
 func (s *diskGuard) run(f func() error) error {
-	if s.report == nil {
+	if s.report == nil { // failed calls do not block then
 		return f()
 	}
 	if err := s.failure(); err != nil {

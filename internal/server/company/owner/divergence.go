@@ -23,7 +23,8 @@ type lastCommitted struct {
 	raftTerm    uint64 // the replica's own term, which is at least the one in which the entry was committed
 }
 
-// note records the replica's term, and an entry if it is newer. Zeros change nothing.
+// note records the replica's own term, raftTerm. It also records the committed entry with the given index and term, if that is
+// newer. Zeros change nothing.
 func (c *lastCommitted) note(raftTerm, index, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -61,7 +62,8 @@ func (c *lastCommitted) conflictsWith(index, term uint64) bool {
 }
 
 // commitObserver is a layer of the log (see logFactory.wrap). It keeps each replica's lastCommitted up to date. Because it sees
-// every update, it also informs the replica's observedState and backlog and, under the fault `raft hold`, its message queue.
+// every update, it also serves three purposes that have nothing to do with divergence. It informs the replica's observedState
+// (for status reports), its backlog (flow control while it catches up) and, under the fault `raft hold`, its message queue.
 type commitObserver struct {
 	raftio.ILogDB
 	replica func(shard, replica uint64) *Replica
@@ -75,15 +77,17 @@ func (l commitObserver) ReadRaftState(shard, replica, after uint64) (raftio.Raft
 		// The error can be ignored: Dragonboat has just read the same record, and an empty result changes nothing below.
 		snapshot, _ := l.GetSnapshot(shard, replica)
 		r.observed.Saved(state.State)
-		r.machine.backlog.Start(after + state.EntryCount)
+		r.machine.backlog.Start(after + state.EntryCount) // the last index of the log
 		r.committed.note(state.State.Term, snapshot.Index, snapshot.Term)
 	}
 	return state, err
 }
 
+// SaveRaftState notes the newest committed entry of each update, and saves the updates.
 func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error {
 	for i := range updates {
 		u := &updates[i]
+		// The newest committed entry is the last of CommittedEntries, or else the last one that the update's snapshot covers.
 		index, term := u.Snapshot.Index, u.Snapshot.Term
 		if n := len(u.CommittedEntries); n > 0 {
 			last := &u.CommittedEntries[n-1]
@@ -100,6 +104,7 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 		return err
 	}
 
+	// A held replica queues the messages of an update once that is saved. For any other replica, capture does nothing.
 	for i := range updates {
 		if r := l.replica(updates[i].ShardID, updates[i].ReplicaID); r != nil {
 			r.capture(updates[i].Messages)

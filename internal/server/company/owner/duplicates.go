@@ -55,7 +55,7 @@ func (c *duplicates) join(m *message.Message, reply func(*message.Message)) func
 	case c.waiting == nil:
 		c.waiting = map[requestID][]func(*message.Message){}
 	}
-	c.waiting[key] = nil
+	c.waiting[key] = nil // marks the request as in flight, without duplicates so far
 	c.mu.Unlock()
 
 	return func(a *message.Message) {

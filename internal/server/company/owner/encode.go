@@ -41,6 +41,7 @@ func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte
 
 	buf := b.AppendHead(newEntryBuffer(size), len(batch))
 	for _, q := range batch {
+		// Clear the routing fields in a copy of the message, and keep only the flags that affect how it is applied.
 		m := *q.m
 		m.Source = message.NoNode
 		m.Target = message.NoNode
@@ -56,11 +57,11 @@ func encodeEntry(b *message.Batch, batch []request, versionFloor uint64) ([]byte
 			m.Term = b.Term
 		case message.CHANGE, message.PREPARE, message.BATCH, message.PAGEOUT:
 			// In the log, Epoch carries the version floor, so that new keys get higher versions than those of dropped tables.
-			// This node's floor is recent enough: it has admitted the table's keys (FENCE2), so it knows of every drop that
-			// preceded the creation of the table.
+			// This node's floor is recent enough. A node admits a request for a table's keys only if it knows the table
+			// (invariant FENCE2), so it knows of every drop that preceded the creation of the table.
 			m.Epoch = versionFloor
 		}
-		if isRetry := m.Attempt.Age != 0; isRetry { // add the time in the queue to its age
+		if isRetry := m.Attempt.Age != 0; isRetry { // a retry says how long ago it was first sent; add the time in the queue
 			m.Attempt = m.Attempt.After(time.Since(q.at))
 		}
 

@@ -15,6 +15,8 @@ import (
 // A company stores the deadlines of its keys, but reads no clock, because all owners must compute the same state. This file
 // supplies the leader's clock. The leader stamps entries with its time, and proposes REAP requests that remove overdue keys. A
 // read that meets an overdue key waits until the key has been removed. docs/design/expiry.md has the design.
+//
+// machine.deadline is the earliest deadline of any key, or 0 if no key has one. All times are in Unix milliseconds.
 
 const (
 	// reapsAtOnce is how many REAP requests are in flight together, so that a slow disk or link still removes keys quickly.
@@ -33,7 +35,7 @@ var reapBackoff = backoff.Exponential{First: 2 * time.Millisecond, Max: 200 * ti
 
 // expiry is the part of a replica that waits for deadlines.
 type expiry struct {
-	wake chan struct{} // capacity 1
+	wake chan struct{} // capacity 1; wakes expiryLoop
 
 	mu      sync.Mutex // guards the fields below
 	delayed []delayedRead
@@ -47,16 +49,18 @@ type delayedRead struct {
 	leader *leadership
 	// now is the time of the first attempt. Judging later attempts by it keeps a scan from starving while keys keep expiring.
 	now   uint64
-	since time.Time
+	since time.Time // when the read was first delayed
 }
 
-// WallClock returns the node's time in Unix milliseconds.
+// WallClock returns the node's time in Unix milliseconds. The result is never 0, which means "no time", and never beyond the
+// latest deadline that a company can store.
 func (r *Replica) WallClock() uint64 {
 	now := r.host.cfg.Now().UnixMilli()
 	return uint64(min(max(now, 1), message.LastDeadline))
 }
 
-// stamp returns the time for an entry, or 0 if applying it cannot depend on the time.
+// stamp returns the time for an entry, or 0 if applying it cannot depend on the time. It can if the entry changes keys, and
+// either one of its requests may use a TTL or some key is overdue.
 func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 	if slices.ContainsFunc(batch, request.isBatchOfChanges) {
 		return r.WallClock() // cheaper than looking for a TTL in every element
@@ -65,7 +69,7 @@ func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 		return 0
 	}
 
-	// Until its first entry is applied, a new leader may not know all deadlines.
+	// Until it has applied the first entry of its term (l.begun), a new leader may not know all deadlines.
 	if !l.begun.Load() || slices.ContainsFunc(batch, request.mayUseExpiry) {
 		return r.WallClock()
 	}
@@ -117,7 +121,7 @@ func (r *Replica) readNow(m *message.Message) (a *message.Message, now uint64) {
 	}
 
 	now = r.WallClock()
-	if m.Op == message.GATHER {
+	if m.Op == message.GATHER { // a GATHER skips overdue keys, so it never has to wait
 		return c.state.(*Heap).GatherAt(m, now), now
 	}
 	return c.state.(*Heap).ReadAt(m, now), now
@@ -134,7 +138,8 @@ func (r *Replica) answerRead(l *leadership, q request, a *message.Message, now u
 	q.reply(a)
 }
 
-// delay queues a read until the next removal.
+// delay queues a read for retryReads, which expiryLoop calls after each removal. If the queue is full or closed, the read gets
+// Busy.
 func (r *Replica) delay(d delayedRead) {
 	x := &r.machine.expiry
 	x.mu.Lock()
@@ -149,6 +154,7 @@ func (r *Replica) delay(d delayedRead) {
 	}
 }
 
+// stillExpiring returns the Busy reply to a read that cannot wait any longer.
 func (r *Replica) stillExpiring(m *message.Message) *message.Message {
 	return m.Answer(message.Busy, fmt.Sprintf("company %s has not removed an expired key yet; try again", r.ID))
 }
@@ -181,7 +187,7 @@ func (r *Replica) retryReads() (remain bool) {
 				r.answerRead(d.leader, d.request, a, d.now)
 			case !l.mine:
 				d.reply(r.notLeader(d.m, l))
-			case time.Since(d.since) > wait.Extend(r.host.ctx, delayedReadTimeout):
+			case time.Since(d.since) > wait.Extend(r.host.ctx, delayedReadTimeout): // Extend adds time if the cluster is slow
 				d.reply(r.stillExpiring(d.m))
 			default:
 				r.delay(d)
@@ -209,7 +215,8 @@ func (r *Replica) AwaitExpiry(ctx context.Context) error {
 	}
 }
 
-// reap proposes the removal of overdue keys, and waits for the outcome. blocked reports overdue keys that may still be there.
+// reap proposes the removal of the keys that are overdue at now, and waits for the outcome. It returns how many keys were
+// removed. blocked says that overdue keys are left.
 func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
 	var reaps []*message.Message
 	r.View(func(m Machine) { reaps = m.(*Heap).Reaps(now, reapsAtOnce) })
@@ -246,6 +253,7 @@ func (r *Replica) expiryLoop() {
 		timer.Stop()
 		l := r.lead.Load()
 
+		// Remove the overdue keys, and answer the reads that have waited for that.
 		var removed uint64
 		var blocked bool
 		if next := r.machine.deadline.Load(); l.mine && next != 0 {
@@ -257,6 +265,7 @@ func (r *Replica) expiryLoop() {
 			blocked = true
 		}
 
+		// Set the timer. If keys were removed and others are still overdue, the second case makes it fire at once.
 		next := r.machine.deadline.Load()
 		switch {
 		case blocked && removed == 0:

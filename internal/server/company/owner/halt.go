@@ -42,7 +42,7 @@ func (c *machine) cannotApply(what string, cause error) error {
 // count the entry as applied or panic.
 func (c *machine) stop(what string, cause error) error {
 	err := c.cannotApply(what, cause)
-	if c.halt != nil {
+	if c.halt != nil { // nil if the machine has no Host
 		c.halt(err)
 	}
 	return err

@@ -23,7 +23,7 @@ func (h *machineHandle) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	if c := h.open.Load(); c != nil {
 		return c.Update(entries)
 	}
-	return entries, nil
+	return entries, nil // the replica has stopped, so the entries are ignored
 }
 
 // Lookup is Dragonboat's read path, which is unused: reads go through Replica.Read.

@@ -8,8 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// Dragonboat ignores a leadership transfer to a follower that has committed entries left to apply, which is the normal
-// state under load. The leader then drops all proposals for an election timeout. HandOver avoids that:
+// Dragonboat ignores a leadership transfer to a follower that has committed entries left to apply, which is the normal state
+// under load. The leader then drops all proposals for an election timeout. HandOver avoids that. It pauses writes until the
+// successor has applied everything, and only then asks for the transfer:
 //
 //	successor catches up ─▶ flush ─▶ pause the write queue ─▶ entries in flight finish ─▶ successor applies the last one
 //	                     ─▶ transfer ─▶ the new leader is known ─▶ resume: the queued requests are redirected to it
@@ -37,6 +38,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 		return nil
 	}
 
+	// While writes continue, let the successor catch up, and commit the data that only this leader has.
 	r.observed.ExpectTransfer(cause)
 	if err := r.awaitApplied(ctx, to, cause); err != nil {
 		return err
@@ -47,6 +49,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 		return err
 	}
 
+	// Pause the writes, and give the successor up to one election timeout to apply the last entry.
 	r.writes.pause(true)
 	defer r.writes.pause(false)
 	election := r.host.ElectionTimeout()
@@ -54,7 +57,8 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 	quiet, cancel := context.WithTimeout(ctx, election)
 	defer cancel()
 	if poll(quiet, r.writes.idle) { // the entries in flight have finished
-		// The successor must learn the commit index now, because no further entry will carry it.
+		// The successor must learn the commit index now, because no further entry will carry it. So send any message about it
+		// that has been deferred (notices.go).
 		r.setDeferNotices(false)
 		_ = r.awaitApplied(quiet, to, cause) // if this times out on a slow link, the transfer is still worth trying
 	}
@@ -62,6 +66,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 		return nil
 	}
 
+	// Transfer the leadership, and keep the writes paused until the new leader is known.
 	if err := r.Transfer(to.Replica); err != nil {
 		return err
 	}
@@ -79,7 +84,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 
 // awaitApplied waits until another owner has reached this owner's current applied index, and tells it the cause of the transfer.
 func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause string) error {
-	r.keepActive()
+	r.keepActive() // an idle group sends nothing, so wake it
 	index := globalIndex(r.Generation, r.machine.applied.Load())
 	for {
 		m := message.New(message.APPLIED)
@@ -90,6 +95,7 @@ func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause strin
 
 		var reached uint64
 		done := make(chan error, 1)
+		// forget cancels the request.
 		forget := r.host.cfg.Ask(o.Node, m, func(a *message.Message, err error) {
 			if err == nil {
 				reached = a.Index

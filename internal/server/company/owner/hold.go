@@ -32,7 +32,7 @@ type hold struct {
 	nextID   uint64         // the number that the user will see for the next message
 	// beats is set during a step that causes heartbeats, and lets them and their replies into the queue. At other times they are
 	// dropped, because they were already under way when the hold began, or only confirm a read.
-	beats     bool
+	beats     bool                      // heartbeats may be queued
 	arrived   map[message.NodeID]uint64 // the number of messages received, by sender
 	snapshots map[uint64]chan bool      // by replica ID: whether Dragonboat may send the snapshot that it has begun
 
@@ -83,6 +83,7 @@ func (r *Replica) setHeld(on bool) {
 	}
 }
 
+// beginHold starts a hold, unless the replica already has one.
 func (r *Replica) beginHold() {
 	x := &hold{arrived: map[message.NodeID]uint64{}, snapshots: map[uint64]chan bool{}}
 	if !r.hold.CompareAndSwap(nil, x) {
@@ -105,14 +106,14 @@ func (r *Replica) endHold() {
 	x.mu.Lock()
 	pending := x.pending
 	x.pending = nil
-	x.released = true
+	x.released = true // capture, which may still have x, queues nothing more
 	x.mu.Unlock()
 
 	for _, p := range pending {
 		_ = r.transmit(p) // like any Raft message, it may be lost
 	}
 	r.writes.setHeld(false)
-	r.endRequest(false)
+	r.endRequest(false) // ends the beginRequest of beginHold
 }
 
 // withoutHeld removes the messages of the held company from those that are about to be sent.
@@ -143,6 +144,7 @@ func (r *Replica) capture(all []pb.Message) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, p := range fresh {
+		// Dragonboat sends a snapshot by itself, and waits in awaitSnapshotStep for the user's decision on this channel.
 		if p.m.Type == pb.InstallSnapshot && !x.released {
 			p.snapshot = make(chan bool, 1)
 			x.snapshots[p.m.To] = p.snapshot
@@ -169,7 +171,7 @@ func (r *Replica) capture(all []pb.Message) {
 func (r *Replica) newHeldMessage(m pb.Message) *heldMessage {
 	h := r.host
 	node, known := h.nodeOf(r.ID, m.To)
-	event := h.tracer.Describe(&m)
+	event := h.tracer.Describe(&m) // the message as traces show it
 	if !known || event.Kind == "" {
 		return nil
 	}
@@ -301,7 +303,8 @@ func (r *Replica) admitAged(m *pb.Message) {
 	}
 }
 
-// noteArrivals counts the messages that a held replica has received from a node. Raft must already have them in its queue.
+// noteArrivals counts the messages that a held replica has received from a node. Raft must already have them in its queue. The
+// step Await (step.go) waits for this count to grow.
 func (h *Host) noteArrivals(from message.NodeID, all []pb.Message) {
 	h.eachHeld(all, func(x *hold) { x.arrived[from]++ })
 }

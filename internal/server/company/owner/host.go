@@ -113,12 +113,12 @@ type Host struct {
 	origin uint64 // a random number that marks the batches of this process; never 0
 
 	clock     boottime.Clock
-	lease     time.Duration // the configured duration of a leader lease, counted from when its ReadIndex was requested
-	guard     *leaseGuard
-	traffic   *traffic
-	meter     *catchup.Meter
-	votes     *voteTracer
-	scheduler *tickScheduler
+	lease     time.Duration  // the configured duration of a leader lease, counted from when its ReadIndex was requested
+	guard     *leaseGuard    // withholds the votes that would make leases unsafe
+	traffic   *traffic       // counts the bytes sent
+	meter     *catchup.Meter // reports the progress of long work
+	votes     *voteTracer    // calls Config.OnVote
+	scheduler *tickScheduler // gives the replicas their ticks
 	tracer    rafttrace.Tracer
 
 	// This node's owners, by company. Writers hold mu. Readers do not, because every request looks up its replica.
@@ -132,10 +132,10 @@ type Host struct {
 	closeMu sync.RWMutex // held for reading during info
 	closed  bool
 
-	contradicted atomic.Bool // a leader's log differs from a local one: see diverged
+	contradicted atomic.Bool // a leader's log differs from a local one, so the node is exiting: see diverged
 
-	holdMu sync.Mutex // orders the calls of Replica.setHeld
-	held   atomic.Pointer[message.CompanyID]
+	holdMu sync.Mutex                        // orders the calls of Replica.setHeld
+	held   atomic.Pointer[message.CompanyID] // the company under `raft hold`, or nil
 
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 
@@ -176,7 +176,7 @@ func (cfg *Config) setDefaults() {
 func Open(cfg Config) (_ *Host, err error) {
 	cfg.setDefaults()
 	disk := newDiskGuard(cfg)
-	defer disk.countSyncs()()
+	defer disk.countSyncs()() // until Open returns, each sync counts as progress of the start
 	defer func() {
 		if err != nil {
 			disk.closeJournal()
@@ -264,13 +264,15 @@ func newHost(cfg Config, disk *diskGuard) (*Host, error) {
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
 	h.scheduler = newTickScheduler(h)
 	h.initTracer()
+	// Timeouts that derive from h.ctx are extended when the network or the disks are slow.
 	h.ctx, h.cancel = context.WithCancel(wait.WithAllowance(context.Background(), cfg.Latency.Allowance))
 	h.lease = leaseDuration(cfg.Settings.ElectionTimeout())
 	h.guard = newLeaseGuard(h.clock.Now, promiseFor(h.lease), h.revokeLease, h.wantedLease)
 	return h, nil
 }
 
-// nodeHostConfig returns the configuration that connects Dragonboat to this Host's log, transport and listeners.
+// nodeHostConfig returns the configuration that connects Dragonboat to this Host's log, transport and listeners. checked is the
+// result of recoverFiles, which says where the entries are in the log files.
 func (h *Host) nodeHostConfig(cluster uint64, checked tanlog.Report) config.NodeHostConfig {
 	settings := &h.cfg.Settings
 	logdb := config.GetTinyMemLogDBConfig()
@@ -389,6 +391,7 @@ func (h *Host) Prepare(assignments ...Assignment) error {
 
 // Start starts a replica of a company. state must be empty.
 func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
+	// Record the founders' nodes, so that a report of the first leader can be resolved to a node.
 	members := h.founders(assignment)
 	known := []message.Owner{{Node: h.cfg.Node, Replica: assignment.Replica}}
 	for _, o := range assignment.Founders {
@@ -402,6 +405,7 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 		}
 	}
 
+	// Register the replica before Dragonboat starts it, because the layers of the log and the transport look it up.
 	m := h.newMachine(assignment, state)
 	r := newReplica(h, assignment, m)
 	h.mu.Lock()
@@ -412,6 +416,7 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 	h.holdMu.Unlock()
 	r.start()
 
+	// Start it in Dragonboat. prepareStart does most syncs beforehand, because Dragonboat blocks all replicas during a start.
 	handle := m.handle()
 	defer h.disk.countSyncs()()
 	create := func(_, _ uint64) sm.IConcurrentStateMachine { return handle }
@@ -435,7 +440,7 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 	if log, err := h.nh.GetLogReader(r.shard()); err == nil {
 		r.logReader.Store(&log)
 	}
-	r.keepActive()
+	r.keepActive() // a replica gets ticks only while it is active
 	return r, nil
 }
 
@@ -497,7 +502,7 @@ func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, repli
 		if err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
 			return err
 		}
-		if err := h.log.prepareRemoval(shard, replica); err != nil {
+		if err := h.log.prepareRemoval(shard, replica); err != nil { // does most of the syncs while other replicas still run
 			return err
 		}
 		return h.blockingRaft(func() error {
@@ -539,6 +544,7 @@ func (h *Host) SetReplicaNodes(id message.CompanyID, owners []message.Owner) {
 	for _, o := range owners {
 		h.nodes[[2]uint64{uint64(id), o.Replica}] = o.Node
 	}
+	// If LeaderUpdated has kept a report because the leader's node was unknown, that node may be known now.
 	info, resolved := h.unresolvedLeaders[id]
 	if resolved {
 		_, resolved = h.nodes[[2]uint64{uint64(id), info.LeaderID}]
@@ -612,7 +618,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	h := l.h
 	id, _ := splitShard(info.ShardID)
 	h.mu.Lock()
-	delete(h.unresolvedLeaders, id)
+	delete(h.unresolvedLeaders, id) // this report replaces any earlier one
 	h.mu.Unlock()
 
 	nodeUnknown := h.reportLeader(info)
@@ -631,7 +637,7 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 
 // reportLeader passes a change of leadership on. If the leader's node is not known yet, it reports no leader and returns true.
 func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
-	if h.disk.failure() != nil {
+	if h.disk.failure() != nil { // the node is exiting, and resignOnFailure has ended every leadership
 		return false
 	}
 

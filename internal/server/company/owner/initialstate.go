@@ -76,12 +76,12 @@ func (h *Host) WriteInitialState(id message.CompanyID, replica uint64) error {
 		return message.Errorf(message.Internal, "this node has no replica of company %s to start a new generation from", id)
 	}
 	return h.disk.run(func() error {
-		state, err := r.machine.retire(r.unappliedEntries)
+		state, err := r.machine.retire(r.unappliedEntries) // also applies the rest of the log
 		if err != nil {
 			return err
 		}
 		defer releaseSnapshot(state)
-		defer h.meter.KeepBusy()()
+		defer h.meter.KeepBusy()() // the node counts as busy until this function returns
 		return h.saveInitialState(id, h.initialStatePath(id, replica), state)
 	})
 }
@@ -147,12 +147,14 @@ func (h *Host) loadInitialState(assignment Assignment, state Machine) error {
 		}
 		install()
 
-		// The state may be older than what clients have seen, so all keys get new versions.
+		// The state may be older than what clients have seen, so Renew gives all keys new versions.
 		if heap, ok := state.(*Heap); ok {
 			heap.Renew(FirstIndex(assignment.Generation))
 			if restoring {
 				return heap.SetReceiptTree(assignment.Tree)
 			}
+			// A recovery may have lost recent replies, so the company must not assume that it knows every earlier request. A
+			// restore does not need this, because it rolls back every company.
 			heap.NoteLostReplies() // a restore does not need this, because it rolls back every company
 		}
 		return nil
@@ -166,7 +168,8 @@ func (c *machine) noteSnapshot(index uint64) {
 	c.snapshotted = max(c.snapshotted, index)
 }
 
-// retire applies the tail of the log, stops the machine from applying further entries, and returns its state for a new log.
+// retire applies the tail of the log, stops the machine from applying further entries, and returns its state for a new log. The
+// function tail returns the first index of the log, and the entries after the given index.
 //
 // It fails if there is a gap between the state and the log. That happens while Raft loads a snapshot in the background, after a
 // start or after receiving one from the leader. The state is then old or empty, and must not become the only copy.
@@ -178,7 +181,7 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
 	}
 
-	applied := max(c.applied.Load(), c.snapshotted)
+	applied := max(c.applied.Load(), c.snapshotted) // a snapshot may end with entries that the state never sees
 	first, entries := tail(applied)
 	if first > applied+1 {
 		return nil, message.Errorf(message.Busy,
@@ -186,6 +189,7 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 			c.id, applied, first)
 	}
 
+	// Skip the entries that are applied already, and Raft's own. If an earlier call has retired the machine, skip all.
 	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool {
 		return c.retired || e.Index <= applied || len(command(e)) == 0
 	})

@@ -28,7 +28,8 @@ func (r *Replica) readLog(f func(logReader)) {
 	}
 }
 
-// Inspect returns the replica's Raft state and the entries that q selects. It reads the log, so it may wait for the disk.
+// Inspect returns the replica's Raft state and the entries that q selects, for the `raft` command. d is used to describe the
+// requests in the entries. Inspect reads the log, so it may wait for the disk.
 func (r *Replica) Inspect(q raftlog.Query, d *message.Directory) raftlog.Replica {
 	x := raftlog.Replica{Node: r.host.cfg.Node, Role: raftlog.Unknown, State: raftlog.NotRunning}
 	r.readLog(func(log logReader) {
@@ -47,6 +48,7 @@ func (r *Replica) addObserved(x *raftlog.Replica) {
 	now := coalesce.Now()
 	index := func(i uint64) uint64 { return globalIndex(r.Generation, i) }
 	x.Applied = index(r.machine.applied.Load())
+	// SilentMS is the time since the last message from another replica or, without any, since the last change of leader.
 	x.SilentMS = time.Since(r.lead.Load().since).Milliseconds()
 	x.LeaseMS = max(0, r.leaseRemaining(r.lease.Load()).Milliseconds())
 

@@ -41,10 +41,11 @@ func (s *diskGuard) replayJournal(want Journal, maxBytes int) error {
 		if err := s.copyJournalToLogs(path); err != nil {
 			return err
 		}
-	} else if want == NoJournal {
+	} else if want == NoJournal { // there is no journal, and none is wanted
 		return nil
 	}
 
+	// Start an empty journal. Its records have the same framing as those of tan's logs.
 	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.FillPattern(), maxBytes)
 	if err != nil {
 		return s.explain("create", path, err)
@@ -70,7 +71,7 @@ func (s *diskGuard) copyJournalToLogs(path string) error {
 		err = closeErr
 	}
 
-	var explained *message.Error
+	var explained *message.Error // already has a text for the user, as tanlog's errors for damage do
 	var truncated *logfile.LengthError
 	switch {
 	case errors.As(err, &truncated):

@@ -112,7 +112,7 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	if a == nil {
 		return nil
 	}
-	if m.Op == message.GET && company.Deadline(a) != 0 { // a key with a deadline may be overdue, which readNow checks
+	if m.Op == message.GET && company.Deadline(a) != 0 { // the key has a TTL and may be overdue; a queued read checks that
 		return nil
 	}
 
@@ -126,8 +126,9 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	return a
 }
 
-// renewIfDue records a read under a lease that has the time left remaining. It starts a renewal in the background if that is
-// less than half of the lease. If the majority is far away, it also tells renewLoop about the first read under each lease.
+// renewIfDue is called after a read under the lease. left is the time until the lease expires. If that is less than half of the
+// lease, renewIfDue makes renewLoop renew it. If the majority is far away, it also tells renewLoop about the first read under
+// each lease, so that the loop keeps renewing.
 func (r *Replica) renewIfDue(left time.Duration) {
 	lease := r.lease.Load()
 	expiresSoon := left < lease.length/2
@@ -142,7 +143,7 @@ func (r *Replica) renewIfDue(left time.Duration) {
 func (r *Replica) renewLoop() {
 	var lastRead time.Time
 	var due <-chan time.Time
-	untilDue := func() time.Duration {
+	untilDue := func() time.Duration { // the time until half of the lease is left
 		lease := r.lease.Load()
 		return r.leaseRemaining(lease) - lease.length/2
 	}
@@ -173,13 +174,16 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 	if !l.mine {
 		return false
 	}
+	// The channel holdBegins is closed if the fault `raft hold` begins. It is loaded first, so that no beginning is missed.
 	holdBegins := *r.holdBegins.Load()
 	if r.Held() {
-		return r.confirmHeld(r.host.ctx, l)
+		return r.confirmHeld(r.host.ctx, l) // asks the owners directly, and grants no lease
 	}
 
-	begin := r.host.clock.Now()
+	begin := r.host.clock.Now() // the lease counts from before the followers make their promises
 	memberChanges := r.memberChanges.Load()
+	// The followers' replies may offer a longer lease than the configured one. stopOffers returns the shortest offer (OWNER20).
+	// It may be called twice.
 	stopOffers := r.offers.collect(r.host.guard.wanted(r.shard())) // the followers' replies may offer a longer lease (OWNER20)
 	defer stopOffers()
 
@@ -235,7 +239,7 @@ func (r *Replica) readBatch(batch []request) {
 			r.host.observeStages(q, begin, end)
 			switch {
 			case confirmed:
-				a, now := r.readNow(q.m)
+				a, now := r.readNow(q.m) // a is nil if the read has met an overdue key; answerRead then delays it
 				r.host.tracer.Read(r.ID, l.term, q.m, trace.Confirmed)
 				r.answerRead(l, q, a, now)
 			case !l.mine:
@@ -257,6 +261,7 @@ func (r *Replica) readUnderLease(l *leadership, batch []request) bool {
 		return false
 	}
 
+	// Read first, and reply only if the lease has outlasted the reads.
 	answers := make([]struct {
 		reply *message.Message
 		now   uint64

@@ -126,6 +126,8 @@ func (g *leaseGuard) allowAck(m *pb.Message) bool {
 	}
 
 	duration := g.duration
+	// A lease above the configured one needs a longer promise. That is allowed only after longPromisesLoop has recorded it on
+	// disk and set g.long (OWNER21). Until then, the leader gets no offer.
 	if promiseFor(lease) > duration {
 		wait.Signal(g.longWanted)
 		if g.long {
@@ -167,6 +169,7 @@ func (g *leaseGuard) recordVote(shard, term uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p := g.promiseOf(shard)
+	// The promise does not apply in the term of a leadership transfer (OWNER15), or up to the term of the acknowledged leader.
 	promiseApplies := term > p.transferTerm && term > p.ackedTerm
 	if promiseApplies && g.now() < p.until {
 		return false

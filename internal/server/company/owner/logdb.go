@@ -28,6 +28,7 @@ type logFactory struct {
 
 func (logFactory) Name() string { return tan.Factory.Name() }
 
+// Create is called by Dragonboat when it starts. callback, dirs and low are only passed on to tan.
 func (f logFactory) Create(
 	cfg config.NodeHostConfig,
 	callback config.LogDBCallback,
@@ -78,7 +79,7 @@ func (h *Host) slowDisk() bool { return h.cfg.Latency.Sync() >= timing.SlowSync 
 // elections.
 func (h *Host) blockingRaft(call func() error) error {
 	if h.slowDisk() {
-		return h.cfg.Latency.TimeWrite(false, call)
+		return h.cfg.Latency.TimeWrite(false, call) // false: the call counts as a sync only if it is slow
 	}
 	return call()
 }
@@ -139,6 +140,7 @@ func (l *stateLog) ImportSnapshot(s raftpb.Snapshot, replica uint64) error {
 	return l.ILogDB.ImportSnapshot(s, replica)
 }
 
+// forget discards the saved state of a replica whose log is deleted or replaced.
 func (l *stateLog) forget(shard, replica uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,6 +164,7 @@ func (c journaledLog) commitAfter(err error) error {
 	return c.commit()
 }
 
+// SaveRaftState saves and syncs the updates, and reports the time to the latency monitor. An update with entries always syncs.
 func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	if len(updates) == 0 {
 		return nil

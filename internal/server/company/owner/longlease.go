@@ -29,7 +29,7 @@ const (
 	longPromisesIdle = 30 * time.Second // the file is removed after this long without a longer promise
 )
 
-// wantedLease returns the duration of a lease that suits the measured latency of a shard.
+// wantedLease returns the duration of a lease that suits the measured latency of a shard. 0 means the configured duration.
 func (h *Host) wantedLease(shard uint64) time.Duration {
 	id, _ := splitShard(shard)
 	r := h.Replica(id)
@@ -41,7 +41,8 @@ func (h *Host) wantedLease(shard uint64) time.Duration {
 	return min(leaseDuration(electionTimeout), maxLease).Truncate(time.Millisecond)
 }
 
-// madeLongPromises reports whether the previous process may have made long promises.
+// madeLongPromises reports whether the previous process may have made long promises. If the file cannot be checked, it assumes
+// so.
 func (h *Host) madeLongPromises() bool {
 	_, err := h.disk.inner.Stat(filepath.Join(h.cfg.Dir, longPromisesFile))
 	return !errors.Is(err, fs.ErrNotExist)
@@ -53,7 +54,7 @@ func (h *Host) longPromisesLoop() {
 	path := filepath.Join(h.cfg.Dir, longPromisesFile)
 	for h.ctx.Err() == nil {
 		select {
-		case <-h.guard.longWanted:
+		case <-h.guard.longWanted: // the guard would like to make a longer promise
 		case <-h.ctx.Done():
 			return
 		}
@@ -96,7 +97,8 @@ type leaseOffers struct {
 	shortest []*time.Duration // one for each ReadIndex
 }
 
-// collect starts tracking. The function that it returns stops it, and returns the shortest offer, or wanted if that is shorter.
+// collect starts tracking the offers for one ReadIndex. The function that it returns stops that, and returns the shortest offer,
+// or wanted if that is shorter. The variable wanted itself holds the minimum, which add lowers through a pointer.
 func (o *leaseOffers) collect(wanted time.Duration) (stop func() time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -109,7 +111,7 @@ func (o *leaseOffers) collect(wanted time.Duration) (stop func() time.Duration) 
 	}
 }
 
-// add records an offer. It must be called before Raft gets the message.
+// add records a follower's offer of a lease of ms milliseconds. It must be called before Raft gets the message.
 func (o *leaseOffers) add(ms uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -94,7 +94,8 @@ type Observer interface {
 	Restored(id message.CompanyID) // the whole state was replaced
 }
 
-// machine adapts a Machine to Dragonboat's state machine interface.
+// machine adapts a Machine to Dragonboat's state machine interface. It also holds the state of the features that follow the
+// applied entries, each of which has a file of its own. Its receiver is called c, for company.
 type machine struct {
 	id     message.CompanyID
 	origin uint64 // identifies the batches that this process proposed, and must reply to
@@ -132,11 +133,11 @@ type machine struct {
 	saving          activeSnapshots // the snapshots that are being written; under mu
 
 	deadline atomic.Uint64 // the earliest expiry time of any key, in Unix milliseconds, or 0; written under mu
-	expiry   expiry
+	expiry   expiry        // the reads that wait for the removal of overdue keys
 
-	applyWaiters applyWaiters
-	checksums    checksums // for VERIFY
-	space        spaceCache
+	applyWaiters applyWaiters // the leader's queries that wait for an entry to be applied
+	checksums    checksums    // for VERIFY
+	space        spaceCache   // the last result of Replica.Space
 
 	batches message.BatchReader // used only by Update, which never runs concurrently
 	output  company.Applied     // likewise
@@ -203,12 +204,12 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 			return nil, err
 		}
 	}
-	c.batches.Done()
+	c.batches.Done() // the decoded batches are no longer in use
 
 	if left := c.backlog.Left(c.applied.Load()); left > 0 { // report the progress of a follower that is catching up
 		c.meter.Advance(catchup.Applying, c.id, left)
 	}
-	c.notifyApplied()
+	c.notifyApplied() // replies to the queries in c.applyWaiters
 	c.compactIfDue()
 	c.applying.Add(int64(time.Since(now)))
 	return entries, nil
@@ -237,7 +238,7 @@ func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
 	if mine {
 		c.acquireResults()
 	}
-	c.output.NoWaiter = !mine
+	c.output.NoWaiter = !mine // lets the state omit what only a reply needs
 	c.state.ApplyTo(&c.output, index, b)
 	c.noteApplied(index, uint64(len(e.Cmd))+entryOverhead, now)
 	c.changes.Add(uint64(len(b.Messages)))
@@ -249,7 +250,7 @@ func (c *machine) applyEntry(entries []sm.Entry, i int, now time.Time) error {
 	}
 	if mine {
 		c.deliver(b.Number, c.output.Results)
-		c.output.Results = nil
+		c.output.Results = nil // the worker owns the slice now
 	} else if c.reloadEntries > 0 && rand.N(c.reloadEntries) == 0 { // only in tests
 		return c.reload()
 	}
@@ -282,6 +283,7 @@ func (c *machine) tryRead(m *message.Message) *message.Message {
 func (c *machine) PrepareSnapshot() (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// Restart the statistics of the log, and note the baseline for measuring the memory that the snapshot keeps alive.
 	c.log.begin(c.state.Bytes(), time.Now())
 	c.saving.prepare(c.state)
 	return c.state.Snapshot(), nil
@@ -289,6 +291,7 @@ func (c *machine) PrepareSnapshot() (any, error) {
 
 // SaveSnapshot writes what PrepareSnapshot has captured, while further entries are applied.
 func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection, done <-chan struct{}) error {
+	// The snapshot counts as active only from here on, because Dragonboat may prepare one and never save it.
 	c.mu.Lock()
 	c.saving.count++
 	c.mu.Unlock()
@@ -302,6 +305,8 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	if c.awaitDisk != nil {
 		c.awaitDisk()
 	}
+	// The snapshot will let Raft delete entries, so whatever was derived from them, such as receipts, must be durable first. If
+	// that fails, ErrSnapshotStopped makes Dragonboat give up the snapshot and keep the log. Any other error would make it panic.
 	if c.beforeCompact != nil {
 		if err := c.beforeCompact(c.id); err != nil {
 			return sm.ErrSnapshotStopped
@@ -319,7 +324,7 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	_, err := s.(io.WriterTo).WriteTo(counted)
 	if err == nil {
 		c.mu.Lock()
-		c.log.complete(counted.Bytes)
+		c.log.complete(counted.Bytes) // records the snapshot's actual size
 		c.mu.Unlock()
 	}
 	return err
@@ -327,8 +332,8 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 
 // RecoverFromSnapshot replaces the state with a snapshot: the replica's own after a start, or one from the leader.
 func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-chan struct{}) error {
-	defer c.meter.KeepBusy()()
-	c.backlog.Loading.Store(true)
+	defer c.meter.KeepBusy()()    // the node counts as busy until this function returns
+	c.backlog.Loading.Store(true) // so that flow control does not take the pause for a stall
 	defer c.backlog.Loading.Store(false)
 
 	counted := &catchup.Stream{
@@ -351,6 +356,7 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-c
 
 	c.mu.Lock()
 	install()
+	// Record the estimated and the actual size of the snapshot, from which c.log predicts the size of the next.
 	c.log.estimated = c.state.Bytes()
 	c.log.complete(counted.Bytes)
 	c.noteDeadline()
@@ -368,7 +374,7 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-c
 
 // reload is a test aid. It replaces the state with a snapshot of itself, as if the leader had sent one. If snapshots omit part
 // of the state, this replica then differs from the others, and the test notices. Injected faults alone would rarely make a
-// replica load a snapshot of a short-lived state, such as that between a commit and its FINISH.
+// replica load a snapshot of a short-lived state, such as that between the steps of a two-phase commit.
 func (c *machine) reload() error {
 	c.mu.Lock()
 	s := c.state.Snapshot()

@@ -22,7 +22,7 @@ const membershipTimeout = time.Second
 // queryMembership makes one attempt at a linearizable read of the membership.
 func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership, err error) {
 	if r.Held() { // under the fault `raft hold`, Dragonboat's query would not complete
-		if r.confirmHeld(ctx, r.lead.Load()) {
+		if r.confirmHeld(ctx, r.lead.Load()) { // first confirm the leadership, then read Dragonboat's memory
 			m = raftpeek.Membership(r.host.nh, r.shard())
 		}
 		if m == nil {
@@ -50,14 +50,14 @@ func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error
 	}
 }
 
-// Members returns the company's current membership and its ConfigChangeID. It uses d to find the voters that have lost their
-// disks.
+// Members returns the company's current membership and its ConfigChangeID, which is the log index of the last membership change.
+// It uses d to find the voters that have lost their disks.
 func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Members, uint64, error) {
 	m, err := r.membership(ctx)
 	if err != nil {
 		return ring.Members{}, 0, fmt.Errorf("get the members of company %s: %w", r.ID, err)
 	}
-	r.lastMembership.Store(m)
+	r.lastMembership.Store(m) // for KnownMembers
 	return r.classifyMembers(m, d), m.ConfigChangeID, nil
 }
 
@@ -116,7 +116,7 @@ func (h *Host) Status() []message.ReplicaStatus {
 	// Dragonboat is locked while it creates or removes a replica's files. Waiting for it would make this node seem dead, so the
 	// previous indexes are reported meanwhile.
 	var members map[replicaKey]uint64
-	if changingFiles := h.disk.counting.Load() != nil; !changingFiles {
+	if changingFiles := h.disk.counting.Load() != nil; !changingFiles { // set by countSyncs
 		members = h.configChangeIndexes()
 	}
 
@@ -126,7 +126,7 @@ func (h *Host) Status() []message.ReplicaStatus {
 		if index, ok := members[replicaKey{r.shard(), r.Replica}]; ok {
 			r.reportedMembers.Store(index)
 		}
-		s.Members = r.reportedMembers.Load()
+		s.Members = r.reportedMembers.Load() // the index of the last membership change
 		all = append(all, s)
 	}
 	return all
@@ -152,6 +152,7 @@ var ErrHeld = errors.New("the company is held")
 func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, configChangeID uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	if r.Held() {
+		// Changing means that an earlier change is not applied yet, and Busy that Raft has work left, which may include one.
 		if now, _ := raftpeek.Read(nh, shard); now.Changing || now.Busy { // Raft would append an empty entry for a second change
 			return ErrHeld
 		}
@@ -226,7 +227,8 @@ func (r *Replica) HasCapacity() bool {
 	return r.sized.Load()
 }
 
-// NeedsResize reports whether a CAPACITY request for the given target would change the company's capacity.
+// NeedsResize reports whether a CAPACITY request for the given target would change the company's capacity. The company adjusts a
+// target to its limits, so the comparison uses the adjusted value.
 func (r *Replica) NeedsResize(to uint64) (needed bool) {
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {

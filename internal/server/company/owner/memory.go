@@ -18,7 +18,7 @@ func (r *Replica) Memory() Memory {
 	r.machine.mu.RLock()
 	defer r.machine.mu.RUnlock()
 	h, ok := r.machine.state.(*Heap)
-	if !ok {
+	if !ok { // the directory
 		m.Tables = r.machine.state.Bytes()
 		return m
 	}
@@ -37,7 +37,8 @@ type activeSnapshots struct {
 	baseline uint64 // company.Memory.Left when the oldest of them was prepared
 }
 
-// prepare records the baseline for a snapshot. A snapshot that is prepared but never written has no effect.
+// prepare records the baseline for a snapshot, unless an older one is being written. SaveSnapshot increments count later, so a
+// snapshot that is prepared but never written has no effect.
 func (s *activeSnapshots) prepare(m Machine) {
 	if h, ok := m.(*Heap); ok && s.count == 0 {
 		s.baseline = h.Company.Memory().Left

@@ -21,14 +21,15 @@ const (
 // this looks like a delayed or lost message.
 type commitNotices struct {
 	mu        sync.Mutex // guards the fields below
-	deferring bool
+	deferring bool       // set by setDeferNotices
 	deferred  []commitNotice
-	timer     *time.Timer
+	timer     *time.Timer // calls flushNotices
 	closed    bool
 	streak    int // the number of entries in quick succession: see inStreak
 	lastEntry time.Time
 }
 
+// commitNotice is a deferred message and its recipient.
 type commitNotice struct {
 	to nodeAddr
 	m  pb.Message
@@ -82,7 +83,7 @@ func (r *Replica) deferNotice(to nodeAddr, m *pb.Message) bool {
 		}
 	}
 
-	if !n.deferring || n.closed || len(m.Entries) > 0 {
+	if !n.deferring || n.closed || len(m.Entries) > 0 { // the message is sent now
 		if len(n.deferred) == 0 && n.timer != nil {
 			n.timer.Stop()
 		}
@@ -92,7 +93,7 @@ func (r *Replica) deferNotice(to nodeAddr, m *pb.Message) bool {
 	n.deferred = append(n.deferred, commitNotice{to, *m})
 	if n.timer == nil {
 		n.timer = time.AfterFunc(maxNoticeDelay, r.flushNotices)
-	} else if len(n.deferred) == 1 {
+	} else if len(n.deferred) == 1 { // the timer runs from the oldest deferred notice
 		n.timer.Reset(maxNoticeDelay)
 	}
 	return true

@@ -61,13 +61,14 @@ func (s *observedState) Received(m *pb.Message) {
 		leads = true
 	case pb.Quiesce: // an idle heartbeat from the leader has a term, but a follower's reply has none
 		leads = m.Term != 0
-	case pb.ReplicateResp, pb.HeartbeatResp:
+	case pb.ReplicateResp, pb.HeartbeatResp: // from a follower
 	default:
 		return
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A newer term starts a new record of the peer.
 	p := s.peers[m.From]
 	if p == nil || m.Term > p.Term {
 		if s.peers == nil {
@@ -84,7 +85,7 @@ func (s *observedState) Received(m *pb.Message) {
 	s.heard = coalesce.Now()
 	p.At = s.heard
 	if m.Term == p.Term && !m.Reject {
-		p.Last = max(p.Last, m.LogIndex+uint64(len(m.Entries)))
+		p.Last = max(p.Last, m.LogIndex+uint64(len(m.Entries))) // LogIndex precedes a leader's entries, or is what a follower has
 		p.Commit = max(p.Commit, m.Commit)
 	}
 }
@@ -94,7 +95,7 @@ func (s *observedState) Get() (saved pb.State, heard time.Duration, peers []obse
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.peers {
-		if p.Term != 0 {
+		if p.Term != 0 { // a peer that has only answered idle heartbeats has shown no term
 			peers = append(peers, *p)
 		}
 	}
@@ -131,12 +132,12 @@ func (s *observedState) Ballot(vote message.Vote, m *pb.Message, sent, handingOv
 	switch {
 	case m.Type == pb.RequestVote && isFromTransferTarget(m):
 		b.Cause = election.Transfer
-		involved := sent || handingOver
+		involved := sent || handingOver // only the old and the new leader were told the cause
 		if involved && s.transferCause != "" {
 			b.Cause = s.transferCause
 			s.transferCause = ""
 		}
-	case s.heard == 0:
+	case s.heard == 0: // it has never heard from another replica
 		b.Cause = election.Start
 	default:
 		b.Cause = election.Timeout

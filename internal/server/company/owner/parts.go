@@ -37,6 +37,7 @@ func encodeParts(b *pb.MessageBatch) ([][]byte, error) {
 			return nil, fmt.Errorf("message %d: %w", i, err)
 		}
 	}
+	// The batch's other fields follow its messages.
 	rest := *b
 	rest.Requests = nil
 	if err := w.marshal(&rest); err != nil {

@@ -25,7 +25,7 @@ const (
 
 	raftDir        = "raft"          // Dragonboat's part of the node's directory
 	hostFlagFile   = "dragonboat.ds" // in raftDir; it records the host name
-	flagDigestSize = 8               // Dragonboat's small "flag files" begin with this many bytes of the MD5 sum of the rest
+	flagDigestSize = 8               // Dragonboat's small "flag files" begin with the last 8 bytes of the MD5 sum of the rest
 )
 
 // virtualFS makes Dragonboat's files independent of where the node's directory is and of what the machine is called.
@@ -44,12 +44,13 @@ const (
 // disk is renamed or rewritten, so there is no migration that a crash could interrupt.
 type virtualFS struct {
 	vfs.FS
-	root, dir         string // the node's directory: for Dragonboat, and on disk
-	rootHost, dirHost string // the host's directory, likewise
-	snapshots         string // the part that all paths of snapshots contain
+	root, dir         string // ROOT, which Dragonboat sees, and the real DIR
+	rootHost, dirHost string // the virtual ROOT/raft/CURRENT-HOST, and the real DIR/raft/FIRST-HOST
+	snapshots         string // "/DEPLOYMENT/snapshot-part-", which the path of every snapshot contains
 }
 
-// virtualize returns the file system that Dragonboat gets, and the path of its directory there.
+// virtualize returns the file system that Dragonboat gets, and the path of its directory there. format is the cluster's data
+// format, and deployment is its ID.
 func (s *diskGuard) virtualize(format int, deployment uint64) (_ vfs.FS, nodeHostDir string, err error) {
 	v := &virtualFS{
 		FS:        s.fs,
@@ -111,7 +112,7 @@ func (s *diskGuard) hostDir(host string) (string, error) {
 		s.node, strings.Join(found, ", "), s.node)
 }
 
-// real translates one of Dragonboat's paths.
+// real translates one of Dragonboat's paths to the path on disk. It tries the rules of virtualFS from the last to the first.
 func (v *virtualFS) real(path string) string {
 	if at := strings.LastIndex(path, v.snapshots); at >= 0 {
 		return v.dirHost + path[at:]

@@ -17,13 +17,13 @@ type progress [3]struct {
 
 // add records that an entry was applied.
 func (p *progress) add(index uint64, now time.Time) {
-	if now.Sub(p[1].at) >= message.HealthyLag {
+	if now.Sub(p[1].at) >= message.HealthyLag { // element 1 is old enough to become element 2
 		p[1], p[2] = p[0], p[1]
 	}
 	p[0].index, p[0].at = index, now
 }
 
-// earlier returns the newest remembered entry that is older than message.HealthyLag, or 0.
+// earlier returns the index of the newest remembered entry that was applied at least message.HealthyLag ago, or 0.
 func (p *progress) earlier(now time.Time) uint64 {
 	for _, x := range p {
 		if now.Sub(x.at) >= message.HealthyLag {

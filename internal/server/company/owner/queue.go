@@ -26,7 +26,9 @@ type request struct {
 
 // queue implements group commit: it collects requests until a worker takes them as one batch.
 //
-// batchPolicy decides when a worker may do so, but requests that fill an entry are never delayed.
+// batchPolicy decides when a worker may do so, but requests that fill an entry are never delayed. A batch is "in flight" from
+// take until done. If the majority is far away, the queue pipelines: it starts further workers, and hands out a batch at fixed
+// intervals (the spacing) without waiting for those in flight.
 type queue struct {
 	mu           sync.Mutex
 	ready        sync.Cond // wakes a worker that waits in take
@@ -52,6 +54,7 @@ type queue struct {
 	lastTake      time.Time     // when the last pipelined batch was taken
 }
 
+// newQueue returns a queue that does not wait for further clients, as is used for reads.
 func newQueue(nodeBytes *atomic.Int64) *queue {
 	q := &queue{nodeBytes: nodeBytes}
 	q.ready.L = &q.mu
@@ -91,7 +94,7 @@ func (q *queue) put(r request) bool {
 
 	q.items = append(q.items, r)
 	q.bytes += len(r.m.Data)
-	q.urgent = q.urgent || r.m.Op == message.SNAP
+	q.urgent = q.urgent || r.m.Op == message.SNAP // a SNAP is a step of taking a heap snapshot
 	if q.delayTimer != nil {
 		q.policy.noteEnqueue(len(q.items), q.inFlight)
 	}
@@ -146,6 +149,8 @@ func (q *queue) done(n int, took time.Duration) {
 	q.entries--
 	q.policy.noteLatency(took)
 
+	// The clients of this batch have just been answered. If nothing else is in flight, give them time to send their next
+	// requests.
 	mayDelay := q.delayTimer != nil && !q.closed
 	if mayDelay && q.inFlight == 0 && q.policy.manyClients() {
 		q.delayElapsed = false
@@ -176,7 +181,8 @@ func (q *queue) setHeld(on bool) {
 	q.signalIfDue()
 }
 
-// isSettledWith reports whether exactly the given number of batches is in flight, and no worker is about to take another.
+// isSettledWith reports whether exactly the given number of batches is in flight, and no worker is about to take another. Under
+// `raft hold`, a step waits for that.
 func (q *queue) isSettledWith(entries int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -232,6 +238,7 @@ func (q *queue) take(buf []request) []request {
 	}
 	q.urgent = false
 
+	// Count the batch as in flight.
 	n, bytes := q.nextBatch()
 	q.bytes -= bytes
 	q.nodeBytes.Add(-int64(bytes))
@@ -242,6 +249,7 @@ func (q *queue) take(buf []request) []request {
 		q.extendPipeline(spacing)
 	}
 
+	// Move it into buf, and the remaining requests to the front of the queue.
 	buf = append(buf[:0], q.items[:n]...)
 	rest := copy(q.items, q.items[n:])
 	clear(q.items[rest:])

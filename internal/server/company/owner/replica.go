@@ -63,15 +63,15 @@ type Replica struct {
 	writes          *queue
 	reads           *queue
 	lastBatchNumber atomic.Uint64
-	inFlightBytes   atomic.Int64 // bytes of proposed entries that have no outcome yet
-	duplicates      duplicates
-	acks            ackTracker
-	lastNeededAll   atomic.Bool // the last entry had changes that every owner must apply
-	notices         commitNotices
+	inFlightBytes   atomic.Int64  // bytes of proposed entries that have no outcome yet
+	duplicates      duplicates    // large requests in flight, and their retries
+	acks            ackTracker    // replies that wait for `--acks all`
+	lastNeededAll   atomic.Bool   // the last entry had changes that every owner must apply
+	notices         commitNotices // deferred messages that only announce a commit index
 
 	// What the replica knows of Raft's state:
-	committed lastCommitted
-	observed  observedState
+	committed lastCommitted // for detecting a leader whose log contradicts this one
+	observed  observedState // for status reports and the election history
 	// logReader is set by Start, because GetLogReader takes a lock that Raft's workers must not wait for.
 	logReader atomic.Pointer[dragonboat.ReadonlyLogReader]
 
@@ -84,18 +84,18 @@ type Replica struct {
 	// The fault `raft hold`:
 	hold       atomic.Pointer[hold]          // nil unless it is held
 	holdBegins atomic.Pointer[chan struct{}] // closed and replaced when a hold begins
-	aged       atomic.Bool                   // see admitAged
+	aged       atomic.Bool                   // it acts as if an election timeout had passed: see admitAged
 	proposed   atomic.Int32                  // entries that Raft has accepted, and that have no outcome yet
 
 	// The leader lease:
 	lease         atomic.Pointer[leaderLease]
 	revokedTerm   atomic.Uint64 // no lease is valid in this Raft term or an earlier one
 	memberChanges atomic.Uint64 // membership changes that were proposed here (OWNER22)
-	offers        leaseOffers
+	offers        leaseOffers   // the leases that followers offer during a ReadIndex
 	renewal       chan struct{} // capacity 1; wakes renewLoop
 
-	elapsedMu sync.Mutex
-	lastBatch time.Time // when this leader last proposed
+	elapsedMu sync.Mutex // guards lastBatch
+	lastBatch time.Time  // when this leader last proposed
 }
 
 func newReplica(h *Host, assignment Assignment, m *machine) *Replica {
@@ -215,6 +215,7 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 		return
 	}
 
+	// A write notes when it arrived, so that propose can refuse it if the process stalls meanwhile (OWNER17).
 	var stallMark stall.Moment
 	if q == r.writes {
 		stallMark = r.host.cfg.Stalls.Now()
@@ -241,7 +242,7 @@ func (r *Replica) notLeader(m *message.Message, l *leadership) *message.Message 
 	a := m.Answer(message.NotLeader, fmt.Sprintf("company %s has no leader", r.ID))
 	a.Term = l.term
 	if l.known && !l.mine {
-		a.Final = l.node
+		a.Final = l.node // in a NotLeader reply, Final names the leader
 		a.Text = fmt.Sprintf("company %s is led by node %s", r.ID, l.node)
 	}
 	return a
@@ -257,6 +258,7 @@ func (r *Replica) propose(batch []request) {
 		return
 	}
 
+	// Build the entry. Elapsed advances the company's replicated clock, and Now is the wall clock for the expiry of keys, or 0.
 	begin := time.Now()
 	b := message.Batch{
 		Origin:  r.host.origin,
@@ -272,7 +274,7 @@ func (r *Replica) propose(batch []request) {
 		replyAll(batch, message.Internal, err.Error())
 		return
 	}
-	if plantedEarly {
+	if plantedEarly { // an injected bug; always false in a normal build
 		acknowledgeEarly(batch)
 	}
 
@@ -284,10 +286,11 @@ func (r *Replica) propose(batch []request) {
 		return
 	}
 
+	// Propose it. beginRequest makes sure that the replica gets ticks, without which the proposal could not time out.
 	r.setDeferNotices(r.mayDeferNotices(begin, batch))
 	r.beginRequest()
 	state, err := r.host.nh.Propose(r.session, entry, r.host.scheduler.timeout(entryTimeout))
-	mayHitRateLimit := err != nil || len(entry) >= largeBatchBytes
+	mayHitRateLimit := err != nil || len(entry) >= largeBatchBytes // Raft needs further ticks to lift that limit
 	defer r.endRequest(mayHitRateLimit)
 	releaseEntryBuffer(entry) // Dragonboat has copied it
 	if err != nil {
@@ -298,7 +301,7 @@ func (r *Replica) propose(batch []request) {
 
 	// Wait for the outcome. results stays nil if it is unknown, because the entry timed out or the leadership ended.
 	var results []company.Result
-	r.proposed.Add(1)
+	r.proposed.Add(1) // read by the steps of a hold
 	select {
 	case results = <-done:
 		// Dragonboat reports completion right after the results, and only then can state return to its pool. If the leadership
@@ -367,8 +370,8 @@ func (r *Replica) replyToBatch(l *leadership, batch []request, results []company
 	}
 
 	needsAll := len(delayed) > 0
-	r.lastNeededAll.Store(needsAll)
-	if needsAll { // the followers cannot apply the entry until they learn that it is committed
+	r.lastNeededAll.Store(needsAll) // mayDeferNotices reads it for the next entry
+	if needsAll {                   // the followers cannot apply the entry until they learn that it is committed
 		r.setDeferNotices(false)
 	}
 	r.acks.add(delayed)
@@ -465,13 +468,14 @@ func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool 
 		state.Release()
 		return res.Completed()
 	case <-ctx.Done():
-	case <-holdBegins:
+	case <-holdBegins: // the fault `raft hold` has begun; without ticks, the ReadIndex would not time out
 	}
 	return false
 }
 
-// setLeader records a change of leader. If this replica is the new leader, it proposes a TERM entry, because Dragonboat does not
-// tell the state machine the term of an entry.
+// setLeader records a change of leader: node leads in the given global term, and mine says that it is this replica. NoNode with
+// term 0 ends any leadership. If this replica is the new leader, it proposes a TERM entry, because Dragonboat does not tell the
+// state machine the term of an entry.
 func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	old := r.lead.Load()
 	if old.node == node && old.term == term && old.mine == mine {
@@ -494,7 +498,7 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	close(replaced.over)
 	if old.mine && !mine {
 		r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
-		r.acks.abortAll()
+		r.acks.abortAll() // the replies that wait for `--acks all` become Retry
 	}
 	if l.known {
 		r.host.tracer.Local(trace.Leader, r.ID, term, 0, node)
@@ -587,7 +591,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 	}
 
 	r.View(func(m Machine) {
-		s.Earlier = new(r.machine.progress.earlier(time.Now()))
+		s.Earlier = new(r.machine.progress.earlier(time.Now())) // a replica that has not reached this index is lagging
 		if h, ok := m.(*Heap); ok {
 			c := h.Company.StatusIn(r.host.cfg.Format())
 			s.Used = c.Used
@@ -609,7 +613,8 @@ func (r *Replica) View(f func(Machine)) {
 	f(r.machine.state)
 }
 
-// Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver.
+// Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver. ErrSystemBusy is not
+// a failure: it means that an earlier request for a transfer is still pending.
 func (r *Replica) Transfer(to uint64) error {
 	r.keepActive()
 	err := r.host.nh.RequestLeaderTransfer(r.shard(), to)

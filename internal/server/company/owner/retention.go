@@ -39,10 +39,12 @@ type retention struct {
 	applied        time.Time // when the last of them was applied
 	began          time.Time // when the last snapshot began or, before the first, when the replica started
 
+	// The next three fields detect the end of a bulk load.
 	period   time.Time // when the current period of at least snapshotGap began
 	inPeriod uint64    // bytes applied in it
 	calm     bool      // the previous period added little to the log
 
+	// The next two detect a bulk deletion.
 	peak   uint64    // the largest estimate since the time in shrank
 	shrank time.Time // when the state last fell more than minLog below its peak
 
@@ -72,7 +74,7 @@ func (r *retention) add(size uint64, now time.Time) {
 	r.entries++
 	r.applied = now
 	r.inPeriod += size
-	r.calm = r.calm && r.inPeriod < r.bytes/calmShare
+	r.calm = r.calm && r.inPeriod < r.bytes/calmShare // a burst of writes ends the calm at once
 }
 
 // observe records the size of the state after an entry.
@@ -103,7 +105,7 @@ func (r *retention) excessive(estimate uint64) bool {
 func (r *retention) grown(estimate uint64) bool {
 	size := r.size(estimate)
 	grewByHalf := estimate > r.estimated+r.estimated/2
-	return size >= smallState && grewByHalf && r.cost() > size/4
+	return size >= smallState && grewByHalf && r.cost() > size/4 // the last term: replaying the log would take a noticeable time
 }
 
 // dueWhenIdle reports whether a replica that applies nothing more should take a snapshot. Replaying many small changes takes longer
@@ -115,8 +117,11 @@ func (r *retention) dueWhenIdle(estimate uint64) bool {
 	return r.excessive(estimate) || r.grown(estimate) || replayIsSlower || forced
 }
 
-// due reports whether the last entry should cause a snapshot. A snapshot for growth waits for the end of the load, which it would
-// slow down. One during a bulk deletion would save data that is about to go.
+// due reports whether the last entry should cause a snapshot. gap is snapshotGap, unless a test overrides it.
+//
+// A snapshot for an excessive log waits until gap has passed since the last snapshot, unless the log is very large. It also waits
+// until the state has stopped shrinking, because it would save data that is about to go. A snapshot for growth waits for the end
+// of the bulk load, which it would slow down.
 func (r *retention) due(estimate uint64, gap time.Duration) bool {
 	if r.maxEntries > 0 && r.entries >= r.maxEntries {
 		return true
@@ -158,8 +163,9 @@ func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bo
 	c.mu.RUnlock()
 
 	loadTime := time.Duration(size/slowestSave) * time.Second
-	entries = c.lagging.Lag(applied, catchUpPatience+loadTime)
+	entries = c.lagging.Lag(applied, catchUpPatience+loadTime) // how far the slowest follower is behind
 
+	// The followers get no protection once the log has exceeded its limits.
 	tooManyBytes := log.bytes > max(catchUpLog, catchUpMultiple*size)
 	tooManyEntries := log.entries > catchUpEntries+logMultiple*size/entryLookupCost
 	tooLong := tooManyBytes || tooManyEntries
@@ -179,7 +185,7 @@ func (c *machine) compactIfDue() {
 	if log.due(estimate, c.snapshotGap) && !c.lagging.justPostponed() {
 		c.requestSnapshot()
 	}
-	if c.idleTimer != nil && log.dueWhenIdle(estimate) {
+	if c.idleTimer != nil && log.dueWhenIdle(estimate) { // each entry restarts the timer, so it fires only when they stop
 		c.idleTimer.Reset(c.snapshotGap)
 	}
 }

@@ -20,7 +20,7 @@ const (
 	tanFileSize = 64 << 20
 	// recordBuffer is the largest record that tan encodes without an allocation. Each replica gets 16 such buffers.
 	recordBuffer = 8 << 10
-	// firstWorker selects the one buffer that a replica's tan instance uses.
+	// firstWorker is the worker ID for all calls to a replica's tan instance, which therefore uses only one of those buffers.
 	firstWorker = 1
 )
 
@@ -36,9 +36,9 @@ const (
 type rotatingLog struct {
 	// The embedded instance holds the directory's lock and the bootstrap records, and opens no log.
 	raftio.ILogDB
-	create func(vfs.FS) (raftio.ILogDB, error)
-	fs     vfs.FS
-	costly func() bool // reports that the disk is too slow for a rotation; may be nil
+	create func(vfs.FS) (raftio.ILogDB, error) // creates a tan instance on a file system
+	fs     vfs.FS                              // the file system that Dragonboat has configured
+	costly func() bool                         // reports that the disk is too slow for a rotation; may be nil
 
 	mu       sync.Mutex // guards the fields below
 	replicas map[replicaKey]*replicaLog
@@ -155,7 +155,7 @@ func (l *rotatingLog) rotate(r *replicaLog) error {
 	}
 
 	db := r.db
-	r.lastIsSpare = r.first < r.last
+	r.lastIsSpare = r.first < r.last // the closed file has more than one entry
 	r.db = nil
 	r.first = 0
 	if err := db.Close(); err != nil {
@@ -195,6 +195,7 @@ func (l *rotatingLog) SaveRaftState(updates []pb.Update, _ uint64) error {
 	var saves sync.WaitGroup
 	for i := range updates {
 		save := func() { errs[i] = l.SaveRaftState(updates[i:i+1], firstWorker) }
+		// The last update with entries runs in this goroutine, as do those without entries.
 		overlapsLater := hasEntries(updates[i]) && slices.ContainsFunc(updates[i+1:], hasEntries)
 		if overlapsLater {
 			saves.Go(save)
@@ -234,8 +235,8 @@ func (l *rotatingLog) rotationIsCostly() bool { return l.costly != nil && l.cost
 // log is compacted, both are first saved again, unchanged, in the new file.
 func (l *rotatingLog) RemoveEntriesTo(shard, replica, index uint64) error {
 	return l.with(shard, replica, func(r *replicaLog) error {
-		if r.lastIsSpare && index == r.last {
-			last, _, err := r.db.IterateEntries(nil, 0, shard, replica, index, index+1, 0)
+		if r.lastIsSpare && index == r.last { // the whole log is being compacted
+			last, _, err := r.db.IterateEntries(nil, 0, shard, replica, index, index+1, 0) // reads only the last entry
 			if err == nil {
 				err = r.save([]pb.Update{{ShardID: shard, ReplicaID: replica, State: r.state, EntriesToSave: last}})
 			}
@@ -311,7 +312,8 @@ func (l *rotatingLog) Close() (err error) {
 // Dragonboat blocks all replicas of a node while it starts or removes one. The next two methods do most of that work beforehand,
 // because it takes a dozen syncs.
 
-// prepareStart saves a new replica's bootstrap record as Dragonboat would, and opens its log.
+// prepareStart saves a new replica's bootstrap record as Dragonboat would, and opens its log. A new replica either joins a
+// running group, or founds one with the given members.
 func (l *rotatingLog) prepareStart(shard, replica uint64, join bool, members map[uint64]string) error {
 	_, err := l.GetBootstrapInfo(shard, replica)
 	isNew := errors.Is(err, raftio.ErrNoBootstrapInfo)

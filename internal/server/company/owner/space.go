@@ -30,7 +30,7 @@ func (r *Replica) Space() (message.Layout, error) {
 		return k.last, nil
 	}
 
-	l, err := captureHeap(r, (*Heap).Layout)
+	l, err := captureHeap(r, (*Heap).Layout) // only captures the state; the scan is l.Space below
 	if err != nil {
 		return message.Layout{}, err
 	}
@@ -50,7 +50,8 @@ func (r *Replica) Map(format int) (heapmap.Map, error) {
 	return source.Map(), nil
 }
 
-// captureHeap calls capture with exclusive access to the replica's state.
+// captureHeap calls capture with exclusive access to the replica's state. capture must be quick: it returns a view that the
+// caller scans without the lock.
 func captureHeap[T any](r *Replica, capture func(*Heap) *T) (*T, error) {
 	r.machine.mu.Lock()
 	defer r.machine.mu.Unlock()

@@ -44,25 +44,25 @@ func (r *Replica) Step(
 		found raftlog.Entry
 	)
 	switch q.Do {
-	case stepping.Look:
-	case stepping.Age:
+	case stepping.Look: // only report the state
+	case stepping.Age: // act as if an election timeout had passed, so that Raft answers vote requests
 		r.expect(ctx, trace.Vote)
 		r.aged.Store(true)
-	case stepping.Timeout:
+	case stepping.Timeout: // let the replica's timer expire
 		defer r.allowBeats(false)
 		r.endTimer(ctx)
-	case stepping.Expect:
+	case stepping.Expect: // prepare to receive the message q.About
 		r.expect(ctx, trace.Kind(q.About.Kind))
-	case stepping.Send, stepping.Drop:
+	case stepping.Send, stepping.Drop: // deliver or drop that message
 		lost, err = r.dispose(ctx, q)
-	case stepping.Await:
+	case stepping.Await: // wait for a further message from the sender of q.About
 		defer r.allowBeats(false)
 		pollStep(ctx, func() (arrived bool) {
 			arrivedBefore := q.Count
 			r.withHold(func(x *hold) { arrived = x.arrived[q.About.From] > arrivedBefore })
 			return arrived
 		})
-	case stepping.Find:
+	case stepping.Find: // wait until the log has a certain request
 		pollStep(ctx, func() bool {
 			requestID := uint32(q.Count)
 			found = r.find(requestID)
@@ -98,7 +98,7 @@ func pollStep(ctx context.Context, condition func() bool) bool {
 	return true
 }
 
-// allowBeats sets hold.beats.
+// allowBeats sets whether heartbeats and their replies enter the queue of the hold. Otherwise they are dropped.
 func (r *Replica) allowBeats(on bool) {
 	r.withHold(func(x *hold) { x.beats = on })
 }
@@ -109,8 +109,8 @@ func (r *Replica) endTimer(ctx context.Context) {
 	s := r.settle(ctx)
 	r.allowBeats(true)
 	r.host.scheduler.update(func(time.Duration) []pb.Message {
-		tick := r.tickMessage(r.ticking.Ticks())
-		return slices.Repeat([]pb.Message{tick}, int(s.Ticks))
+		tick := r.tickMessage(r.ticking.Ticks())               // the number of the last tick
+		return slices.Repeat([]pb.Message{tick}, int(s.Ticks)) // s.Ticks is how many are left until the timer expires
 	})
 }
 
@@ -146,8 +146,9 @@ func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string,
 	}
 
 	var cutBefore uint64
-	r.withHold(func(x *hold) { cutBefore = x.cut })
-	sent := pollStep(ctx, func() bool { // the link to a node that has just restarted may still be down
+	r.withHold(func(x *hold) { cutBefore = x.cut }) // Inbox.Dropped counts the losses to injected faults
+	sent := pollStep(ctx, func() bool {             // the link to a node that has just restarted may still be down
+		// After a failure, pause and try again. Stop if ctx has ended.
 		return r.transmit(p) == nil || !wait.Sleep(ctx, redialPause)
 	})
 
@@ -170,6 +171,7 @@ func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 			woken = time.Now()
 		}
 
+		// The replica has work left while Raft is busy, or while r.lead has not caught up with Raft's role.
 		l := r.lead.Load()
 		proposed := r.hasProposedAll()
 		s, running = raftpeek.Read(r.host.nh, r.shard())
@@ -188,6 +190,8 @@ func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 
 // hasProposedAll reports whether every write that can be proposed has been passed to Raft, and awaits its outcome.
 func (r *Replica) hasProposedAll() bool {
+	// Each proposal worker with an entry registers in machine.waiting first, and counts itself in r.proposed once Raft has the
+	// entry.
 	r.machine.waitMu.Lock()
 	waiting := len(r.machine.waiting)
 	r.machine.waitMu.Unlock()
@@ -212,7 +216,7 @@ func (r *Replica) find(request uint32) (found raftlog.Entry) {
 		first, last := log.GetRange()
 		oldest := max(first, tailStart(last))
 		for i := last; i >= oldest && found.Index == 0; i-- {
-			entries, _ := log.Entries(i, i+1, 1)
+			entries, _ := log.Entries(i, i+1, 1) // just entry i; none if it has been compacted meanwhile
 			for _, e := range entries {
 				b, err := message.DecodeBatch(command(e))
 				if err == nil && slices.ContainsFunc(b.Messages, isWanted) {
@@ -255,8 +259,8 @@ func (r *Replica) report(s raftpeek.State, q stepping.Request) stepping.Replica 
 		}
 	})
 
-	// Users refer to messages by number. A message whose ID is 0 has none yet, and one in q.Again shares its number with
-	// another.
+	// Users refer to messages by number. A message whose ID is 0 has none yet, and one in q.Again shares its number with a
+	// message of another replica. q.Next is the lowest number that no replica has used.
 	r.withHold(func(h *hold) {
 		h.nextID = max(h.nextID, q.Next, 1)
 		for _, p := range h.pending {
@@ -292,6 +296,7 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 
 	ctx, cancel := wait.Within(ctx, membershipTimeout)
 	defer cancel()
+	// Ask each voter for the last term that it has saved.
 	answers := make(chan bool, len(s.Members))
 	voters := 0
 	for replica, p := range s.Members {

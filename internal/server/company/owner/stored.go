@@ -49,6 +49,7 @@ func ReadStored(dir string, hasJournal bool) (all []*Stored) {
 		s := &Stored{Cluster: fmt.Sprintf("%016x", f.Deployment), Replica: f.Replica, patches: patches}
 		s.Company, s.Generation = splitShard(f.Shard)
 
+		// Use the newest snapshot that is intact. The list has the newest first.
 		var snapshotDamage, logDamage error
 		for _, file := range f.Snapshots {
 			err := file.Check()
@@ -60,6 +61,7 @@ func ReadStored(dir string, hasJournal bool) (all []*Stored) {
 		}
 
 		s.logs, logDamage = f.Logs(patches)
+		// scan reads the logs, and so determines s.Term and s.Index.
 		s.Damage = cmp.Or(snapshotDamage, s.scan(), logDamage, journalDamage)
 		all = append(all, s)
 	}
@@ -84,7 +86,7 @@ func readJournal(dir string, required bool) (tanlog.Patches, error) {
 	return patches, cmp.Or(err, logfile.CheckLength(path))
 }
 
-// readLog calls each for the records of one log file.
+// readLog calls each for the records of the file s.logs[log], up to any damage. It numbers them from 1.
 func (s *Stored) readLog(log int, each func(record int, u *pb.Update) error) error {
 	record := 0
 	return tanlog.ReadIntact(s.logs[log], s.patches[s.logs[log]], nil, func(data []byte) error {
@@ -108,7 +110,7 @@ func (s *Stored) scan() (damage error) {
 			return nil
 		})
 		damage = cmp.Or(damage, err)
-		if err != nil && s.Index > scan.base {
+		if err != nil && s.Index > scan.base { // without entries after the snapshot so far, the damage may precede it
 			break // the lost records may have overwritten entries, so later files need not continue these
 		}
 	}
@@ -151,10 +153,11 @@ func (s *logScan) addEntries(log, record int, entries []pb.Entry) {
 	}
 	first, last := entries[0], entries[len(entries)-1]
 	s.reached = max(last.Index, s.base)
-	if first.Index > s.Index+1 { // a gap
+	if first.Index > s.Index+1 { // a gap: these entries cannot be applied
 		return
 	}
 
+	// Drop the entries that these overwrite, but none that the snapshot covers. Then add those after the snapshot.
 	s.truncate(max(first.Index-1, s.base))
 	if first.Index <= s.base && s.base <= last.Index {
 		s.baseTerm = entries[s.base-first.Index].Term
@@ -195,6 +198,7 @@ func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Appli
 	var batches message.BatchReader
 	var out company.Applied
 	done := errors.New("the file has no more entries to apply") // not a failure: it only ends readLog early
+	// Each round reads one log file, and consumes the spans that are in it.
 	for spans := s.spans; len(spans) > 0; {
 		log := spans[0].log
 		err := s.readLog(log, func(record int, u *pb.Update) error {

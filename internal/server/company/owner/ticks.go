@@ -20,8 +20,9 @@ import (
 // that moment may time out at once, and is retried like any other.
 const dragonboatTick = 24 * time.Hour
 
-// timeout returns the timeout to pass to Dragonboat so that a request times out after d. The request gets longer if the ticks
-// have been slowed down for a slow network or disk.
+// timeout returns the timeout to pass to Dragonboat so that a request times out after d. It converts d to real ticks, and
+// multiplies them by p.ownTick, the period by which Dragonboat will divide. The request gets longer if the ticks have been slowed
+// down for a slow network or disk.
 func (p *tickScheduler) timeout(d time.Duration) time.Duration {
 	ticks := d/p.times.Tick + 1
 	maxTicks := math.MaxInt64 / p.ownTick / 2 // so that the result does not overflow
@@ -78,7 +79,7 @@ func (p *tickScheduler) snapshotSent(info raftio.SnapshotInfo, failed bool) {
 			Reject:  failed,
 		}
 		p.statuses = append(p.statuses, snapshotStatus{due: now + pause, m: status})
-		return p.activate(r, now, nil)
+		return p.activate(r, now, nil) // the replica needs ticks until then, so wake it
 	})
 }
 
@@ -96,6 +97,7 @@ func (p *tickScheduler) appendStatuses(to []pb.Message, now time.Duration) []pb.
 // systemListener receives Dragonboat's system events.
 type systemListener struct{ h *Host }
 
+// SnapshotRecovered records the index of a snapshot that a replica has loaded, which Dragonboat does not tell the machine itself.
 func (e systemListener) SnapshotRecovered(info raftio.SnapshotInfo) {
 	id, _ := splitShard(info.ShardID)
 	if r := e.h.Replica(id); r != nil && r.Replica == info.ReplicaID {

@@ -45,7 +45,7 @@ type tickScheduler struct {
 
 // tickState is the tick scheduler's state for one replica.
 type tickState struct {
-	*quiesce.Replica
+	*quiesce.Replica                     // the replica's schedule: it is told of events, and returns the ticks that are due
 	followers        map[uint64]nodeAddr // by replica ID
 	snapshotFailures map[uint64]int      // consecutive failures to send a snapshot, by follower
 }
@@ -75,8 +75,8 @@ func newTickScheduler(h *Host) *tickScheduler {
 	}
 }
 
-// now converts a time from coalesce.Now to the clock of package quiesce. That clock skips the time by which a step is far overdue,
-// because a stalled process cannot tell whether its peers were silent. p.mu is held.
+// now converts a time from coalesce.Now, the process's monotonic clock, to the clock of package quiesce. That clock skips the
+// time by which a step is far overdue, because a stalled process cannot tell whether its peers were silent. p.mu is held.
 func (p *tickScheduler) now(at time.Duration) time.Duration {
 	return p.clock + min(at-p.lastStep, p.times.IdleStep()+p.times.Tick)
 }
@@ -97,6 +97,7 @@ func (p *tickScheduler) tickLoop() {
 	}
 }
 
+// untilTick returns the time until the next tick. The random Phase keeps nodes from ticking at the same instants.
 func (p *tickScheduler) untilTick() time.Duration {
 	return coalesce.Next(coalesce.Now()+p.times.Phase, p.times.Tick)
 }
@@ -105,13 +106,15 @@ func (p *tickScheduler) untilTick() time.Duration {
 func (p *tickScheduler) step() time.Duration {
 	var ticks []pb.Message
 	idleBeats := map[nodeAddr][]pb.Message{}
+	// Latency.Step returns the round trip to a majority. It also updates the timeouts that are used below.
 	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing))) // Latency.Step also updates the timeouts that are used below
 	p.electing = false
 
+	// Advance the clock, and collect what is due for each replica. The messages are sent after p.mu is released.
 	at := coalesce.Now()
 	p.mu.Lock()
 	now := p.now(at)
-	passed := p.times.Between(p.lastStep, at)
+	passed := p.times.Between(p.lastStep, at) // whether a tick and an interval of idle heartbeats have ended
 	p.clock = now
 	p.lastStep = at
 	p.allIdle = true
@@ -160,7 +163,7 @@ func (p *tickScheduler) step() time.Duration {
 
 // electionTimeout returns the election timeout of a replica whose leader is l. A follower's is longer during Config.StartupGrace.
 func (p *tickScheduler) electionTimeout(l *leadership, now time.Duration) time.Duration {
-	timeout := p.h.cfg.Latency.Timeouts(l.node).Current
+	timeout := p.h.cfg.Latency.Timeouts(l.node).Current // adapted to the latency of the network and the disks
 	follows := l.known && !l.mine
 	if follows && now < p.h.cfg.StartupGrace {
 		return max(timeout, 4*p.h.cfg.Settings.ElectionTimeout())
@@ -229,7 +232,7 @@ func (p *tickScheduler) wakeIfActive(r *Replica) {
 
 // activate marks a replica as active, and appends the ticks that it has missed. p.mu is held.
 func (p *tickScheduler) activate(r *Replica, now time.Duration, ticks []pb.Message) []pb.Message {
-	ticks = r.appendTicks(ticks, r.ticking.Work(now))
+	ticks = r.appendTicks(ticks, r.ticking.Work(now)) // Work wakes the replica, and returns the missed ticks
 	p.wakeIfActive(r)
 	return ticks
 }
@@ -300,11 +303,11 @@ func (p *tickScheduler) observeOutgoing(to nodeAddr, batch []pb.Message) {
 			if r == nil {
 				continue
 			}
-			if m.Type == pb.Heartbeat {
+			if m.Type == pb.Heartbeat { // idle heartbeats will go to the same followers, with the same content
 				r.ticking.followers[m.To] = to
 				r.ticking.Sent(m.To, beatOf(m))
 			}
-			if m.Type == pb.RequestVote {
+			if m.Type == pb.RequestVote { // the ticks slow down while elections fail
 				r.ticking.Election(m.Term)
 			}
 			if !isRoutine(m) {

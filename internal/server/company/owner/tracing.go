@@ -71,6 +71,6 @@ func (in *Inbox) Dropped(from, to message.NodeID, parts [][]byte) {
 
 	if batch, err := decodeBatch(bytes.Join(parts, nil)); err == nil {
 		h.tracer.Between(trace.Dropped, from, to, batch.Requests)
-		h.eachHeld(batch.Requests, func(x *hold) { x.cut++ })
+		h.eachHeld(batch.Requests, func(x *hold) { x.cut++ }) // so that the step that sent the message can report its loss
 	}
 }

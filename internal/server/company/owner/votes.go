@@ -13,7 +13,7 @@ import (
 type voteTracer struct {
 	enabled atomic.Bool
 	report  func(message.Vote)
-	node    func(id message.CompanyID, replica uint64) (message.NodeID, bool)
+	node    func(id message.CompanyID, replica uint64) (message.NodeID, bool) // Host.nodeOf
 }
 
 // TraceVotes turns the calls to Config.OnVote on or off.
@@ -52,7 +52,7 @@ func (v *voteTracer) vote(m *pb.Message) (_ message.Vote, ok bool) {
 		For:     candidateNode,
 		By:      voterNode,
 		Yes:     yes,
-		Trial:   m.Type == pb.RequestPreVote || m.Type == pb.RequestPreVoteResp,
+		Trial:   m.Type == pb.RequestPreVote || m.Type == pb.RequestPreVoteResp, // a pre-vote
 	}
 	return vote, candidateKnown && voterKnown
 }
@@ -70,6 +70,7 @@ func (h *Host) record(batch []pb.Message, sent bool) {
 			continue
 		}
 
+		// Votes go to the election history. Of the other messages, only those that are received are observed.
 		if vote, ok := h.votes.vote(m); ok && h.cfg.OnBallot != nil {
 			h.cfg.OnBallot(r.observed.Ballot(vote, m, sent, r.handingOver.Load()))
 		} else if !sent {

@@ -30,8 +30,9 @@ const announceInterval = 50 * time.Millisecond
 // unknownNodeGrace is how long a founder waits for a node that the failure detector has not heard from since this node started.
 const unknownNodeGrace = 3 * time.Second
 
-// presumedDead reports whether a founder need not wait for a node, because the launcher reports that its process has exited, or
-// the failure detector considers it dead or has never heard from it.
+// presumedDead reports whether a founder that has been waiting since the given time need not wait for a node. That is so if the
+// launcher reports that its process has exited, if the failure detector considers it dead, or if the detector has still not heard
+// from it after unknownNodeGrace.
 func (s *Service) presumedDead(id message.NodeID, since time.Time) bool {
 	switch s.host.PeerState(id) {
 	case member.Dead:
@@ -88,10 +89,11 @@ func (s *Service) AnnouncementOverdue(id message.CompanyID, replica uint64) bool
 	return s.unannounced.overdue(replicaKey{id, replica})
 }
 
-// Announce asks all live nodes whether they know the generation that r has founded. Once they all do, r may serve.
+// Announce asks all live nodes whether they know the generation that r has founded. Once they all do, r may serve. It gives up
+// after announceTimeout, and the node calls it again at its next tick.
 func (s *Service) Announce(r *owner.Replica) {
 	since, ok := s.unannounced.startedAt(r)
-	if !ok {
+	if !ok { // r has founded no generation, or has announced it already
 		return
 	}
 
@@ -105,7 +107,7 @@ func (s *Service) Announce(r *owner.Replica) {
 			if x.Gone || x.ID == s.host.ID() || s.presumedDead(x.ID, since) {
 				informed[i] = true
 			} else if !informed[i] {
-				asking.Go(func() { informed[i] = s.host.Heap().Knows(ctx, x.ID, d) })
+				asking.Go(func() { informed[i] = s.host.Heap().Knows(ctx, x.ID, d) }) // whether it has d, or a newer directory
 			}
 		}
 		asking.Wait()
@@ -124,7 +126,7 @@ func (s *Service) Announce(r *owner.Replica) {
 
 // RejectUnannounced refuses m and returns true if not every node knows r's generation yet.
 func (s *Service) RejectUnannounced(r *owner.Replica, m *message.Message, reply service.Reply) bool {
-	if r.Generation == 0 {
+	if r.Generation == 0 { // the company has never been recovered or restored
 		return false
 	}
 	if _, ok := s.unannounced.startedAt(r); !ok {

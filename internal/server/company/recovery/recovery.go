@@ -69,10 +69,10 @@ func (s *Service) Unstarted(companies ...message.Company) (all []message.Replica
 	for _, c := range companies {
 		f := s.Founder(&c)
 		r := s.host.Replica(c.ID)
-		if f == nil || c.Owner(f.Replica) == nil {
+		if f == nil || c.Owner(f.Replica) == nil { // this node is no founder, or its replica has been removed since
 			continue
 		}
-		if started := r != nil && r.Replica >= f.Replica; started {
+		if started := r != nil && r.Replica >= f.Replica; started { // a later replica has a higher ID
 			continue
 		}
 		if err, _ := s.startErrors.Load(replicaKey{c.ID, f.Replica}); err != nil {
@@ -99,15 +99,17 @@ func (s *Service) InCurrentGeneration(r *owner.Replica) bool {
 	return s.host.StartRecorded() && c != nil && c.Generation <= r.Generation
 }
 
-// RejectReusedGeneration refuses the freeze of a restore, and returns true, if r has already issued versions from the generation
-// that the restore would start. An older client or format leaves a company in that state when it restores another cluster's
+// RejectReusedGeneration keeps a restore from issuing versions a second time. A restore begins by freezing each company's writes.
+// If m is that freeze, and r has already issued versions from the generation that the restore would start, RejectReusedGeneration
+// refuses m and returns true. An older client or format leaves a company in that state when it restores another cluster's
 // snapshot. The node first makes the directory skip that generation, so the client's next attempt succeeds.
 func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, reply service.Reply) bool {
-	if m.Op != message.SNAP || m.Value != message.SnapHold || m.Length != 0 { // only the freeze of a restore has no time limit
+	// Length is the freeze's time limit, and only a restore has none.
+	if m.Op != message.SNAP || m.Value != message.SnapHold || m.Length != 0 {
 		return false
 	}
 
-	var used uint64
+	var used uint64 // the generation of the newest version that the company has
 	service.View(r, func(c *company.Company) { used = c.VersionGeneration() })
 	if used < s.host.Directory().NextGeneration(r.ID) {
 		return false
@@ -126,7 +128,7 @@ func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, r
 		if err != nil {
 			return nil, err
 		}
-		if d.Format() < message.MinGenerationFormat {
+		if d.Format() < message.MinGenerationFormat { // the directory of an older format cannot skip a generation
 			return nil, message.Errorf(message.Unsupported, "company %s has versions from another cluster's backup, so in data format %d a restore would issue lock tokens and versions a second time; nothing was changed; run `upgrade`, then restore again", r.ID, d.Format())
 		}
 		return nil, message.Errorf(message.Stale, "company %s has already issued versions of generation %d; nothing was changed; try again", r.ID, used)

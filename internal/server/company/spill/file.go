@@ -53,7 +53,7 @@ type File struct {
 
 	mu        sync.Mutex // guards what follows
 	blocks    []block    // all blocks of the file
-	listed    []int      // a stack of blocks that may have free pages; next checks whether they still do
+	listed    []int      // a stack of blocks that may have free pages; the method next checks whether they still do
 	holes     []int      // blocks that use no disk space
 	empty     int        // preallocated blocks that are entirely free
 	allocated int        // pages in use
@@ -183,7 +183,7 @@ func (a *Arena) take() (p, around []byte) {
 
 // Ahead asks the kernel to prefetch n consecutive pages, if they are not in memory. It ignores pages from the Go heap.
 func (a *Arena) Ahead(first *[pageSize]byte, n int) {
-	at := uintptr(unsafe.Pointer(first)) - a.f.base
+	at := uintptr(unsafe.Pointer(first)) - a.f.base // the offset in the mapping; out of range for a page from the Go heap
 	if end := at + uintptr(n)*pageSize; end <= uintptr(len(a.f.memory)) && at < end {
 		_ = unix.Madvise(a.f.memory[at:end], unix.MADV_WILLNEED)
 	}
@@ -210,6 +210,7 @@ func (a *Arena) Give(p *[pageSize]byte) {
 	b.freeCount++
 	f.allocated--
 
+	// An entirely free block may become a hole, and one with enough free pages is allocated from again.
 	if b.freeCount == blockPages {
 		f.empty++
 		if !b.spare {
@@ -226,7 +227,7 @@ func (a *Arena) Give(p *[pageSize]byte) {
 	}
 }
 
-// list records that a block has free pages. The caller holds f.mu, as for next, grow, open and reserve.
+// list records that block k has free pages. The caller holds f.mu, as it does for the methods next, grow, open and reserve.
 func (f *File) list(k int) {
 	if b := &f.blocks[k]; !b.listed {
 		b.listed = true
@@ -279,7 +280,7 @@ func (f *File) grow() error {
 	return nil
 }
 
-// open marks all pages of a block as free.
+// open marks all pages of a block that has just got its disk space as free, and lists the block.
 func (f *File) open(k int) {
 	b := &f.blocks[k]
 	b.freeCount = blockPages
@@ -319,7 +320,7 @@ func (f *File) shrink() {
 		f.spares = f.spares[:n-1]
 		b := &f.blocks[k]
 		b.spare = false
-		if b.freeCount < blockPages {
+		if b.freeCount < blockPages { // it has been allocated from since it became free
 			continue
 		}
 

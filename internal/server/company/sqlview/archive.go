@@ -46,6 +46,7 @@ func newArchive(ctx context.Context, id message.CompanyID, s Source) *archive {
 	return nil
 }
 
+// Extents implements Source. It rebuilds each plain extent from its address and size.
 func (a *archive) Extents(from message.Addr, n int) (out []Extent) {
 	i, _ := slices.BinarySearchFunc(a.records, from, func(r archivedRecord, from message.Addr) int {
 		return cmp.Compare(r.address, from)

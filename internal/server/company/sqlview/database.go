@@ -45,10 +45,11 @@ type connector struct {
 func (c connector) Connect(context.Context) (driver.Conn, error) { return c.driver.Open(c.dsn) }
 func (c connector) Driver() driver.Driver                        { return c.driver }
 
+// openDatabase creates a database with the tables of schema.go, all empty.
 func openDatabase() (d *database, err error) {
 	name := fmt.Sprintf("file:/pagetable-%d-%d?vfs=memdb", os.Getpid(), databases.Add(1))
 	d = &database{
-		writes: open(name+"&_journal_mode=MEMORY&_synchronous=OFF", collate),
+		writes: open(name+"&_journal_mode=MEMORY&_synchronous=OFF", collate), // collate and restrict set up each new connection
 		reads:  open(name+"&_query_only=1", restrict),
 		stmts:  map[string]*sql.Stmt{},
 	}

@@ -30,7 +30,7 @@ func (t *Table) loadExtents(ctx context.Context, db *database, round uint64) (do
 	if db.loaded >= round {
 		return true, nil
 	}
-	if len(db.stale) == 0 {
+	if len(db.stale) == 0 { // no round is in progress, so begin one
 		db.stale = t.takeDirty()
 		t.roundRows.Store(0)
 	}
@@ -45,9 +45,9 @@ func (t *Table) loadExtents(ctx context.Context, db *database, round uint64) (do
 			}
 		}
 	})
-	t.steps.Add(1)
+	t.steps.Add(1) // shows progress to a client that waits
 
-	if err == nil && len(db.stale) == 0 {
+	if err == nil && len(db.stale) == 0 { // the round is complete
 		db.stale = nil
 		db.loaded = t.rounds.Load()
 	}
@@ -62,7 +62,7 @@ func (t *Table) takeDirty() (all []staleRange) {
 	for id, c := range t.companies {
 		if c.source != nil {
 			taken[id] = c.dirty
-			c.dirty = dirtySet{tracking: true}
+			c.dirty = dirtySet{tracking: true} // empty, and later changes are recorded
 		}
 	}
 	t.mu.Unlock()
@@ -81,7 +81,8 @@ func (t *Table) takeDirty() (all []staleRange) {
 	return all
 }
 
-// reload replaces the rows at the start of r, and advances r. It reads, deletes and inserts at most one page of records.
+// reload replaces the rows at the start of r, and advances r. It reads, deletes and inserts at most one page of records. It
+// returns the number of records that it has inserted, and whether addresses of r are left.
 func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 	id := int64(r.company)
 	first := sqlInt(uint64(r.first))
@@ -89,11 +90,11 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 	// Choose the last address so that neither the new records nor the stored rows exceed one page.
 	last := r.last
 	page := s.Extents(r.first, r.page)
-	if len(page) == r.page {
+	if len(page) == r.page { // more records may follow
 		last = min(last, max(r.first, page[len(page)-1].Address)) // max makes r advance even if s returns records out of order
 	}
 	if last-r.first >= recordsPerPage { // otherwise the range cannot have more rows than a page
-		if stored, ok := b.number(sqlNthExtent, id, first, recordsPerPage-1); ok {
+		if stored, ok := b.number(sqlNthExtent, id, first, recordsPerPage-1); ok { // the address of the stored row that ends a page
 			last = min(last, message.Addr(stored))
 		}
 	}
@@ -101,6 +102,7 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 	b.exec(sqlDropExtents, id, first, sqlInt(uint64(last)))
 	b.exec(sqlDropSpans, id, first, sqlInt(uint64(last)))
 
+	// Insert the records up to last.
 	var plain []byte // a JSON object from address to size, because one statement is much faster than one for each row
 	for ; rows < len(page) && page[rows].Address <= last; rows++ {
 		if e := &page[rows]; e.isPlain(r.company) {

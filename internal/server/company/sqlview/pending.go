@@ -15,7 +15,7 @@ const (
 type pending struct {
 	source   Source // nil if this node has never been an owner
 	attached bool   // this node is an owner now
-	attaches int    // counts the calls of Attach
+	attaches int    // counts the calls of Attach, so that archiveDetached notices a company's return
 	dirty    dirtySet
 	log      ring
 }
@@ -68,12 +68,14 @@ type ring struct {
 
 // add copies a line into the ring, and overwrites the oldest one if the ring holds limit lines.
 func (r *ring) add(company message.CompanyID, l *message.LogLine, seq uint64, limit int) {
+	// Number the line within its Raft entry.
 	n := 0
 	if r.last.seq != 0 && r.last.index == l.Index {
 		n = r.last.n + 1
 	}
 	r.last = linePosition{seq, l.Index, n}
 
+	// Choose its place: a new one while the ring grows, and otherwise that of the oldest line.
 	at := r.next
 	if len(r.lines) < limit {
 		at = len(r.lines)

@@ -41,7 +41,8 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 	}
 }
 
-// step acquires the database and loads some of the extents that the query needs. If none are left, it runs the query.
+// step acquires the database and loads some of the extents that the query needs. If none are left, it runs the query, and done is
+// true. Query calls it repeatedly, so that other queries can use the database in between.
 func (t *Table) step(
 	ctx context.Context,
 	query string,
@@ -53,7 +54,7 @@ func (t *Table) step(
 		return rows, false, err
 	}
 	defer release()
-	defer wait.Signal(t.used)
+	defer wait.Signal(t.used) // tells Run to keep the database for a while
 
 	if t.db == nil {
 		db, err := openDatabase()
@@ -63,6 +64,8 @@ func (t *Table) step(
 		t.db = db
 	}
 
+	// Bring the tables that the query mentions up to date. The four names here all depend on the extents, which may take many
+	// steps.
 	lower := strings.ToLower(query)
 	extents := mentions(lower, "extents", "spans", "allocations", "blocks")
 	done = true
@@ -80,6 +83,7 @@ func (t *Table) step(
 		return rows, false, nil
 	}
 
+	// Run the query. While it runs, Progress reads s.
 	s := &statement{begin: time.Now()}
 	if extents || mentions(lower, "documents") { // only these tables grow with the data
 		s.allowance = time.Duration(t.bytes.Load()) * timePerByte

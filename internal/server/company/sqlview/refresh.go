@@ -30,7 +30,7 @@ func (t *Table) refresh(ctx context.Context, db *database, query string) error {
 	t.mu.Unlock()
 
 	companies := t.sources()
-	logged := db.logged
+	logged := db.logged // the newest log line in the database; it advances only if the transaction commits
 	err := db.update(ctx, func(b *batch) {
 		if mentions(query, "nodes") {
 			b.nodes(d)
@@ -166,7 +166,7 @@ func (b *batch) watches(all []message.Watched) {
 func (t *Table) writeDocuments(ctx context.Context, b *batch) {
 	b.exec(sqlClearDocs)
 	t.roundRows.Store(0)
-	for d := range t.Documents {
+	for d := range t.Documents { // Documents is an iterator
 		b.err = cmp.Or(b.err, ctx.Err())
 		if b.err != nil {
 			return

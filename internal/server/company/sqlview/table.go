@@ -54,11 +54,11 @@ type Table struct {
 	maxDirty int           // equals the constant maxDirty, unless a test overrides it
 	maxLog   int           // likewise
 
-	bytes     atomic.Uint64 // size of the database
-	rounds    atomic.Uint64 // rounds of loadExtents that have begun
-	roundRows atomic.Uint64 // rows that the current load has written
-	steps     atomic.Uint64 // grows while tables are loaded
-	running   atomic.Pointer[statement]
+	bytes     atomic.Uint64             // size of the database
+	rounds    atomic.Uint64             // rounds of loadExtents that have begun
+	roundRows atomic.Uint64             // rows that the current load has written
+	steps     atomic.Uint64             // grows while tables are loaded
+	running   atomic.Pointer[statement] // the statement that is running, for Progress; or nil
 
 	// Watched lists the documents that are watched through this node, and Documents lists those that it stores. Each is called
 	// for queries that mention its table, and may be nil. Set them before calling any method.
@@ -100,7 +100,7 @@ func (t *Table) freeDatabase() error {
 	}
 	t.mu.Lock()
 	for _, c := range t.companies {
-		c.dirty = dirtySet{}
+		c.dirty = dirtySet{} // the zero value tracks nothing, and counts all addresses as dirty
 	}
 	t.mu.Unlock()
 
@@ -210,7 +210,7 @@ func (t *Table) Attach(company message.CompanyID, s Source) {
 	if c := t.pendingFor(company); c != nil && s != nil {
 		c.source = s
 		c.attached = true
-		c.dirty = dirtySet{}
+		c.dirty = dirtySet{} // all addresses count as dirty
 		c.attaches++
 	}
 }
@@ -239,7 +239,7 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 		return
 	}
 
-	if c.dirty.tracking {
+	if c.dirty.tracking { // otherwise all addresses count as dirty anyway
 		for _, a := range addrs {
 			c.dirty.mark(a, t.maxDirty)
 		}

@@ -41,7 +41,8 @@ func (b *Backlog) Start(last uint64) {
 	b.target.Store(last)
 }
 
-// Saved records an update of the replica's log.
+// Saved records an update of the replica's log. A snapshot in it comes from the leader, so the replica is behind until it has
+// loaded that.
 func (b *Backlog) Saved(u *pb.Update) {
 	if n := len(u.EntriesToSave); n > 0 {
 		b.saved.Store(u.EntriesToSave[n-1].Index)
@@ -64,7 +65,7 @@ func (b *Backlog) Admit(m *pb.Message, applied uint64) {
 	if m.Entries[len(m.Entries)-1].Index < m.Commit {
 		b.target.Store(m.Commit)
 	}
-	if b.Left(applied) == 0 {
+	if b.Left(applied) == 0 { // a follower that keeps up has no limit
 		return
 	}
 
@@ -79,7 +80,7 @@ func (b *Backlog) Admit(m *pb.Message, applied uint64) {
 	stalled := now.Sub(b.moved) >= stallTime
 	if windowApplied || stalled { // begin a new window
 		b.bytes = 0
-		b.mark = min(b.saved.Load(), m.Commit)
+		b.mark = min(b.saved.Load(), m.Commit) // the last entry that is both saved and committed
 		b.moved = now
 	}
 

@@ -93,6 +93,7 @@ func (m *Meter) beginIfIdle(now time.Time) {
 	}
 }
 
+// busy reports whether work is in progress: KeepBusy is in effect, or there was progress recently. m.mu is held.
 func (m *Meter) busy(now time.Time) bool {
 	return m.keptBusy > 0 || now.Sub(m.advanced) < 2*reportInterval
 }

@@ -38,6 +38,7 @@ type boundedLog struct {
 	busyUntil [256]atomic.Int64
 }
 
+// SaveRaftState saves the updates, and marks the logs that got entries as busy.
 func (p *boundedLog) SaveRaftState(updates []pb.Update, worker uint64) error {
 	err := p.ILogDB.SaveRaftState(updates, worker)
 	for i := range updates {
@@ -71,7 +72,7 @@ func (p *boundedLog) IterateEntries(
 	ents, size, err := p.ILogDB.IterateEntries(ents, size, shard, replica, low, end, limit)
 	now := coalesce.Now()
 	took := now - begin
-	busyUntil.Store(max(busyUntil.Load(), int64(now+2*took)))
+	busyUntil.Store(max(busyUntil.Load(), int64(now+2*took))) // the log stays busy for twice as long as this read took
 
 	hitByteLimit := size > limit
 	hitEntryLimit := end < high && uint64(len(ents))-had == end-low

@@ -63,6 +63,7 @@ func (c *readCache) IterateEntries(
 	had := len(ents)
 	termOnly := maxSize == 0 && high == low+1
 
+	// Try the cache. Note the number of writes, to detect one that overlaps the read below.
 	c.mu.Lock()
 	r := c.replicas[key]
 	if r == nil {
@@ -87,6 +88,7 @@ func (c *readCache) IterateEntries(
 		return ents, size, nil
 	}
 
+	// Read the log, and cache the result if it is a term or the read was slow.
 	begin := time.Now()
 	ents, size, err := c.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	slow := time.Since(begin) >= c.slow
@@ -103,7 +105,8 @@ func (c *readCache) IterateEntries(
 	return ents, size, err
 }
 
-// find returns the cached entries from low on, up to high at most.
+// find returns the cached entries from low on, up to high at most. With termOnly, an entry that has only its index and term will
+// do.
 func (r *cachedReads) find(low, high uint64, termOnly bool) []pb.Entry {
 	if i := slices.IndexFunc(r.terms, func(t indexTerm) bool { return t.index == low }); i >= 0 && termOnly {
 		return []pb.Entry{{Index: low, Term: r.terms[i].term}}
@@ -154,6 +157,7 @@ func (c *readCache) addSlowRead(r *cachedReads, run []pb.Entry) {
 	}
 }
 
+// dropEntries empties the cache of entries, and turns it off until a slow read is repeated again. Terms stay cached.
 func (r *cachedReads) dropEntries() {
 	if r.expiry != nil {
 		r.expiry.Stop()
@@ -199,6 +203,7 @@ func (c *readCache) ImportSnapshot(s pb.Snapshot, replica uint64) error {
 	return c.ILogDB.ImportSnapshot(s, replica)
 }
 
+// drop removes everything that is cached for a replica.
 func (c *readCache) drop(key replicaKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -29,9 +29,9 @@ type replayLog struct {
 // replay is the part of a replica's log that is still to be replayed.
 type replay struct {
 	mu      sync.Mutex
-	reader  tanlog.SequenceReader
-	records []tanlog.Record // the unread ones
-	last    uint64          // the last index to serve; 0 until ReadRaftState
+	reader  tanlog.SequenceReader // reads the records of a file in one pass
+	records []tanlog.Record       // the unread ones
+	last    uint64                // the last index to serve; 0 until ReadRaftState
 	// decoded has the entries of the previous read, because Dragonboat discards the last entry of a read and asks for it again.
 	decoded []pb.Entry
 }
@@ -77,11 +77,11 @@ func (l *replayLog) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftS
 			return false
 		}
 		r.last = min(state.State.Commit, r.records[len(r.records)-1].Last)
-		if r.last <= snapshot {
+		if r.last <= snapshot { // the snapshot covers everything
 			return false
 		}
 
-		ours := (&replay{records: r.records}).read(r.last)
+		ours := (&replay{records: r.records}).read(r.last) // on a copy, because read consumes the records
 		theirs, _, err := l.ILogDB.IterateEntries(nil, 0, shard, replica, r.last, r.last+1, 0)
 		return err == nil && len(ours) > 0 && len(theirs) > 0 && ours[0].Term == theirs[0].Term
 	})
@@ -96,7 +96,7 @@ func (l *replayLog) IterateEntries(
 	had := len(ents)
 	if maxSize > 0 { // otherwise Dragonboat only looks up a term
 		l.with(replicaKey{shard, replica}, func(r *replay) bool {
-			if low > r.last {
+			if low > r.last { // the replay is over
 				return false
 			}
 			for _, e := range r.read(low) {
@@ -111,7 +111,7 @@ func (l *replayLog) IterateEntries(
 		})
 	}
 
-	if len(ents) == had {
+	if len(ents) == had { // the replay had nothing, so tan serves the read
 		return l.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
 	if low < high {
@@ -129,6 +129,7 @@ func (r *replay) read(low uint64) []pb.Entry {
 		}
 	}
 
+	// Skip the records before low. They are never needed again.
 	skipped := sort.Search(len(r.records), func(i int) bool { return r.records[i].Last >= low })
 	r.records = r.records[skipped:]
 	r.decoded = nil

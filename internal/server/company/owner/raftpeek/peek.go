@@ -46,6 +46,7 @@ func Read(nh *dragonboat.NodeHost, shard uint64) (s State, ok bool) {
 	}
 	s.Applied = machineOf(node).GetLastApplied()
 
+	// peer is Dragonboat's wrapper around the Raft state machine. Both are guarded by raftMu.
 	defer lock(node.FieldByName("raftMu"))()
 	peer := node.FieldByName("p")
 	raft := peer.FieldByName("raft").Elem()

@@ -80,6 +80,7 @@ func (t *Tracer) Describe(m *pb.Message) trace.Event {
 
 	switch m.Type {
 	case pb.Replicate:
+		// In a Replicate, LogIndex and LogTerm identify the entry before the first one that is sent.
 		e.Kind = trace.Append
 		e.Count = uint64(len(m.Entries))
 		e.Commit = g.index(m.Commit)
@@ -114,7 +115,7 @@ func (t *Tracer) Describe(m *pb.Message) trace.Event {
 		if m.Term == 0 {
 			e.Kind = trace.HeartbeatAck
 		}
-	case pb.RequestPreVote, pb.RequestVote:
+	case pb.RequestPreVote, pb.RequestVote: // LogIndex and LogTerm identify the candidate's last entry
 		e.Index = g.index(m.LogIndex)
 		e.LogTerm = g.term(m.LogTerm)
 		e.Other = g.Leader // the leader that this node knows of, if any
@@ -159,6 +160,7 @@ func (t *Tracer) describeChange(e *trace.Event, g Group, m *pb.Message) {
 	}
 }
 
+// entryDetail returns what a trace says about an entry that Raft has made itself, or "" for an ordinary entry.
 func entryDetail(e *pb.Entry) string {
 	switch {
 	case e.Type == pb.ConfigChangeEntry:
@@ -217,6 +219,7 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 		}
 	}
 
+	// An update can yield three more events: a saved term or vote, saved entries, and a new commit index.
 	first := pb.IsEmptyState(before) // the first update of a process repeats what is on disk
 	if !first && (u.Term != before.Term || u.Vote != before.Vote) {
 		synced = append(synced, trace.Event{

@@ -31,6 +31,7 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 	t.SetPeers(peers)
 
 	c := &Client{transport: t}
+	// Find the leader of one group after another. Each attempt asks the next replica.
 	for i := 0; ; i++ {
 		g := len(c.leaders) // the first group whose leader is not known yet
 		a, err := c.call(ctx, message.NodeID(i%len(addresses)), g, message.WHOISLEADER, nil)
@@ -53,6 +54,7 @@ func Dial(ctx context.Context, addresses []string, groups int) (*Client, error) 
 	}
 }
 
+// call sends a request for a group to one replica, and returns a refusal as an error.
 func (c *Client) call(
 	ctx context.Context,
 	to message.NodeID,

@@ -158,6 +158,7 @@ func startReplica(dir string, i int, addresses []string, cfg Config) (*dragonboa
 			ElectionRTT:  uint64(cfg.Election),
 			HeartbeatRTT: uint64(cfg.Heartbeat),
 		}
+		// The argument false makes the replica a founding member, not one that joins.
 		if err := nh.StartConcurrentReplica(members, false, newCounter, raftConfig); err != nil {
 			nh.Close()
 			return nil, fmt.Errorf("start raw Dragonboat's shard: %w", err)
@@ -239,7 +240,7 @@ func (g *Group) run(
 	nh := g.hosts[g.leader]
 	measureFrom := time.Now().Add(warmup)
 	end := measureFrom.Add(length)
-	ctx, cancel := context.WithDeadline(ctx, end.Add(5*time.Second))
+	ctx, cancel := context.WithDeadline(ctx, end.Add(5*time.Second)) // leaves time for the last operations to finish
 	defer cancel()
 
 	var (

@@ -47,7 +47,7 @@ func Serve(ctx context.Context, cfg ServerConfig) error {
 	s := &server{host: nh, groups: cfg.groups(), slots: make(chan struct{}, maxInFlight)}
 	t, err := transport.New(transport.Config{
 		Self:        message.NodeID(cfg.Index),
-		Cluster:     1,
+		Cluster:     1, // the transport needs these two, but any values will do
 		Incarnation: 1,
 		Listener:    l,
 		Handle:      s.handle,
@@ -60,7 +60,7 @@ func Serve(ctx context.Context, cfg ServerConfig) error {
 
 	if cfg.groups() > 1 { // a single group keeps its elected leader, which clients may have found already
 		for g := cfg.Index; g < cfg.groups(); g += len(cfg.Raft) {
-			s.acquireLeadership(ctx, g, uint64(cfg.Index+1))
+			s.acquireLeadership(ctx, g, uint64(cfg.Index+1)) // replica IDs start at 1
 		}
 	}
 
@@ -98,6 +98,7 @@ func (s *server) acquireLeadership(ctx context.Context, group int, replica uint6
 	}
 }
 
+// handle serves one request of a client. A write or a read runs in a goroutine of its own.
 func (s *server) handle(ctx context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
 	group := int(m.Company)
 	if group >= s.groups {

@@ -64,7 +64,7 @@ func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...Repli
 
 	c.report.Records = map[ReplicaID][]Record{}
 	for k, r := range c.replicas {
-		slices.Reverse(r.records)
+		slices.Reverse(r.records) // they were collected newest first
 		c.report.Records[ReplicaID{k.shard, k.replicaID}] = r.records
 	}
 	return c.report, err
@@ -144,6 +144,7 @@ func (c *checker) checkDirectory(dir string) error {
 		}
 	}
 
+	// First check the files that are recognized by their own names, and then the directory as a whole.
 	for _, name := range names {
 		path := filepath.Join(dir, name)
 		shard, id, bootstrap := parsePair("BOOTSTRAP-", name)
@@ -212,8 +213,8 @@ func (c *checker) open(path string) (*os.File, int64, error) {
 	return f, st.Size(), nil
 }
 
-// scanFile calls each for every record in a file, and returns how the file ends. each gets the record's data only if keepData is
-// set.
+// scanFile calls each for every record in a file, and returns how the file ends. each gets the record's offsets, and its data
+// only if keepData is set.
 func (c *checker) scanFile(path string, keepData bool, each func(begin, end int64, data []byte) error) (tail, error) {
 	f, size, err := c.open(path)
 	if err != nil {

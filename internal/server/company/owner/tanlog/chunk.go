@@ -117,14 +117,14 @@ func (s *scanner) scan() (tail, error) {
 // scanBlock parses the chunks in the first n bytes of s.block. If it finds a torn tail, it returns a description of it.
 func (s *scanner) scanBlock(n int) (torn string, err error) {
 	// A scan may begin in the middle of its first block, at s.end.
-	for p := int(max(0, s.end-s.base)); p < n; {
+	for p := int(max(0, s.end-s.base)); p < n; { // p is the offset of the next chunk in the block
 		rest := s.block[p:n]
 		at := s.base + int64(p)
 		if len(rest) <= slackSize && allZero(rest) { // padding
 			return "", nil
 		}
 		if len(rest) < headerSize {
-			if n == blockSize {
+			if n == blockSize { // the block is complete, so the file does not end here
 				return "", corruptionf(at, "the padding at the end of the block is not zero")
 			}
 			return "the file ends in the middle of a record header", nil
@@ -146,6 +146,7 @@ func (s *scanner) scanBlock(n int) (torn string, err error) {
 }
 
 // scanChunk verifies a complete chunk at offset at, and calls s.each if the chunk ends a record.
+// atBlockEnd says that the chunk fills the rest of its block.
 func (s *scanner) scanChunk(c []byte, at int64, atBlockEnd bool) error {
 	kind := c[typeOffset]
 	switch {
@@ -215,7 +216,7 @@ func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, e
 	if lengthAltered(rest) {
 		return "", corruptionf(at, "the record length does not match its contents")
 	}
-	if offset, ok := findChunk(rest[1:], s.own); ok {
+	if offset, ok := findChunk(rest[1:], s.own); ok { // rest[1:] skips this chunk's own start
 		return "", corruptionf(at, "a record extends past the end of the file, but a complete record starts at offset %d",
 			at+1+int64(offset))
 	}

@@ -121,8 +121,8 @@ func checkUnlistedLogs(dir string, files databaseFiles, m *manifest) error {
 // log file for the latest Raft state and snapshot.
 func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *replica) error {
 	live := m.liveLogs()
-	refs := &recordRefs{byLog: map[uint64][]recordRef{}}
-	newest := true // true until the first index has been read
+	refs := &recordRefs{byLog: map[uint64][]recordRef{}} // the offsets that the indexes read so far refer to
+	newest := true                                       // true until the first index has been read
 	for i, n := range slices.Backward(live) {
 		last := i == len(live)-1
 		indexed := slices.Contains(files.indexes, n)
@@ -147,9 +147,9 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 			if err != nil {
 				return err
 			}
-			r.records = addRecords(r.records, index.entries)
+			r.records = addRecords(r.records, index.entries) // where the entries are, for Report.Records
 			if newest {
-				r.neededSnapshot = snapshot
+				r.neededSnapshot = snapshot // the newest index names the snapshot that the log starts from
 				newest = false
 			}
 		}
@@ -172,6 +172,7 @@ func (c *checker) checkLogFile(dir string, n uint64, mayBeTorn bool, refs []reco
 	records := false
 	t, err := c.scanFile(path, false, func(begin, _ int64, _ []byte) error {
 		records = true
+		// Records and refs are both in ascending order. Consume the refs that point at this record; one before it points at none.
 		for len(refs) > 0 && refs[0].offset == begin {
 			refs = refs[1:]
 		}

@@ -18,6 +18,7 @@ type recordRef struct {
 // recordRefs collects the references to log files that have not been checked yet.
 type recordRefs struct{ byLog map[uint64][]recordRef }
 
+// take removes and returns the references to a log file.
 func (p *recordRefs) take(log uint64) []recordRef {
 	refs := p.byLog[log]
 	delete(p.byLog, log)
@@ -50,11 +51,11 @@ type indexReader struct {
 	refs     *recordRefs
 	final    bool // no later log file exists, so every file that the index refers to must be live
 
-	replicas uint64 // the number of replicas in the index, as its first record states
-	records  uint64 // read so far
-	snapshot uint64 // Raft index of the latest snapshot
-	file     string // the path of the log file
-	entries  []Record
+	replicas uint64   // the number of replicas in the index, as its first record states
+	records  uint64   // read so far
+	snapshot uint64   // Raft index of the latest snapshot
+	file     string   // the path of the log file
+	entries  []Record // where the Raft entries are, as read so far
 }
 
 // readIndex reads an index file, adds its references to r.refs, and returns the Raft index of the latest snapshot in it.
@@ -93,7 +94,8 @@ func (r *indexReader) readRecord(begin int64, data []byte) error {
 	return nil
 }
 
-// readEntries reads a record that lists index entries. Only the entriesPart may have more than one.
+// readEntries reads a record that lists index entries: their number, the entries, and one more number. Only the entriesPart may
+// have more than one. part says which of a replica's records this is.
 func (r *indexReader) readEntries(begin int64, part uint64, d decoder) error {
 	count, ok := d.uvarint()
 	tooMany := part != entriesPart && count > 1
@@ -157,6 +159,7 @@ func (r *indexReader) addEntry(begin int64, part uint64, e indexEntry) error {
 	return nil
 }
 
+// entry reads an index entry, which is five varints.
 func (d *decoder) entry() (indexEntry, bool) {
 	var n [5]uint64
 	for i := range n {

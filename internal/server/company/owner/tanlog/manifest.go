@@ -78,7 +78,7 @@ func (c *checker) readManifest(dir string) (*manifest, error) {
 func (m *manifest) apply(begin int64, data []byte) error {
 	m.records++
 	d := decoder{data}
-	var added []uint64
+	var added []uint64 // added only after the record's removals
 	for !d.done() {
 		tag, n, ok := d.pair()
 		switch {

@@ -37,12 +37,15 @@ const maxCommitRecordBytes = 256
 // checkPreallocatedTail examines the bytes after the last complete record, which ends at end. ok is true if they are untouched
 // preallocated space, or a torn write into such space. A power failure can persist any subset of a write's sectors, and the
 // others still hold the fill pattern. That distinguishes a torn write from a damaged record, all of whose sectors were written.
+//
+// Here and below, size is the length of the file. own is nil unless the file is a journal, whose records contain records of the
+// logs, and then tells the two apart.
 func checkPreallocatedTail(file io.ReaderAt, size, end int64, own Recognizer) (t tail, ok bool, err error) {
 	stop, err := endOfWrittenData(file, size, end)
 	if err != nil {
 		return tail{}, false, err
 	}
-	if stop == end && stop < size {
+	if stop == end && stop < size { // only the fill pattern follows
 		return tail{end: end, preallocated: true}, true, nil
 	}
 
@@ -77,7 +80,7 @@ func endOfWrittenData(file io.ReaderAt, size, end int64) (int64, error) {
 // written, and the missing sector must come before it. If the write's first sector is missing, records may begin within
 // maxCommitRecordBytes of end, because they were part of the same write.
 func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool, error) {
-	begin := end
+	begin := end // where the first record after end would begin
 	if left := blockSize - end%blockSize; left < headerSize {
 		begin += left // skip the padding at the end of a block
 	}
@@ -87,6 +90,7 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 		missing   int     // sectors that still hold the fill pattern
 		lastBegin = begin // the last offset at which a record may begin
 	)
+	// Go through the bytes block by block. Classify each sector, and look for a record that begins too late.
 	block := make([]byte, blockSize)
 	for at := end; at < stop; {
 		to := min(blockEnd(at), stop)
@@ -101,7 +105,7 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 			switch {
 			case fill == len(part):
 				missing++
-				if p == end {
+				if p == end { // the write's first sector is missing
 					lastBegin = end + maxCommitRecordBytes
 				}
 			case 2*fill > len(part): // mostly fill: damage to a sector that was never written
@@ -110,7 +114,7 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool,
 			written += len(part) - fill
 		}
 
-		skip := min(int64(len(b)), max(0, lastBegin+1-at))
+		skip := min(int64(len(b)), max(0, lastBegin+1-at)) // a record may begin up to lastBegin, so search after that
 		if containsRecordStart(b[skip:], own) {
 			return false, nil
 		}
@@ -149,6 +153,7 @@ func containsRecordStart(b []byte, own Recognizer) bool {
 // the fill pattern.
 func continuesInUnwrittenSectors(file io.ReaderAt, fileSize, p, stop int64) (bool, error) {
 	unwritten := (stop + diskSector - 1) / diskSector * diskSector // where those sectors begin
+	// Follow the record's chunks. rest reaches to the end of the block, and b only to stop.
 	block := make([]byte, blockSize)
 	for p+headerSize <= stop {
 		rest := block[:min(fileSize, blockEnd(p))-p] // a record's last bytes may match the fill pattern

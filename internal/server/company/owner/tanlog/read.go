@@ -56,7 +56,7 @@ func List(dir string) (all []*Files) {
 	}
 
 	snapshots, _ := fs.Glob(os.DirFS(dir), "*/*/snapshot-part-*/snapshot-*/snapshot-*/*.gbsnap")
-	for _, path := range slices.Backward(snapshots) {
+	for _, path := range slices.Backward(snapshots) { // newest first: the names have the index in fixed width
 		parts := strings.Split(path, "/")
 		index, err := strconv.ParseUint(strings.TrimPrefix(parts[4], "snapshot-"), 16, 64)
 		if err != nil {
@@ -150,8 +150,9 @@ func ReadIntact(path string, patches []Patch, own Recognizer, each func(record [
 	return s.eachRecord(path, each)
 }
 
-// Logs returns the paths of the replica's log files, oldest first. It relies on no manifest, so the first ones may be obsolete. The
-// error is damage that reading the files would not reveal, such as a missing one.
+// Logs returns the paths of the replica's log files, oldest first. It relies on no manifest, so the first ones may be obsolete.
+// The error is damage that reading the files would not reveal, such as a missing one. patches has the journal's writes, and only
+// determines how thoroughly the files can be checked.
 func (f *Files) Logs(patches Patches) (paths []string, damage error) {
 	entries, err := os.ReadDir(f.log)
 	var names []string

@@ -21,7 +21,7 @@ type Record struct {
 func addRecords(newer, file []Record) []Record {
 	for _, r := range slices.Backward(file) {
 		if n := len(newer); n > 0 {
-			if r.First >= newer[n-1].First {
+			if r.First >= newer[n-1].First { // all of its entries were overwritten
 				continue
 			}
 			r.Last = min(r.Last, newer[n-1].First-1)
@@ -46,6 +46,7 @@ func (q *SequenceReader) Read(records []Record, each func(r Record, data []byte)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
 
+	// A scan starts at the boundary of a block, and skips ahead to the offset in its field end.
 	base := blockStart(first.Offset)
 	s := &scanner{
 		r:        io.NewSectionReader(f, base, 1<<62), // up to the end of the file
@@ -75,5 +76,6 @@ func (q *SequenceReader) Read(records []Record, each func(r Record, data []byte)
 	if err != nil {
 		return fileError(first.File, err)
 	}
+	// The file has ended before the next wanted record.
 	return damagef(first.File, records[0].Offset, "no record begins at this offset")
 }

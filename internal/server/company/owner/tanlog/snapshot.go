@@ -125,8 +125,8 @@ func checkSnapshot(r io.Reader, size int64) error {
 
 // checkSnapshotBlocks verifies the blocks in the next left bytes of r, and returns the checksum of the blocks' checksums.
 func checkSnapshotBlocks(r io.Reader, left int64) ([]byte, error) {
-	at := int64(snapshotHeaderSize)
-	all, one := crc32.NewIEEE(), crc32.NewIEEE()
+	at := int64(snapshotHeaderSize)              // the file offset, for error messages
+	all, one := crc32.NewIEEE(), crc32.NewIEEE() // over the blocks' checksums, and over the current block
 	buf := make([]byte, blockSize)
 	for left > 0 {
 		n := min(left, snapshotBlockSize+checksumSize)
@@ -180,7 +180,7 @@ func checkSnapshotHeader(head []byte) ([]byte, error) {
 		return nil, corruptionf(int64(8+size), "the padding after the header is not zero")
 	}
 
-	var own, blocks []byte
+	var own, blocks []byte // the header's own checksum, and that of the blocks
 	var format, kind uint64
 	ownStart, ownEnd := 0, 0 // the range of the header's own checksum field
 	d := decoder{body}
