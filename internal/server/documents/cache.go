@@ -26,32 +26,32 @@ type cache struct {
 	s *Service
 	r *owner.Replica
 
-	mu            sync.Mutex // guards what follows; release it with unlock, and send nothing while holding it
-	set           live.Set
+	mu            sync.Mutex      // guards what follows; release it with unlock, and send nothing while holding it
+	set           live.Set        // the cached documents, and the range of reserved versions
 	bytes         int             // size of set, as counted in Service.cachedBytes
 	resets        int             // counts the calls of reset, so that a write-back notices one that happened while it was in flight
-	bypasses      int             // the same for changes that bypass the cache
+	bypasses      int             // counts the changes that have begun to bypass the cache, for the same purpose
 	term          uint64          // the Raft term for which the cache is valid; 0 if this node does not lead
 	open          bool            // the cache may serve requests
 	renewed       map[string]bool // by table ID: the namespaces whose documents have been given new versions in this term
 	writing       bool            // a PAGEOUT is in flight
-	bypassing     int             // changes that are waiting for or going through the log; the cache serves nothing meanwhile
-	flushWaiters  []flushWaiter
-	queue         []*request
-	retryAt       time.Time // when to retry the flush and the queue; zero if an event will do that
-	flushAt       time.Time // when the next write-back is due; zero if nothing is dirty
-	feed          *feed
-	renewals      []byte    // the versions that documents had before renewal, collected until the cache opens
-	renewalsUntil time.Time // until then the feed tells watchers what the previous leader had written back
-	deferred      []func()  // run by unlock
+	bypassing     int             // the bypassing changes that have not finished; the cache serves nothing meanwhile
+	flushWaiters  []flushWaiter   // callbacks that wait for a write-back; see afterFlush
+	queue         []*request      // requests that wait for the cache to open or resume; see retryQueued
+	retryAt       time.Time       // when to retry the flush and the queue; zero if an event will do that
+	flushAt       time.Time       // when the next write-back is due; zero if nothing is dirty
+	feed          *feed           // the changes of live documents, for watchers
+	renewals      []byte          // the versions that documents had before renewal, collected until the cache opens
+	renewalsUntil time.Time       // until then the feed tells watchers what the previous leader had written back
+	deferred      []func()        // run by unlock
 }
 
 // request is a request to a cache. It may be queued and retried.
 type request struct {
 	m       *message.Message
 	reply   service.Reply
-	items   []message.Item
-	changed int // index of the item that changes a key
+	items   []message.Item // the keys that m reads, checks or changes
+	changed int            // index of the item that changes a key
 	// fromMemory serves the request from the cache, and returns false if it needs the log. It is nil if it always does.
 	fromMemory func(*cache, *request) bool
 	arrived    stall.Moment // when the cache first saw the request
@@ -121,13 +121,14 @@ func (c *cache) mayCache(table string) bool {
 
 // serve serves q from memory, sends it through the log, or queues it.
 func (c *cache) serve(q *request) {
-	if q.deadline.IsZero() {
+	if q.deadline.IsZero() { // this is the first attempt, not a retry from the queue
 		q.arrived = c.s.cfg.Stalls.Now()
 		q.deadline = time.Now().Add(wait.Extend(c.s.host.Context(), queueTimeout))
 	}
 
 	c.mu.Lock()
 	defer c.unlock()
+	// Refuse a request that has waited through a stall of this process, if running it now could do harm.
 	if late := c.s.host.RejectLate(q.m, q.arrived); late != nil {
 		c.afterUnlock(func() { q.reply(late) })
 		return
@@ -137,6 +138,7 @@ func (c *cache) serve(q *request) {
 		return
 	}
 
+	// The cache's content is valid only for the leader, and only in the term in which it was filled.
 	_, term, _ := c.r.Leader()
 	if !c.r.Leads() {
 		c.reset()
@@ -162,9 +164,10 @@ func (c *cache) serve(q *request) {
 		c.enqueue(q)
 	case !c.ready():
 		c.enqueue(q)
-		c.startWriteBack()
+		c.startWriteBack() // its PAGEOUT opens the cache, and then retries the queue
 	case slices.ContainsFunc(q.items, c.leftCache):
 		c.bypass(q)
+	// If a key belongs to another company, the replica must reply, with a redirect.
 	case q.m.Op != message.REFRESH && c.misrouted(q.items): // serveRefresh checks each item separately
 		c.bypass(q)
 	case !c.r.HoldsLease(): // without the leader lease, another node may be the leader by now (DOCUMENTS2)
@@ -182,7 +185,8 @@ func (c *cache) serve(q *request) {
 	}
 }
 
-// paused reports whether requests must wait for a change in the log, a leadership transfer or the node's shutdown.
+// paused reports whether requests must wait for a change in the log, a leadership transfer (which SuspendCache counts in
+// suspensions) or the node's shutdown.
 func (c *cache) paused() bool {
 	return c.bypassing > 0 || c.s.suspensions[c.r.ID].Load() > 0 || c.s.stopping.Load()
 }
@@ -221,7 +225,7 @@ func (c *cache) ready() bool {
 
 // confirmLeadership renews the leader's lease with a quorum read, and then retries q.
 func (c *cache) confirmLeadership(q *request) {
-	m := message.New(message.LOOK)
+	m := message.New(message.LOOK) // an empty read, for which the replica must confirm that it still leads
 	m.Company = c.r.ID
 	c.r.Read(m, func(a *message.Message) {
 		if a.Status == message.Done {
@@ -237,10 +241,11 @@ func (c *cache) confirmLeadership(q *request) {
 // bypass sends q to the log, or reads from the replica, after the dirty documents are written back (DOCUMENTS1). A read
 // does not block other requests.
 func (c *cache) bypass(q *request) {
-	if !q.m.Op.Logged() {
+	if !q.m.Op.Logged() { // a read
 		c.afterFlush(func() { c.s.cfg.Lessor.Do(c.r, q.m, q.reply) })
 		return
 	}
+	// Lessor.Do is the ordinary path to the log. Until it replies, bypassing keeps the cache paused.
 	c.bypassing++
 	c.bypasses++
 	c.afterFlush(func() {
@@ -267,6 +272,7 @@ func (c *cache) endBypass() {
 func (c *cache) invalidate() {
 	c.open = false
 	c.set.Shrink(0) // evict all clean documents
+	// Forget the namespaces that are no longer live; see leftCache.
 	tables := c.s.liveIDs()
 	maps.DeleteFunc(c.renewed, func(id string, _ bool) bool { return !tables[id] })
 }
@@ -284,7 +290,7 @@ func (c *cache) retryQueued() {
 // reset discards the cache, because this node has lost the leadership or leads in a new term. Dirty documents are lost,
 // and watchers are told so.
 func (c *cache) reset() {
-	if c.term == 0 {
+	if c.term == 0 { // it is already empty
 		return
 	}
 
@@ -296,11 +302,12 @@ func (c *cache) reset() {
 	c.renewals = nil
 	c.renewalsUntil = time.Time{}
 	c.resets++
-	for _, d := range c.flushWaiters {
+	for _, d := range c.flushWaiters { // their documents are gone, so there is nothing left to wait for
 		c.afterUnlock(d.do)
 	}
 	c.flushWaiters = nil
 
+	// End the feed, so that its watchers find their cursors lost, and start an empty one.
 	c.feed.mu.Lock()
 	c.feed.closed = true
 	c.feed.notify()
@@ -338,6 +345,7 @@ func (c *cache) tick() time.Duration {
 		c.feed.dropRenewals()
 	}
 
+	// Find the earliest of the three deadlines.
 	next := time.Minute
 	for _, t := range [...]time.Time{c.retryAt, c.flushAt, c.renewalsUntil} {
 		if !t.IsZero() {

@@ -46,7 +46,8 @@ type feed struct {
 	// The feed takes only entries of this generation. A restore or recovery replaces the company's state without a log
 	// entry, so a feed that continued into the next generation would hide those changes.
 	generation uint64
-	limits     feedLimits
+	// limits are those of the feedTable.
+	limits feedLimits
 
 	mu         sync.Mutex // guards what follows
 	begin      uint64     // all changes after this index are in rows
@@ -59,6 +60,8 @@ type feed struct {
 
 	valuesWanted map[string]time.Time // by table: when a KeyFeed, a poll that wants the new values too, last asked for it
 
+	// renewals is used only in a feed of live documents. It has encoded rows with the version that each document had when this
+	// leader took over. They let a watcher of the previous leader find out which of its documents are still current.
 	renewals []byte // the versions that live documents had when this leader took over
 }
 
@@ -66,8 +69,8 @@ type feed struct {
 type feedChange struct {
 	index uint64
 	table string // the table ID at the start of the key
-	row   []byte
-	full  []byte // the row for a KeyFeed, with the value; nil if that is row
+	row   []byte // without the key's new value
+	full  []byte // for a KeyFeed (a poll that wants values): the row with the value; nil if row will do
 }
 
 func (x *feedChange) size() int { return len(x.row) + len(x.full) + feedRowOverhead }
@@ -186,6 +189,8 @@ func (f *feed) recordEntry(a *company.Applied) {
 		return
 	}
 
+	// Each row has the key's new version and the one before. For an edited document, it also has the edit, which saves the
+	// watcher a read.
 	for _, k := range a.Keys {
 		r := message.FeedRow{Key: []byte(k.Key), Index: a.Index, Version: k.Version, Before: k.Before, Cause: k.Cause}
 		if len(k.Edit) <= cmp.Or(f.limits.valueBytes, maxFeedEdit) {
@@ -212,7 +217,7 @@ func (f *feed) push(r *message.FeedRow, full []byte) {
 
 	for f.bytes > cmp.Or(f.limits.bytes, maxFeedBytes) {
 		f.begin = f.rows[0].index
-		f.renewals = nil
+		f.renewals = nil // a watcher could use them only together with all later changes
 		f.bytes -= f.rows[0].size()
 		f.rows[0] = feedChange{}
 		f.rows = f.rows[1:]
@@ -268,8 +273,9 @@ func (f *feed) notify() {
 	}
 }
 
-// since returns the changes after cursor that fit into one reply, and the next cursor. lost means that the feed cannot
-// tell what has changed. If there are no changes, more is a channel that the next change closes.
+// since returns the changes of the given tables (all, if there are none) after cursor that fit into one reply, and the next
+// cursor. lost means that the feed cannot tell what has changed. If there are no changes, more is a channel that the next change
+// closes.
 func (f *feed) since(cursor uint64, tables []string) (rows []byte, next uint64, lost bool, more <-chan struct{}) {
 	return f.collect(cursor, tables, false)
 }
@@ -311,6 +317,7 @@ func (f *feed) collect(
 		rows = append(rows, row...)
 	}
 
+	// Everything has fit, so the watcher is up to date.
 	next = max(cursor, f.last)
 	if len(rows) == 0 {
 		if f.changed == nil {

@@ -27,7 +27,7 @@ func (f *feed) wantValues(tables []string) {
 	}
 	for _, id := range tables {
 		if _, ok := f.valuesWanted[id]; ok || len(f.valuesWanted) < maxValueTables {
-			f.valuesWanted[id] = f.lastPolled
+			f.valuesWanted[id] = f.lastPolled // the present: the poll has just set it, in subscribe
 		}
 	}
 }

@@ -18,13 +18,14 @@ const keysPerBatch = 1000
 
 // List yields the documents of all local replicas, for the SQL table "documents".
 func (s *Service) List(yield func(sqlview.Document) bool) {
-	spaces := slices.DeleteFunc(s.host.Directory().Namespaces(), s.isBeingRemoved)
+	// Skip the namespaces that are being removed, of which only a part may be left.
+	namespaces := slices.DeleteFunc(s.host.Directory().Namespaces(), s.isBeingRemoved)
 	for _, r := range s.host.Replicas() {
 		// Fetch the cache's dirty documents before reading the replica. One that is written back in between is then seen in at
 		// least one of the two places.
 		dirty := s.dirtyRows(r.ID)
-		for i := range spaces {
-			if !listNamespace(r, &spaces[i], dirty, yield) {
+		for i := range namespaces {
+			if !listNamespace(r, &namespaces[i], dirty, yield) {
 				return
 			}
 		}
@@ -59,7 +60,7 @@ func listNamespace(
 	end := string(append(id, message.TableKeys+1))
 	emit := func(row message.Row, dirty bool) (more bool) {
 		name, err := key.Text(row.Key[len(first):])
-		if err != nil {
+		if err != nil { // the key is not a document's name, so skip it
 			return true
 		}
 		return yield(sqlview.Document{
@@ -71,6 +72,7 @@ func listNamespace(
 		})
 	}
 
+	// List the dirty documents first, and then the replica's other documents, in batches.
 	for k, row := range dirty {
 		if row.Version == 0 || !strings.HasPrefix(k, first) { // deleted, or in another namespace
 			continue

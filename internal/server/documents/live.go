@@ -33,8 +33,9 @@ const (
 	shutdownTimeout   = 2 * time.Second        // for the last write-back
 )
 
-// changeGroup is the key under which changes in flight are counted: their company, and the namespaces that were live when they
-// arrived.
+// changeGroup is the key under which Service.inFlight counts the changes that are on their ordinary path to the log: their
+// company, and the namespaces that were live when they arrived. A cache consults these counts before it opens; see
+// hasEarlierChange.
 type changeGroup struct {
 	company message.CompanyID
 	live    *namespaceSet
@@ -153,7 +154,8 @@ func (s *Service) touchesLive(m *message.Message, items []message.Item) bool {
 	return false
 }
 
-// liveItems returns the items of a CHANGE, PREPARE or COMMITPREPARED, and whether it may touch a live namespace.
+// liveItems returns the items (the changes and checks of keys) of a CHANGE, PREPARE or COMMITPREPARED, and whether it may touch a
+// live namespace.
 func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool) {
 	if s.idle() {
 		return nil, false
@@ -174,6 +176,7 @@ func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool)
 // Change serves CHANGE, PREPARE and COMMITPREPARED. A change of one live document is served from memory. Any other change to a
 // live namespace waits for the write-back and then goes through the log. The rest is proposed as usual.
 func (s *Service) Change(m *message.Message, reply service.Reply) {
+	// Count the change before examining it, so that a namespace cannot become live unnoticed in between.
 	p := s.beginChange(m.Company)
 	items, may := s.liveItems(m)
 	if !may {
@@ -184,15 +187,17 @@ func (s *Service) Change(m *message.Message, reply service.Reply) {
 		return
 	}
 
-	s.endChange(p)
+	s.endChange(p) // from here on, the cache itself keeps track of the change
 	r := s.host.Admit(m, reply)
-	if r == nil {
+	if r == nil { // Admit has sent the refusal
 		return
 	}
 	q := &request{m: m, reply: reply, items: items}
-	at, mergeable := live.Change(items)
+	// The cache can serve a request that changes exactly one document, and otherwise only checks versions. It must not be part of
+	// a transaction or ask for a receipt, both of which need the log.
+	at, changesOneKey := live.Change(items)
 	plain := m.Op == message.CHANGE && m.Txn.IsZero() && m.Flags&message.Receipt == 0
-	if mergeable && plain && s.changesOnlyLiveDocuments(items) {
+	if changesOneKey && plain && s.changesOnlyLiveDocuments(items) {
 		q.changed = at
 		q.fromMemory = (*cache).serveChange
 	}
@@ -242,6 +247,7 @@ func (s *Service) ServeRead(m *message.Message, reply service.Reply) {
 		return
 	}
 
+	// Collect the keys that the request reads, and choose the method that can serve it from memory, if there is one.
 	q := &request{m: m, reply: reply}
 	switch m.Op {
 	case message.GET:
@@ -251,7 +257,7 @@ func (s *Service) ServeRead(m *message.Message, reply service.Reply) {
 			q.fromMemory = (*cache).serveGet
 		}
 	default:
-		q.items, _ = message.ParseItems(m.Data)
+		q.items, _ = message.ParseItems(m.Data) // invalid data gives no items, and the ordinary path then refuses the request
 		if len(q.items) > 0 && s.checksOnlyLiveDocuments(q.items) {
 			switch m.Op {
 			case message.LOOK:
@@ -294,6 +300,6 @@ func (s *Service) handleSnap(m *message.Message, reply service.Reply) {
 	}
 	r = s.host.Admit(m, reply)
 	if r != nil {
-		s.cacheFor(r).serve(&request{m: m, reply: reply})
+		s.cacheFor(r).serve(&request{m: m, reply: reply}) // without fromMemory, it flushes and then bypasses the cache
 	}
 }

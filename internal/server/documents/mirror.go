@@ -48,6 +48,7 @@ func (s *mirrorManager) reconcile() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// Forget the mirrors that have ended.
 	for key, task := range s.tasks {
 		select {
 		case <-task.done:
@@ -56,6 +57,7 @@ func (s *mirrorManager) reconcile() {
 		}
 	}
 
+	// Start the missing ones. Current excludes a replica that a restore of its company has left behind.
 	for _, t := range s.host.Directory().Namespaces() {
 		if !t.Pager.Mirrors() {
 			continue
@@ -112,8 +114,8 @@ func (s *mirrorManager) start(key mirrorKey, t message.Table, r *owner.Replica) 
 	s.tasks[key] = task
 }
 
-// seek asks the mirrors to fetch documents. If a mirror's queue is full, it finds them when it next lists the
-// namespace.
+// seek passes the keys of items to the mirrors of their namespaces in company c, which then fetch those documents from the remote
+// side. If a mirror's queue is full, the keys are dropped, and it finds the documents when it next lists the remote namespace.
 func (s *mirrorManager) seek(c message.CompanyID, items []message.Item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,6 +188,8 @@ func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err e
 			return nil, true, nil
 		}
 
+		// next is the new cursor, lost means that the feed no longer reaches back to the old one, and more is closed by the next
+		// change.
 		rows, next, lost, more := feed.since(f.cursor, []string{string(id)})
 		f.cursor = next
 		if lost {

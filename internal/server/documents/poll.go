@@ -47,7 +47,7 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	for id := range slices.Chunk(m.Data, message.TableID) {
 		q.tables = append(q.tables, string(id))
 	}
-	if poll.Kind == message.KeyFeed {
+	if poll.Kind == message.KeyFeed { // such a poll wants the new values too, not only the keys
 		q.f.wantValues(q.tables)
 	}
 
@@ -82,8 +82,8 @@ type longPoll struct {
 	m      *message.Message
 	r      *owner.Replica
 	f      *feed
-	cursor uint64
-	tables []string
+	cursor uint64   // the watcher's cursor; try advances it past changes of other tables
+	tables []string // the IDs of the watched tables; empty for all
 }
 
 // try returns a reply if there are changes or the cursor is lost. Otherwise it returns a channel that the next change closes.
@@ -114,7 +114,7 @@ func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Messag
 	}
 	a := q.m.Answer(message.Done, "")
 	a.Data = rows
-	a.Epoch = q.host.Directory().Epoch
+	a.Epoch = q.host.Directory().Epoch // lets the watcher notice that its directory is out of date
 	reply := message.FeedReply{Cursor: next, Gap: lost}
 	if q.m.FeedRequest().Kind == message.KeyFeed {
 		reply.NowMS = q.r.WallClock()
@@ -126,7 +126,7 @@ func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Messag
 // wait returns the reply at the next change. After a timeout, it reports that nothing has changed only if a majority confirms
 // that this replica is up to date. Otherwise a partitioned replica would report no changes forever.
 func (q *longPoll) wait(more <-chan struct{}) *message.Message {
-	requested := time.Duration(min(q.m.FeedRequest().WaitMS, math.MaxInt32)) * time.Millisecond
+	requested := time.Duration(min(q.m.FeedRequest().WaitMS, math.MaxInt32)) * time.Millisecond // min prevents an overflow
 	timer := time.NewTimer(min(requested, maxPollWait))
 	defer timer.Stop()
 	for waits := true; waits; {
@@ -144,6 +144,7 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 		}
 	}
 
+	// The wait is over without a change. AwaitFresh waits for the majority's confirmation, and may bring changes to light.
 	ctx, cancel := wait.Within(q.host.Context(), confirmTimeout)
 	defer cancel()
 	if err := q.r.AwaitFresh(ctx); err != nil {
@@ -164,7 +165,8 @@ func (s *Service) handleLiveFeed(r *owner.Replica, m *message.Message, reply ser
 	s.cacheFor(r).serve(q)
 }
 
-// serveFeed serves a FEED for live documents. It replies at the next change, or when the poll times out.
+// serveFeed serves a FEED for live documents, whose cursors are versions. It replies at the next change, or when the poll times
+// out. It is called with c.mu held, as a request's fromMemory. It always returns true, because the request never needs the log.
 func (c *cache) serveFeed(q *request) bool {
 	s := c.s
 	f := c.feed
@@ -187,13 +189,14 @@ func (c *cache) serveFeed(q *request) bool {
 		return answer(rows, first, true)
 	}
 	if poll.Cursor == 0 { // a new watcher only asks for its first cursor
-		return answer(nil, c.set.Clock(), false)
+		return answer(nil, c.set.Clock(), false) // Clock is the latest version issued
 	}
 	rows, next, lost, more := f.since(poll.Cursor, nil)
 	if lost || len(rows) > 0 || poll.WaitMS == 0 {
 		return answer(rows, next, lost)
 	}
 
+	// Nothing has changed yet, so wait in a goroutine, if the node's limit of waiting polls allows it.
 	refuse := func(code message.Code, why string) bool {
 		c.afterUnlock(func() { q.reply(q.m.Answer(code, why)) })
 		return true

@@ -23,23 +23,23 @@ func (c *cache) load(key []byte) bool {
 	if _, _, known := c.set.Get(key); known {
 		return true
 	}
-	if c.s.cachedBytes.Load() > c.s.memoryLimit {
+	if c.s.cachedBytes.Load() > c.s.memoryLimit { // the node's caches are over their memory limit
 		c.set.Shrink(0) // evict all clean documents
 	}
 
-	free := false
+	unlocked := false
 	service.View(c.r, func(x *company.Company) {
 		var version uint64
-		version, free = x.Version(key)
-		if !free {
+		version, unlocked = x.Version(key)
+		if !unlocked {
 			return
 		}
 		m := message.New(message.GET)
 		m.Data = key
 		a := x.Read(m)
-		c.set.Load(string(key), version, a.Data[:a.Size])
+		c.set.Load(string(key), version, a.Data[:a.Size]) // version 0 caches the fact that the document does not exist
 	})
-	return free
+	return unlocked
 }
 
 // misrouted reports whether items belong to another company. The replica must then answer, with a redirect.
@@ -51,6 +51,7 @@ func (c *cache) misrouted(items []message.Item) (is bool) {
 // locked reports whether a prepared transaction locks the key of an item. Moving keys to another company is one such
 // transaction.
 func (c *cache) locked(items []message.Item) (is bool) {
+	// Version's second result is false if the key is locked or has moved.
 	service.View(c.r, func(x *company.Company) {
 		is = slices.ContainsFunc(items, func(item message.Item) bool {
 			_, free := x.Version(item.Key)
@@ -60,7 +61,7 @@ func (c *cache) locked(items []message.Item) (is bool) {
 	return is
 }
 
-// loggedVersion returns the version of a key that is not cached.
+// loggedVersion returns the version that a key has in the replica, which is its current one if it is not cached.
 func (c *cache) loggedVersion(key []byte) (version uint64) {
 	service.View(c.r, func(x *company.Company) { version, _ = x.Version(key) })
 	return version
@@ -68,6 +69,7 @@ func (c *cache) loggedVersion(key []byte) (version uint64) {
 
 // serveChange serves a CHANGE of one document.
 func (c *cache) serveChange(q *request) bool {
+	// If the node's caches are over their memory limit, free memory first.
 	if c.s.cachedBytes.Load() > c.s.memoryLimit {
 		c.set.Shrink(0)    // evict all clean documents
 		if c.set.Dirty() { // only a write-back frees the rest
@@ -86,7 +88,7 @@ func (c *cache) serveChange(q *request) bool {
 
 	// Check whether this is a retry of a request that has been answered, either from memory or by the log.
 	x := &q.items[q.changed]
-	first, repeated := c.set.Answered(q.m, x.Key)
+	firstOutcome, repeated := c.set.Answered(q.m, x.Key)
 	if !repeated {
 		service.View(c.r, func(log *company.Company) { repeated = log.Answered(q.m) })
 		if repeated { // the log deduplicates the requests that it has answered
@@ -94,10 +96,11 @@ func (c *cache) serveChange(q *request) bool {
 		}
 	}
 
+	// Work out the step: the reply, and the change to the document. It has no effect until Accept below.
 	c.set.LogAnswers = c.s.host.Directory().Format() >= message.DedupFormat // older formats cannot store replies with a write-back
 	var step live.Step
 	if repeated {
-		step = c.set.Repeat(q.m, x, first)
+		step = c.set.Repeat(q.m, x, firstOutcome)
 	} else {
 		step = c.set.Plan(q.m, q.items, q.changed, c.loggedVersion)
 	}
@@ -107,7 +110,7 @@ func (c *cache) serveChange(q *request) bool {
 		return false
 	case !repeated && c.s.losingMajority(c.r.ID): // the write-back might find no majority (DOCUMENTS5)
 		return false
-	case step.MustWait:
+	case step.MustWait: // it needs more reserved versions, or space for its reply to be remembered
 		c.enqueue(q)
 		c.startWriteBack()
 		return true
@@ -119,11 +122,11 @@ func (c *cache) serveChange(q *request) bool {
 	row := c.set.Accept(&step)
 	if row != nil {
 		c.feed.recordLive(row)
-		if c.set.Left() < versionBatch/4 { // reserve more versions before they run out
+		if c.set.Left() < versionBatch/4 { // Left is the number of reserved versions that are unused
 			c.startWriteBack()
 		}
 	}
-	if c.flushAt.IsZero() && c.set.Dirty() {
+	if c.flushAt.IsZero() && c.set.Dirty() { // the first dirty document starts the write-back timer
 		c.flushAt = time.Now().Add(writeBackInterval)
 		c.s.kick()
 	}
@@ -147,6 +150,7 @@ func (c *cache) serveGet(q *request) bool {
 			return false
 		}
 		version, value, _ := c.set.Get(q.m.Data)
+		// Start with the reply for a document that does not exist. Clock is the latest version issued.
 		got := message.GetReply{Newest: c.set.Clock()}
 		if version != 0 {
 			const documentType = 1 // the type number with which a document is stored
@@ -154,7 +158,7 @@ func (c *cache) serveGet(q *request) bool {
 			a.Data = value
 		}
 		message.Set(a, got)
-	} else {
+	} else { // an internal key of the namespace, such as its marker; those are never cached
 		service.View(c.r, func(x *company.Company) { a = x.Read(q.m) })
 	}
 
@@ -194,8 +198,8 @@ func (c *cache) serveLook(q *request) bool {
 // many as fit.
 func (c *cache) serveRefresh(q *request) bool {
 	a := q.m.Answer(message.Done, "")
-	var examined uint64
-	limit := int(min(q.m.Size, message.MaxData))
+	var examined uint64                          // how many items the reply covers; the caller asks again for the rest
+	limit := int(min(q.m.Size, message.MaxData)) // the most bytes that the caller wants
 	for i := range q.items {
 		x := &q.items[i]
 		row := message.RefreshRow{Item: uint64(i)}

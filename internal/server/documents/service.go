@@ -21,12 +21,12 @@ type Service struct {
 	feeds   *feedTable
 	mirrors *mirrorManager
 
-	namespaces  atomic.Pointer[namespaceSet]
-	wake        chan struct{} // capacity 1
-	memoryLimit int64
-	cachedBytes atomic.Int64 // size of all caches
-	stopping    atomic.Bool  // set by BeginShutdown
-	used        atomic.Bool  // a cache has been created
+	namespaces  atomic.Pointer[namespaceSet] // cached by liveNamespaces
+	wake        chan struct{}                // capacity 1; see kick
+	memoryLimit int64                        // for cachedBytes
+	cachedBytes atomic.Int64                 // size of all caches
+	stopping    atomic.Bool                  // set by BeginShutdown
+	used        atomic.Bool                  // a cache has been created
 	// suspensions counts the calls of SuspendCache by company. It is not in the cache, which may be created during a suspension.
 	suspensions [message.MaxCompany + 1]atomic.Int32
 
@@ -93,8 +93,8 @@ func (s *Service) Service() service.Service {
 			message.TABLEADD: s.handleTableAdd,
 		},
 		Run:      s.run,
-		Applied:  s.feeds.applied,
-		Restored: s.feeds.reset,
+		Applied:  s.feeds.applied, // called for each applied log entry
+		Restored: s.feeds.reset,   // called when a replica's state has been replaced
 		Tick: func() {
 			s.feeds.closeIdle()
 			s.dropStaleCaches()

@@ -32,6 +32,7 @@ func (s *Service) SuspendCache(ctx context.Context, id message.CompanyID) (relea
 			c.unlock()
 		}
 
+		// End the suspension, and serve the requests that it has queued.
 		s.suspensions[id].Add(-1)
 		c = s.cacheOf(id) // a request may have created it just now
 		if c != nil {
@@ -77,6 +78,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 	defer cancel()
 	_ = wait.Each(s.allCaches(), func(c *cache) error { return s.flush(ctx, c.r.ID) }) // the node stops in any case
 
+	// The rest waits for the other leaders, which is unnecessary if no namespace is live.
 	tables := s.liveIDs()
 	if tables == nil {
 		return
@@ -96,13 +98,13 @@ func (s *Service) Shutdown(ctx context.Context) {
 	defer cancelGrace()
 	// Tell the other nodes about this shutdown, because any of them may become a leader.
 	for _, n := range service.Peers(s.host.Directory(), s.host.ID(), 0) {
-		wg.Go(func() { _, _ = s.peerShuttingDown(grace, n) })
+		wg.Go(func() { _, _ = s.peerShuttingDown(grace, n) }) // only the telling matters here
 	}
 
 	// Wait for the leader of each company in which this node is a follower.
 	for _, r := range s.host.Replicas() {
 		leader, _, known := r.Leader()
-		if !known || leader == s.host.ID() || r.ID == 0 {
+		if !known || leader == s.host.ID() || r.ID == 0 { // company 0, the directory, has no documents
 			continue
 		}
 		wg.Go(func() {
@@ -112,6 +114,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 					return
 				}
 
+				// The leader may still dirty documents after this SCAN, unless it had already begun to shut down.
 				m := message.New(message.SCAN)
 				m.Company = r.ID
 				m.Data = message.AppendItem(nil, &item)
@@ -145,7 +148,7 @@ func (s *Service) NoteShutdown(id message.NodeID, session uint64) {
 	if n := s.host.Directory().Node(id); n != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.stopped[id] = max(s.stopped[id], cmp.Or(session, sessionOf(n))) // older binaries send none
+		s.stopped[id] = max(s.stopped[id], cmp.Or(session, sessionOf(n))) // older binaries send no session
 	}
 }
 
@@ -164,11 +167,12 @@ func (s *Service) losingMajority(id message.CompanyID) bool {
 		return false
 	}
 
+	// Sort the company's owners into those that have announced their shutdown, those that are down, and the voters that remain.
 	var stopped, down, voting int
 	for _, o := range c.Owners {
 		session, announced := s.stopped[o.Node]
 		switch {
-		case announced && session >= sessionOf(d.Node(o.Node)):
+		case announced && session >= sessionOf(d.Node(o.Node)): // it has not started again since
 			stopped++
 		case s.cfg.Down(o.Node):
 			down++
@@ -176,5 +180,5 @@ func (s *Service) losingMajority(id message.CompanyID) bool {
 			voting++
 		}
 	}
-	return stopped > 0 && voting <= stopped+down
+	return stopped > 0 && voting <= stopped+down // the remaining voters are no majority
 }

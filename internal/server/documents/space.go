@@ -17,6 +17,7 @@ import (
 // Propose sends a request to the log of r's company. If the request could take space that is reserved for dirty
 // documents, it waits for their write-back first (DOCUMENTS3).
 func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Reply) {
+	// space stays 0 if the node has no live documents to protect, or if m allocates nothing.
 	var space uint64
 	if s.used.Load() || s.liveIDs() != nil {
 		space = company.SpaceFor(m)
@@ -26,6 +27,7 @@ func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Re
 		return
 	}
 
+	// Count the request's space in demand until it has its reply. hasSpace reads that.
 	s.mu.Lock()
 	s.demand[r.ID] += space
 	c := s.caches[r.ID]
@@ -45,14 +47,15 @@ func (s *Service) Propose(r *owner.Replica, m *message.Message, reply service.Re
 	}
 	c.mu.Lock()
 	defer c.unlock()
-	if c.hasSpace(c.set.Space()) {
+	if c.hasSpace(c.set.Space()) { // set.Space is what the dirty documents need
 		c.afterUnlock(send)
 	} else {
 		c.afterFlush(send)
 	}
 }
 
-// hasSpace reports whether the write-back can count on this many bytes, after all proposals in flight.
+// hasSpace reports whether the company has space bytes left for the write-back, even if all proposals in flight take what they
+// may need.
 func (c *cache) hasSpace(space uint64) bool {
 	if space == 0 {
 		return true

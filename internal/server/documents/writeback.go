@@ -19,14 +19,14 @@ import (
 
 // flushWaiter waits until everything that was dirty at mark is in the log.
 type flushWaiter struct {
-	mark live.Mark
+	mark live.Mark // a moment in the sequence of the cache's changes
 	do   func()
 }
 
 // afterFlush calls do once everything that is dirty now is in the log.
 func (c *cache) afterFlush(do func()) {
 	mark := c.set.Mark()
-	if c.set.Passed(mark) {
+	if c.set.Passed(mark) { // everything before mark is already in the log
 		c.afterUnlock(do)
 		return
 	}
@@ -46,6 +46,7 @@ func (c *cache) startWriteBack() {
 	m.Term = c.term
 	m.Source = c.s.host.ID()
 
+	// Decide whether to reserve versions and renew namespaces: to open the cache, or because its versions are running out.
 	var q message.PageOutRequest
 	var renew []string // the namespaces whose documents need versions of this term
 	if !c.ready() && c.bypassing == 0 {
@@ -66,6 +67,7 @@ func (c *cache) startWriteBack() {
 		q.Reserve = versionBatch
 	}
 
+	// Add the dirty documents. sent is their number.
 	var sent int
 	m.Data, sent = c.set.NextWriteBack(cmp.Or(c.s.cfg.Thresholds.WriteBackBytes, maxWriteBackBytes))
 	if sent == 0 && q.Reserve == 0 {
@@ -75,6 +77,7 @@ func (c *cache) startWriteBack() {
 	q.Written = c.set.Written()
 	opening := !c.open || len(renew) > 0
 	// If this entry writes everything, and the cache acknowledges nothing until the reply, no version issued so far can be lost.
+	// Clock is the latest version issued.
 	if opening && q.Written == c.set.Clock() {
 		q.Written = math.MaxUint64
 	}
@@ -84,20 +87,22 @@ func (c *cache) startWriteBack() {
 	}
 
 	c.writing = true
+	// Propose it. Comparing the counters afterward shows whether the cache was reset or bypassed in the meantime.
 	resets, bypasses := c.resets, c.bypasses
 	c.afterUnlock(func() {
 		c.r.Do(m, func(a *message.Message) {
 			c.mu.Lock()
 			defer c.unlock()
 			c.writing = false
-			if c.resets == resets {
+			if c.resets == resets { // otherwise the reply concerns documents that have been discarded
 				c.finishWriteBack(m, a, renew, c.bypasses == bypasses)
 			}
 		})
 	})
 }
 
-// finishWriteBack handles the reply a to the PAGEOUT m. undisturbed is true if no change bypassed the cache meanwhile.
+// finishWriteBack handles the reply a to the PAGEOUT m, which has asked to renew the namespaces in renewed. undisturbed is true
+// if no change bypassed the cache meanwhile.
 func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undisturbed bool) {
 	if a.Status != message.Done { // for example, frozen for a snapshot; the next PAGEOUT carries the same documents
 		c.set.Failed()
@@ -108,12 +113,14 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 
 	// The reply has one result byte for each row of the request, and then the renewals.
 	renewalsAt := c.set.Sent() + len(renewed)
+	// lost lists the documents that someone else has changed in the log. again says that some rows must be sent once more.
 	lost, again := c.set.WriteBackDone(a.Data)
 	if m.PageOutRequest().Reserve > 0 {
 		reserved := a.PageOutReply()
-		c.set.Open(reserved.After, reserved.Last)
+		c.set.Open(reserved.After, reserved.Last) // the set may now issue the versions in (After, Last]
 	}
 
+	// Collect the renewals for watchers. The feed gets them when the cache opens.
 	for _, id := range renewed {
 		if c.renewed == nil {
 			c.renewed = map[string]bool{}
@@ -135,7 +142,7 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		c.renewals = nil
 		c.renewalsUntil = time.Now().Add(renewalRetention)
 	}
-	// These documents were changed in the log by someone else, so the cache has dropped them, and watchers must read them again.
+	// The cache has dropped the lost documents, so watchers must read them again. Tick issues a version for each notice.
 	for _, key := range lost {
 		c.feed.recordLive(&message.FeedRow{
 			Key:     []byte(key),
@@ -145,6 +152,7 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		})
 	}
 
+	// Continue what has waited for this write-back, and schedule the next one.
 	c.releaseFlushWaiters(again)
 	if len(c.flushWaiters) > 0 {
 		c.startWriteBack()
@@ -158,8 +166,10 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 	}
 }
 
-// releaseFlushWaiters runs the waiters whose documents are now in the log. again is the result of live.Set.WriteBackDone.
+// releaseFlushWaiters runs the waiters whose documents are now in the log. again says that some rows of the last write-back must
+// be sent once more.
 func (c *cache) releaseFlushWaiters(again bool) {
+	// A waiter must also wait for the documents that were queued again, if they may still have changes from before its mark.
 	for i := range c.flushWaiters {
 		c.set.Extend(&c.flushWaiters[i].mark, again)
 	}

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	pollWait     = 250 * time.Millisecond
-	abandonAfter = 10 * time.Second
-	maxTasks     = 32 // running, or finished and not yet polled; further ones get Busy
+	pollWait     = 250 * time.Millisecond // how long a poll waits for the result
+	abandonAfter = 10 * time.Second       // without a poll, a task is canceled
+	maxTasks     = 32                     // running, or finished and not yet polled; further ones get Busy
 	// MaxRunning is the number of query slots that tasks may hold. Tasks have no time limit, so the node must keep some slots for
 	// other queries.
 	MaxRunning = 8
@@ -38,7 +38,7 @@ type Work struct {
 type Set struct {
 	mu      sync.Mutex
 	tasks   map[taskID]*task
-	running atomic.Int32
+	running atomic.Int32 // tasks whose work has not returned, which may include canceled ones
 }
 
 // taskID identifies a task by its operation and by the token that its client chose.
@@ -77,6 +77,7 @@ func (s *Set) Serve(h service.Host, m *message.Message, reply service.Reply, w W
 		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has too many unfinished queries; try again", h.ID())))
 		return
 	}
+	// Only one poll may wait for the result. It does so in a goroutine, for at most pollWait.
 	select {
 	case t.polling <- struct{}{}:
 	default: // another poll is already waiting
@@ -144,7 +145,8 @@ func (s *Set) findOrStart(h service.Host, id taskID, w Work) *task {
 		s.running.Add(-1)
 		t.result <- a
 	}
-	// The work runs under the task's context, so the slot's timeout does not apply.
+	// Query runs the work in one of the node's query slots, and passes the reply to finish. The work uses the task's context
+	// instead of the one that Query supplies, so w.Timeout does not apply.
 	service.Query(h, message.New(id.op), finish, w.Timeout, func(context.Context) (any, error) {
 		v, err := w.Run(ctx)
 		if err != nil && h.Context().Err() != nil {

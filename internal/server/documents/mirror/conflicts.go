@@ -22,11 +22,11 @@ const (
 	maxConflicts = 100 // per document; the oldest are dropped
 )
 
-// recordConflict records what was lost when local and remote edits of the document name conflicted. It appends l to the document
-// of the same ID in the ConflictSuffix namespace, where users can find it. The entry's ID is a hash of l, so it is never
-// recorded twice.
-func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
-	text, err := json.Marshal(l)
+// recordConflict records loss, which is what was lost when local and remote edits of the document name conflicted. It appends an
+// entry to the document of the same ID in the ConflictSuffix namespace, where users can find it. The entry's ID is a hash of the
+// loss, so that is never recorded twice.
+func recordConflict(ctx context.Context, heap *client.Heap, name string, loss *copy.Loss) error {
+	text, err := json.Marshal(loss)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 	body := message.JSON(struct {
 		Time time.Time `json:"when"`
 		*copy.Loss
-	}{time.Now().UTC().Truncate(time.Second), l})
+	}{time.Now().UTC().Truncate(time.Second), loss})
 	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
 
 	ns, id, _ := strings.Cut(name, "/")
@@ -56,6 +56,7 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 			return err
 		}
 
+		// One edit removes all but the newest keep records, and appends the new one.
 		e := &client.DocumentEdit{}
 		for i := range max(len(d.Entries)-keep, 0) {
 			oldest := client.DocumentEntry{ID: d.Entries[i].ID}

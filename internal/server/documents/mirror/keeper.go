@@ -13,14 +13,15 @@ import (
 )
 
 // keeper implements copy.Keeper, the storage of package client/copy. That package replicates a document by applying steps to its
-// replication state, an offline.Copy. The keeper stores this state in a note, next to the document that users edit.
+// replication state, an offline.Copy, which this file calls the copy. A copy has the document's last known remote state, and the
+// local edits that the remote side has yet to get. The keeper stores it in a note, next to the document that users edit.
 //
 // Users edit the document directly, and do not update the note. So before each step, the keeper compares the document with the
 // note, and turns any difference into a step of its own.
 type keeper struct {
 	ctx     context.Context //nolint:containedctx // it lives as long as the mirror
 	heap    client.ForNodes
-	ns      string
+	ns      string // the local namespace
 	company message.CompanyID
 }
 
@@ -58,14 +59,21 @@ func hashOf(d *client.Document) string {
 	return document.Hash(d)
 }
 
-// Do applies a step to a document and its note in one transaction. It first applies the users' edits since the last step.
+// Do applies the step s to a document and its note in one transaction, and returns the new copy. It first applies the users'
+// edits since the last step. name has the form NAMESPACE/ID.
+//
+// Do ignores two parameters. The caller's copy in memory is not needed, because the stored note is authoritative. The flag that
+// asks for durability is not needed, because every transaction is durable.
 func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (after *offline.Copy, err error) {
-	if s.Kind == offline.Kept { // ignore a checkpoint, because the stored note is more up to date
-		s = &offline.Step{Kind: offline.LossSeen} // with a count of 0, this step changes nothing
+	// A step of the kind Kept would replace the whole copy with the caller's, but the stored note is more up to date. So
+	// substitute a step that changes nothing: LossSeen acknowledges a number of reported conflicts, here 0.
+	if s.Kind == offline.Kept {
+		s = &offline.Step{Kind: offline.LossSeen}
 	}
 	ctx, cancel := wait.Within(k.ctx, txnTimeout)
 	defer cancel()
-	// The function returns the new document, the new note, and whether some edits have yet to be sent.
+	// Mirror runs the transaction. The function returns the new document, the new note, and whether some edits have yet to be
+	// sent.
 	err = k.heap.Mirror(ctx, name, func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
 		id := name[strings.Index(name, "/")+1:]
 		x, storedHash, err := parseNote(id, note)
@@ -83,8 +91,9 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 	return after, err
 }
 
-// step applies the users' edits and then s to the copy x, whose document d is stored separately. It returns the new copy and
-// the new document. storedHash is the hash that the document had when x was stored.
+// step applies the users' edits and then s to the copy x. d is the stored document, or nil if there is none. It returns the new
+// copy, and the document to store, which is nil if there is to be none. storedHash is the hash that the document had when x was
+// stored. now is in Unix milliseconds.
 func step(
 	x *offline.Copy, storedHash string, d *client.Document, s *offline.Step, now int64,
 ) (after *offline.Copy, next *client.Document) {
@@ -95,18 +104,23 @@ func step(
 		return d
 	}
 
-	x = x.Fill(orEmpty(d)) // the note omits the bodies of the entries that the document has; Strip below removes them again
+	// To save space, the note omits the bodies of the entries that the document has. Fill puts them back, and Strip below removes
+	// them again. If a user has since changed or removed an entry, its former body cannot be put back, and stays missing.
+	x = x.Fill(orEmpty(d))
+	// Shown is the document as the copy has it: the remote state with the pending local edits applied.
 	edited := hashOf(d) != storedHash || (d != nil && !sameLinks(x.Shown(), d))
 	if edited {
 		x = x.Do(localEdit(x, d, now))
 	}
 	x = x.Do(s)
 
-	next = x.Shown() // the remote state with the pending local edits applied
+	next = x.Shown()
 	switch {
 	case !x.There(): // the document does not exist
 		next = nil
-	case !x.Whole(): // an entry has reappeared whose body is no longer here, so refetch the whole document
+	// The step has brought back an entry whose body is missing (see Fill above), so next cannot be stored. Keep the document as
+	// it is. Reset marks the copy as stale, which makes package copy fetch the whole remote document.
+	case !x.Whole():
 		x = x.Do(&offline.Step{Kind: offline.Reset})
 		next = d
 	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d): // nothing has changed
@@ -115,15 +129,19 @@ func step(
 	return x.Strip(orEmpty(next)), next
 }
 
-// sameLinks reports whether two documents have the same fields _head and _next, whose differences the hash does not reveal.
+// sameLinks reports whether two documents have the same Head and Next, the fields that chain documents into a list. They are
+// compared separately, because different values of them can give the same hash.
 func sameLinks(a, b *client.Document) bool { return a.Head == b.Head && a.Next == b.Next }
 
 // localEdit returns the step that describes the users' changes to d since x was stored.
 func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 	switch {
-	case d == nil:
+	case d == nil: // a user has removed the document
 		return &offline.Step{Kind: offline.Dropped}
-	case x.Gone, !x.There() && d.Keyed: // editing a document that was removed remotely restores it
+	// Two cases need the whole document instead of a list of changes. Gone means that it was removed remotely while local edits
+	// were unsent, and editing it then restores it. Or the copy has no document yet (!There), and the new one is Keyed, which
+	// means that its entries are a set sorted by ID. Only Put passes that property on.
+	case x.Gone, !x.There() && d.Keyed:
 		return &offline.Step{Kind: offline.Put, Document: d, When: now}
 	}
 	return &offline.Step{Kind: offline.Edited, Changes: offline.Changes(x.Shown(), d), When: now}

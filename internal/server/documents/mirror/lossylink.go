@@ -46,6 +46,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // send runs f as a remote call: it transmits the request, calls f and transmits the reply.
+// The request and the reply are each transmitted up to tries times.
 func send[T any](ctx context.Context, l *lossyLink, tries int, f func() (T, error)) (answer T, err error) {
 	var none T
 	if err := l.transmit(ctx, tries); err != nil {
@@ -109,6 +110,7 @@ func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f fu
 		return err
 	}
 
+	// One goroutine delivers the events at their arrival time, while this one watches the remote side and queues them.
 	type sent struct {
 		client.DocumentEvent
 		arrives time.Time
@@ -138,6 +140,7 @@ func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f fu
 			return ctx.Err()
 		}
 	})
+	// Stop the delivery, and return the error that came first: that of f, or that of the watch.
 	close(inFlight)
 	cancel(err)
 	<-ended

@@ -56,8 +56,8 @@ func Run(ctx context.Context, cfg Config) {
 	}
 }
 
-// run mirrors until the first error. A copy.Copy does the replication with the remote side. This loop only tells it which
-// documents have changed locally.
+// run mirrors until the first error. A copy.Copy does the replication with the remote side, and stores its state through a
+// keeper. This loop only tells it which documents have changed locally.
 func run(ctx context.Context, cfg *Config) error {
 	up, err := newUpstream(cfg)
 	if err != nil {
@@ -75,12 +75,12 @@ func run(ctx context.Context, cfg *Config) error {
 		}
 		var names []string
 		for _, key := range keys {
-			if name := cfg.Heap.MirrorName(cfg.Table.Name, key); name != "" {
+			if name := cfg.Heap.MirrorName(cfg.Table.Name, key); name != "" { // "" if the key names no document
 				names = append(names, name)
 			}
 		}
 
-		if all {
+		if all { // any key may have changed, so check every document that has a note
 			state, err := loadState(ctx, cfg)
 			if err != nil {
 				return err
@@ -104,7 +104,7 @@ func run(ctx context.Context, cfg *Config) error {
 	}
 }
 
-// loadState reads the notes that earlier leaders have stored.
+// loadState reads the company's notes, which this or an earlier leader has stored, in the form that copy.OpenIn takes.
 func loadState(ctx context.Context, cfg *Config) (state copy.Kept, err error) {
 	ns := cfg.Table.Name
 	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
@@ -115,7 +115,7 @@ func loadState(ctx context.Context, cfg *Config) (state copy.Kept, err error) {
 	// The note with the empty ID names the remote cluster: see keeper.Belong.
 	state = copy.Kept{
 		Documents: map[string]*offline.Copy{},
-		Spaces:    map[string]bool{ns: true},
+		Spaces:    map[string]bool{ns: true}, // mirror the whole namespace
 		Cluster:   string(notes[""]),
 	}
 	delete(notes, "")
@@ -128,7 +128,8 @@ func loadState(ctx context.Context, cfg *Config) (state copy.Kept, err error) {
 	return state, nil
 }
 
-// scanLocalEdits makes c check the named documents for edits by local users.
+// scanLocalEdits makes c check the named documents for edits by local users, several at a time. It returns one of the errors, if
+// any.
 func scanLocalEdits(c *copy.Copy, names []string) error {
 	var (
 		all   sync.WaitGroup
@@ -138,7 +139,7 @@ func scanLocalEdits(c *copy.Copy, names []string) error {
 	for range min(scanWorkers, len(names)) {
 		all.Go(func() {
 			for name := range next {
-				if err := c.Look(name); err != nil {
+				if err := c.Look(name); err != nil { // reloads the document through the keeper, which finds the edits
 					select {
 					case fails <- err:
 					default:
@@ -175,8 +176,8 @@ func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
 	case copy.Lost:
 		log.Warn("edits of a document conflicted with remote edits",
 			"document", e.Name,
-			"met", len(e.Loss.Met),
-			"dropped", len(e.Loss.Dropped),
+			"met", len(e.Loss.Met), // entries that both sides had changed
+			"dropped", len(e.Loss.Dropped), // local edits of entries that were removed remotely
 			"gone", e.Loss.Gone != nil,
 			"stays", e.Loss.Stays != nil)
 		if err := recordConflict(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
@@ -222,6 +223,8 @@ func newUpstream(cfg *Config) (*upstream, error) {
 // name returns the remote name of a local document.
 func (u *upstream) name(local string) string { return u.remote + strings.TrimPrefix(local, u.local) }
 
+// Documents lists a page of the remote namespace, without the documents that other companies mirror. It ignores the namespace's
+// local name.
 func (u *upstream) Documents(
 	ctx context.Context,
 	_, from string,
@@ -229,7 +232,7 @@ func (u *upstream) Documents(
 ) (rows []client.DocumentRow, next string, err error) {
 	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.remote, "/"), from, limit)
 	for _, r := range all {
-		c, err := u.cfg.Heap.MirrorPlace(ctx, u.local+r.ID)
+		c, err := u.cfg.Heap.MirrorPlace(ctx, u.local+r.ID) // the company that stores the document locally
 		if err != nil {
 			return nil, "", err
 		}

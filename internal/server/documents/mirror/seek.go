@@ -12,10 +12,11 @@ const maxSought = 1000
 // seek starts to watch a remote document as soon as a local client watches it, so that the client need not wait for it. The
 // mirror finds all other remote documents only when it next lists the remote namespace.
 func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
-	var sought []string
+	var sought []string // the names that this loop has started to watch, oldest first
 	for {
 		select {
 		case keys := <-cfg.Sought:
+			// Find the names that c does not watch yet.
 			known := map[string]bool{"": true} // MirrorName returns "" for a key that names no document
 			var more []string
 			for _, name := range c.Names() {

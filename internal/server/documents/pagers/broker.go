@@ -77,7 +77,7 @@ var steps = map[uint64]func(*namespace, *paging.Request) (paging.Reply, error){
 	message.PagerVerify: (*namespace).admitPush,
 }
 
-// serve handles a request, which it may hold for paging.MaxWait.
+// serve handles a PAGER request of the given step (kind). It may wait for up to paging.MaxWait before it returns.
 func (b *broker) serve(step uint64, data []byte) *paging.Reply {
 	var r paging.Reply
 	var n *namespace
@@ -105,7 +105,7 @@ func parseRequest(step uint64, data []byte) (*paging.Request, error) {
 			"the request lists %d documents, but the limit is %d; send the others in the next request", q.IDs(), paging.MaxIDs)
 	}
 
-	ids := slices.Clip(q.Add)
+	ids := slices.Clip(q.Add) // the documents that the request adds to those being watched; Clip makes append copy them
 	if step == message.PagerRead || step == message.PagerWrite {
 		ids = append(ids, q.Document)
 	}
@@ -130,6 +130,8 @@ func (b *broker) namespace(name string) (*namespace, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	t := b.cluster.Table(name)
+	// follow updates n from the table's definition. It returns false if n has ended, because it was idle or the definition no
+	// longer fits. used marks n as in use.
 	const used = true
 	if n := b.namespaces[name]; n != nil && n.follow(t, used) {
 		return n, nil
@@ -148,7 +150,7 @@ func (b *broker) namespace(name string) (*namespace, error) {
 func (b *broker) monitor(n *namespace) {
 	for wait.Sleep(n.ctx, tickInterval) {
 		b.mu.Lock()
-		const used = false
+		const used = false // the monitor itself must not keep the namespace from becoming idle
 		alive := n.follow(b.cluster.Table(n.name), used)
 		b.mu.Unlock()
 		if alive {

@@ -32,14 +32,14 @@ type call struct {
 	paging.Call
 	seq       uint64
 	deadline  time.Time
-	delivered bool // a poll has passed it to the pager
-	done      chan struct{}
-	next      []byte // the document's content according to the answer
+	delivered bool          // a poll has passed it to the pager
+	done      chan struct{} // closed by finish, which sets next and err
+	next      []byte        // the document's content according to the answer
 	err       error
 
 	task   *docState // the document whose task made the call
-	awaits []*job    // the nested jobs that its handler has requested
-	lent   bool      // while it waits, another task runs in its slot: see nesting.go
+	awaits []*job    // the jobs that its handler has requested, and waits for
+	lent   bool      // while it waits for those jobs, one of them runs in its task's slot: see nesting.go
 	fault  error     // why a nested request of its handler was refused, if one was
 }
 
@@ -51,9 +51,10 @@ type callTable struct {
 	answered [answersKept]uint64 // the seqs of recently answered calls, each at the index seq%answersKept
 }
 
+// describe names the namespace's pager, for error messages.
 func (n *namespace) describe() string { return paging.Describe(n.name, n.pager.holder) }
 
-// position formats a seq as a cursor or a handle.
+// position formats a seq as a cursor or a handle. n.epoch is the random string that identifies this broker.
 func (n *namespace) position(seq uint64) string { return n.epoch + "-" + strconv.FormatUint(seq, 10) }
 
 // seqOf parses a result of position. It rejects those of other brokers.
@@ -68,13 +69,13 @@ func (n *namespace) seqOf(position string) (seq uint64, ok bool) {
 
 // call asks the pager, and returns the bytes to store for the document, or nil if it is not to exist.
 func (n *namespace) call(x paging.Call) ([]byte, error) {
-	if err := n.findPager(); err != nil {
+	if err := n.findPager(); err != nil { // a pager may just have started, so update n.pager
 		return nil, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	c := &call{Call: x, deadline: time.Now().Add(paging.CallTimeout), done: make(chan struct{})}
-	if n.pager.away {
+	if n.pager.away { // no pager holds the namespace's lock
 		return nil, n.notRunning(c)
 	}
 
@@ -83,14 +84,14 @@ func (n *namespace) call(x paging.Call) ([]byte, error) {
 	c.Handle = n.position(n.seq)
 	c.task = n.documents[c.Document]
 	n.calls = append(n.calls, c)
-	n.graph.byHandle[c.Handle] = c
+	n.graph.byHandle[c.Handle] = c // so that the requests of its handler can name it as their parent
 	c.task.call = c
 
 	// Wake the pager's polls, and wait for the answer.
 	close(n.posted)
 	n.posted = make(chan struct{})
-	n.await(c.done, paging.CallTimeout)
-	if slices.Contains(n.calls, c) {
+	n.await(c.done, paging.CallTimeout) // releases n.mu while it waits
+	if slices.Contains(n.calls, c) {    // nobody has finished the call
 		n.finish(c, nil, message.Errorf(message.Timeout,
 			"%s: %s did not answer within %v; %s; check that program, and try again",
 			n.subject(c), n.describe(), paging.CallTimeout, c.outcome()))
@@ -117,6 +118,7 @@ func (n *namespace) failCalls() {
 	}
 }
 
+// notRunning returns the error for a call that no pager will answer. Only PagerUnavailable promises that nothing was changed.
 func (n *namespace) notRunning(c *call) error {
 	code := message.PagerUnavailable
 	if c.inDoubt() {
@@ -148,12 +150,13 @@ func (c *call) outcome() string {
 
 // poll serves PagerPoll. It returns the calls after the pager's cursor, and waits for one if there is none.
 func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
-	if err := n.verify(q.Token); err != nil {
+	if err := n.verify(q.Token); err != nil { // only the holder of the namespace's lock may poll
 		return paging.Reply{}, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(q.Add) > 0 { // the documents that the pager believes to be watched
+	// q.Add lists the documents that an earlier broker has reported to the pager as watched. This one must take them over.
+	if len(q.Add) > 0 {
 		n.adoptWatched(q.Add)
 	}
 
@@ -169,6 +172,7 @@ func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
 		}
 	}
 
+	// Return the calls after the cursor, as many as fit into one reply.
 	size := 0
 	for _, c := range n.calls {
 		if c.seq <= after {
@@ -194,9 +198,9 @@ func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
 	return r, nil
 }
 
-// open returns the call with a handle. It returns nil and no error if the call has been answered.
+// open returns the open call with a handle. It returns nil and no error if the call has been answered.
 func (n *namespace) open(handle string) (*call, error) {
-	seq, _ := n.seqOf(handle)
+	seq, _ := n.seqOf(handle) // 0, which no call has, if the handle is not from this broker
 	if i := slices.IndexFunc(n.calls, func(c *call) bool { return c.seq == seq }); i >= 0 {
 		return n.calls[i], nil
 	}
@@ -212,13 +216,14 @@ func (n *namespace) open(handle string) (*call, error) {
 	return nil, ended(handle)
 }
 
+// ended returns the error for a handle whose call is no longer open.
 func ended(handle string) error {
 	return message.Errorf(message.TooOld,
 		"the answer was not stored: call %s has timed out, or was lost in a failover; if you have already applied a write, push the document",
 		message.Quote(handle))
 }
 
-// cachedOfCall serves PagerCached.
+// cachedOfCall serves PagerCached, with which the pager fetches a call's cached document that did not fit into the poll's reply.
 func (n *namespace) cachedOfCall(q *paging.Request) (paging.Reply, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -228,7 +233,7 @@ func (n *namespace) cachedOfCall(q *paging.Request) (paging.Reply, error) {
 	return paging.Reply{}, ended(q.Handle)
 }
 
-// answer serves PagerAnswer.
+// answer serves PagerAnswer: it finishes a call with the pager's answer. Repeating an answer succeeds, and has no effect.
 func (n *namespace) answer(q *paging.Request) (r paging.Reply, err error) {
 	if err := n.verify(q.Token); err != nil { // PAGERS3
 		return r, err
@@ -241,6 +246,7 @@ func (n *namespace) answer(q *paging.Request) (r paging.Reply, err error) {
 		return r, err
 	}
 
+	// Compute the document's new content from the answer. If the answer is invalid, the call stays open.
 	var next []byte
 	n.unlocked(func() { next, err = c.Call.Result(q.Verdict, q.Body) })
 	if err != nil {
@@ -256,14 +262,14 @@ func (n *namespace) answer(q *paging.Request) (r paging.Reply, err error) {
 	return r, nil
 }
 
-// refusal returns the client's error for an answer, or nil.
+// refusal returns the error that the client gets if the pager's answer q rejects or fails the call, and otherwise nil.
 func (n *namespace) refusal(c *call, q *paging.Request) error {
 	reason := cmp.Or(q.Reason, "it gave no reason")
 	switch q.Verdict {
 	case paging.Reject: // web pages show this text to their users, so the reason comes first
 		return message.Errorf(message.Rejected, "%s (rejected by %s)", reason, paging.Describe(n.name, ""))
 	case paging.Fail:
-		if c.fault != nil {
+		if c.fault != nil { // the handler probably failed because of this, so report the cause
 			return c.fault
 		}
 		return message.Errorf(message.PagerUnavailable, "%s: %s failed: %s; try again later", n.subject(c), n.describe(), reason)

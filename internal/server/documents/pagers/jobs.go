@@ -29,8 +29,8 @@ type jobKey struct {
 // job is a read or a write that needs the pager.
 type job struct {
 	key      jobKey
-	document *docState       // nil once it is done
-	request  *paging.Request // likewise
+	document *docState       // nil once the job is done
+	request  *paging.Request // nil once the job is done, which is how the code tests for that
 	nested   bool            // a handler of the pager has requested it
 	asked    time.Time       // when a client last asked for it
 	done     chan struct{}
@@ -43,7 +43,8 @@ func (j *job) isWrite() bool { return j.key.write != message.ClientID{} }
 // pending reports whether the job is still going to finish. It is false for the jobs of a namespace that has ended.
 func (j *job) pending() bool { return j.request != nil && j.document.ns.ctx.Err() == nil }
 
-// decided reports whether a finished job's result also holds for a later attempt.
+// decided reports whether a finished job's result also holds for a later attempt: it is a write that has succeeded or was
+// rejected.
 func (j *job) decided() bool {
 	return j.isWrite() && (j.err == nil || message.CodeOf(j.err) == message.Rejected)
 }
@@ -51,7 +52,7 @@ func (j *job) decided() bool {
 // jobTable holds the jobs of a namespace, and accounts for their size.
 type jobTable struct {
 	jobs            map[jobKey]*job
-	waiting, nested usage
+	waiting, nested usage            // the unfinished jobs of clients, and those of the pager's handlers
 	byAccount       map[string]usage // waiting, divided by the HTTP token on whose behalf the jobs were requested
 	finished        []*job           // oldest first
 	finishedBytes   int
@@ -117,10 +118,13 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 
 	j := n.jobs[key]
 	parent := n.graph.byHandle[q.Parent] // for a nested request, the call whose handler has made it
-	// A finished job (one without a request) runs again, unless the client only comes for its result, or that result is final.
+	// A finished job (one without a request) runs again, unless the client only comes for its result (Continue), or that is
+	// final.
 	runAgain := j != nil && j.request == nil && !q.Continue && !j.decided()
 	fresh := j == nil || runAgain
 
+	// Refuse a nested request that would deadlock, or nest too deeply. The refusal is also saved in the parent call, which
+	// reports it to the original client if its handler then fails.
 	if parent != nil {
 		defer func() {
 			if errors.As(err, new(nestingError)) {
@@ -140,7 +144,9 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 				"%s is not keeping up: the limit of %d waiting requests or %s has been reached; nothing was changed; try again later",
 				n.describe(), MaxJobs, message.SizeText(MaxJobBytes))
 		}
-		q.First = q.First && j == nil // if a job exists, a retry has overtaken this request, so it is not the first after all
+		// First claims that no other attempt has had this ID, which lets the write skip the search for an earlier refusal. If a
+		// job exists, a retry has overtaken this request, and the claim is false.
+		q.First = q.First && j == nil
 		d := n.document(key.document)
 		j = &job{key: key, document: d, request: q, nested: parent != nil, done: make(chan struct{})}
 		n.jobs[key] = j
@@ -148,15 +154,15 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 		n.count(j, 1)
 	}
 
-	j.asked = time.Now()
+	j.asked = time.Now() // runJob skips a job that nobody has asked for lately
 	if j.pending() {
 		if parent != nil {
-			n.graph.addEdge(parent, j)
+			n.graph.addEdge(parent, j) // the parent waits for j, and may lend it its slot
 		}
 		n.schedule(j.document)
 	}
 
-	n.await(j.done, paging.MaxWait)
+	n.await(j.done, paging.MaxWait) // releases n.mu while it waits
 	switch {
 	case n.ctx.Err() != nil && (j.request != nil || j.err != nil): // the namespace has ended, and the job has not succeeded
 		return paging.Reply{}, n.replaced(j)
@@ -166,8 +172,8 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 	return j.reply, j.err
 }
 
-// replaced is the error of a job whose namespace has ended. A write must not be repeated silently under the next pager, which would
-// not recognize it.
+// replaced returns the error of a job whose namespace has ended. A write gets an error of its own, because it must not be
+// repeated silently under the next pager, which would not recognize it.
 func (n *namespace) replaced(j *job) error {
 	if j.isWrite() {
 		return paging.Replaced(n.name)
@@ -175,7 +181,7 @@ func (n *namespace) replaced(j *job) error {
 	return paging.NotCustom(n.name)
 }
 
-// runJob is the task that runs a document's oldest job.
+// runJob is the task that runs a document's oldest job. The caller holds n.mu, which runJob releases during the work.
 func (n *namespace) runJob(d *docState) {
 	j := d.jobs[0]
 	d.jobs[0] = nil

@@ -25,15 +25,15 @@ const (
 // namespace is the broker's state for one namespace.
 type namespace struct {
 	cluster     cluster
-	name, table string
-	epoch       string // distinguishes its cursors and handles from those of other brokers
-	ctx         context.Context
+	name, table string          // the namespace's name, and the ID of its table
+	epoch       string          // distinguishes its cursors and handles from those of other brokers
+	ctx         context.Context // canceled when the namespace ends: see follow
 	cancel      context.CancelFunc
 	graph       *waitGraph
 
 	mu      *sync.Mutex // graph.mu, which all namespaces share; guards the fields below, and all documents, sessions, jobs and calls
 	used    time.Time   // of the last request
-	options string
+	options string      // the pager's options, from the namespace's definition
 	pager   presence
 	scheduler
 	jobTable
@@ -43,14 +43,15 @@ type namespace struct {
 
 // presence is what the broker knows about the lock that a namespace's pager holds while it is running.
 type presence struct {
-	token  uint64 // the highest fencing token that the broker has seen
-	holder string
+	token  uint64    // the highest fencing token that the broker has seen
+	holder string    // the pager's name, as the lock records it
 	seen   time.Time // when the lock was last found held
 	away   bool      // it has been free for takeoverGrace, or was never found held
 	// generation grows when the watched documents must be loaded again, because the pager or its options have changed.
 	generation uint64
 }
 
+// serving reports whether a pager is believed to be running.
 func (p *presence) serving() bool { return p.token != 0 && !p.away }
 
 func newNamespace(ctx context.Context, c cluster, g *waitGraph, t *message.Table) *namespace {
@@ -100,13 +101,13 @@ func (n *namespace) follow(t *message.Table, used bool) bool {
 func (n *namespace) tick() {
 	n.mu.Lock()
 	n.expireSessions()
-	for d := range n.retries {
+	for d := range n.retries { // the documents whose Watch or Unwatch call has failed
 		if time.Now().After(d.retryAt) {
 			delete(n.retries, d)
 			n.schedule(d)
 		}
 	}
-	busy := len(n.documents) > 0
+	busy := len(n.documents) > 0                                             // some document is watched or has work to do
 	silent := n.pager.serving() && time.Since(n.pager.seen) > paging.MaxWait // it may have crashed
 	n.mu.Unlock()
 
@@ -139,7 +140,7 @@ func (n *namespace) readLock() (uint64, error) {
 	case !p.away && asked.Sub(p.seen) > takeoverGrace: // the lock is free, and no standby has taken over in time
 		p.away = true
 		n.failCalls()
-		for _, d := range n.documents {
+		for _, d := range n.documents { // tell the watchers that the pager cannot supply their documents
 			d.setState(unavailable)
 			n.schedule(d)
 		}
@@ -176,7 +177,8 @@ func (n *namespace) findPager() (err error) {
 	return err
 }
 
-// reloadAll schedules a new Watch call for every watched document.
+// reloadAll schedules a new Watch call for every watched document. The scheduler makes that call for each document that was
+// loaded in an earlier generation.
 func (n *namespace) reloadAll() {
 	n.pager.generation++
 	clear(n.retries)

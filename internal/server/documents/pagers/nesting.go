@@ -35,9 +35,11 @@ func (e nestingError) Unwrap() error { return e.error }
 
 func (d *docState) name() string { return message.Quote(d.ns.name + "/" + d.id) }
 
-// checkNesting returns an error if the handler of a call must not wait for a document, which may be nil.
+// checkNesting returns an error if the handler of c must not wait for the document d, because that would close a cycle or make
+// the chain of waiting handlers too long. d is nil if the document has no state yet.
 func (c *call) checkNesting(d *docState) error {
 	var why string
+	// c.task is the document for which c was made. There is a cycle if d already waits for that.
 	path := d.pathTo(c.task, map[*docState]bool{})
 	switch {
 	case path != nil:
@@ -56,7 +58,8 @@ func (c *call) checkNesting(d *docState) error {
 		"cannot call the pager: %s; nothing was changed; make these handlers use the pager's own data instead", why)}
 }
 
-// pathTo returns the names of the documents through which d waits for a target, including both, or nil if it does not.
+// pathTo returns the names of the documents through which d waits for a target, including both, or nil if it does not. A document
+// waits for another if the handler of its open call awaits a job of the other.
 func (d *docState) pathTo(target *docState, seen map[*docState]bool) []string {
 	if d == target {
 		return []string{d.name()}
@@ -92,8 +95,8 @@ func (c *call) lend() {
 		if c.lent || d.running {
 			continue
 		}
-		// Lending alone cannot exceed MaxOpenCalls in one namespace. But a task can outlive the call that lent it its slot, so
-		// check.
+		// MaxOpenCalls is MaxCalls chains of MaxDepth tasks, so lending alone cannot exceed it in one namespace. But a task can
+		// outlive the call that lent it its slot, so check.
 		if d.ns.running >= paging.MaxOpenCalls || c.task.depth+1 >= paging.MaxDepth {
 			continue
 		}

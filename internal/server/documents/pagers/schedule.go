@@ -23,11 +23,11 @@ type docState struct {
 	pushes uint64 // counts the pager's pushes, so that load notices one that raced with it
 
 	watchers map[*session]bool
-	state    freshness
-	loaded   uint64 // the presence.generation in which a Watch call succeeded, or 0
-	notified bool   // the pager may consider it watched
-	failures int    // of consecutive Watch or Unwatch calls
-	retryAt  time.Time
+	state    freshness // the outcome of its Watch call, which watchers are told
+	loaded   uint64    // the pager's generation (n.pager.generation) in which a Watch call succeeded, or 0
+	notified bool      // the pager may consider it watched
+	failures int       // of consecutive Watch or Unwatch calls
+	retryAt  time.Time // when to repeat a failed Watch or Unwatch call
 
 	running bool          // it has a task
 	call    *call         // of the running task, or nil
@@ -61,8 +61,8 @@ func (n *namespace) document(id string) *docState {
 // notification returns the Watch or Unwatch call that a document needs now, or "".
 func (n *namespace) notification(d *docState) paging.Kind {
 	switch {
-	case !n.pager.serving() || n.retries[d]:
-	case len(d.watchers) > 0 && d.loaded != n.pager.generation:
+	case !n.pager.serving() || n.retries[d]: // there is no pager to call, or the call must wait for retryAt
+	case len(d.watchers) > 0 && d.loaded != n.pager.generation: // it is watched, and the present pager has not supplied it
 		return paging.Watch
 	case len(d.watchers) == 0 && d.notified:
 		return paging.Unwatch
@@ -72,7 +72,7 @@ func (n *namespace) notification(d *docState) paging.Kind {
 
 // schedule must follow every change of a document. It queues or forgets the document, and starts the tasks that may run.
 func (n *namespace) schedule(d *docState) {
-	if d.running {
+	if d.running { // its task calls schedule when it ends
 		return
 	}
 	var queue *list.List
@@ -92,6 +92,7 @@ func (n *namespace) schedule(d *docState) {
 // dispatch starts tasks for queued documents while there are free slots.
 func (n *namespace) dispatch() {
 	for n.running < paging.MaxCalls && n.ctx.Err() == nil {
+		// Jobs come first. Notifications get their reserved slots, and if no job waits, all but the slots reserved for jobs.
 		queue := &n.withJobs
 		belowShare := n.notifying < reserved
 		hasSpareSlot := queue.Len() == 0 && n.notifying < paging.MaxCalls-reserved
@@ -121,7 +122,7 @@ func (d *docState) moveTo(queue *list.List) {
 
 // start runs a task for d, which makes one notification or runs one job.
 func (n *namespace) start(d *docState) {
-	notifying := 0
+	notifying := 0 // what the task adds to n.notifying
 	if d.queue == &n.others {
 		notifying = 1
 	}
@@ -133,6 +134,7 @@ func (n *namespace) start(d *docState) {
 	n.cluster.Go(func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
+		// A notification that is due comes before the jobs, whichever queue d was in.
 		if kind := n.notification(d); kind != "" {
 			n.notify(d, kind)
 		} else if len(d.jobs) > 0 {
@@ -142,7 +144,7 @@ func (n *namespace) start(d *docState) {
 		d.running = false
 		n.running--
 		n.notifying -= notifying
-		n.graph.taskEnded(d)
+		n.graph.taskEnded(d) // returns a borrowed slot
 		n.schedule(d)
 		n.dispatch() // schedule skips this if taskEnded has started another task for d
 	})

@@ -19,7 +19,7 @@ const maxPending = 2 * MaxJobs
 // server runs a broker while its node leads company 1, which is message.LockCompany.
 type server struct {
 	host     service.Host
-	admitted [message.PagerVerify + 1]chan struct{} // a semaphore for each step
+	admitted [message.PagerVerify + 1]chan struct{} // a semaphore for each step; PagerVerify is the last
 	nested   chan struct{}                          // a semaphore for the nested requests that exceed admitted
 
 	mu     sync.Mutex // guards the fields below
@@ -27,7 +27,7 @@ type server struct {
 	tenure tenure
 }
 
-// tenure identifies one period of leadership.
+// tenure identifies one period of leadership, by the company's generation and Raft term. It is zero if the node does not lead.
 type tenure struct{ generation, term uint64 }
 
 // New returns the service that handles PAGER.
@@ -65,6 +65,7 @@ func (s *server) current(create bool) *broker {
 	return s.broker
 }
 
+// handle serves PAGER. It passes the request to the broker in a goroutine, because the broker may hold it.
 func (s *server) handle(m *message.Message, reply service.Reply) {
 	if m.Company != message.LockCompany || m.Value >= uint64(len(s.admitted)) {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf(
@@ -92,8 +93,8 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 	}
 
 	step := m.Value
-	places := s.admit(step, m.Data)
-	if places == nil {
+	semaphore := s.admit(step, m.Data)
+	if semaphore == nil {
 		reply(m.Answer(message.Busy, fmt.Sprintf(
 			"node %s has reached its limit of %d pending pager requests", s.host.ID(), maxPending)))
 		return
@@ -101,10 +102,10 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 
 	data := bytes.Clone(m.Data) // a job outlasts its request
 	serve := func() {
-		defer func() { <-places }()
+		defer func() { <-semaphore }()
 		out := b.serve(step, data)
 		a.Data = paging.Encode(out)
-		if out.Code != message.Done && b.ctx.Err() != nil {
+		if out.Code != message.Done && b.ctx.Err() != nil { // the broker was stopped, so the client must ask the new leader
 			a.Status = message.Retry
 			a.Text = "the node no longer leads company 1"
 			a.Data = nil
@@ -112,7 +113,7 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 		reply(a)
 	}
 	if !s.host.Go(serve) {
-		<-places
+		<-semaphore
 		reply(m.Answer(message.Unavailable, "the node is shutting down"))
 	}
 }
@@ -125,6 +126,7 @@ func (s *server) admit(step uint64, data []byte) chan struct{} {
 	default:
 	}
 
+	// The step is at its limit. A nested request, which names its parent call, may use the further allowance.
 	q := new(paging.Request)
 	err := paging.Decode(data, q)
 	if err == nil && q.Parent != "" {

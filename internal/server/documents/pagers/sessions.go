@@ -29,9 +29,9 @@ var callBackoff = backoff.Exponential{First: time.Second, Max: 32 * time.Second}
 type freshness uint8
 
 const (
-	pending freshness = iota
-	supplied
-	unavailable
+	pending     freshness = iota // there is none yet
+	supplied                     // the pager has supplied the document
+	unavailable                  // the call has failed, or no pager is running
 )
 
 // session is the set of documents that one client watches.
@@ -45,12 +45,13 @@ type session struct {
 	wake chan struct{} // closed when there is news; nil while no request waits
 }
 
+// sessionTable holds the sessions of a namespace, by the ID that each client has chosen.
 type sessionTable struct {
 	sessions map[uint64]*session
 	watches  int // documents of all sessions
 }
 
-// report queues the state of d for the session's client.
+// report queues the state of d as news for the session's client. A pending state is not news, and withdraws any earlier one.
 func (s *session) report(d *docState) {
 	if d.state == pending {
 		delete(s.news, d.id)
@@ -67,6 +68,7 @@ func (s *session) wakeUp() {
 	}
 }
 
+// setState changes the state of d, and reports a change to its watchers.
 func (d *docState) setState(state freshness) {
 	if d.state != state {
 		d.state = state
@@ -78,7 +80,7 @@ func (d *docState) setState(state freshness) {
 
 // updateSession serves PagerWatch. It holds a request that changes nothing until there is news.
 func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
-	if len(q.Add) > 0 {
+	if len(q.Add) > 0 { // find out whether a pager is running, on which the state of the added documents depends
 		if err := n.findPager(); err != nil {
 			return paging.Reply{}, err
 		}
@@ -96,11 +98,13 @@ func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
 	if err != nil {
 		return paging.Reply{}, err
 	}
-	if q.Seq > s.seq {
+	if q.Seq > s.seq { // otherwise the request is a repeat, or a later one has overtaken it
 		s.seq = q.Seq
 		n.apply(s, q)
 	}
 
+	// Wait for news if the request lists no documents and there is nothing to send. A new session gets its reply at once, so that
+	// the client learns its epoch.
 	nothingToDo := q.IDs()+len(s.news) == 0
 	if q.Seq == s.seq && nothingToDo && !created {
 		s.wakeUp() // end the session's previous request, if that is still waiting
@@ -108,6 +112,7 @@ func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
 		n.await(s.wake, paging.MaxWait)
 	}
 
+	// Send the news, unless a later request has arrived, which will get them.
 	r := paging.Reply{Epoch: s.epoch, Fresh: map[string]bool{}}
 	for id := range s.news {
 		superseded := q.Seq != s.seq
@@ -158,7 +163,7 @@ func (n *namespace) apply(s *session, q *paging.Request) {
 			s.documents[id] = d
 			n.watches++
 		}
-		if n.pager.away {
+		if n.pager.away { // no pager is running
 			d.setState(unavailable)
 		}
 		s.report(d)
@@ -200,6 +205,7 @@ func (n *namespace) expireSessions() {
 // adoptWatched takes over the documents that the pager believes to be watched, because an earlier broker has told it so. They
 // are put in pagerSession, which gives their watchers time to return before the pager gets Unwatch calls.
 func (n *namespace) adoptWatched(ids []string) {
+	// Mark them as notified, so that each is owed an Unwatch call. The limit bounds the memory that a pager's list can take.
 	for _, id := range ids {
 		if n.documents[id] != nil || len(n.documents) < 2*MaxWatches {
 			n.document(id).notified = true
@@ -216,11 +222,11 @@ func (n *namespace) adoptWatched(ids []string) {
 }
 
 // notify is the task that makes a Watch or Unwatch call. It is repeated with exponential backoff until the pager has supplied the
-// document, or has at least heard that it is no longer watched.
+// document, or has at least heard that it is no longer watched. The caller holds n.mu.
 func (n *namespace) notify(d *docState, kind paging.Kind) {
-	generation := n.pager.generation
-	d.notified = true
-	d.loaded = 0
+	generation := n.pager.generation // changes if the pager or its options change during the call
+	d.notified = true                // even a call that fails may have reached the pager
+	d.loaded = 0                     // until a Watch call succeeds
 	if kind == paging.Unwatch {
 		d.setState(pending)
 	}
@@ -236,7 +242,7 @@ func (n *namespace) notify(d *docState, kind paging.Kind) {
 		d.loaded = generation
 		d.failures = 0
 		d.setState(supplied)
-	default:
+	default: // tick schedules the document again at retryAt
 		d.retryAt = time.Now().Add(callBackoff.Delay(d.failures))
 		n.retries[d] = true
 		d.failures++

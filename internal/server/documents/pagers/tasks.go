@@ -50,14 +50,15 @@ func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if round == 1 && kind == paging.Read && was.Rev != 0 { // it is already cached
+		// It is already cached; Rev is its version, or 0 if the cluster has no copy.
+		if round == 1 && kind == paging.Read && was.Rev != 0 {
 			return true, nil
 		}
 
 		var callID message.ClientID
 		_, _ = rand.Read(callID[:]) // it never fails
 		next, err := n.call(paging.Call{ID: hex.EncodeToString(callID[:]), Kind: kind, Document: id, Cached: was.Data})
-		if err != nil || bytes.Equal(next, was.Data) {
+		if err != nil || bytes.Equal(next, was.Data) { // the call has failed, or there is nothing new to store
 			return next != nil, err
 		}
 
@@ -68,7 +69,7 @@ func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
 	}
 }
 
-// pushes counts the pushes of a document that has a running task.
+// pushes returns how often the pager has pushed a document. The document must have a running task.
 func (n *namespace) pushes(id string) uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,6 +88,7 @@ func (n *namespace) admitPush(q *paging.Request) (paging.Reply, error) {
 	return paging.Reply{}, err
 }
 
+// errOvertaken ends a write that has used up its rounds.
 var errOvertaken = message.Errorf(message.Unavailable, "the pager's pushes kept changing the document; try again")
 
 // writeTask is one attempt at a client's write. Its document is opened with the write's ID as the idempotency key. The task
@@ -109,6 +111,7 @@ func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
 	if err != nil {
 		return r, err
 	}
+	// If the client wants receipts (signed proofs of its change), the context collects them from the swap.
 	ctx, receipts := n.ctx, new(proofs.Receipts)
 	if q.Receipt {
 		ctx, receipts = proofs.WithReceipts(ctx)
@@ -150,7 +153,9 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	ctx, cancel := wait.Within(ctx, 2*roundTimeout)
 	defer cancel()
 	q := w.request
-	if !q.First && !w.accepted { // an earlier attempt may have been refused, and this one must then be too (PAGERS5)
+	// Unless this is known to be the first attempt, an earlier one may have been refused, and this one must then be too
+	// (PAGERS5).
+	if !q.First && !w.accepted {
 		why, found, err := w.document.RecordedRefusal(ctx)
 		if err != nil {
 			return r, true, err
@@ -164,20 +169,24 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	if err != nil {
 		return w.refuse(ctx, was, err)
 	}
+	// Compute what the write would make of the document. Only the default case below examines err, because the other two need no
+	// new proposal.
 	p, err := q.Propose(was)
 	switch {
 	case p.Repeated: // the document shows that this edit has already been applied
 		return paging.Reply{Rev: was.Rev, Hash: paging.Hash(was.Data), Repeated: true, Body: p.Report}, true, nil
 	case w.accepted && paging.SameContent(w.next, was.Data): // the pager has pushed the result of this very write
-		if q.Kind != paging.Edit {
+		if q.Kind != paging.Edit { // the pushed document will do as it is
 			w.next = was.Data
 			break
 		}
-		w.next, err = paging.Replace(was.Data, q.Document, nil, w.next) // the document has yet to record the edit
+		// The pushed document does not record the edit's ID yet, by which a retry is recognized. Replace takes that from w.next.
+		w.next, err = paging.Replace(was.Data, q.Document, nil, w.next)
 		if err != nil {
 			return r, true, err
 		}
 	default: // check the write's condition, and ask the pager
+		// An unmet condition is reported in preference to Propose's error.
 		if unmet := w.document.Check(was, q.Kind, q.IfVersion); unmet != nil {
 			err = unmet
 		}
@@ -197,6 +206,7 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 		w.report = p.Report
 	}
 
+	// Store the answer, unless the document has changed since it was read.
 	rev, done, err := w.document.Swap(ctx, was, w.next)
 	if errors.Is(err, documents.ErrAbandoned) { // another broker has refused the write while the pager decided
 		return w.refuse(ctx, was, err)
@@ -210,13 +220,14 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 // read returns the document that the write applies to. If the cluster has no copy (Rev is 0), it first loads the document from
 // the pager. Otherwise an edit would start from an empty document, and replace the pager's with its own changes alone.
 func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
-	exists := !w.accepted || w.next != nil // it may exist, unless the pager's answer in an earlier round has removed it
-	for range maxRounds {                  // an eviction can follow the load
+	// Load the document only if the pager may have it. It does not if its answer in an earlier round has removed it.
+	mayExist := !w.accepted || w.next != nil
+	for range maxRounds { // an eviction can follow the load
 		was, err := w.document.Read(ctx)
-		if err != nil || was.Rev != 0 || !exists {
+		if err != nil || was.Rev != 0 || !mayExist {
 			return was, err
 		}
-		exists, err = w.n.load(w.request.Document, paging.Read)
+		mayExist, err = w.n.load(w.request.Document, paging.Read)
 		if err != nil {
 			return was, err
 		}
@@ -224,9 +235,9 @@ func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
 	return paging.Cached{}, errOvertaken
 }
 
-// refuse ends a write with the error why. It records a definite refusal and abandons the write, so that all attempts get the
-// same error. If that shows that an earlier attempt has succeeded, which may be the very reason for this refusal, it returns
-// success.
+// refuse ends a write with the error why, and has the same results as round. It records a definite refusal and abandons the
+// write, so that all attempts get the same error. If that shows that an earlier attempt has succeeded, which may be the very
+// reason for this refusal, it returns success.
 func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
 	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) {
 		// The pager may have applied the write, so explain turns this into a temporary error.
@@ -236,13 +247,13 @@ func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (p
 	case message.Rejected, message.Conflict, message.Missing, message.InvalidArgument, message.OutOfMemory:
 		// The reason is stored first, so that every attempt that finds the write abandoned also finds the reason.
 		refusal := paging.Refusal{Code: message.CodeOf(why), Text: why.Error(), Rev: was.Rev}
-		first, err := w.document.RecordRefusal(ctx, refusal)
+		earliest, err := w.document.RecordRefusal(ctx, refusal)
 		if err != nil {
 			return paging.Reply{}, true, err
 		}
-		return w.abandon(ctx, first)
+		return w.abandon(ctx, earliest)
 	}
-	return paging.Reply{Rev: was.Rev}, true, why
+	return paging.Reply{Rev: was.Rev}, true, why // a temporary error, which a later attempt need not share
 }
 
 // abandon makes a recorded refusal final, or returns the result of an attempt that was applied before that.
@@ -255,6 +266,7 @@ func (w *writeTask) abandon(ctx context.Context, why paging.Refusal) (paging.Rep
 	if w.refused {
 		return paging.Reply{Rev: why.Rev}, true, message.Errorf(why.Code, "%s", why.Text)
 	}
+	// An earlier attempt has stored the write, so report success.
 	now, err := w.document.Read(ctx)
 	return paging.Reply{Rev: cmp.Or(rev, why.Rev), Hash: paging.Hash(now.Data), Repeated: true}, true, err
 }
