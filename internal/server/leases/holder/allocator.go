@@ -15,9 +15,12 @@ import (
 	"dmalloc/message"
 )
 
-// Allocator serves small allocations from runs: batches of blocks that a company has preallocated for this node. Package
-// prealloc makes the decisions, and Allocator adds the messages, the clock, the lock and the run file. It implements
-// client.Runs and is safe for concurrent use.
+// Allocator serves small allocations from runs: batches of blocks that a company has preallocated for this node. A prealloc.Pool
+// makes the decisions, and Allocator adds the messages, the clock, the lock and the run file, which records the blocks in use for
+// the node's next process. It implements client.Runs and is safe for concurrent use.
+//
+// The company learns only later which blocks were handed out, from a CLAIM. The node may hand out only the blocks that the
+// company has opened. To close a run is to report what was handed out, and give up the blocks that are still open.
 type Allocator struct {
 	host      service.Host
 	cfg       AllocatorConfig
@@ -27,13 +30,13 @@ type Allocator struct {
 
 	handed, runs, claims atomic.Uint64 // metrics
 
-	mu       sync.Mutex // guards the fields below
-	stock    *prealloc.Pool
-	file     *runFile      // nil until the first run is requested
-	changed  chan struct{} // closed and replaced whenever a request to a leader finishes
-	ended    bool          // no more blocks are handed out
-	settling bool          // EndSession is returning the unused blocks
-	settled  bool          // all companies have settled the session
+	mu       sync.Mutex     // guards the fields below
+	stock    *prealloc.Pool // the runs, and the blocks that are left in them
+	file     *runFile       // nil until the first run is requested
+	changed  chan struct{}  // closed and replaced whenever a request to a leader finishes
+	ended    bool           // no more blocks are handed out
+	settling bool           // EndSession is returning the unused blocks
+	settled  bool           // all companies have settled the session
 }
 
 var _ client.Runs = (*Allocator)(nil)
@@ -94,18 +97,18 @@ func (s *Allocator) wakeUp() {
 // Take hands out a preallocated block of the given size. It returns false if none is available.
 func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	s.mu.Lock()
-	out, ok, kick := s.stock.Take(size, s.now())
+	out, ok, requestDue := s.stock.Take(size, s.now()) // requestDue: the pool now has a request for the loop to send
 	if ok {
 		// RUN2: a block that cannot be recorded is not handed out, nor is any later one.
 		if err := s.file.recordHanded(out); err != nil {
 			s.host.Log().Error("cannot record which preallocated blocks are in use", "error", err)
-			s.stock.End()
+			s.stock.End() // the pool hands out nothing more
 			ok = false
 		}
 	}
 	s.mu.Unlock()
 
-	if kick {
+	if requestDue {
 		s.wakeUp()
 	}
 	if !ok {
@@ -120,8 +123,8 @@ func (s *Allocator) Take(size uint64) (message.Allocation, bool) {
 	}, true
 }
 
-// Handed returns the run of a block whose company may not know yet that it was handed out, and how many blocks of that run
-// were handed out.
+// Handed looks up the block at a, if it was handed out and its company may not know that yet. It returns the session and number
+// that identify the block's run, and how many blocks of that run were handed out. Otherwise ok is false.
 func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -137,7 +140,7 @@ func (s *Allocator) Tell(ctx context.Context) error {
 	return s.waitReported(ctx, func() { s.stock.CloseAll(s.now()) })
 }
 
-// waitReported calls mark under the lock, and waits until the companies know what it has marked.
+// waitReported calls mark under the lock, which marks runs as to be closed. It then waits until the loop has closed them all.
 func (s *Allocator) waitReported(ctx context.Context, mark func()) error {
 	s.mu.Lock()
 	mark()
@@ -189,7 +192,7 @@ func (s *Allocator) run() {
 // step starts the requests that are due, and returns the time until the next step.
 func (s *Allocator) step() time.Duration {
 	s.mu.Lock()
-	asks, pause := s.stock.Due(s.now())
+	asks, pause := s.stock.Due(s.now()) // the requests to send: for a new run, a claim or a settlement
 	s.mu.Unlock()
 	for _, a := range asks {
 		send := s.claimOrSettle
@@ -209,7 +212,7 @@ func (s *Allocator) step() time.Duration {
 // newRequest returns a request that names this node.
 func (s *Allocator) newRequest(op message.Op) *message.Message {
 	m := message.New(op)
-	m.Final = s.host.ID()
+	m.Final = s.host.ID() // the node whose run it is
 	return m
 }
 
@@ -227,24 +230,24 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 		ok = s.recordCompany(c)
 	}
 
-	var given *prealloc.Given
-	full := !ok // makes the pool wait longer before it asks again
+	var given *prealloc.Given // nil unless the company grants the run
+	full := !ok               // makes the pool wait longer before it asks again
 	if ok {
 		m := s.newRequest(message.RUN)
 		message.Set(m, message.RunRequest{Session: s.session, BlockSize: ask.Size, Count: ask.Count})
 		a, err := s.forward(ctx, c, m)
 		switch {
-		case err != nil:
+		case err != nil: // no reply
 		case a.Status == message.Done:
 			given = &prealloc.Given{Company: c, Number: a.RunReply().Run, End: a.RunReply().End, Pieces: a.Blocks}
 			s.runs.Add(1)
-			// In a packed cluster, update the client's estimate of the company's free space, so that the next run leaves
-			// headroom.
+			// A packed cluster fills its companies one after another. Update the client's estimate of this one's free space, so
+			// that the next run leaves headroom.
 			if r := s.host.Replica(c); r != nil && s.host.Directory().Settings.Packed {
 				s.host.Heap().SetFreeSpace(c, r.Status().Room)
 			}
 		case a.Status == message.OutOfMemory:
-			s.host.Heap().SetFreeSpace(c, a.AllocReply().Largest)
+			s.host.Heap().SetFreeSpace(c, a.AllocReply().Largest) // so that Roomiest does not choose it again
 			full = true
 		default:
 			full = true
@@ -252,7 +255,7 @@ func (s *Allocator) requestRun(ctx context.Context, ask prealloc.Ask) {
 	}
 
 	s.mu.Lock()
-	s.stock.Gave(ask, given, full, s.now())
+	s.stock.Gave(ask, given, full, s.now()) // reports the outcome to the pool
 	s.mu.Unlock()
 }
 
@@ -285,6 +288,7 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask prealloc.Ask) {
 	m.Index = ask.Order // the claim's sequence number within its run
 	message.Set(m, message.ClaimRequest{Session: s.session, Run: ask.Number, Allocated: ask.Handed, End: ask.End})
 
+	// Translate the reply for the pool: it is Did on success, Fenced if the company no longer has the run, and otherwise Unknown.
 	outcome, end := prealloc.Unknown, uint64(0)
 	a, err := s.forward(ctx, ask.Company, m)
 	switch {
@@ -313,7 +317,7 @@ func (s *Allocator) DropStale(d *message.Directory) {
 	}
 }
 
-// drain ends the session once the directory says that this node is leaving the cluster.
+// drain ends the session once the directory says that this node is leaving the cluster. It runs on every tick.
 func (s *Allocator) drain() {
 	me := s.host.Directory().Node(s.host.ID())
 	if me == nil || !me.Leaving {
@@ -321,9 +325,9 @@ func (s *Allocator) drain() {
 	}
 
 	s.mu.Lock()
-	idle := s.settled || s.settling || s.file == nil
+	nothingToSettle := s.settled || s.settling || s.file == nil
 	s.mu.Unlock()
-	if idle {
+	if nothingToSettle {
 		return
 	}
 	s.host.Go(func() {
@@ -337,15 +341,16 @@ func (s *Allocator) drain() {
 // process does it from the run file.
 func (s *Allocator) EndSession(ctx context.Context) {
 	s.mu.Lock()
-	rows := s.stock.End()
-	idle := s.file == nil || s.settled || s.settling
+	rows := s.stock.End() // how many blocks of each run were handed out
+	nothingToSettle := s.file == nil || s.settled || s.settling
 	s.ended = true
-	s.settling = s.settling || !idle
+	s.settling = s.settling || !nothingToSettle
 	s.mu.Unlock()
-	if idle {
+	if nothingToSettle {
 		return
 	}
 
+	// The run file supplies the companies that were asked for a run, including any whose reply was lost.
 	settled := false
 	record, err := readRunFile(s.host.Dir(), s.session, platform.BootID())
 	if err == nil { // otherwise the leaders settle the session
@@ -378,7 +383,7 @@ func (s *Allocator) settleSession(ctx context.Context, x sessionRecord) bool {
 	for _, c := range x.companies {
 		wg.Go(func() {
 			m := s.newRequest(message.SETTLE)
-			message.Set(m, message.SettleAllRequest{Session: x.session, Counted: true})
+			message.Set(m, message.SettleAllRequest{Session: x.session, Counted: true}) // Counted: m.Blocks has the counts
 			for _, r := range x.rows {
 				if r.Company == c {
 					m.Blocks = append(m.Blocks, message.RunCount{Run: r.Number, Allocated: r.Handed}.Block())

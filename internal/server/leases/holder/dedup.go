@@ -16,7 +16,7 @@ type dedupTable struct {
 }
 
 type dedupEntry struct {
-	at       time.Duration
+	at       time.Duration // when the write was first seen, as uptime
 	absorbed bool
 }
 
@@ -39,6 +39,7 @@ const (
 func (d *dedupTable) begin(m *message.Message, now time.Duration) writeState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	// Forget the entries that are too old to matter.
 	for len(d.order) > 0 && now-d.entries[d.order[0]].at > dedupRetention {
 		delete(d.entries, d.order[0])
 		d.order = d.order[1:]

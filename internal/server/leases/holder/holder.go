@@ -16,23 +16,27 @@ import (
 	"dmalloc/message"
 )
 
-// Holder is a node's cache of leased pages. It acquires and releases leases, serves reads from the cache, and writes
-// through to the log or, with write-back, absorbs writes. Package cache makes the decisions, and Holder sends the
-// messages. It is safe for concurrent use.
+// Holder is a node's cache of leased pages. It acquires and releases leases, serves reads from the cache, and writes through to
+// the log or, with write-back, absorbs writes. Package cache makes the decisions, and Holder sends the messages. It is safe for
+// concurrent use.
+//
+// Leases are timed by the machine's uptime, which there are two ways to read. cfg.Uptime.Exact makes a system call, and is used
+// wherever a lease's time starts or a write depends on it. clock.Now is cheaper and may be off by boottime.Tolerance, which will
+// do for reading from the cache and for looking up a lease.
 type Holder struct {
 	host     service.Host
 	cfg      Config
 	cache    *cache.Cache
 	clock    boottime.Clock
-	session  uint64
+	session  uint64        // cfg.Session
 	slots    chan struct{} // semaphore for requests in progress
 	wake     chan struct{} // capacity 1
 	stopping atomic.Bool   // no more leases are acquired
-	dedup    dedupTable
-	losses   losses
+	dedup    dedupTable    // recognizes retries of absorbed writes
+	losses   losses        // absorbed writes that were lost, or that a crash would lose
 
-	// maxIndex is the highest log index seen in a response, by company. An entry at or below it was applied before any
-	// request that is sent now.
+	// maxIndex is the highest log index seen in a response, by company. An entry at or below it was applied before any request
+	// that is sent now, which lets writeThroughOnce recognize the stored response to an earlier attempt.
 	maxIndex [message.MaxCompany + 1]atomic.Uint64
 
 	generation [message.MaxCompany + 1]atomic.Uint64 // the latest known generation, by company
@@ -54,7 +58,7 @@ const (
 	maxListedLeases = 1000            // in the refusal of a RELEASE
 	forwardTimeout  = 3 * time.Second // for a request to a leader on a client's behalf
 	flushTimeout    = 5 * time.Second // for writing back one piece
-	idleInterval    = time.Minute
+	idleInterval    = time.Minute     // the longest sleep of the background loop
 )
 
 // Config holds what a Holder needs from its node besides service.Host.
@@ -134,7 +138,7 @@ func (h *Holder) runRequest(
 	f func(ctx context.Context) *message.Message,
 ) (started bool) {
 	key := requestID{m.Client, m.Seq}
-	deduplicate := m.Seq != 0
+	deduplicate := m.Seq != 0 // without a sequence number, a request has no identity
 	if deduplicate {
 		h.mu.Lock()
 		if others, ok := h.inflight[key]; ok {
@@ -210,7 +214,7 @@ func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 	case m.Length == 0 || m.Length > message.MaxLease:
 		reply(m.Answer(message.InvalidArgument, "invalid lease length: expected 1 ms to 30 s; to hold a lease longer, renew it before it expires"))
 		return
-	case m.Company == 0 || m.Company > message.MaxCompany:
+	case m.Company == 0 || m.Company > message.MaxCompany: // not a company that stores memory
 		h.host.Redirect(m, reply)
 		return
 	case h.stopping.Load():
@@ -226,14 +230,17 @@ func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 // flushAndAcquire requests a lease after writing back the dirty pages of the leases that it may replace. The grant ends
 // those leases, and would fence a later write-back under their tokens (LEASE18).
 func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *message.Message {
-	request := h.cache.BeginRequest(m.Address, m.Size)
-	known := true // whether the outcome is known
+	request := h.cache.BeginRequest(m.Address, m.Size) // no write to these pages is absorbed until EndRequest
+	// If the outcome stays unknown, the older leases on these pages may have been replaced, so EndRequest makes them stop
+	// absorbing writes.
+	outcomeKnown := true
 	defer func() {
-		h.cache.EndRequest(request, known)
+		h.cache.EndRequest(request, outcomeKnown)
 		h.broadcast()
 	}()
 
-	written := h.waitUntil(ctx, func() bool {
+	// Flush until none of the pages is dirty or being flushed.
+	flushed := h.waitUntil(ctx, func() bool {
 		pieces, ready := h.cache.ReadyToRequest(request)
 		if len(pieces) > 0 {
 			h.flush(ctx, pieces)
@@ -241,13 +248,13 @@ func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *messa
 		}
 		return ready
 	})
-	if !written {
+	if !flushed {
 		return m.Answer(message.Unavailable, "the node could not flush the writes cached under an earlier lease; nothing was changed; try again")
 	}
 
 	a, err := h.requestLease(ctx, m)
 	if err != nil {
-		known = false
+		outcomeKnown = false
 		return h.unknownOutcome(m, err)
 	}
 	return a
@@ -260,10 +267,10 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	q.Size = m.Size
 	q.Length = m.Length
 	q.Txn = m.Txn
-	q.Flags = m.Flags & (message.Exclusive | message.PartOf)
+	q.Flags = m.Flags & (message.Exclusive | message.PartOf) // PartOf: the block belongs to an allocation that spans companies
 	q.NameChecks = m.NameChecks
 	q.Final = h.host.ID() // the holder
-	q.Value = h.session
+	q.Value = h.session   // the holder's session
 	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
 		q.Flags |= message.WriteBack
 	}
@@ -277,6 +284,7 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 		return relayResponse(m, a), nil
 	}
 
+	// Install the lease in the cache. It may be unusable already, for example because it has expired or was revoked on the way.
 	l := message.Lease{
 		Company:   m.Company,
 		Address:   a.Address,
@@ -291,19 +299,20 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 	if q.Flags&message.Exclusive != 0 {
 		l.Mode = "w"
 	}
-	ok, lost := h.cache.Granted(l, sent, h.cfg.Uptime.Exact())
+	usable, lost := h.cache.Granted(l, sent, h.cfg.Uptime.Exact())
 	h.recordLost(lost)
-	h.wakeUp()
+	h.wakeUp() // the background loop has a new expiry time to watch
 	h.broadcast()
-	if ok && h.stopping.Load() { // ReleaseAll has already listed the leases
+	if usable && h.stopping.Load() { // ReleaseAll has already listed the leases
 		h.recordLost(h.cache.Abandon(l))
-		ok = false
+		usable = false
 	}
-	if !ok {
+	if !usable {
 		h.sendRelease(ctx, l)
 		return m.Answer(message.Retry, "the lease was granted too late and has been released; try again"), nil
 	}
 
+	// Describe the lease to the client. Until is the time at which this node stops using it.
 	l.LeftMS = uint64(max(0, (cache.Until(sent, l.LengthMS) - h.cfg.Uptime.Exact()).Milliseconds()))
 	out := m.Answer(message.Done, "")
 	out.Address = l.Address
@@ -320,14 +329,15 @@ func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message
 func (h *Holder) sendRelease(ctx context.Context, l message.Lease) (*message.Message, error) {
 	q := message.New(message.RELEASE)
 	q.Token = l.Token
-	q.Final = h.host.ID()
+	q.Final = h.host.ID() // the holder
 	q.Address = l.Address
 	q.Size = l.Size
 	return h.forward(ctx, l.Company, q)
 }
 
-// unknownOutcome returns the response for a forwarded request that failed without a reply. The request may have run, or
-// may still run.
+// unknownOutcome returns the response for a forwarded request that failed without a reply. The request may have run, or may still
+// run. Errors that only say that the leader could not be reached in time become Retry, so that the client sends the same request
+// again.
 func (h *Holder) unknownOutcome(m *message.Message, err error) *message.Message {
 	a := m.Fail(err)
 	if a.Status == message.Timeout || a.Status == message.Canceled || a.Status == message.Unavailable {
@@ -354,6 +364,8 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 		// would no longer find the lease.
 		l, ok := h.cache.At(m.Address, h.clock.Now())
 		if !ok {
+			// There is nothing to release. List the leases that the node does hold, and report the page's lost writes, in case
+			// its lease has ended by itself.
 			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
 			held := h.cache.Held(h.clock.Now())
 			a.Data = message.JSON(held[:min(len(held), maxListedLeases)])
@@ -362,6 +374,8 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 			return a
 		}
 
+		// Stop using the lease and flush its dirty pieces. Then wait until any write that this has lost is recorded, so that the
+		// reply can report it.
 		h.flushLease(ctx, l, h.cache.Release(l))
 		h.waitUntil(ctx, func() bool { return h.lossesKnown(rangeOf(l)) }) // if ctx ends, sendRelease fails
 		a, err := h.sendRelease(ctx, l)
@@ -386,7 +400,8 @@ func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
 
 // handleRevoke gives a lease back to the leader. Done promises that the lease will never be used again (LEASE15).
 func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) {
-	// A lease of an older session can be confirmed, because the process that held it is dead.
+	// Only the holder can promise that, so refuse a lease of another node, or of a later session than this one. A lease of an
+	// older session can be confirmed, because the process that held it is dead.
 	holder, session := m.Final, m.Value
 	if session > h.session || holder != h.host.ID() {
 		reply(m.Answer(message.Stale, "the lease belongs to another session of this node"))
@@ -398,6 +413,8 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 		h.recordLost(h.cache.Abandon(l))
 		h.takeLost(m, rangeOf(l))
 	}
+	// Stop using the lease. If it has nothing dirty and no flush in flight, it is gone at once. Otherwise the reply waits for
+	// that.
 	pieces := h.cache.Revoke(l)
 	if len(pieces) == 0 && h.cache.Gone(l) {
 		h.wakeUp()
@@ -420,7 +437,8 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 	}
 }
 
-// flushLease writes back the dirty ranges of a lease that is no longer in use. Data that is still dirty when ctx ends is lost.
+// flushLease writes back the dirty pieces of a lease that is no longer in use, and waits until the cache has dropped the lease.
+// Data that is still dirty when ctx ends is lost.
 func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.DirtyRange) {
 	h.flush(ctx, pieces)
 	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
@@ -439,7 +457,7 @@ func (h *Holder) run() {
 
 	for {
 		now := h.cfg.Uptime.Exact()
-		pieces := append(h.cache.Expire(now), h.cache.NextFlush(now)...)
+		pieces := append(h.cache.Expire(now), h.cache.NextFlush(now)...) // of expired leases, and those due for a flush
 		h.broadcast()
 		if len(pieces) > 0 {
 			flushing.Go(func() {
@@ -449,9 +467,10 @@ func (h *Holder) run() {
 			})
 		}
 
-		h.forgetFlushed(false) // keeps the leases that may absorb more writes
+		// Tidy the file that lists the ranges which a crash would lose, but keep the leases in it that may absorb more writes.
+		h.forgetFlushed(false)
 		pause := idleInterval
-		if next, ok := h.cache.Next(); ok {
+		if next, ok := h.cache.Next(); ok { // when the next expiry or flush is due
 			pause = min(pause, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
 		}
 		if len(pieces) > 0 {
@@ -471,8 +490,11 @@ func (h *Holder) run() {
 // must call it before it cancels its own context, while it can still reach the leaders.
 func (h *Holder) ReleaseAll(ctx context.Context) {
 	h.stopping.Store(true)
+	// At the end, remove every flushed lease from the file that lists the ranges which a crash would lose.
 	defer h.forgetFlushed(true)
 	all := h.cache.Held(h.clock.Now())
+	// Flush all dirty pages together. The leases still absorb writes meanwhile, so then stop the use of each one, and flush what
+	// has become dirty since.
 	h.flush(ctx, h.cache.FlushAll())
 
 	byCompany := map[message.CompanyID]bool{}
@@ -481,6 +503,7 @@ func (h *Holder) ReleaseAll(ctx context.Context) {
 		byCompany[l.Company] = true
 	}
 
+	// Wait until every absorbed write is flushed or recorded as lost. If ctx ends first, whatever Drop still finds dirty is lost.
 	h.waitUntil(ctx, func() bool { return h.settled(wholeHeap()) })
 	h.recordLost(h.cache.Drop())
 

@@ -37,7 +37,7 @@ type losses struct {
 	lost     []cache.Range              // not yet reported
 	saved    []cache.Range              // the content of lossFile
 	bytes    uint64                     // the total that this process has lost
-	reported []lossReport               // the latest ones; at most maxLostRanges
+	reported []lossReport               // the latest replies that listed losses, for their retries; at most maxLostRanges
 }
 
 // lossReport is the lost writes that a reply has listed.
@@ -98,6 +98,7 @@ func (h *Holder) saveLosses() bool {
 	if path := filepath.Join(h.host.Dir(), lossFile); len(all) == 0 {
 		err = os.RemoveAll(path) // it may be gone already
 	} else {
+		// Ignore EINVAL, which means that the file system cannot sync a directory.
 		syncDir := func(dir string) error { return atomicfile.SyncDir(dir, syscall.EINVAL) }
 		data := message.JSON(lossRecord{all, checksum(all)})
 		err = atomicfile.WriteFile(os.OpenFile, path, data, atomicfile.Options{SyncDir: syncDir})
@@ -108,8 +109,9 @@ func (h *Holder) saveLosses() bool {
 	return err == nil
 }
 
-// buffer puts a write into the cache, but only once lossFile has the range of its lease. If the write addresses memory by name,
-// the lease must have been granted before the name was looked up; see leasedSinceLookup.
+// buffer absorbs a write into the cache, but only once lossFile has the range of its lease. If the write addresses memory by
+// name, the lease must have been granted before the name was looked up, which was at the log index m.LookedUp. leasedSinceLookup
+// explains why.
 func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferResult {
 	l := &h.losses
 	l.mu.Lock()
@@ -124,16 +126,16 @@ func (h *Holder) buffer(m *message.Message, lease message.Lease) cache.BufferRes
 	return h.cache.BufferIfLeasedBy(m.LookedUp(), m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 }
 
-// forgetFlushed removes the leases that have no unflushed writes from lossFile. Unless all is set, it keeps those that may
-// absorb more writes, because adding a lease to the file again costs an fsync.
-func (h *Holder) forgetFlushed(all bool) {
+// forgetFlushed removes the leases that have no unflushed writes from lossFile. Unless evenActive is set, it keeps those that
+// may absorb more writes, because adding a lease to the file again costs an fsync.
+func (h *Holder) forgetFlushed(evenActive bool) {
 	l := &h.losses
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.dirty = slices.DeleteFunc(l.dirty, func(x cache.Range) bool {
 		lease, held := h.cache.At(x.Address, h.clock.Now())
 		mayAbsorbMore := held && lease.WriteBack
-		if mayAbsorbMore && !all {
+		if mayAbsorbMore && !evenActive {
 			return false
 		}
 		return h.dirtyBytes(x) == 0 && h.lossesKnownLocked(x)
@@ -168,10 +170,12 @@ func (h *Holder) recordLost(lost []cache.Range) {
 	h.broadcast()
 }
 
-// settled reports whether each absorbed write in a range has been flushed or recorded as lost.
+// settled reports whether each absorbed write in a range has been flushed or recorded as lost. It has nothing to do with
+// settling a run of preallocated blocks.
 func (h *Holder) settled(x cache.Range) bool { return h.dirtyBytes(x) == 0 && h.lossesKnown(x) }
 
-// lossesKnown is like settled, but considers only the writes that are no longer in the cache.
+// lossesKnown reports whether losses.lost is complete for a range: no flush in it is in flight, and every loss so far is recorded.
+// Unlike settled, it ignores the writes that are still dirty in the cache.
 func (h *Holder) lossesKnown(x cache.Range) bool {
 	h.losses.mu.Lock()
 	defer h.losses.mu.Unlock()
@@ -199,6 +203,7 @@ func (h *Holder) takeLost(m *message.Message, asked cache.Range) (out []message.
 		return l.reported[i].lost
 	}
 
+	// Take the part of each lost range that is in asked, and keep the rest for later requests.
 	var rest []cache.Range
 	for _, x := range l.lost {
 		if before, in, after := split(x, asked); in.Size > 0 && len(out) < maxLostRanges {
@@ -215,6 +220,6 @@ func (h *Holder) takeLost(m *message.Message, asked cache.Range) (out []message.
 		forgotten := max(0, len(l.reported)+1-maxLostRanges)
 		l.reported = append(l.reported[forgotten:], lossReport{id, out})
 	}
-	h.wakeUp()
+	h.wakeUp() // the background loop updates lossFile
 	return out
 }

@@ -12,7 +12,8 @@ import (
 // ServeRead serves a READ from the cache, and first fetches the pages if a lease allows caching them. Other reads take
 // the usual path through Host.Submit.
 func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
-	// A READ with a token is a holder's request to the leader.
+	// The cache is of no use for a READ of an invalid size, or if the node has no lease at all. A READ with a token is a holder's
+	// request to the leader.
 	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
 		m.Flags &^= message.WriteBack
 		h.host.Submit(m, reply)
@@ -21,13 +22,14 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 
 	// A client sets the flag WriteBack if it sends a read here in order to use this node's cache. A read without the flag was
 	// sent here because this node leads the company. Such a read must not see dirty bytes, which may still be lost (LEASE6).
-	// hidden is checked after the bytes are copied: if nothing is dirty then, the copied bytes are in the log. Otherwise the
-	// read goes to the leader, which revokes the lease first.
+	//
+	// The test for dirty bytes follows the copying: if nothing is dirty then, the copied bytes are in the log. Otherwise the read
+	// goes to the leader, which revokes the lease first.
 	maySeeDirty := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
 	m.Flags &^= message.WriteBack
-	hidden := func() bool { return !maySeeDirty && h.cache.Unwritten(m.Address, m.Size) > 0 }
+	mustHideDirty := func() bool { return !maySeeDirty && h.cache.Unwritten(m.Address, m.Size) > 0 }
 	a := h.readCached(m)
-	if hidden() {
+	if mustHideDirty() {
 		h.host.Submit(m, reply)
 		return
 	}
@@ -36,6 +38,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
+	// It is a miss. Fetch the whole pages (a fill), which is possible if one lease covers them and no write to them is in flight.
 	f, ok := h.cache.BeginFill(m.Address, m.Size)
 	if !ok || f.Size > message.MaxData {
 		h.readUncached(m, reply)
@@ -43,7 +46,7 @@ func (h *Holder) ServeRead(m *message.Message, reply func(*message.Message)) {
 	}
 	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
 		if code := h.fill(ctx, m.Company, f); code == message.Done {
-			if a := h.readCached(m); a != nil && !hidden() {
+			if a := h.readCached(m); a != nil && !mustHideDirty() {
 				return a
 			}
 		}
@@ -102,15 +105,16 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 		return a.Status
 	}
 
-	live := make([]cache.Extent, 0, len(a.Blocks))
+	// The reply lists the allocated blocks in these pages. Only their bytes are cached.
+	allocated := make([]cache.Extent, 0, len(a.Blocks))
 	for _, b := range a.Blocks {
 		x := cache.Extent{Address: b.Address, Size: b.Size}
 		if b.Behind != 0 { // the block is a part of an allocation that spans companies
 			x.Txn = a.Txn
 		}
-		live = append(live, x)
+		allocated = append(allocated, x)
 	}
-	h.cache.EndFill(f, a.Address, a.Data, live)
+	h.cache.EndFill(f, a.Address, a.Data, allocated)
 	return message.Done
 }
 
@@ -156,8 +160,9 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 		size = uint64(len(m.Data))
 	}
 
-	fresh := false // only the first copy of a write may be absorbed
+	mayAbsorb := false // only the first copy of a write may be absorbed
 	// A client sets the flag WriteBack to allow the write to be absorbed. m.Value is then the session that the client expects.
+	// Find out whether this session has seen the write before.
 	if m.Op == message.WRITE && m.Flags&message.WriteBack != 0 {
 		if m.Value != h.session {
 			// The node restarted while the write was in flight. The old session may have absorbed it and written it back,
@@ -173,12 +178,13 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.Busy, "the node's deduplication table for cached writes is full; nothing was changed; send the request to the leader"))
 			return
 		case writeNew:
-			fresh = true
+			mayAbsorb = true
 		}
 		m.Value = 0
 		reply = h.withSession(reply)
 	}
 
+	// Take the usual path, unless an exclusive lease ("w") of this node covers the whole write.
 	m.Flags &^= message.WriteBack
 	if m.Token != 0 || !h.cache.Any() { // a write with a token is a holder's request to the leader
 		h.host.Submit(m, reply)
@@ -193,9 +199,9 @@ func (h *Holder) ServeWrite(m *message.Message, reply func(*message.Message)) {
 	if !h.cfg.Validate(m, reply) {
 		return
 	}
-	since := h.cfg.Stall.Now()
+	since := h.cfg.Stall.Now() // to detect a stall of the process between now and the sending
 	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
-		if fresh && l.WriteBack {
+		if mayAbsorb && l.WriteBack {
 			if a := h.absorb(ctx, m, l); a != nil {
 				return a
 			}
@@ -250,8 +256,8 @@ func absorbedResponse(m *message.Message) *message.Message {
 	return a
 }
 
-// writeThrough sends a write to the log under the lease's token. A fenced write had no effect, so if a newer lease of this
-// node has replaced the old one, writeThrough retries under the new token.
+// writeThrough sends a write of size bytes to the log under the lease's token. A fenced write had no effect, so if a newer lease
+// of this node has replaced the old one, writeThrough retries under the new token. since is when the write arrived.
 func (h *Holder) writeThrough(
 	ctx context.Context,
 	m *message.Message,
@@ -282,6 +288,8 @@ func (h *Holder) writeThroughOnce(
 	size uint64,
 	since stall.Moment,
 ) (_ *message.Message, token uint64) {
+	// Register the write with the cache, which may first make it wait for a flush or other writes. pieces are earlier dirty bytes
+	// of the same pages, which must reach the log first. w is nil if there is no suitable lease.
 	var w *cache.Write
 	var pieces []cache.DirtyRange
 	h.waitUntil(ctx, func() (ready bool) {
@@ -293,6 +301,7 @@ func (h *Holder) writeThroughOnce(
 		return m.Answer(message.Unavailable, "the lease does not allow writes right now; nothing was changed; send the request to the leader"), 0
 	}
 
+	// end tells the cache the write's outcome, and for a success, the new bytes.
 	end := func(o cache.Outcome, bytes []byte) {
 		h.recordLost(h.cache.End(w, o, bytes))
 		h.broadcast()
@@ -303,6 +312,7 @@ func (h *Holder) writeThroughOnce(
 		return m.Answer(message.Unavailable, "the node could not flush earlier writes; nothing was changed; send the request to the leader"), 0
 	}
 
+	// Send the write with the lease's token, and update the cache according to the reply.
 	before := h.maxIndex[m.Company].Load() // must be loaded after Begin; see the comparison with a.Index below
 	q := *m
 	q.Token = w.Token
@@ -341,14 +351,14 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool
 	slots := make(chan struct{}, maxConcurrentFlushes)
 
 	for i := range pieces {
-		h.losses.noteFlush(&pieces[i], true)
+		h.losses.noteFlush(&pieces[i], true) // in flight, until the call with false below
 	}
 	for i, p := range pieces {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
 			outcome := h.writeBack(ctx, p)
-			gone := h.cache.Flushed(p, outcome)
+			gone := h.cache.Flushed(p, outcome) // the ranges that are lost as a result
 			mu.Lock()
 			all = all && outcome == cache.Written
 			lost = append(lost, gone...)
@@ -393,18 +403,21 @@ func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
 			asked = wholeHeap()
 		}
 
-		before := h.dirtyBytes(asked)
+		dirtyAtStart := h.dirtyBytes(asked)
 		if m.Size == 0 {
 			h.flush(ctx, h.cache.FlushAll())
 		} else {
 			h.flush(ctx, h.cache.Flush(m.Address, m.Size))
 		}
 
+		// Some pages may be in other flushes, so wait for those too. Then remove the flushed leases from the file of possible
+		// losses, so that a crash does not report them.
 		ok := h.waitUntil(ctx, func() bool { return h.settled(asked) })
 		h.forgetFlushed(true)
 		lost := h.takeLost(m, asked)
+		// The reply's Value is the number of bytes that were flushed.
 		a := m.Answer(message.Done, "")
-		a.Value = before
+		a.Value = dirtyAtStart
 		for _, b := range lost {
 			a.Value -= min(a.Value, b.Size)
 		}

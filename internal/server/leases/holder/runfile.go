@@ -113,11 +113,12 @@ func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
 		return x, errCorruptRunFile
 	}
 	fileBoot := strings.TrimRight(string(b[bootIDOffset:headerCRCOffset]), "\x00")
-	if boot == "" || fileBoot != boot {
+	if boot == "" || fileBoot != boot { // without a boot ID, a reboot cannot be ruled out
 		return x, errors.New("the machine has rebooted since the file was written")
 	}
 	x.session = binary.LittleEndian.Uint64(b[8:])
 
+	// Read the companies that were asked for a run.
 	asked := map[message.CompanyID]bool{}
 	for id := range message.CompanyID(slotsOffset - companiesOffset) {
 		switch b[companiesOffset+int(id)] {
@@ -133,6 +134,7 @@ func decodeRunFile(b []byte, boot string) (x sessionRecord, err error) {
 		}
 	}
 
+	// Read the slots that are in use.
 	var zero, again [slotBytes]byte
 	for at := slotsOffset; at < runFileBytes; at += slotBytes {
 		slot := b[at : at+slotBytes]

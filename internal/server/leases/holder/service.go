@@ -25,8 +25,8 @@ func (h *Holder) Service() service.Service {
 	}
 }
 
-// LEASE and RELEASE each have two forms: from a client to the holder, and from the holder to the leader. Only the second
-// carries a token or the holder's session.
+// LEASE and RELEASE each have two forms: from a client to the holder, and from the holder to the leader. Only the second carries
+// a token or, in m.Value, the holder's session. Host.Submit serves that form, as the leader.
 
 func (h *Holder) handleLease(m *message.Message, reply func(*message.Message)) {
 	if m.Value == 0 { // no session, so it comes from a client
@@ -107,7 +107,8 @@ func (h *Holder) DropStale(d *message.Directory) {
 	for i := range d.Companies {
 		c := &d.Companies[i]
 		known := &h.generation[c.ID]
-		// The loop repeats only if a concurrent call has changed known. FirstIndex is above every token of earlier generations.
+		// The loop repeats only if a concurrent call has changed known. FirstIndex is above every token of earlier generations,
+		// so DropGeneration ends all their leases.
 		for old := known.Load(); old < c.Generation; old = known.Load() {
 			h.recordLost(h.cache.DropGeneration(c.ID, owner.FirstIndex(c.Generation)))
 			known.CompareAndSwap(old, c.Generation)

@@ -20,13 +20,13 @@ const (
 )
 
 // blockedByFreeze reports whether the reply a is the refusal of m by a frozen company. Such a refusal differs from other Busy
-// replies in that it carries the freeze's token. A SNAP gets the same reply if another snapshot is in progress, but does not
-// wait.
+// replies in that it carries the freeze's token. Only changes (Logged) wait. A SNAP gets the same reply if another snapshot is in
+// progress, but does not wait.
 func blockedByFreeze(m, a *message.Message) bool {
 	return a.Status == message.Busy && a.Token != 0 && m.Op.Logged() && m.Op != message.SNAP
 }
 
-// waitForFreeze makes a request wait until its company accepts changes again.
+// waitForFreeze makes a request wait until its company accepts changes again. a is the refusal that it has got.
 func (s *Lessor) waitForFreeze(w *waiter, a *message.Message) {
 	w.refusal = a
 	w.deadline = s.now() + freezeWaitTimeout
@@ -34,8 +34,8 @@ func (s *Lessor) waitForFreeze(w *waiter, a *message.Message) {
 	t := s.stateOf(w.replica.ID)
 	frozen := t.frozen
 	full := len(t.blocked) >= maxBlocked
-	long := t.restore.long()
-	if frozen && !full && !long {
+	longRestore := t.restore.long() // a restore has kept the company frozen for longFreeze or more
+	if frozen && !full && !longRestore {
 		t.blocked = append(t.blocked, w)
 	}
 	s.mu.Unlock()
@@ -43,7 +43,7 @@ func (s *Lessor) waitForFreeze(w *waiter, a *message.Message) {
 	switch {
 	case !frozen: // the freeze ended after the refusal
 		s.retryAfterFreeze(w)
-	case long: // refuse at once and name the cause, which the client would not learn if its request timed out
+	case longRestore: // refuse at once and name the cause, which the client would not learn if its request timed out
 		a.Text = "a snapshot restore has paused writes; nothing was changed; try again, or run `status`"
 		w.reply(a)
 	case full:
@@ -55,7 +55,7 @@ func (s *Lessor) waitForFreeze(w *waiter, a *message.Message) {
 
 // retryAfterFreeze submits a request again that has waited for a freeze.
 func (s *Lessor) retryAfterFreeze(w *waiter) {
-	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
+	if late := s.host.RejectLate(w.request, w.arrived); late != nil { // the process has stalled meanwhile
 		w.reply(late)
 		return
 	}
@@ -71,7 +71,7 @@ func (s *Lessor) refreshFreeze(id message.CompanyID) {
 	s.mu.Lock()
 	t := s.stateOf(id)
 	t.frozen = token != 0
-	if token != t.restore.token {
+	if token != t.restore.token { // that record is about another freeze
 		t.restore = restoreFreeze{}
 	}
 	s.mu.Unlock()
@@ -92,6 +92,7 @@ const (
 // EndAbandonedFreeze aborts a restore that has frozen r's company for too long without a sign of life from its client. lastAwaited
 // returns the time of the latest such sign. The node calls it periodically for each replica that it leads. It does not block.
 func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uint64) time.Time) {
+	// left is the time until the freeze's deadline, and 0 if it has none.
 	token, left := uint64(0), uint64(0)
 	service.View(r, func(c *company.Company) { token, left = c.Frozen() })
 
@@ -102,10 +103,11 @@ func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uin
 		*h = restoreFreeze{}
 		return
 	}
-	if h.token != token {
+	if h.token != token { // a new freeze, so start to time it
 		*h = restoreFreeze{generation: r.Generation, token: token, since: time.Now(), tried: time.Now()}
 	}
 
+	// Wait until neither an attempt to abort nor a sign of life is more recent than limit.
 	limit := wait.Extend(s.host.Context(), abandonedAfter)
 	if token&message.SnapIrregular != 0 {
 		limit = abandonedAfterIrregular
@@ -145,15 +147,15 @@ func (s *Lessor) Paused(id message.CompanyID) bool {
 	return r != nil && r.Leads() && r.Generation == t.restore.generation
 }
 
-// takeUnblocked removes the blocked requests to retry and those to refuse, and returns the time until the next check. An
-// expired freeze ends only with the next log entry, so one request is retried periodically as a probe. The caller holds
-// Lessor.mu.
+// takeUnblocked removes requests from t.blocked, and returns those to submit again, those to refuse, and the time until the next
+// check. A freeze whose deadline has passed ends only with the next log entry, so one request is retried periodically as a probe.
+// The caller holds Lessor.mu.
 func (t *companyLeases) takeUnblocked(now time.Duration, leads bool) (again, refused []*waiter, wait time.Duration) {
 	wait = idleInterval
 	if len(t.blocked) == 0 {
 		return nil, nil, wait
 	}
-	if !t.frozen || t.restore.long() {
+	if !t.frozen || t.restore.long() { // in a long restore, the retry gets waitForFreeze's immediate refusal
 		again = t.blocked
 		t.blocked = nil
 		return again, nil, wait

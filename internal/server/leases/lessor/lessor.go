@@ -24,7 +24,7 @@ type Lessor struct {
 	mappings *mappingManager
 	wake     chan struct{} // capacity 1
 
-	granted, revoked, expired atomic.Uint64
+	granted, revoked, expired atomic.Uint64 // metrics
 
 	mu          sync.Mutex // guards companies and revocations
 	companies   map[message.CompanyID]*companyLeases
@@ -33,14 +33,14 @@ type Lessor struct {
 
 // companyLeases is the lessor's state for one company.
 type companyLeases struct {
-	watch     *leases.Timers
-	term      uint64 // the term in which this node leads; 0 on a follower
-	queue     leases.Queue
-	waiting   []*waiter
-	frozen    bool          // a snapshot or restore has frozen the company, so nothing may change
-	restore   restoreFreeze // zero unless this node, as the leader, has seen a restore freeze the company
-	blocked   []*waiter     // requests that wait for the freeze to end
-	lastProbe time.Duration // when a blocked request was last retried to see whether the freeze has ended
+	watch     *leases.Timers // times each lease, and decides when to revoke or expire it
+	term      uint64         // the term in which this node leads; 0 on a follower
+	queue     leases.Queue   // the order of the waiting requests, by the pages that they need
+	waiting   []*waiter      // requests that wait for leases to end, or for their turn in queue
+	frozen    bool           // a snapshot or restore has frozen the company, so nothing may change
+	restore   restoreFreeze  // zero unless this node, as the leader, has seen a restore freeze the company
+	blocked   []*waiter      // requests that wait for the freeze to end
+	lastProbe time.Duration  // when a blocked request was last retried to see whether the freeze has ended
 }
 
 // waiter is a request that a lease, a mapping or a freeze has blocked.
@@ -51,7 +51,7 @@ type waiter struct {
 	refusal  *message.Message // the latest refusal
 	leases   []message.Lease  // the leases that the refusal names
 	deadline time.Duration    // when the client gets the refusal
-	ticket   uint64           // its position in the queue; 0 if it has none
+	ticket   uint64           // identifies its place in companyLeases.queue; 0 if it has none
 	arrived  stall.Moment     // to reject it if the process stalls while it waits
 }
 
@@ -64,7 +64,7 @@ type revocation struct {
 const (
 	leaseWaitTimeout = 200 * time.Millisecond // how long a request waits for leases; then its client retries
 	revokeTimeout    = 2 * time.Second        // how long to wait for the response to a REVOKE
-	idleInterval     = time.Minute
+	idleInterval     = time.Minute            // the longest sleep of the background loop
 )
 
 // Config holds what a Lessor needs from its node besides service.Host.
@@ -174,6 +174,7 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 		}
 	}
 
+	// End any leadership of this node, and begin a new one if the entry names this node.
 	if newTerm {
 		t.term = 0
 		t.watch.SteppedDown()
@@ -215,9 +216,11 @@ func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Me
 	s.submit(r, m, func(a *message.Message) { s.handleResponse(r, m, since, a, reply) })
 }
 
-// handleResponse passes the replica's response a on, or makes the request m wait for what blocks it. A request with a token
-// comes from a lease holder, and waits only for a mapping, not for another lease. MAP is an exception, because its token names a
-// mapping.
+// handleResponse passes the replica's response a on, or makes the request m wait for what blocks it. since is when m arrived. The
+// status Leased means that a lease or a mapping is in the way.
+//
+// A request with a token comes from a lease holder, and waits only for a mapping, not for another lease. MAP is an exception,
+// because its token names a mapping.
 func (s *Lessor) handleResponse(
 	r *owner.Replica,
 	m *message.Message,
@@ -269,7 +272,7 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 		return false
 	}
 	first, pages, exclusive := requestedPages(m, m.Address, max(m.Size, 1))
-	if t.queue.Free(first, pages, exclusive) {
+	if t.queue.Free(first, pages, exclusive) { // no waiting request conflicts with it
 		return false
 	}
 
@@ -281,7 +284,7 @@ func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply 
 		arrived:  s.cfg.Stall.Now(),
 	}
 	w.refusal = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was changed; try again")
-	ticket, _, ok := t.queue.Enter(first, pages, exclusive)
+	ticket, _, ok := t.queue.Enter(first, pages, exclusive) // ok is false if the queue is full; the LEASE then proceeds
 	w.ticket = ticket
 	if ok {
 		t.waiting = append(t.waiting, w)
@@ -326,7 +329,7 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	s.mu.Lock()
 	t := s.stateOf(w.replica.ID)
 	now := s.now()
-	ok := t.watch.Leads()
+	ok := t.watch.Leads()    // the request may wait only on the leader
 	if ok && w.ticket == 0 { // this is the request's first refusal, so it is not in the queue yet
 		first, pages, exclusive := requestedPages(w.request, a.Address, max(a.Size, 1))
 		w.ticket, _, ok = t.queue.Enter(first, pages, exclusive)
@@ -339,7 +342,7 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 		return
 	}
 	t.waiting = append(t.waiting, w)
-	send := t.watch.ToRevoke(tokens, now)
+	send := t.watch.ToRevoke(tokens, now) // omits the leases for which a REVOKE was sent recently
 	s.mu.Unlock()
 
 	for _, l := range send {
@@ -385,7 +388,7 @@ func decodeLeases(a *message.Message) (all []message.Lease) {
 func (s *Lessor) revoke(id message.CompanyID, l leases.Lease) {
 	s.revoked.Add(1)
 	m := message.New(message.REVOKE)
-	shown := l.Message(id, id.Base())
+	shown := l.Message(id, id.Base()) // converts the lease's pages to an address and a size
 	m.Company = id
 	m.Final = l.Node // the holder
 	m.Token = l.Token
@@ -403,6 +406,7 @@ func (s *Lessor) revoke(id message.CompanyID, l leases.Lease) {
 		s.wakeUp()
 	})
 
+	// step cancels the wait for the reply after revokeTimeout.
 	s.mu.Lock()
 	s.revocations = append(s.revocations, revocation{cancel, s.now() + revokeTimeout})
 	s.mu.Unlock()
@@ -475,6 +479,7 @@ func (s *Lessor) step() time.Duration {
 		afterFreeze = append(afterFreeze, unblocked...)
 		refused = append(refused, stillBlocked...)
 
+		// Remove the requests that are done waiting for leases, to be refused or retried.
 		t.waiting = slices.DeleteFunc(t.waiting, func(w *waiter) bool {
 			switch {
 			case !leads || now >= w.deadline:

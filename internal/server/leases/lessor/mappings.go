@@ -31,15 +31,15 @@ type mappingManager struct {
 
 	mu          sync.Mutex // guards the fields below
 	companies   map[message.CompanyID]*companyMappings
-	lastVersion uint64
+	lastVersion uint64 // the last value given to any mappingState.version
 }
 
 // companyMappings is the manager's state for one company.
 type companyMappings struct {
 	term     uint64 // the term in which this node leads; 0 on a follower
 	mappings map[message.Addr]*mappingState
-	polls    []*longPoll
-	waiting  []*recallWaiter
+	polls    []*longPoll     // the pending RENEW requests
+	waiting  []*recallWaiter // the requests that wait for recalls
 }
 
 // mappingState is a replicated mapping together with what only its leader knows.
@@ -47,7 +47,7 @@ type mappingState struct {
 	*message.Mapping
 	members map[message.NodeID]*memberState // those that have not left
 	lost    []int                           // units with lost pages, as reported by the home of this epoch
-	version uint64                          // changes whenever recalls does; messages call it Turn
+	version uint64                          // changes whenever recalls does; RENEW and its response call it Turn
 	recalls []message.Recall                // what the waiting requests need from the home
 	expired time.Time                       // when this leader last saw that a member had expired
 	used    time.Time                       // when this leader last saw a program use the mapping, or a member expire
@@ -61,7 +61,7 @@ type memberState struct {
 	renewed        time.Time
 	expiryProposed time.Time // zero if never
 	version        uint64    // the mapping's version that the member knew when it listed its programs
-	programs       []string
+	programs       []string  // the programs on its node that use the mapping
 }
 
 // longPoll is a RENEW that waits for a change.
@@ -109,6 +109,7 @@ func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
 	changesMappings := a.Mapped || newTerm
 	if id == 0 || !changesMappings {
 		return
+		// Unless the leader has changed, update only serves to wake the loop, which then reads the mappings again.
 	}
 	s.update(id, func(t *companyMappings) {
 		if !newTerm {
@@ -134,6 +135,7 @@ func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Mes
 		return
 	}
 
+	// A MAPS request with MapsTerm returns the term of the latest leader in the log.
 	q := *m
 	q.Op = message.MAPS
 	q.Value = message.MapsTerm
@@ -216,13 +218,14 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	leads = leads && t.term != 0
+	leads = leads && t.term != 0 // t.term is set once this node has applied the entry that records its term
 	if leads {
 		t.sync(all, now)
 		s.expireMembers(r, t, now, todo)
 		s.freeAbandoned(r, t, now, todo)
 	}
 
+	// Retry or refuse the waiting requests, and recall what the remaining ones need. Then answer the polls that have news.
 	waiting = slices.DeleteFunc(waiting, func(w *recallWaiter) bool { return s.advance(t, w, leads, now, todo) })
 	t.waiting = append(waiting, t.waiting...)
 	s.updateRecalls(t)
@@ -235,7 +238,8 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 		}
 	}
 
-	// These mappings can change with time alone: a member may expire, or the mapping may have to be freed.
+	// These mappings can change with time alone: a member may expire (Attended means that one is present), or the mapping may
+	// have to be freed.
 	needsChecks := func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) || m.Scratch() }
 	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, needsChecks)
 }
@@ -288,6 +292,7 @@ func (l *mappingState) enterEpoch(m *message.Mapping, now time.Time) {
 func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
 	for _, l := range t.mappings {
 		for node, x := range l.members {
+			// Skip a member whose lease still runs, or whose expiry was proposed only a moment ago.
 			if now.Sub(x.renewed) < memberTimeout || now.Sub(x.expiryProposed) < leases.RetryInterval {
 				continue
 			}
@@ -302,13 +307,13 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 			m.Source = s.host.ID()
 			m.Caller = message.AdminCaller
 			m.Data = message.JSON(message.MapStep{Member: *l.Member(node)})
-			*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
+			*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) }) // if it fails, a later step proposes it again
 		}
 	}
 }
 
-// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. ArenaPrefix marks such a
-// heap, and Awaited lists the members whose lease has expired.
+// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. Unlinked says who has unlinked
+// the mapping, and starts with ArenaPrefix for such a heap. Awaited lists the members whose lease has expired.
 func awaitsRanks(m *message.Mapping) bool {
 	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
 }
@@ -356,7 +361,7 @@ func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now
 		m.Data = message.JSON(message.MapStep{Scratch: l.Scratch()})
 		m.Caller = message.AdminCaller
 		message.Set(m, step)
-		*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
+		*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) }) // if it fails, a later step proposes it again
 	}
 }
 
@@ -372,6 +377,7 @@ func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) 
 	}
 
 	x := l.members[member.Node]
+	// Refuse a member that has left, is being expired, or has joined again in another session.
 	if x == nil || !x.expiryProposed.IsZero() || l.Member(member.Node).Session != member.Session {
 		return p.request.Answer(message.Fenced, fmt.Sprintf("the membership of node %s in the mapping at %s has expired; join again",
 			member.Node, l.Address))
@@ -382,11 +388,12 @@ func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) 
 		x.renewed = now
 		x.version = p.renewal.Turn
 		x.programs = p.renewal.Programs
-		if member.Node == l.Home && p.request.MapRequest().Epoch == l.Epoch {
+		if member.Node == l.Home && p.request.MapRequest().Epoch == l.Epoch { // only the present home knows which pages are lost
 			l.lost = p.renewal.Lost
 		}
 	}
 
+	// Fencing warns that a member has expired so recently that its programs may still hold locks.
 	news := message.Renewed{
 		Turn:    l.version,
 		Recalls: l.recalls,

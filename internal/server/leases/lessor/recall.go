@@ -17,10 +17,12 @@ import (
 type recallWaiter struct {
 	*waiter
 	needs    []*message.Message // every refusal so far; the units of all stay recalled, because the request needs them together
-	deadline time.Time
-	version  uint64 // members that know this version listed their programs after the request arrived; 0: not asked yet
-	proposed bool   // a retry is in flight
-	answered bool   // the client has its reply; the waiter stays until deadline only to keep its units recalled
+	deadline time.Time          // when it gets its refusal; once answered, when the waiter is removed
+	// version is set by permanentError, if the request needs the mapping closed. A member that knows this version of the mapping
+	// has listed its programs after the request arrived. It is 0 until then.
+	version  uint64
+	proposed bool // a retry is in flight
+	answered bool // the client has its reply; the waiter stays until deadline only to keep its units recalled
 }
 
 const (
@@ -52,8 +54,9 @@ func (s *mappingManager) waitForRecall(w *waiter) {
 	}
 }
 
-// forEachRecall calls f with what a request needs from each mapping. A refusal has the range that the request needs. Its Value
-// is the strongest loan that the request tolerates, or company.Closing if the whole mapping must be closed.
+// forEachRecall calls f with what a request needs from each mapping. A refusal has the range that the request needs. Its Value is
+// the strongest loan (the members' right to read or write the units) that the request tolerates, or company.Closing if the whole
+// mapping must be closed.
 func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState, r message.Recall)) {
 	for _, a := range w.needs {
 		for _, l := range t.mappings {
@@ -82,7 +85,7 @@ func (s *mappingManager) updateRecalls(t *companyMappings) {
 		if l.Unlinked != "" { // no program can open it by name, so members need not wait for one
 			next[l] = append(next[l], message.Recall{Close: true, Free: true})
 		}
-		if !slices.Equal(l.recalls, next[l]) {
+		if !slices.Equal(l.recalls, next[l]) { // a new version ends the members' long polls
 			s.lastVersion++
 			l.recalls, l.version = next[l], s.lastVersion
 		}
@@ -96,6 +99,7 @@ func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool
 		return w.answered && !now.Before(w.deadline)
 	}
 
+	// Find out whether all of the request's recalls are met, or one of them never can be.
 	var hopeless *message.Error
 	met := true
 	t.forEachRecall(w, func(l *mappingState, r message.Recall) {
@@ -150,7 +154,7 @@ func (s *mappingManager) permanentError(
 	}
 
 	for _, member := range l.Members {
-		x := l.members[member.Node]
+		x := l.members[member.Node] // nil if the member has left
 		listedSinceRequest := x != nil && w.version <= x.version && x.version <= l.version
 		if listedSinceRequest && len(x.programs) > 0 {
 			return message.Errorf(message.InUse,
@@ -163,6 +167,7 @@ func (s *mappingManager) permanentError(
 
 // retry submits a request again after its recalls are met.
 func (s *mappingManager) retry(w *recallWaiter) {
+	// then handles the reply. advance sees the flags that it sets.
 	then := func(a *message.Message) {
 		more := a.Status == message.Leased && isMapping(decodeLeases(a)) // the request needs further units
 		need := *a

@@ -34,8 +34,8 @@ type Service struct {
 	host    Host
 	replica *quorum.Server // nil until Open
 
-	reporting wait.SingleTask // the task of reportUse
-	moving    wait.SingleTask // the task of move
+	reporting wait.SingleTask // runs at most one task of reportUse at a time
+	moving    wait.SingleTask // the same for move
 }
 
 // New returns the service. The node must call Open before it serves requests.
@@ -87,6 +87,7 @@ func (s *Service) IsOpen() bool { return s != nil && s.replica != nil }
 // Replica returns the replica that Open has opened. The node reads its statistics, injects faults into it, and closes it.
 func (s *Service) Replica() *quorum.Server { return s.replica }
 
+// tick starts the background tasks that are due.
 func (s *Service) tick() {
 	s.move()
 	s.reportUse()
@@ -110,12 +111,14 @@ const firstWriteDelay = 200 * time.Millisecond
 func (s *Service) handle(m *message.Message, reply service.Reply) {
 	puts := m.Op == message.REGPUT || m.Op == message.REGPERMIT
 	userWrite := puts && m.Register().Space == message.UserSpace
+	// Only the first write of a user's register needs the record. If this replica already has one, reportUse takes care of it.
 	if !userWrite || !s.host.Directory().RegistersUnused() || s.replica.HasUserRegisters() {
 		s.replica.Handle(m, reply)
 		return
 	}
 
-	// proceed takes the place of the reply function, so the write goes on whether REGUSE succeeds, fails or finds no query slot.
+	// Slow runs the function in one of the node's query slots, and passes the result to proceed in place of a reply function. So
+	// the write goes on whether REGUSE, which records the use, succeeds, fails or finds no slot.
 	proceed := func(*message.Message) { s.replica.Handle(m, reply) }
 	s.host.Slow(m, proceed, firstWriteDelay, func(ctx context.Context) (*message.Message, error) {
 		return nil, s.host.Heap().Change(ctx, message.REGUSE, nil)
@@ -149,7 +152,7 @@ func (s *Service) move() {
 	r := s.host.Replica(0)
 	config := s.host.Directory().Registers
 	leadsDirectory := r != nil && r.Leads()
-	if !leadsDirectory || len(config.Next) == 0 {
+	if !leadsDirectory || len(config.Next) == 0 { // Next lists the future members during a change
 		return
 	}
 

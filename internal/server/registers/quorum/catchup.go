@@ -95,7 +95,7 @@ func (k *Server) peers() (all []message.Member) {
 // exchange compares registers with a peer and stores those that are newer there. It returns how many it stored.
 func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error) {
 	k.counts.exchanges.Add(1)
-	differ, err := k.differingShards(ctx, peer, nil)
+	differ, err := k.differingShards(ctx, peer, nil) // step 1: nil compares all shards, without a pause
 	if err != nil || differ.empty() {
 		return 0, err
 	}
@@ -120,7 +120,7 @@ func (k *Server) pullShards(ctx context.Context, peer message.Member, shards sha
 	caught := 0
 	var from message.RegisterID
 	for more := true; more; {
-		const anyEpoch = 0
+		const anyEpoch = 0 // a value keeps its tag, so the peer's epoch does not matter
 		rows, err := k.fetchRows(ctx, peer, anyEpoch, from, shards)
 		if err != nil {
 			return caught, err
@@ -147,7 +147,7 @@ func (k *Server) pullShards(ctx context.Context, peer message.Member, shards sha
 		if len(rows) < k.pageRows() {
 			return caught, nil
 		}
-		from, more = registers.After(rows[len(rows)-1].ID())
+		from, more = registers.After(rows[len(rows)-1].ID()) // more is false if no register ID can follow
 	}
 	return caught, nil
 }
@@ -212,8 +212,9 @@ func (k *Server) fetchDigests(ctx context.Context, peer message.Member) (digestP
 	return s, nil
 }
 
-// fetchRows returns one page of a member's registers in the wanted shards. If epoch is not 0, the member must be in that epoch
-// and have the expected incarnation: the list of another incarnation says nothing about what this one acknowledged.
+// fetchRows returns one page of a member's registers in the wanted shards, starting at from. If epoch is not 0, the member must
+// be in that epoch and have the expected incarnation: the list of another incarnation says nothing about what this one
+// acknowledged.
 func (k *Server) fetchRows(
 	ctx context.Context,
 	member message.Member,
@@ -242,6 +243,7 @@ func (k *Server) fetchRows(
 		return nil, fmt.Errorf("decode the register list of node %s: %w", node, err)
 	}
 
+	// Check the order, on which paging relies.
 	for i, r := range rows {
 		outOfOrder := r.ID().Less(from) || (i > 0 && !rows[i-1].ID().Less(r.ID()))
 		if outOfOrder || (k.signing != nil && !want.has(ring.Shard(r.ID()))) {
@@ -273,7 +275,8 @@ func (k *Server) pullRegister(
 
 	stored := make(chan error, 1)
 	k.mu.RLock()
-	// A value that was fetched before a recovery excluded this node must not be stored afterward (QUORUM8).
+	// A value that was fetched before a recovery excluded this node must not be stored afterward (QUORUM8). Discarded has the
+	// epoch of the last such recovery.
 	if epoch < k.replica.Config.Discarded[k.cfg.Self.Node] {
 		stored <- errDiscarding
 	} else {

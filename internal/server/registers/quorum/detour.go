@@ -42,6 +42,7 @@ func detourEpoch(trueEpoch uint64, now time.Time) uint64 {
 
 func isDetourEpoch(epoch uint64) bool { return epoch&detourBit != 0 }
 
+// isExpiredDetourEpoch reports whether a detour epoch is older than detourLifetime. Such epochs are ordered by their time.
 func isExpiredDetourEpoch(epoch uint64) bool {
 	return epoch < detourEpoch(0, time.Now().Add(-detourLifetime))
 }
@@ -63,6 +64,7 @@ type Outage struct {
 // NewOutage applies a failure detector to the members in a directory. A member whose node has lost its disk is down too.
 func NewOutage(d *message.Directory, isDown func(message.NodeID) bool) Outage {
 	o := Outage{directory: d}
+	// The present members and, during a change, the future ones.
 	for _, m := range slices.Concat(d.Registers.Members, d.Registers.Next) {
 		node := d.Node(m.Node)
 		if node == nil || node.Incarnation != m.Incarnation || isDown(m.Node) {
@@ -74,6 +76,7 @@ func NewOutage(d *message.Directory, isDown func(message.NodeID) bool) Outage {
 
 // MayStrandOldClients is a cheap test that is true whenever StrandsOldClients is.
 func (o Outage) MayStrandOldClients() bool {
+	// Without Sites, old clients choose the right replicas.
 	return len(o.down) > 0 && len(o.directory.Registers.Sites) > 0 && o.allowsDetours()
 }
 
@@ -118,7 +121,8 @@ func (o Outage) availableShards(config message.Registers) (n int) {
 	return n
 }
 
-// hasQuorums reports whether an operation on a shard with these groups of replicas can complete.
+// hasQuorums reports whether an operation on a shard with these groups of replicas can complete. A shard has one group, or two
+// while it moves: the old replicas and the new ones.
 func (o Outage) hasQuorums(groups [][]message.Member) bool {
 	for _, group := range groups {
 		needed := registers.Quorum(len(group))

@@ -17,6 +17,7 @@ func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 	s := k.signing
 	config := k.Registers()
 
+	// Verify new evidence. Convicts fails unless it proves a lie of the accused member, and otherwise describes the lie.
 	var e signed.Evidence
 	if m.Value == message.LiarsAccuse {
 		var offense string
@@ -63,6 +64,7 @@ func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 
+	// Save the changed list, and reply when it is durable.
 	s.evidence = all
 	k.store.PutBlob(evidenceBlob, message.JSON(all), func(err error) {
 		if err != nil {

@@ -66,8 +66,8 @@ type Server struct {
 	// mu orders puts against configuration changes (QUORUM2). A put is checked and queued under the read lock. A configuration is
 	// adopted and queued under the write lock.
 	mu      sync.RWMutex
-	replica registers.Replica
-	place   *ring.Placement
+	replica registers.Replica // the current configuration, and the protocol's rules for requests
+	place   *ring.Placement   // the replicas of each shard, computed from that configuration
 
 	durableEpoch   atomic.Uint64 // the newest epoch that is on disk
 	directoryEpoch atomic.Uint64 // the newest epoch learned from the directory itself, not from a peer
@@ -78,7 +78,7 @@ type Server struct {
 	furthest       moveProgress  // how far Move has come
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
 	retrySave      chan struct{} // capacity 1; tells the sweeper that saving the configuration failed
-	failed         chan error    // capacity 1
+	failed         chan error    // capacity 1; see Failed
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -113,6 +113,7 @@ func Open(cfg Config) (*Server, error) {
 		return nil, err
 	}
 
+	// Use the stored configuration, unless the given one is newer.
 	config := cfg.Registers
 	if b := k.store.Blob(ConfigBlob); b != nil {
 		var stored message.Registers
@@ -129,7 +130,7 @@ func Open(cfg Config) (*Server, error) {
 	}
 
 	k.replica = registers.Replica{Self: cfg.Self}
-	k.adopt(config, func(error) {})
+	k.adopt(config, func(error) {}) // adopt itself logs and retries a failed save
 
 	k.tasks.Go(k.catchUp)
 	k.tasks.Go(k.sweeper)
@@ -232,7 +233,7 @@ func (k *Server) placement() *ring.Placement {
 // Learn can cause registers to be deleted.
 func (k *Server) Learn(c message.Registers) {
 	raiseEpoch(&k.directoryEpoch, c.Epoch)
-	k.adopt(c, func(error) {})
+	k.adopt(c, func(error) {}) // adopt itself logs and retries a failed save
 	k.wakeSweeper()
 }
 
@@ -293,6 +294,7 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
 		return
 	}
+	// checkCurrent refuses requests for values until Confirm is called.
 	if err := cmp.Or(k.checkProtocol(m), k.checkCurrent(m)); err != nil {
 		reply(m.Fail(err))
 		return
@@ -301,7 +303,7 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 	if k.liar.mode() == faults.Silent && m.Op != message.REGLIARS { // an injected fault
 		return
 	}
-	fromOldClient := m.Length != message.KnowsLayouts
+	fromOldClient := m.Length != message.KnowsLayouts // newer clients put this marker into every request
 	if fromOldClient {
 		handled := k.handleOldClient(m, reply)
 		if handled {
@@ -417,14 +419,14 @@ func (k *Server) encodeReply(m *message.Message, r registers.Reply) *message.Mes
 // handleGet serves REGTAG and REGGET from durable state. It checks the epoch both before and after the read, because the replica
 // must still serve the request's epoch when it replies.
 func (k *Server) handleGet(m *message.Message, reply func(*message.Message)) {
-	if m.RegisterEpoch() == 0 {
+	if m.RegisterEpoch() == 0 { // not part of a read; a user is looking at this replica's copy
 		k.handleInspect(m, reply)
 		return
 	}
 
 	q := k.decodeRequest(m)
 	k.mu.RLock()
-	verdict := k.replica.Decide(q)
+	verdict := k.replica.Decide(q) // Show if the replica may serve the request
 	epoch := k.replica.Config.Epoch
 	k.mu.RUnlock()
 	if verdict == registers.Show && k.durableEpoch.Load() < epoch { // a replica may reply only in an epoch that is on its disk
@@ -442,6 +444,7 @@ func (k *Server) handleGet(m *message.Message, reply func(*message.Message)) {
 		}
 	}
 
+	// ReadReply makes the second check, and builds a rejection if either has failed.
 	k.mu.RLock()
 	r := k.replica.ReadReply(q, have.Tag, uint64(have.Size), have.Value)
 	k.mu.RUnlock()
@@ -509,22 +512,25 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 	k.rememberOld(q.Register) // only for the injected fault `lie`
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	if k.replica.Decide(q) != registers.Store {
+	if k.replica.Decide(q) != registers.Store { // wrong epoch, or meant for another member
 		reply(k.encodeReply(m, k.replica.Refused(q)))
 		return
 	}
-	if k.mustDiscard() { // a value from before the recovery could have a higher tag, and hide this write
+	// After a recovery that left this node out, wait until its old registers are deleted. One of them could have a higher tag,
+	// and hide this write.
+	if k.mustDiscard() {
 		reply(m.Fail(errDiscarding))
 		return
 	}
 
+	// PutSince fails the put if the process stalls before it is written, because the client may have given up by then.
 	k.store.PutSince(k.cfg.Stalls.Now(), q.Register, q.Tag, q.Value, func(err error) {
 		if err != nil { // a rejection arrives synchronously, with k.mu held
 			reply(m.Fail(err))
 			return
 		}
 		k.mu.RLock()
-		r := k.replica.Acknowledged(q)
+		r := k.replica.Acknowledged(q) // checks the epoch again
 		k.mu.RUnlock()
 		r.Size = 0
 		reply(k.encodeReply(m, r))
@@ -534,7 +540,7 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 // handleConfig serves REGCONF. It adopts the configuration in the request if that is newer, and replies with the replica's
 // configuration once that is durable.
 func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) {
-	var c message.Registers
+	var c message.Registers // stays zero if the request only asks for the replica's configuration
 	if len(m.Data) > 0 {
 		if err := json.Unmarshal(m.Data, &c); err != nil {
 			reply(m.Answer(message.InvalidArgument, "the register configuration is not valid JSON"))
@@ -551,6 +557,7 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 		}
 	}
 
+	// answer replies once adopt has made the configuration durable.
 	answer := func(err error) {
 		if err != nil { // k.mu may be held
 			reply(m.Fail(err))
@@ -569,7 +576,7 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 
 	// The configuration decides which registers are deleted, so do not accept it from a client, or from a node if nodes may lie.
 	// Ask the directory instead.
-	untrusted := m.Source == message.NoNode || k.signing != nil
+	untrusted := m.Source == message.NoNode || k.signing != nil // a client's request has no source node
 	if untrusted && c.Epoch > k.Registers().Epoch {
 		k.refreshDirectory(func() { k.adopt(message.Registers{}, answer) }) // answer once the current configuration is durable
 		return
@@ -577,9 +584,8 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 	k.adopt(c, answer)
 }
 
-// refreshDirectory fetches the directory in the background, and calls the function then afterward. It is used when a request
-// claims that a newer directory exists. If a fetch is already in progress or none is possible, it calls the function
-// immediately.
+// refreshDirectory fetches the directory in the background, and afterward calls its argument. It is used when a request claims
+// that a newer directory exists. If a fetch is already in progress or none is possible, it calls the argument immediately.
 func (k *Server) refreshDirectory(then func()) {
 	possible := k.cfg.Refresh != nil && k.ctx.Err() == nil
 	claimed := possible && k.refreshing.CompareAndSwap(false, true)
@@ -681,7 +687,7 @@ func (k *Server) sweeper() {
 				swept = nil // try again on the next wakeup
 				k.cfg.Log.Warn("deleting registers that moved to other nodes failed", "error", err)
 			}
-			if store == k.store {
+			if store == k.store { // do not count the promises
 				k.counts.deleted.Add(uint64(n))
 			}
 		}

@@ -47,7 +47,7 @@ func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 		rows[i] = Row{
 			Space:   e.ID.Space,
 			Address: e.ID.Address,
-			Size:    k.valueSize(e.Size, e.Tag),
+			Size:    k.valueSize(e.Size, e.Tag), // without the certificate of a signed register
 			Tag:     e.Tag,
 		}
 		if lie != 0 { // an injected fault

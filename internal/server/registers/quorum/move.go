@@ -39,6 +39,7 @@ func (k *Server) Move(ctx context.Context, config message.Registers) error {
 		return err
 	}
 
+	// Steps 2 and 3. The loop repeats only for signed registers.
 	for {
 		if err := k.checkQuorums(place, moving, fenced, config.Lost); err != nil {
 			return err
@@ -58,8 +59,8 @@ func (k *Server) Move(ctx context.Context, config message.Registers) error {
 	}
 }
 
-// checkQuorums returns an error unless the fenced members include enough old and new replicas of every moving shard. In
-// a recovery, it is also enough if they include all old replicas that are not lost.
+// checkQuorums returns an error unless the fenced members include enough old and new replicas of every moving shard. lost lists
+// the members that a recovery gives up. In a recovery, it is also enough if all old replicas that are not lost are fenced.
 func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced, lost []message.Member) error {
 	accounted := slices.Concat(fenced, lost)
 	for s := range ring.Shards {
@@ -69,6 +70,7 @@ func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced, lo
 
 		old := place.Groups(s)[0]
 		next := place.Groups(s)[1]
+		// canCopy means that the fenced old replicas have every completed write.
 		if !k.canCopy(old, fenced) && countIn(old, accounted) < len(old) {
 			return message.Errorf(message.Unavailable,
 				"cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); "+
@@ -155,13 +157,14 @@ func (k *Server) copyMoving(
 		lists:  registers.NewLists(fenced...),
 	}
 	for count := uint64(1); ; count++ {
-		id, tags, err := merger.next(ctx)
+		id, tags, err := merger.next(ctx) // tags has each member's tag for the register
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		if tags == nil {
+		if tags == nil { // the lists have ended
 			break
 		}
+		// Report progress, unless an earlier attempt at this move has already come as far.
 		progressed := k.furthest.advance(config.Epoch, count)
 		if progressed && k.cfg.Moved != nil {
 			k.cfg.Moved(count)
@@ -171,8 +174,8 @@ func (k *Server) copyMoving(
 		if len(groups) < 2 {
 			continue // the shard is not moving
 		}
-		holder, stale := staleReplicas(groups, tags, fenced)
-		recovering := !k.canCopy(groups[0], fenced) // checkQuorums has allowed this only if the other old replicas are lost
+		holder, stale := staleReplicas(groups, tags, fenced) // a member with the newest value, and the new replicas without it
+		recovering := !k.canCopy(groups[0], fenced)          // checkQuorums has allowed this only if the other old replicas are lost
 		if len(stale) == 0 && k.signing == nil && !recovering {
 			continue // every fenced new replica already has the newest value
 		}
@@ -185,6 +188,7 @@ func (k *Server) copyMoving(
 		wg.Go(func() {
 			defer func() { <-slots }()
 
+			// Choose how to copy: the best that has survived, a verified copy, a top-up of stragglers, or the full protocol.
 			next := groups[1]
 			var err error
 			switch {
@@ -301,6 +305,7 @@ func (k *Server) copyOne(
 		Epoch:    epoch,
 		Groups:   groups,
 	})
+	// op is a state machine. It gives the requests of one phase, and their replies produce those of the next.
 	send := op.Start()
 	for len(send) > 0 {
 		replies := make(chan registers.Reply, len(send))
@@ -374,6 +379,7 @@ type listMerger struct {
 
 // next returns the next register, with the tag that each member has for it. The map is nil after the last register.
 func (w *listMerger) next(ctx context.Context) (message.RegisterID, map[message.Member]message.Tag, error) {
+	// First fetch the next page from each member whose previous one is used up.
 	parts := w.lists.Want()
 	pages := make([][]Row, len(parts))
 	failures := make([]error, len(parts))

@@ -34,7 +34,7 @@ func (k *Server) copySigned(
 ) error {
 	copying, cancel := wait.Within(ctx, 4*requestTimeout)
 	defer cancel()
-	copied, err := k.signing.Client.CopyRegister(copying, id, epoch)
+	copied, err := k.signing.Client.CopyRegister(copying, id, epoch) // the tag of the value that was copied; zero if there was none
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,8 @@ func UpgradeClient(consequence string) error {
 	return message.Errorf(message.Forbidden, "%s; %s", advice, consequence)
 }
 
-// errOldSigner is short, because the client quotes only the beginning of a signed replica's error.
+// errOldSigner refuses an old client's request for a signed register. It is short, because the client quotes only the beginning
+// of a signed replica's error.
 var errOldSigner = message.Errorf(message.Unsupported, "upgrade this dmalloc client")
 
 // handleOldClient answers the request of a client that ignores Registers.Sites and NextLayout. It returns false, and leaves the
@@ -48,7 +49,7 @@ func (k *Server) handleOldClient(m *message.Message, reply func(*message.Message
 	return false
 }
 
-// handleOldList serves REGLIST.
+// handleOldList serves REGLIST. Like the two functions after it, it returns false if it leaves the request to the usual handlers.
 func (k *Server) handleOldList(m *message.Message, reply func(*message.Message)) bool {
 	config := k.Registers()
 
@@ -90,7 +91,7 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 		return false // neither counts toward a quorum
 	}
 
-	if isDetourEpoch(q.Epoch) {
+	if isDetourEpoch(q.Epoch) { // the client follows a detour configuration, so its choice of nodes means nothing
 		if isExpiredDetourEpoch(q.Epoch) {
 			reply(redirect(m, k.cfg.Outage().DetourConfig()))
 		} else {
@@ -118,6 +119,8 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 		return false
 	}
 
+	// The client has chosen the wrong replicas. It is stranded if too many of those are down, although the right ones have a
+	// quorum.
 	outage := k.cfg.Outage()
 	stranded := outage.hasQuorums(actual) && !outage.hasQuorums(chosen)
 	switch {

@@ -28,7 +28,7 @@ func (k *Server) mustDiscard() bool {
 // has left it out.
 func (k *Server) checkCurrent(m *message.Message) error {
 	switch m.Op {
-	case message.REGCONF, message.REGLIARS, message.REGDIGEST:
+	case message.REGCONF, message.REGLIARS, message.REGDIGEST: // these involve no values
 		return nil
 	case message.REGGET:
 		if m.RegisterEpoch() == 0 { // only inspects the replica
@@ -57,9 +57,10 @@ func (k *Server) copySurviving(
 	to []message.Member,
 ) error {
 	listers := slices.Collect(maps.Keys(tags))
+	// The member with the highest tag.
 	holder := slices.MaxFunc(listers, func(a, b message.Member) int { return tags[a].Compare(tags[b]) })
 	if k.signing == nil {
-		return k.backfill(ctx, id, epoch, holder, to)
+		return k.backfill(ctx, id, epoch, holder, to) // fetches the value from holder, and puts it with the same tag
 	}
 
 	// With signed registers, verify the value first, because the holder may be lying.
@@ -87,7 +88,7 @@ func (k *Server) copySurviving(
 
 // canCopy reports whether the fenced members among a shard's old replicas have every completed write.
 func (k *Server) canCopy(old, fenced []message.Member) bool {
-	if !registers.Fenced(old, fenced) {
+	if !registers.Fenced(old, fenced) { // too few to intersect every quorum
 		return false
 	}
 	// With signed registers, some of the fenced members may lie, so it takes a full Byzantine quorum.

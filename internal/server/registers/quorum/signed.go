@@ -37,20 +37,20 @@ type Signing struct {
 // signingState is the part of a Server that exists only with signed registers.
 type signingState struct {
 	Signing
-	trust    atomic.Pointer[signed.Trust]
-	promises *disk.Store             // each register's promises; Tag.TS holds their version, so that the store keeps the latest
-	toAudit  chan message.RegisterID // capacity 1; a recently written register
+	trust    atomic.Pointer[signed.Trust] // the members and their keys, from the newest directory
+	promises *disk.Store                  // each register's promises; Tag.TS holds their version, so that the store keeps the latest
+	toAudit  chan message.RegisterID      // capacity 1; a recently written register
 
 	mu       sync.Mutex // guards the fields below
 	pending  map[message.RegisterID]*pendingPromises
-	evidence []signed.Evidence
+	evidence []signed.Evidence // proofs that members have lied; see handleLiars
 }
 
 // pendingPromises holds a register's promises while they are being written to disk.
 type pendingPromises struct {
 	signed.Promises
-	version uint64
-	waiting int // number of requests that wait for the write
+	version uint64 // increases with each change, and is stored as the tag
+	waiting int    // number of requests that wait for the write
 }
 
 // LearnKeys adopts the keys of a directory, if it is newer. Call it before passing that directory's configuration to Learn.
@@ -67,7 +67,8 @@ func (k *Server) LearnKeys(d *message.Directory) {
 	}
 }
 
-// handleSigned serves REGSHOW, REGPERMIT and REGSTORE. It signs the reply before waiting for the disk, and sends it afterward.
+// handleSigned serves REGSHOW, REGPERMIT and REGSTORE. It builds and signs the response before waiting for the disk, and sends it
+// afterward.
 func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) {
 	q, err := signed.ParseRequest(m)
 	r := signed.Replica{Trust: k.signing.trust.Load(), Self: k.cfg.Self, Key: k.signing.Key}
@@ -87,10 +88,11 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 		return
 	}
 
+	// done sends the response once the request's effect is durable.
 	var response signed.Reply
 	done := func(err error) {
 		if err == nil {
-			err = k.checkEpoch(q.Epoch) // REGISTER7
+			err = k.checkEpoch(q.Epoch) // the epoch may have ended meanwhile (REGISTER7)
 		}
 		if err != nil {
 			reply(m.Fail(err))
@@ -141,6 +143,7 @@ func (k *Server) readRecord(id message.RegisterID) (signed.Record, error) {
 // show returns the reply to REGSHOW.
 func (k *Server) show(r signed.Replica, q *signed.Request) (signed.Reply, error) {
 	if lie := k.liar.nextLie(); lie != 0 { // an injected fault
+		// ShownAsItIs allows a value that does not match its certificate.
 		return r.ShownAsItIs(q, k.falseRecord(lie, q.Register)), nil
 	}
 	have, err := k.readRecord(q.Register)
@@ -150,7 +153,7 @@ func (k *Server) show(r signed.Replica, q *signed.Request) (signed.Reply, error)
 // storeSigned stores a record that the caller has verified, and offers the register for an audit.
 func (k *Server) storeSigned(id message.RegisterID, r *signed.Record, done func(error)) {
 	have, _, _ := k.store.Tag(id)
-	if r.Tag.Compare(have) <= 0 {
+	if r.Tag.Compare(have) <= 0 { // the replica already has this value or a newer one
 		done(nil)
 		return
 	}
@@ -167,7 +170,7 @@ func (k *Server) storeSigned(id message.RegisterID, r *signed.Record, done func(
 func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(error)) {
 	s := k.signing
 	p, snapshot, err := s.updatePromises(r, q)
-	if err != nil || p == nil {
+	if err != nil || p == nil { // p is nil if nothing needs to be written
 		done(err)
 		return
 	}
@@ -185,8 +188,9 @@ func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(e
 	})
 }
 
-// updatePromises applies a permit request to a register's promises. It returns the entry of s.pending, which the caller must
-// release after the write, and a copy of it to write. The entry is nil if the promises are already durable.
+// updatePromises applies a permit request to a register's promises. It returns the entry of s.pending, whose count of waiting
+// requests the caller must decrease after the write, and a copy of it to write. The entry is nil if the promises are already
+// durable.
 func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (*pendingPromises, pendingPromises, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,7 +200,7 @@ func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (*pen
 		return nil, pendingPromises{}, err
 	}
 
-	next, err := r.Promise(q, p.Promises)
+	next, err := r.Promise(q, p.Promises) // fails if the permit would conflict with an earlier promise
 	changed := !next.Equal(p.Promises)
 	alreadyDurable := !changed && p.waiting == 0
 	if err != nil || alreadyDurable {
