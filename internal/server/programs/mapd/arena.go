@@ -40,14 +40,14 @@ func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) erro
 		// Find the memories that are unlinked and that no program uses.
 		unfreed, _ := h.Maps(ctx) // without a list, the next attempt is the last
 		unfreed = slices.DeleteFunc(unfreed, func(x message.Mapped) bool {
-			return x.Unlinked == "" || len(x.Programs) > 0
+			return x.Unlinked == "" || len(x.Programs) > 0 // Unlinked says who has unlinked it, and is empty if nobody has
 		})
 		if time.Now().After(end) {
-			stuck.Store(&unfreed)
+			stuck.Store(&unfreed) // give up on these
 		}
 
 		// Wait only for memories that no allocation has given up on.
-		knownStuck := cmp.Or(stuck.Load(), new([]message.Mapped))
+		knownStuck := cmp.Or(stuck.Load(), new([]message.Mapped)) // an empty list if none was stored yet
 		retry = slices.ContainsFunc(unfreed, func(x message.Mapped) bool {
 			same := func(y message.Mapped) bool { return y.Address == x.Address && y.Unlinked == x.Unlinked }
 			return !slices.ContainsFunc(*knownStuck, same)
@@ -74,6 +74,7 @@ func (g *programConn) newArena(
 
 	companies := d.Companies[1:] // without the directory
 	c := companies[index%uint64(len(companies))]
+	// Create the arena as an empty POSIX object that may grow to the company's capacity.
 	mode := uint32(0o600)
 	file := message.FileChange{Mode: &mode, Reserve: c.Capacity}
 	if protect {
@@ -82,7 +83,7 @@ func (g *programConn) newArena(
 
 	var x *message.Mapping
 	err = reclaiming(ctx, h, func() (err error) {
-		file.Request = rand.Uint64()
+		file.Request = rand.Uint64()                              // an idempotency key, which must be new for each attempt
 		inCompany := &message.Mapping{Address: c.Base + pageSize} // any address in the company, to route the request there
 		x, err = h.MapStep(ctx, inCompany, message.MapCreate, message.MapStep{Member: g.w.self, File: &file})
 		return err
@@ -99,6 +100,7 @@ func (g *programConn) newArena(
 		err = unlinkErr
 	}
 
+	// attach has filled in the first four results. Add the arena's maximum size, and the number of companies.
 	maxSize := min(c.Capacity, uint64(c.Limit-x.Address))
 	a.Args[4] = maxSize
 	a.Args[5] = uint64(len(companies))

@@ -53,11 +53,11 @@ type claimRecord struct {
 type claim struct {
 	claimRecord
 	uffd    uffd.FD
-	unroute func() // nil until the program has mapped the memory
+	unroute func() // stops the delivery of its faults; nil until the program has mapped the memory
 
 	reads, writes readahead.Tracker     // detect sequential scans
 	nextWrite     int                   // if the last scan writes, the page whose fault starts its next prefetch; otherwise 0
-	waited        map[int]time.Duration // the time spent in faults, by ctlsock.WaitUnit
+	waited        map[int]time.Duration // the time spent in faults, for each part of the memory of ctlsock.WaitUnit bytes
 }
 
 // addressRange returns the program's addresses for those of the given pages that it has mapped.
@@ -77,7 +77,7 @@ func (c *claim) wake() {
 // with the flag Handle, of its inode file.
 func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 	if len(m.claims) >= maxClaims {
-		m.sweep(maxClaims)
+		m.sweep(maxClaims) // tests every claim, and drops those that are no longer in use
 		if len(m.claims) >= maxClaims {
 			err = message.Errorf(message.OutOfMemory, "the memory at %s is already open or mapped %d times on this node, which is the limit; close or unmap some of these", m.Address, maxClaims)
 			if flags&ctlsock.Handle != 0 {
@@ -109,6 +109,7 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 
 	m.saveClaim(c)
 	m.adopt(c)
+	// These are the results of Open. The program names the claim by its ID in later requests.
 	return ctlsock.Message{
 		Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID, uint64(pid)},
 		FDs:  []int{int(f)},
@@ -134,7 +135,7 @@ func (m *memory) adopt(c *claim) {
 
 	m.claims[c.ID] = c
 	m.used = time.Now()
-	if c.Pages == 0 {
+	if c.Pages == 0 { // the program has not mapped the memory yet, so there are no faults
 		return
 	}
 
@@ -163,9 +164,9 @@ func (m *memory) claimRecords() (all []claimRecord) {
 	return all
 }
 
-// sweep drops the claims of programs that have exited or closed the memory. It tests claims in random order and stops after
-// finding inUse live ones, because each test makes the kernel search all locks of the file.
-func (m *memory) sweep(inUse int) {
+// sweep drops the claims of programs that have exited or closed the memory. It tests claims in random order, and stops once it
+// has found limit of them still in use, because each test makes the kernel search all locks of the file.
+func (m *memory) sweep(limit int) {
 	for _, c := range m.claims {
 		file := m.pages
 		if c.Handle {
@@ -175,19 +176,20 @@ func (m *memory) sweep(inUse int) {
 			m.dropClaim(c)
 			continue
 		}
-		inUse--
-		if inUse == 0 {
+		limit--
+		if limit == 0 {
 			return
 		}
 	}
 }
 
+// dropClaim forgets a claim and its waiters, also in the supervisor.
 func (m *memory) dropClaim(c *claim) {
 	m.waiters = slices.DeleteFunc(m.waiters, func(w *waiter) bool { return w.claim == c })
 	if c.unroute != nil {
 		c.unroute()
 	}
-	c.Pages = 0
+	c.Pages = 0 // makes a fault that is already on its way be ignored; see adopt
 	delete(m.claims, c.ID)
 	m.w.keep(keptClaim, c.ID, nil)
 }
@@ -218,7 +220,7 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		return
 	}
 	alreadyWaiting := slices.ContainsFunc(m.waiters, func(w *waiter) bool {
-		return w.claim == c && w.covers(page) && w.write == f.Write && w.thread != 0
+		return w.claim == c && w.covers(page) && w.write == f.Write && w.thread != 0 // thread is 0 for a waiter of retryPoisoned
 	})
 	if alreadyWaiting {
 		return // a signal interrupted the thread, or another thread waits for the same page
@@ -233,22 +235,24 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 
 	// The statistics decide whether to fetch contended neighbors along with the page, and how long to pin them (contention.go).
 	began := time.Now()
-	alreadyWanted := m.holder.Wanted(page)
+	alreadyWanted := m.holder.Wanted(page) // a request for the page is in flight
 	stat := m.stats.Record(page, c.Pid, f, began)
-	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
+	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began) // just the page, unless it is thrashing
 
 	// Release the thread's pins on these and higher pages. A thread that waits then pins only lower pages, which prevents a
 	// deadlock between nodes, and still lets an instruction that spans two pages get both.
 	m.release(func(h *pagePin) bool { return h.thread == f.Thread && h.first+h.n > first })
-	h := &pagePin{first: first, n: n, write: f.Write, thread: f.Thread}
+	pin := &pagePin{first: first, n: n, write: f.Write, thread: f.Thread}
 	w := &waiter{claim: c, thread: f.Thread, first: first, n: n, write: f.Write}
-	h.growing = n > 1 // pin each of several pages as it arrives, so that it is still here when the last one does
-	if h.growing {
-		w.pin = h
+	pin.growing = n > 1 // pin each of several pages as it arrives, so that it is still here when the last one does
+	if pin.growing {
+		w.pin = pin
 	}
 
+	// then runs when the pages have arrived, or cannot. It resumes the thread, and pins the pages so that the thread can use
+	// them.
 	w.then = func(err error) {
-		if m.locked && stat.PinTime > 0 {
+		if m.locked && stat.PinTime > 0 { // m.locked: programs keep locks in this memory
 			m.w.board.Pinning.Store(1) // asks the next thread that sleeps on a lock to tell mapd, which can then end its pin early
 		}
 		switch {
@@ -265,9 +269,9 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 			c.wake()
 		}
 
-		h.growing = false
+		pin.growing = false
 		if n > 1 || stat.PinTime > 0 {
-			m.pin(h, stat.PinTime)
+			m.pin(pin, stat.PinTime)
 		}
 	}
 	m.wait(w)
@@ -285,19 +289,20 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 	if write {
 		// A page that is prefetched for writing is lost if this machine fails, even if no program has used it. So take that risk
 		// only for a job's heap, or next to pages that the node already writes.
-		if !m.jobs && !m.extendsWrites(page) {
+		if !m.jobs && !m.extendsWrites(page) { // m.jobs: the memory is a job's heap
 			return
 		}
 		scans = &c.writes
 	}
 
 	window := maxWindow
-	if time.Since(m.lostRun) < time.Second {
+	if time.Since(m.lostRun) < time.Second { // another node has recently taken several pages at once
 		window = busyWindow
 	}
+	// The tracker returns a plan: p.Count pages from p.First, at distances of p.Stride. Count is 0 unless it sees a scan.
 	p := scans.Miss(page, window)
 	if p.Count > 0 {
-		m.scanner = c
+		m.scanner = c // allowPrefetched maps the pages for this claim
 		c.nextWrite = 0
 		if write {
 			c.nextWrite = p.Trigger
@@ -312,7 +317,7 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 	case -1:
 		m.want(p.Trigger+1, p.First-p.Trigger, write)
 		m.want(p.First-p.Count+1, p.Trigger-(p.First-p.Count+1), write)
-	default:
+	default: // Pages omits the trigger
 		for page := range p.Pages() {
 			m.want(page, 1, write)
 		}
@@ -331,7 +336,8 @@ func (m *memory) extendsWrites(page int) bool {
 	return writable(page-minBlock) || writable(page+1)
 }
 
-// allowPrefetched maps pages that arrive before the program needs them, which costs much less than the fault that it saves.
+// allowPrefetched is called when pages have arrived, starting at first. If nothing waits for them, they were prefetched, and it
+// maps them for the program that is scanning. That costs much less than the fault that it saves.
 func (m *memory) allowPrefetched(first int) {
 	awaited := slices.ContainsFunc(m.waiters, func(w *waiter) bool { return w.covers(first) })
 	if m.scanner != nil && !awaited && m.usable(first, false) {
@@ -360,7 +366,7 @@ func (r request) waited(units uint64) (a ctlsock.Message) {
 // in the Raft log, so it is much cheaper to request many pages at once.
 //
 // It tries aligned blocks around the page, from the largest size down. It requests the first block of n pages for which the node
-// already has n/4 pages, in that block or the one before it. The caller has checked that no other node could want the pages.
+// already has n/4 pages, in that block and the one before it. The caller has checked that no other node could want the pages.
 func (m *memory) prefetchAround(page int, write bool) {
 	for n := maxPrefetch; n >= minBlock; n /= 4 {
 		first := page / n * n
@@ -407,7 +413,7 @@ func (m *memory) retryPoisoned() {
 		for _, page := range c.Poisoned {
 			retry := &waiter{claim: c, first: page, n: 1}
 			retry.then = func(err error) {
-				if err == nil && ctlsock.Locked(int(m.pages), c.ID) {
+				if err == nil && ctlsock.Locked(int(m.pages), c.ID) { // the page is back, and the program still has its claim
 					m.allow(c, page)
 					c.Poisoned = slices.DeleteFunc(c.Poisoned, func(p int) bool { return p == page })
 					m.saveClaim(c)

@@ -20,7 +20,7 @@ import (
 type cluster struct {
 	*transport.Transport
 	w    *worker
-	heap atomic.Pointer[client.Heap]
+	heap atomic.Pointer[client.Heap] // nil until client has created it
 	dir  atomic.Pointer[message.Directory]
 	mu   sync.Mutex // serializes updatePeers
 }
@@ -65,13 +65,13 @@ func (c *cluster) updatePeers() {
 // fault returns the injected fault on the link to a node.
 func (w *worker) fault(to message.NodeID) faults.Link {
 	cfg := w.config.Load()
-	if cfg.Frozen {
+	if cfg.Frozen { // an injected fault that makes this whole machine unreachable
 		return faults.Link{Cut: true}
 	}
 	return cfg.Faults.Links[to]
 }
 
-// client returns the heap client. It first has to fetch the directory from any reachable node.
+// client returns the heap client. The first call creates it, for which it has to fetch the directory from any reachable node.
 func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
 	// Try the nodes in turn, starting at this node's position in the list.
 	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
@@ -96,7 +96,7 @@ func (c *cluster) bootstrapFrom(ctx context.Context, n message.NodeID) bool {
 	if err != nil || json.Unmarshal(reply.Data, &d) != nil {
 		return false
 	}
-	if d.Settings.Cluster != c.w.config.Load().Cluster {
+	if d.Settings.Cluster != c.w.config.Load().Cluster { // another cluster has taken over the address
 		return false
 	}
 

@@ -44,7 +44,7 @@ type pageStat struct {
 	PinTime time.Duration
 }
 
-// Record notes a fault that has to wait for its page.
+// Record notes a fault that has to wait for its page, adjusts the page's PinTime, and returns its statistics.
 func (all pageStats) Record(page, pid int, f uffd.Fault, now time.Time) *pageStat {
 	u := all[page]
 	if u == nil {
@@ -76,7 +76,7 @@ func (all pageStats) Record(page, pid int, f uffd.Fault, now time.Time) *pageSta
 	return u
 }
 
-// Taken notes that another node has taken pages.
+// Taken notes that another node has taken n pages. It looks at no more than the first maxContended.
 func (all pageStats) Taken(first, n int) {
 	for page := first; page < first+min(n, maxContended); page++ {
 		if u := all[page]; u != nil {
@@ -93,8 +93,8 @@ func (all pageStats) Woken(page int) {
 	}
 }
 
-// Range returns the pages to fetch together for a fault: the faulting page and its contended neighbors. A thread
-// that fetched them one at a time would lose each page before it got the next.
+// Range returns the pages to fetch together for a fault: the faulting page and its contended neighbors. A thread that fetched
+// them one at a time would lose each page before it got the next. Record must have been called for the page.
 func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
 	canAdd := func(page int) bool {
 		u := all[page]
@@ -116,7 +116,7 @@ func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
 	return first, n
 }
 
-// Arrived notes the arrival of the page for a fault.
+// Arrived notes the arrival of the page for a fault that began at the time asked.
 func (u *pageStat) Arrived(asked time.Time) {
 	u.Rate(asked) // advances the counters to the current second
 	u.waits[u.faults%uint64(len(u.waits))] = time.Since(asked)
@@ -124,7 +124,8 @@ func (u *pageStat) Arrived(asked time.Time) {
 	u.arrivals++
 }
 
-// Rate returns the number of arrivals in the last full second, or in the current one if that is higher.
+// Rate returns the number of arrivals in the last full second, or in the current one if that is higher. It first advances the
+// counters to the current second.
 func (u *pageStat) Rate(now time.Time) uint64 {
 	if s := now.Unix(); s == u.second+1 {
 		u.second = s
@@ -138,7 +139,7 @@ func (u *pageStat) Rate(now time.Time) uint64 {
 	return max(u.prevArrivals, u.arrivals)
 }
 
-// Describe adds the statistics to a report. It returns the process and thread of the last writer, or zeros.
+// Describe adds the statistics to a report. It returns the process and thread of the last writer, or zeros. u may be nil.
 func (u *pageStat) Describe(p *message.PageUse) (pid, thread int) {
 	if u == nil || u.faults == 0 {
 		return 0, 0

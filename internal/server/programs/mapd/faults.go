@@ -57,6 +57,7 @@ func (r *faultRouter) Add(fd uffd.FD, route *faultRoute) (shared uffd.FD, remove
 		go r.read(s) // ends when the last route is removed
 	}
 
+	// Insert the route in the order of Since. A new worker adds inherited routes in any order.
 	i := len(s.routes)
 	for i > 0 && s.routes[i-1].Since > route.Since {
 		i--

@@ -41,7 +41,7 @@ type hello struct {
 	Cluster  [16]byte
 	From, To message.NodeID
 	Session  uint64 // identifies the run of the sender's supervisor
-	Stash    bool   // the connection is for pages of private heaps
+	Stash    bool   // the connection is not a link, but carries pages of private heaps (package stash)
 }
 
 const (
@@ -59,6 +59,7 @@ var (
 
 var errWrongPeer = errors.New("connected to an unexpected mapd")
 
+// hello returns this worker's hello for a connection to a node.
 func (w *worker) hello(to message.NodeID, stash bool) hello {
 	h := hello{Magic: helloMagic, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}
 	copy(h.Cluster[:], w.config.Load().Cluster)
@@ -88,6 +89,9 @@ func (w *worker) checkHello(c net.Conn, h hello) error {
 }
 
 // greet is the dialer's side of the handshake. It returns the listener's hello.
+//
+// A cluster that uses tokens instead of certificates has a w.guard. A listener then challenges the dialer to prove that it knows
+// a key, unless both run as the same user on one machine.
 func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
 	deadlineErr := c.SetDeadline(time.Now().Add(handshakeTimeout))
 	writeErr := binary.Write(c, order, own)
@@ -142,7 +146,7 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 	if err != nil {
 		return nil, 0, err
 	}
-	deadpeer.Watch(c)
+	deadpeer.Watch(c) // makes the connection fail if the peer's machine dies
 	if w.certs != nil {
 		config := w.certs.Client().Clone()
 		config.ServerName, _, _ = net.SplitHostPort(address)
@@ -159,12 +163,13 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 
 // servePeer serves a connection from another worker, which carries either stash requests or the frames of a link.
 func (w *worker) servePeer(raw net.Conn) {
-	defer deadpeer.Watch(raw)()
+	defer deadpeer.Watch(raw)() // starts the watch now, and stops it on return
 	c := raw
 	if w.certs != nil {
 		c = tls.Server(raw, w.certs.Server())
 	}
 
+	// pending limits the connections that have not completed their handshake.
 	w.pending.Add(raw)
 	h, err := w.admit(c)
 	w.pending.Remove(raw)
@@ -175,16 +180,18 @@ func (w *worker) servePeer(raw net.Conn) {
 		w.stash.Serve(c, h.From, h.Session)
 	default:
 		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x coherence.Message, more bool) {
-			if m := w.memory(a); m != nil && m.Token == token {
-				flush := !more || x.Pages > 1 // replies about single pages are batched into one write
+			if m := w.memory(a); m != nil && m.Token == token { // otherwise the frame is for a mapping that this node has left
+				// Send the replies now, unless this message is about a single page and another follows. Those replies share one
+				// write.
+				flush := !more || x.Pages > 1
 				m.run(func() { m.receive(h.From, x) }, flush)
 			}
 		})
 	}
 }
 
-// readFrames reads until the connection ends, or a frame is malformed. more means that the next frame has arrived in full, and is
-// for the same memory.
+// readFrames calls f for each frame, until the connection ends or a frame is malformed. more means that the next frame has
+// arrived in full, and is for the same memory.
 func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Message, more bool)) {
 	var body bytes.Buffer // grows as data arrives, because the declared length is untrusted
 	r := bufio.NewReaderSize(c, 128<<10)
@@ -196,6 +203,7 @@ func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Me
 		}
 
 		body.Reset()
+		// The declared length includes the address and the token, which are already read.
 		in.N = int64(order.Uint32(head)) - (frameHead - 4)
 		if _, err := body.ReadFrom(in); err != nil || in.N != 0 {
 			return
@@ -236,17 +244,17 @@ type links struct {
 type link struct {
 	w          *worker
 	to         message.Mapper
-	users      int
+	users      int             // the memories that use it
 	ctx        context.Context // canceled when the link breaks
 	disconnect context.CancelFunc
 	wake       chan struct{} // capacity 1
 
 	mu       sync.Mutex      // guards what follows
-	raw      syscall.RawConn // nil with TLS, and until connected
+	raw      syscall.RawConn // for flush's direct writes; nil with TLS, and until connected
 	next     []byte          // frames that have not been flushed
 	deferred time.Time       // when next began to wait for another message; zero if it is not waiting
-	queue    []queuedWrite
-	queued   int // bytes, including those being written
+	queue    []queuedWrite   // frames that were flushed, but are left for run to write
+	queued   int             // bytes, including those being written
 }
 
 type queuedWrite struct {
@@ -302,8 +310,9 @@ func (s *links) flushDeferred(all bool) {
 	}
 }
 
-// deferFlush lets the buffered frames wait briefly for the next message, which saves a packet. The worker's poller flushes them
-// if no message follows. deferFlush returns false if the poller is not available, and the caller must then flush.
+// deferFlush lets the buffered frames wait briefly for the next message, which saves a packet. It starts the worker's poller
+// (Expect), which calls flushDeferred if no message follows. deferFlush returns false if the poller is not available, and the
+// caller must then flush.
 func (l *link) deferFlush() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -326,14 +335,14 @@ func (l *link) flush() {
 	defer l.mu.Unlock()
 
 	b := l.next
-	f := l.w.fault(l.to.Node)
+	fault := l.w.fault(l.to.Node)
 	l.next = b[:0]
 	l.deferred = time.Time{}
 	if len(b) == 0 || l.ctx.Err() != nil {
 		return
 	}
 
-	if l.raw != nil && l.queued == 0 && f == (faults.Link{}) { // plain TCP, with no earlier data waiting and no injected fault
+	if l.raw != nil && l.queued == 0 && fault == (faults.Link{}) { // plain TCP, with no earlier data waiting and no injected fault
 		_ = l.raw.Write(func(fd uintptr) bool { // run will see the same error
 			b = b[nonblock.TryWrite(fd, b):]
 			return true
@@ -348,7 +357,7 @@ func (l *link) flush() {
 	if l.queued > maxQueued {
 		l.disconnect()
 	}
-	l.queue = append(l.queue, queuedWrite{bytes: bytes.Clone(b), due: time.Now().Add(lag(f))})
+	l.queue = append(l.queue, queuedWrite{bytes: bytes.Clone(b), due: time.Now().Add(lag(fault))})
 	wait.Signal(l.wake)
 }
 
@@ -408,6 +417,7 @@ func (l *link) drain(c net.Conn) bool {
 	l.mu.Unlock()
 
 	for _, p := range queue {
+		// Simulate the injected faults: a delay, and a cut link, over which TCP would keep retransmitting.
 		time.Sleep(time.Until(p.due))
 		for l.w.Cut(l.to.Node) {
 			if !wait.Sleep(l.ctx, retransmitDelay) {

@@ -46,25 +46,27 @@ type question struct {
 	what    int            // askThread, askExclusive or askAnyLock
 	owner   uint64         // for askThread
 	missing int            // answers that have yet to arrive
-	yes     bool
+	yes     bool           // the answer so far
 	done    func(error)
 }
 
-// locks answers UseLocks, ProbeOwner and ProbeFlock.
+// locks answers three requests. UseLocks announces that a program keeps locks in the memory, and gets it the board. ProbeFlock
+// asks whether another node has a conflicting flock. ProbeOwner asks whether a mutex's holder is still alive. A probe's result is
+// 1 if the program must keep waiting.
 func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	m, w := r.m, r.w
 	blocked := false
 	switch q.Op {
 	case ctlsock.UseLocks:
 		robust := q.Args[2] != 0
-		// If a user has accepted the loss of an expired member's pages, a robust mutex may look free although its holder there is
-		// still alive. Wait until that member must have killed its holders.
+		// If a loss of pages has ever been accepted (m.accepted is not 0), a robust mutex may look free although its holder on an
+		// expired member is still alive. Wait until that member must have killed its holders, but not forever.
 		_ = r.until(2*fenceTime, func() bool { return !robust || m.accepted == 0 || !m.fencing })
 
 		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)} // Args[0] is set under the lock
 		m.do(func() {
 			a.Args[0] = m.accepted
-			m.locked = true
+			m.locked = true            // programs of this node keep locks in the memory
 			m.holder.KeepSpares = true // so that a lock in a lost page never forgets a live holder (COHERENCE9)
 			if robust && !m.robust {
 				m.robust = true
@@ -113,8 +115,8 @@ func (r request) ask(node message.NodeID, what int, owner uint64) (yes bool, err
 	err = r.await(time.After(usableLease), func(done func(error)) {
 		q.done = done
 		m.questions[id] = q
-		m.expire()
-		if m.epoch != 0 && m.holder.Begun() {
+		m.expire()                            // freezes the memory if its lease has run out
+		if m.epoch != 0 && m.holder.Begun() { // otherwise begun sends it when the next epoch begins
 			m.sendQuestion(id, q)
 		}
 	})
@@ -133,6 +135,7 @@ func (m *memory) sendQuestion(id uint64, q *question) {
 		present := to.Left == 0
 		if present && addressed {
 			q.missing++
+			// In an Ask, First is the kind of question, Stamp its ID, and Data the owner ID.
 			m.Send(to.Node, coherence.Message{
 				Kind:  coherence.Ask,
 				Epoch: m.epoch,
@@ -150,6 +153,7 @@ func (m *memory) sendQuestion(id uint64, q *question) {
 	}
 }
 
+// answered completes a question, and wakes the request that has asked it.
 func (m *memory) answered(id uint64) {
 	m.questions[id].done(nil)
 	delete(m.questions, id)
@@ -160,7 +164,7 @@ func (m *memory) answered(id uint64) {
 func (m *memory) handleLockMessage(from message.NodeID, x coherence.Message) {
 	// The fields of x mean different things for each kind. Stamp is the ID of a question.
 	switch q := m.questions[x.Stamp]; {
-	case x.Kind == coherence.Robust:
+	case x.Kind == coherence.Robust: // some node's programs keep robust mutexes in the memory
 		m.robust = true
 	case x.Kind == coherence.Prefetch && m.has(x.First) && len(m.claims) > 0: // a program here will write the page First
 		const write = true
@@ -201,16 +205,16 @@ func (w *worker) Waiting(q *ctlsock.Message) {
 	case q.Op == ctlsock.Notify:
 		w.Expect() // busy-poll briefly, because more traffic should follow soon
 		m.do(func() {
-			offset, willWrite := q.Args[1], q.Args[2] != 0
+			offset, willWrite := q.Args[1], q.Args[2] != 0 // willWrite: the woken thread will write the page
 			m.broadcast(coherence.Message{Kind: coherence.Wake, Stamp: offset, Write: willWrite})
 		})
 	default: // Asleep
 		m.do(func() {
-			m.release(func(h *pagePin) bool {
+			m.release(func(h *pagePin) bool { // the sleeper's pins, except any that still waits for pages
 				thread := int(q.Args[2])
 				return h.thread == thread && !h.growing
 			})
-			if owner := q.Args[3]; owner != 0 {
+			if owner := q.Args[3]; owner != 0 { // the lock's holder, if it is known
 				page := int(q.Args[1] / pageSize)
 				m.Send(board.NodeOf(owner), coherence.Message{Kind: coherence.Prefetch, Epoch: m.epoch, First: page})
 			}
@@ -228,8 +232,8 @@ func (m *memory) acceptLoss() bool {
 
 	if !m.accepting && !m.fencing {
 		m.accepting = true
-		q := m.message(message.MAP, message.MapAccept, []byte("{}"))
-		go func() { // m.accepting limits these goroutines to one
+		q := m.message(message.MAP, message.MapAccept, []byte("{}")) // an empty MapStep
+		go func() {                                                  // m.accepting limits these goroutines to one
 			ctx, cancel := context.WithTimeout(m.ctx, usableLease)
 			defer cancel()
 			_, _ = m.w.cluster.callLeader(ctx, q) // the waiting thread tries again
@@ -247,21 +251,22 @@ func (m *memory) recovers(c *claim, page int) bool {
 	if c == nil || !m.robust {
 		return false
 	}
-	start, _ := c.addressRange(page, 1)
+	start, _ := c.addressRange(page, 1) // the page's address in the program
 	if m.accepting {
 		return true
 	}
 	return m.w.board.Locking(c.Pid, start) && m.acceptLoss()
 }
 
-// noteAccepted publishes that the mapping's lost pages were replaced, before any program can read them.
+// noteAccepted is called with the mapping of each new epoch. If a loss of pages has been accepted since the last one, it tells
+// the programs, before any of them can read the pages that were replaced.
 func (m *memory) noteAccepted(v *message.Mapping) {
 	if m.accepted == v.Accepted {
 		return
 	}
 	m.accepted = v.Accepted
-	m.w.board.Changes.Add(1)
-	if m.robust && m.renewed != 0 {
+	m.w.board.Changes.Add(1)        // makes programs repeat UseLocks, which returns m.accepted
+	if m.robust && m.renewed != 0 { // m.renewed is 0 in the node's first epoch, when nothing has changed for its programs
 		for _, p := range m.programs() {
 			warnProcess(p.Pid, fmt.Sprintf("a machine that used the shared memory %s has failed, and its unsaved stores are lost; each robust mutex in that memory will return EOWNERDEAD once", m.title()))
 		}
@@ -270,7 +275,7 @@ func (m *memory) noteAccepted(v *message.Mapping) {
 
 // fenceIfOverdue kills the holders of locks when other nodes may soon take the locks over (MAPD6).
 func (m *memory) fenceIfOverdue() {
-	frozen := m.until == 0
+	frozen := m.until == 0 // the lease has ended
 	if frozen && m.renewed != 0 && boottime.Exact() > m.renewed+fenceTime {
 		m.fence(fmt.Sprintf("node %s has not reached the cluster for %v", m.w.self.Node, fenceTime))
 	}
@@ -278,14 +283,15 @@ func (m *memory) fenceIfOverdue() {
 
 // fence kills this node's programs that hold a lock in the memory.
 func (m *memory) fence(why string) {
-	var holders *board.Board
+	var holders *board.Board // stays nil if only flocks matter
 	if m.robust {
 		holders = m.w.board
 	}
 	fence(holders, m.inode, m.memoryRecord, m.claimRecords(), why)
 }
 
-// fence kills the programs that hold a flock on a memory, and those that map it and hold a robust mutex on board b, if b is not nil.
+// fence kills the programs that hold a flock on a memory. If b is not nil, it also kills those that map the memory and, according
+// to the board b, hold a robust mutex. It is a function, because the supervisor calls it too.
 func fence(b *board.Board, inode memfile.File, m memoryRecord, claims []claimRecord, why string) {
 	pids := flockHolders(inode)
 	for _, c := range claims {

@@ -39,22 +39,22 @@ const (
 
 // membership is a node's state as a member of a mapping.
 type membership struct {
-	view         *message.Mapping // the mapping as of the last epoch that the node entered
-	epoch        uint64           // 0 if the node is not in an epoch
-	home         *coherence.Home  // nil unless this node is the mapping's home
-	links        map[message.NodeID]*link
-	turn         uint64    // the version of the recall list that the node has
-	closing      bool      // a request is waiting for the mapping to end
-	unlinked     bool      // the memory is freed when its last member leaves
-	fencing      bool      // an expired member may still have programs that hold locks
-	accepting    bool      // this node has proposed to accept the loss of pages
-	missed       uint64    // the last epoch in which a member left
-	lostDeadline time.Time // programs wait for that member until then
+	view         *message.Mapping         // the mapping as of the last epoch that the node entered
+	epoch        uint64                   // 0 if the node is not in an epoch
+	home         *coherence.Home          // nil unless this node is the mapping's home
+	links        map[message.NodeID]*link // to the other members of this epoch
+	turn         uint64                   // the version of the recall list that the node has
+	closing      bool                     // a request is waiting for the mapping to end
+	unlinked     bool                     // the memory is freed when its last member leaves
+	fencing      bool                     // an expired member may still have programs that hold locks
+	accepting    bool                     // this node has proposed to accept the loss of pages
+	missed       uint64                   // the last epoch in which a member left
+	lostDeadline time.Time                // programs wait for that member until then
 
-	joined    bool               // false if the node must request a new epoch
-	flushing  bool               // a flush is running, to drop the node's pages
-	leaving   bool               // the node has no pages that matter, and accepts no new programs
-	interrupt context.CancelFunc // cancels the membership request in flight
+	joined    bool               // false if the node must request a new epoch; due then sends a join
+	flushing  bool               // a flush is running, to save and drop the node's pages
+	leaving   bool               // the node has no pages that matter, and accepts no new programs; due sends a leave
+	interrupt context.CancelFunc // cancels the request in flight, so that runMembership sends the next one
 }
 
 // rejoin requests a new epoch, which is how the protocol recovers from any lost message.
@@ -106,6 +106,8 @@ func (m *memory) due() *message.Message {
 		return m.message(message.MAP, message.MapLeave, message.JSON(me))
 	}
 
+	// A renewal names up to three programs, which the leader cites if a request needs the memory closed. The home adds the units
+	// that have lost pages.
 	r := message.Renewal{Member: m.w.self, Turn: m.turn}
 	all := m.programs()
 	for _, p := range all[:min(3, len(all))] {
@@ -123,7 +125,7 @@ func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duratio
 
 	// q.Value is the step of a MAP request, and 0 for RENEW.
 	switch code := message.CodeOf(err); {
-	case code == message.Missing:
+	case code == message.Missing: // the mapping no longer exists
 		m.close("the cluster continued without this node, or was restored from a snapshot")
 	case q.Value == message.MapJoin:
 		m.joined = err == nil
@@ -151,6 +153,7 @@ func (m *memory) renew(news *message.Renewed, sent time.Duration) {
 	m.renewed = sent
 	m.until = sent + usableLease
 	m.turn = news.Turn
+	// Close asks that the mapping end. With Free, the reason is that it was unlinked. Otherwise a request waits for that.
 	m.unlinked = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Free })
 	m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close && !r.Free })
 	m.fencing = news.Fencing
@@ -159,14 +162,15 @@ func (m *memory) renew(news *message.Renewed, sent time.Duration) {
 	}
 }
 
-// enter starts an epoch. It returns false if it had to close the memory instead.
+// enter starts the epoch of the mapping v. It returns false if it had to close the memory instead.
 func (m *memory) enter(v *message.Mapping) bool {
-	if since := v.Member(m.w.self.Node).Since; since != m.since {
+	if since := v.Member(m.w.self.Node).Since; since != m.since { // the epoch in which the log added this node
 		// The log has recorded this node as a new member, so any pages from an earlier membership are invalid. The programs
 		// cannot continue if that discards their writes, or if the state of their locks may have been replaced.
 		m.holder.Freeze()
+		// Wipe discards the pages, and reports whether any had writes that no other node has seen.
 		lostWrites := m.holder.Wipe()
-		lostLocks := m.locked && m.since != 0 && m.accepted != v.Accepted
+		lostLocks := m.locked && m.since != 0 && m.accepted != v.Accepted // the node had locks here, and a loss was accepted since
 		if lostWrites || lostLocks {
 			m.close("its node was partitioned, and the loss of its writes was accepted")
 			return false
@@ -174,14 +178,14 @@ func (m *memory) enter(v *message.Mapping) bool {
 		m.since = since
 	}
 	m.noteAccepted(v)
-	m.jobs = v.Scratch()
+	m.jobs = v.Scratch() // whether it is the heap of a job
 
 	oldLinks, oldHome := m.links, m.home
 	m.view = v
 	m.epoch = v.Epoch
 	m.links = map[message.NodeID]*link{}
 	m.home = nil
-	m.deferred = nil
+	m.deferred = nil // messages of the old epoch that waited for pins
 
 	// Take the new links before releasing the old ones, so that connections to remaining members stay open.
 	for _, x := range v.Members {
@@ -195,13 +199,14 @@ func (m *memory) enter(v *message.Mapping) bool {
 	}
 	m.w.links.give(oldLinks)
 
+	// Start the protocol's new epoch. The home finds out anew which pages are lost.
 	clear(m.lost)
 	if v.Home == m.w.self.Node {
-		m.home = coherence.NewHome(*v, oldHome, m, m)
+		m.home = coherence.NewHome(*v, oldHome, m, m) // m serves as both its Sender and its Log
 	}
 	m.resize(v)
 	m.holder.Enter(v)
-	m.publish()
+	m.publish() // copies the size, mode and owner to the inode file
 	return true
 }
 
@@ -223,11 +228,12 @@ func (m *memory) freeze() {
 	m.rejoin()
 }
 
-// tick does the periodic work, and returns the time until which programs may access the pages. late means that the shutdown
-// deadline has passed, and closes the memory.
+// tick does the periodic work, and returns the time until which programs may access the pages, or MaxInt64 if there is no access
+// to revoke. late means that the shutdown deadline has passed, and closes the memory.
 func (m *memory) tick(late bool) time.Duration {
 	m.expire()
 	if m.stopping() {
+		// Give up at the deadline, or earlier if the memory is frozen and no new lease has come for a while.
 		outOfTime := late || (m.until == 0 && time.Since(m.used) > usableLease)
 		if outOfTime {
 			m.close("its node stopped before it could save the memory")
@@ -235,16 +241,16 @@ func (m *memory) tick(late bool) time.Duration {
 		}
 	}
 
-	m.checkInode()
-	m.saveDeferred()
-	m.sweep(sweepLimit)
+	m.checkInode()      // undoes a resize that bypassed the C library
+	m.saveDeferred()    // saves the pages that programs have asked to be saved later
+	m.sweep(sweepLimit) // drops the claims of programs that have exited
 	if len(m.claims) > 0 && !m.stopping() {
 		m.used = time.Now()
 	}
 
 	m.rejoinIfBroken()
 	m.leaveIfIdle()
-	m.serve()
+	m.serve() // retries the waiters, some of which depend on the time
 	return cmp.Or(m.until, math.MaxInt64)
 }
 
@@ -257,8 +263,8 @@ func (m *memory) rejoinIfBroken() {
 		}
 	}
 	if m.home != nil && m.epoch != 0 {
-		m.home.ReleaseSpares()
-		if m.home.NeedsNewEpoch() {
+		m.home.ReleaseSpares()      // periodic work of the home: lets members discard spares that are no longer needed
+		if m.home.NeedsNewEpoch() { // the epoch is running out of stamps
 			m.epoch = 0
 			m.rejoin()
 		}
@@ -273,14 +279,14 @@ func (m *memory) leaveIfIdle() {
 
 	unreferenced := m.unlinked && len(m.claims) == 0
 	lastMember := m.epoch != 0 && len(m.links) == 0
-	if unreferenced && lastMember && len(m.view.Awaited) == 0 {
+	if unreferenced && lastMember && len(m.view.Awaited) == 0 { // Awaited lists expired members, which may still need the pages
 		// Leave without saving. The request fails if another node has joined in the meantime, and otherwise frees the memory.
 		m.leaving = true
 		m.interrupt()
 		return
 	}
 	m.flushing = true
-	m.flush(&flush{n: m.count(), drop: true, then: m.leave})
+	m.flush(&flush{n: m.count(), drop: true, then: m.leave}) // saves all pages, and removes them from this node
 }
 
 // idle reports whether the node should save its pages and leave. It never should for the unlinked heap of a job (m.jobs), unless
@@ -300,7 +306,7 @@ func (m *memory) stopping() bool {
 	if !m.w.leaving.Load() {
 		return false
 	}
-	servesRanks := m.jobs && len(m.claims) > 0 && m.w.outlives.Load()
+	servesRanks := m.jobs && len(m.claims) > 0 && m.w.outlives.Load() // outlives: mapd may keep running without its node
 	return !servesRanks
 }
 
@@ -321,8 +327,8 @@ func (m *memory) leave(err error) {
 	m.flushing = false
 	switch valid, spares := m.holder.PageCounts(); {
 	case !m.idle(): // a program has started to use the memory again
-	case valid+spares == 0:
-		m.fence("its node stopped")
+	case valid+spares == 0: // everything is saved and dropped
+		m.fence("its node stopped") // no program may keep a lock once the node has left (MAPD6)
 		m.leaving = true
 		m.interrupt()
 	case err == nil && m.locked: // only spares remain; the log has everything now, so let the next epoch discard them
@@ -333,11 +339,12 @@ func (m *memory) leave(err error) {
 		go m.do(func() { m.close("its node stopped") }) // not at once, because the caller is still handling a message
 	case err != nil: // try again later
 		m.used = time.Now()
-		m.unlinked = false // until the next renewal
+		m.unlinked = false // so that idle is false until the next renewal sets it again
 	}
 }
 
-// Step, Save and Load implement coherence.Log.
+// Step, Save and Load implement coherence.Log, through which the home records a step of the protocol in the company's log, writes
+// pages to it, and reads pages from it.
 func (m *memory) Step(step uint64, s message.MapStep, then func()) {
 	s.Unit.AtMS = time.Now().UnixMilli()
 	m.log(m.message(message.MAP, step, message.JSON(s)), func([]byte) { then() })
@@ -370,7 +377,7 @@ func (m *memory) log(q *message.Message, then func(data []byte)) {
 		}
 		m.do(func() {
 			switch {
-			case m.epoch != epoch:
+			case m.epoch != epoch: // the request belongs to an epoch that has ended
 			case err != nil:
 				m.rejoin()
 			default:

@@ -69,31 +69,31 @@ type memory struct {
 	ctx    context.Context // canceled when the memory is closed
 	end    context.CancelFunc
 
-	mu sync.Mutex // guards what follows
-	*leaseState
+	mu          sync.Mutex // guards what follows
+	*leaseState            // points into mapped
 	membership
-	table     []coherence.Entry
-	holder    *coherence.Holder
-	own       []coherence.Message // messages from this node to itself
-	deferDone bool                // during handle: a Done message may wait for the next message on its link
+	table     []coherence.Entry   // the state of each page; points into mapped
+	holder    *coherence.Holder   // this node's side of the protocol; nil once the memory is closed
+	own       []coherence.Message // messages from this node to itself, which run delivers
+	deferDone bool                // set by handle, for Send: a Done message may wait for the next message on its link
 	unsent    []*link             // links with messages to flush
 	buffer    []byte              // see scratch
-	claims    map[uint64]*claim
-	inode     memfile.File // the file behind handles; -1 until the first is opened
-	used      time.Time    // when a program last used it
-	shedAt    time.Time    // when shed last dropped the pages
-	waiters   []*waiter
+	claims    map[uint64]*claim   // by ID
+	inode     memfile.File        // the file behind handles; -1 until the first is opened
+	used      time.Time           // when a program last used it
+	shedAt    time.Time           // when shed last dropped the pages
+	waiters   []*waiter           // faults and requests that wait for pages
 	pins      []*pagePin
-	deferred  []coherence.Message // messages that wait for pins to end
-	lost      map[int]bool        // pages reported lost in this epoch
-	flushes   map[uint64]*flush
-	saving    bool      // a flush of the unsaved pages is running
-	deferrals uint64    // counts the requests with ctlsock.Later
-	scanner   *claim    // the last one for which pages were prefetched
-	lostRun   time.Time // when another node last took several pages at once
-	serial    uint64    // the ID of the last flush
-	sleeps    []*sleep
-	questions map[uint64]*question
+	deferred  []coherence.Message  // messages that wait for pins to end
+	lost      map[int]bool         // pages reported lost in this epoch
+	flushes   map[uint64]*flush    // requests to save pages that the home has yet to answer, by ID
+	saving    bool                 // a flush of the unsaved pages is running
+	deferrals uint64               // counts the requests with ctlsock.Later
+	scanner   *claim               // the last one for which pages were prefetched
+	lostRun   time.Time            // when another node last took several pages at once
+	serial    uint64               // the ID of the last flush
+	sleeps    []*sleep             // programs that wait for a Wake
+	questions map[uint64]*question // unanswered questions to other nodes about locks, by ID
 	stats     pageStats
 }
 
@@ -137,7 +137,7 @@ func newMemory(w *worker, record memoryRecord, pages, spares memfile.File) (m *m
 	if err := m.mapTable(record.count()); err != nil {
 		return nil, err
 	}
-	m.dropRecord(1 - record.Slot) // left over if the previous worker died during a resize
+	m.dropRecord(1 - record.Slot) // the other of the two entries is left over if the previous worker died during a resize
 	m.ctx, m.end = context.WithCancel(context.Background())
 	return m, nil
 }
@@ -155,8 +155,8 @@ func (m *memory) mapTable(n int) error {
 	m.mapped = mapped
 	m.leaseState = &memfile.As[leaseState](mapped)[0]
 	m.table = memfile.As[coherence.Entry](mapped[pageSize:])
-	m.holder = coherence.NewHolder(m.w.self.Node, m.table, m, m)
-	m.holder.KeepSpares = m.locked
+	m.holder = coherence.NewHolder(m.w.self.Node, m.table, m, m) // m serves as both its Memory and its Sender
+	m.holder.KeepSpares = m.locked                               // a memory with locks keeps its spares (COHERENCE9)
 	return nil
 }
 
@@ -188,7 +188,8 @@ func (m *memory) run(f func(), send bool) bool {
 	return true
 }
 
-// Send implements coherence.Sender.
+// Send implements coherence.Sender. It only buffers the message, which run delivers or sends before it releases the lock. A
+// message to a node that is not a member is dropped.
 func (m *memory) Send(to message.NodeID, x coherence.Message) {
 	if to == m.w.self.Node {
 		x.Data = slices.Clone(x.Data)
@@ -206,12 +207,12 @@ func (m *memory) Send(to message.NodeID, x coherence.Message) {
 func (m *memory) receive(from message.NodeID, x coherence.Message) {
 	switch {
 	case x.Kind == coherence.Wake: // Stamp is the offset at which threads wait, and Pages the number of them to wake
-		m.wake(x.Stamp, x.Pages)
+		m.wake(x.Stamp, x.Pages)                               // wakes the programs that wait through a request to mapd
 		if m.w.board.Wake(m.Address + message.Addr(x.Stamp)) { // threads slept on a POSIX synchronization object there
 			m.w.Expect()          // busy-poll briefly, because a woken thread is about to need mapd
 			if x.Stamp < m.Size { // the thread needs the page, which can travel while the thread wakes up
 				m.stats.Woken(int(x.Stamp / pageSize))
-				m.want(int(x.Stamp/pageSize), 1, x.Write)
+				m.want(int(x.Stamp/pageSize), 1, x.Write) // Write says that the thread will write it
 			}
 		}
 	case x.Epoch != m.epoch || m.epoch == 0: // stale, so it is dropped
@@ -222,15 +223,15 @@ func (m *memory) receive(from message.NodeID, x coherence.Message) {
 			m.home.Handle(from, x)
 		}
 	case x.Kind.Takes() && m.blockedByPin(x): // it would take away a pinned page, so release handles it later
-		x.Data = nil
+		x.Data = nil // the buffer is only valid during this call
 		m.deferred = append(m.deferred, x)
-	case m.handle(x):
+	case m.handle(x): // false if the holder has ignored it
 		m.handled(x)
 	}
 }
 
-// handle passes a message to the holder. If the message delivers a single page that nobody contends for, the holder's
-// acknowledgment (Done) is not urgent, and may share a packet with the next message.
+// handle passes a message to the holder, and reports whether that has accepted it. If the message delivers a single page that
+// nobody contends for, the holder's acknowledgment (Done) is not urgent, and may share a packet with the next message.
 func (m *memory) handle(x coherence.Message) bool {
 	u := m.stats[x.First]
 	singlePage := x.Kind == coherence.Bytes && x.Pages == 1
@@ -242,15 +243,15 @@ func (m *memory) handle(x coherence.Message) bool {
 // handled updates waiters and statistics after the holder has processed a message.
 func (m *memory) handled(x coherence.Message) {
 	switch x.Kind {
-	case coherence.Give, coherence.Drop, coherence.Downgrade:
+	case coherence.Give, coherence.Drop, coherence.Downgrade: // another node has taken the pages, or the right to write them
 		m.stats.Taken(x.First, x.Pages)
 		if x.Pages > 1 {
 			m.lostRun = time.Now()
 		}
 		return
-	case coherence.Bytes, coherence.Zeros, coherence.Upgrade:
+	case coherence.Bytes, coherence.Zeros, coherence.Upgrade: // pages have arrived, or the right to write them
 		m.allowPrefetched(x.First)
-	case coherence.Begin:
+	case coherence.Begin: // all members have entered the epoch
 		m.begun()
 	case coherence.Lost:
 		m.lost[x.First] = true
@@ -258,10 +259,10 @@ func (m *memory) handled(x coherence.Message) {
 		id, skippedLostPages := x.Stamp, x.Write
 		m.flushed(id, skippedLostPages)
 	}
-	m.serve()
+	m.serve() // retries the waiters
 }
 
-// clip removes the part of b that is past the end of the memory.
+// clip removes the part of b that is past the end of the memory. b holds the pages from first on.
 func (m *memory) clip(b []byte, first int) []byte { return b[:min(len(b), int(m.Size)-first*pageSize)] }
 
 // scratch returns a buffer of n pages, which is valid until the next call.
@@ -270,8 +271,8 @@ func (m *memory) scratch(n int) []byte {
 	return m.buffer
 }
 
-// Fill and the methods up to Stow implement coherence.Memory. Stow copies pages to their spares, Unstow copies them back, and
-// Forget discards the spares. Punch discards pages, and Protect makes them read-only.
+// Fill and the methods up to Stow implement coherence.Memory. Fill writes pages, and Read reads them. Stow copies pages to their
+// spares, Unstow copies them back, and Forget discards the spares. Punch discards pages, and Protect makes them read-only.
 func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
 
 func (m *memory) Punch(first, n int) { m.pages.Punch(first*pageSize, n*pageSize) }
@@ -306,14 +307,14 @@ func (m *memory) Stow(first, n int) []byte {
 
 // close releases the memory on this node, and tells its programs why (MAPD4).
 func (m *memory) close(why string) {
-	m.fence(why)
-	abandon(m.pages, m.memoryRecord, m.claimRecords(), why)
+	m.fence(why)                                            // kills the programs that hold its locks
+	abandon(m.pages, m.memoryRecord, m.claimRecords(), why) // warns the others, and truncates the file
 	for _, c := range m.claims {
-		c.wake()
+		c.wake() // its blocked threads now get SIGBUS
 		m.dropClaim(c)
 	}
 
-	m.dropRecord(m.Slot)
+	m.dropRecord(m.Slot) // from the supervisor
 	m.closeInode()
 	m.w.links.give(m.links)
 	m.end()

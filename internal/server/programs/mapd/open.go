@@ -55,6 +55,7 @@ func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Messag
 	address, flags := q.Args[0], q.Args[3]
 	createsByName := address == 0 && flags&ctlsock.Create != 0 && message.IsName(nameOf(q))
 	for {
+		// Begin makes the context remember the attempt's lookups of names, so that the company can check them.
 		a, err := g.openOnce(byname.Begin(ctx), h, q)
 		retry := createsByName && message.CodeOf(err) == message.NotAllocated
 		if !retry || !wait.Sleep(ctx, pollInterval) {
@@ -70,12 +71,12 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 
 	switch {
 	case record.Address != 0: // the request has the address already
-	case strings.HasPrefix(record.Name, "0x"):
+	case strings.HasPrefix(record.Name, "0x"): // the name is an address in hexadecimal
 		record.Address, err = message.ParseAddr(record.Name)
 		record.Name = ""
 	case flags&(ctlsock.Create|ctlsock.Nameless) != 0:
 		err = reclaiming(ctx, h, func() error {
-			mustBeNew := flags&(ctlsock.Only|ctlsock.Nameless) != 0
+			mustBeNew := flags&(ctlsock.Only|ctlsock.Nameless) != 0 // Only is O_EXCL
 			made, err := h.MapWith(ctx, record.Name, record.Size, mustBeNew)
 			record.Address = made.Address
 			return err
@@ -96,6 +97,7 @@ func (g *programConn) openOnce(ctx context.Context, h *client.Heap, q ctlsock.Me
 		}
 	}
 
+	// Unlink an anonymous memory at once, so that it is freed when its last program closes it.
 	if err == nil && flags&ctlsock.Nameless != 0 {
 		mapping := &message.Mapping{Address: record.Address}
 		_, err = h.MapStep(ctx, mapping, message.MapUnlink, message.MapStep{By: g.String()})
@@ -119,7 +121,9 @@ func (g *programConn) attach(
 		m, err = g.w.join(ctx, h, record)
 		if m != nil {
 			m.do(func() {
-				m.expire()
+				m.expire() // freezes the memory if its lease has run out
+				// m may be the state of an earlier mapping at this address. That is certain if the request has a higher token. It
+				// is possible if the request has none, and m is unused and has yet to rejoin.
 				superseded := record.Token > m.Token
 				maybeSuperseded := record.Token == 0 && !m.joined && len(m.claims) == 0
 
@@ -135,7 +139,7 @@ func (g *programConn) attach(
 				case !mayBeRank && m.view.Protected():
 					err = message.Errorf(message.Forbidden, "the allocation at %s is the memory of a program that runs with --threads, "+
 						"which other programs cannot map; share a named memory instead", m.Address)
-				case flags&ctlsock.Handle == 0:
+				case flags&ctlsock.Handle == 0: // a plain open needs no lease yet
 					a, err = m.claim(g.pid, flags)
 				case m.until != 0 && m.view != nil: // the lease is valid
 					f = m.view.Attributes()
@@ -153,7 +157,7 @@ func (g *programConn) attach(
 
 // join makes this node a member of a mapping, unless it already is. It returns nil, nil if another goroutine is joining.
 func (w *worker) join(ctx context.Context, h *client.Heap, record memoryRecord) (m *memory, err error) {
-	if w.leaving.Load() && !w.memory(record.Address).serves() {
+	if w.leaving.Load() && !w.memory(record.Address).serves() { // a stopping node opens only a memory that it keeps serving
 		return nil, message.Errorf(message.Unavailable, "node %s is stopping", w.self.Node)
 	}
 
@@ -166,6 +170,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, record memoryRecord) 
 	w.opening[record.Address] = true
 	w.mu.Unlock()
 
+	// On return, publish the new memory and start to renew its lease.
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -177,6 +182,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, record memoryRecord) 
 		}
 	}()
 
+	// Only the start of an allocation can be mapped.
 	if x, err := h.Lookup(ctx, record.Address); err != nil {
 		return nil, err
 	} else if x.Address != record.Address {
@@ -200,7 +206,9 @@ func (g *programConn) unlink(ctx context.Context, h *client.Heap, name string) e
 	ctx = byname.Begin(ctx)
 	a, err := h.Named(ctx, name)
 	var x *message.Mapping
-	if err == nil { // an allocation that cannot be mapped keeps its name
+	// MapOpen returns the allocation's mapping, and creates one if necessary. It comes first, so that an allocation that cannot
+	// be mapped keeps its name.
+	if err == nil {
 		x, err = h.MapStep(ctx, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: g.w.self})
 	}
 	if err == nil {

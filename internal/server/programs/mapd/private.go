@@ -38,6 +38,7 @@ func (w *worker) KeepSwap(k swap.Kind, id uint64, record any, fds ...int) {
 	w.keep(keptSwap+uint32(k), id, record, fds...)
 }
 
+// KeepStash saves the file with a node's pages in the supervisor, or removes it there if f is negative.
 func (w *worker) KeepStash(n message.NodeID, session uint64, f memfile.File) {
 	if f < 0 {
 		w.keep(keptStash, uint64(n), nil)
@@ -56,7 +57,7 @@ func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
 		return "", err
 	}
 	const start = true
-	r, err := h.Mapd(ctx, n, start, 0)
+	r, err := h.Mapd(ctx, n, start, 0) // 0: no statistics of a particular page
 	return r.Listens, err
 }
 
@@ -90,9 +91,9 @@ func (w *worker) watchMemoryPressure() {
 	var published message.PagingStatus
 	var publishedAt string // the socket beside which it was published; that may change when a restarted node adopts mapd
 	for range time.Tick(pressureInterval) {
-		spare := swap.Spare(root, pid, minFreeShare) // the bytes that are free beyond minFreeShare; negative in a shortage
-		status := message.PagingStatus{Copies: w.heaps.Copies()}
-		status.NoRoom = int64(status.Copies[1]) > max(spare, 0) // the pages that have only one copy would not fit back here
+		spare := swap.Spare(root, pid, minFreeShare)             // free bytes beyond minFreeShare; negative in a shortage
+		status := message.PagingStatus{Copies: w.heaps.Copies()} // the bytes of paged-out pages, indexed by their number of copies
+		status.NoRoom = int64(status.Copies[1]) > max(spare, 0)  // the pages that have only one copy would not fit back here
 
 		socket := w.config.Load().Socket
 		if publishedAt != socket || published != status {
@@ -102,14 +103,15 @@ func (w *worker) watchMemoryPressure() {
 			}
 		}
 
+		// Below minFreeShare, refuse the pages of other nodes. Below the even lower ShortShare, also drop the shared pages.
 		w.full.Store(spare < 0)
 		if w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
 			for _, m := range w.all() {
 				m.do(m.shed)
 			}
 		}
-		w.heaps.Relieve()
-		w.stash.Expire()
+		w.heaps.Relieve() // updates the limits of the private heaps
+		w.stash.Expire()  // drops the pages of nodes that have long been silent
 	}
 }
 

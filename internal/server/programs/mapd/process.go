@@ -32,6 +32,7 @@ func processName(pid int) string {
 
 // warnProcess writes a line to a program's standard error, unless that would block.
 func warnProcess(pid int, text string) {
+	// Borrow the process's own descriptor, which works for any kind of file.
 	fd := -1
 	process, err := unix.PidfdOpen(pid, 0)
 	if err == nil {
@@ -70,7 +71,7 @@ func flocked(f memfile.File, orShared bool) bool {
 	if orShared {
 		how = unix.LOCK_EX
 	}
-	defer unix.Flock(int(f), unix.LOCK_UN)
+	defer unix.Flock(int(f), unix.LOCK_UN) // does nothing if the lock was not obtained
 	return unix.Flock(int(f), how|unix.LOCK_NB) == unix.EWOULDBLOCK
 }
 
@@ -89,7 +90,7 @@ func flockHolders(f memfile.File) (pids []int) {
 		text, _ := os.ReadFile(path) // the descriptor may have been closed
 		for line := range strings.Lines(string(text)) {
 			if strings.Contains(line, " FLOCK ") && strings.Contains(line, file) {
-				pid, _ := strconv.Atoi(strings.Split(path, "/")[2])
+				pid, _ := strconv.Atoi(strings.Split(path, "/")[2]) // the path is /proc/PID/fdinfo/FD
 				pids = append(pids, pid)
 			}
 		}
@@ -103,7 +104,7 @@ func raisePriority() {
 	threads, _ := os.ReadDir("/proc/self/task")
 	for _, t := range threads {
 		if id, err := strconv.Atoi(t.Name()); err == nil {
-			_ = unix.Setpriority(unix.PRIO_PROCESS, id, -5)
+			_ = unix.Setpriority(unix.PRIO_PROCESS, id, -5) // fails without the privilege, which only costs speed
 		}
 	}
 }

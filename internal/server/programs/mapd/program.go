@@ -42,9 +42,11 @@ func (w *worker) serveProgram(c net.Conn) {
 		}
 	})
 
+	// Answer requests one at a time. Closing a message closes the descriptors that it still carries.
 	for q, err := g.Receive(); err == nil; q, err = g.Receive() {
 		isLine := q.Op >= ctlsock.Announce && q.Op <= ctlsock.Asleep // these operations are sent only on a line
 		if isLine {
+			// Package swap takes over a duplicate of the descriptor, because the caller closes this one.
 			g.control(func(fd int) {
 				if line, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil {
 					w.heaps.Line(line, &q)
@@ -65,7 +67,7 @@ func (w *worker) serveProgram(c net.Conn) {
 	}
 
 	if g.put != nil { // the program has disconnected with pages still pinned
-		_ = g.put(nil)
+		_ = g.put(nil) // releases them
 	}
 }
 

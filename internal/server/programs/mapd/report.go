@@ -29,7 +29,7 @@ func (m *memory) pageUse(page int) message.PageUse {
 		p.State = "exclusive"
 	case s == coherence.Shared:
 		p.State = "shared"
-	case m.home != nil && m.epoch != 0 && m.home.IsLost(page):
+	case m.home != nil && m.epoch != 0 && m.home.IsLost(page): // only the home of a running epoch knows that
 		p.State = "lost"
 	}
 	if pid, thread := m.stats[page].Describe(&p); pid != 0 {
@@ -59,14 +59,15 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 
 	for _, m := range w.all() {
 		m.do(func() {
-			valid, _ := m.holder.PageCounts()
+			valid, _ := m.holder.PageCounts() // the pages that this node has
 			x := message.Mapped{
 				Kind:      message.SharedMemory,
 				Address:   m.Address,
 				Elsewhere: uint64(valid) * pageSize,
 				Programs:  m.programs(),
 			}
-			// In the report, Here counts the pages at the memory's home. Only the home knows which pages are lost.
+			// In the report, Here counts the pages at the memory's home, and Elsewhere those on other members. Only the home
+			// knows which pages are lost.
 			if m.home != nil && m.epoch != 0 {
 				lost, _ := m.home.Lost()
 				x.Here = x.Elsewhere

@@ -30,7 +30,7 @@ type programConn struct {
 	w   *worker
 	pid int
 	uid uint32
-	put func(data []byte) error // releases the connection's pin; nil if it has none
+	put func(data []byte) error // set by Pin, and called by Put to release the pages; nil if the connection has no pin
 }
 
 // request is a program's request for a byte range of a shared memory.
@@ -75,7 +75,7 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 		return g.answerFromCluster(q)
 	case isRangeOp && !hasPin:
 		a.Data, err = g.shared(q)
-	case q.Op == ctlsock.Device:
+	case q.Op == ctlsock.Device: // for a program that may not open /dev/userfaultfd itself
 		fd, err := uffd.OpenDevice()
 		if err != nil {
 			return a, message.Errorf(message.Unsupported, "%v", err)
@@ -147,24 +147,24 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 		return nil, r.watch(c, q)
 	case ctlsock.Get: // only wait until the pages have arrived
 		return nil, r.pages(&waiter{write: flags&ctlsock.Write != 0}, nil, func(done func(error)) { done(nil) })
-	case ctlsock.Pin:
+	case ctlsock.Pin: // wait for them, and keep them here until Put
 		return r.pin(&pagePin{
 			first:   r.first,
 			write:   flags&ctlsock.Write != 0,
-			copied:  flags&ctlsock.Copy != 0,
+			copied:  flags&ctlsock.Copy != 0, // the program gets a copy of the contents, and may send it back
 			growing: true,
 		})
-	case ctlsock.Sync:
+	case ctlsock.Sync: // save them to the log
 		return nil, r.sync(flags)
 	case ctlsock.Fence: // wait until the node's lease is valid
 		return nil, r.until(usableLease, func() bool {
 			m.expire()
 			return m.until != 0
 		})
-	case ctlsock.Wait:
+	case ctlsock.Wait: // like a futex wait
 		value, timeoutMS := uint32(q.Args[4]), int64(q.Args[5])
 		return nil, r.sleep(value, timeoutMS)
-	case ctlsock.Wake:
+	case ctlsock.Wake: // like a futex wake, on all members
 		m.do(func() {
 			waiters := int(min(q.Args[4], math.MaxInt32))
 			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: waiters} // a Wake reuses these two fields
@@ -199,7 +199,8 @@ func (r request) watch(c *claim, q *ctlsock.Message) error {
 	return nil
 }
 
-// await calls begin under the memory's lock and waits until done is called, the timeout expires or the program disconnects.
+// await calls begin under the memory's lock, and then waits until begin or a later callback calls done, the timeout expires or
+// the program disconnects. A nil timeout never expires. Only sleep shows the text of the timeout's error to a program.
 func (r request) await(timeout <-chan time.Time, begin func(done func(error))) error {
 	result := make(chan error, 1)
 	r.m.do(func() { begin(func(err error) { result <- err }) })
@@ -221,7 +222,8 @@ func (r request) await(timeout <-chan time.Time, begin func(done func(error))) e
 	}
 }
 
-// pages waits for the request's pages. When the last one has arrived, it calls arrived under the memory's lock.
+// pages waits for the request's pages, with w as their waiter. When the last one has arrived, it calls arrived under the memory's
+// lock, and waits until done is called.
 func (r request) pages(w *waiter, timeout <-chan time.Time, arrived func(done func(error))) error {
 	defer r.m.do(func() { r.m.waiters = slices.DeleteFunc(r.m.waiters, func(x *waiter) bool { return x == w }) })
 	return r.await(timeout, func(done func(error)) {
@@ -234,7 +236,7 @@ func (r request) pages(w *waiter, timeout <-chan time.Time, arrived func(done fu
 				arrived(done)
 			}
 		}
-		r.m.expire()
+		r.m.expire() // freezes the memory if its lease has run out
 		r.m.wait(w)
 	})
 }
@@ -247,6 +249,7 @@ func (r request) pin(h *pagePin) (data []byte, err error) {
 			message.SizeText(r.size), message.SizeText(ctlsock.MaxData))
 	}
 
+	// put will serve the program's Put: it copies data back, and releases the pin. It fails if the pin has already ended.
 	put := func(data []byte) error {
 		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was partitioned; nothing was copied back; get the pages again", m.Address+message.Addr(r.offset), ctlsock.MaxPinTime))
 		m.do(func() {
@@ -267,7 +270,7 @@ func (r request) pin(h *pagePin) (data []byte, err error) {
 		h.growing = false
 		m.pin(h, ctlsock.MaxPinTime)
 		if h.copied {
-			m.Protect(r.first, r.n)
+			m.Protect(r.first, r.n) // other programs here must not write while this one works on the copy
 			data = m.pages.Read(make([]byte, r.size), int(r.offset))
 		}
 		done(nil)
@@ -302,6 +305,7 @@ func (r request) sleep(value uint32, ms int64) error {
 		m.sleeps = append(m.sleeps, s)
 	})
 
+	// Remove the sleeper if no Wake has done so. s.then is nil if it was never enqueued.
 	m.do(func() {
 		if i := slices.Index(m.sleeps, s); i >= 0 {
 			m.sleeps = slices.Delete(m.sleeps, i, i+1)
@@ -312,7 +316,8 @@ func (r request) sleep(value uint32, ms int64) error {
 	return err
 }
 
-// until polls a condition that depends on a reply from the company's leader. It fails with Fenced on timeout.
+// until polls a condition that depends on a reply from the company's leader, under the memory's lock. It fails with Fenced on
+// timeout.
 func (r request) until(timeout time.Duration, condition func() bool) error {
 	end := time.Now().Add(timeout)
 	met := false
@@ -338,12 +343,14 @@ func (r request) accept() error {
 	q.Address = m.Address
 	q.Token = m.Token
 	q.Value = message.MapAccept
-	q.Data = []byte("{}")
+	q.Data = []byte("{}") // an empty MapStep
 
 	a, err := r.w.cluster.callLeader(ctx, q)
 	if err != nil {
 		return err
 	}
+	// The acceptance starts a new epoch. Wait until that has begun here, and the pages that raised SIGBUS have been fetched
+	// again.
 	return r.until(requestTimeout, func() bool {
 		begun := m.epoch >= a.MapReply().Epoch && m.holder.Begun()
 		return begun && !slices.ContainsFunc(m.waiters, (*waiter).isPoisonRetry)

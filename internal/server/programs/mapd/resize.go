@@ -11,15 +11,18 @@ import (
 	"dmalloc/message"
 )
 
-// This file applies a mapping's size, mode and owner to the memory's local files at the start of each epoch.
+// This file applies a mapping's size, mode and owner to the memory's local files at the start of each epoch. A memory has two
+// sizes. Exact is the one that programs see, and Size is the length of the pages file, which is that of the allocation.
 
 // saveRecord stores a record and the memory's files with the supervisor. Their ID there is the address plus the slot (see
 // resize).
 func (m *memory) saveRecord(n memoryRecord) {
+	// The record true is a placeholder, because a nil record would delete the entry.
 	m.w.keep(keptSpares, uint64(n.Address)+n.Slot, true, int(m.spares))
 	m.w.keep(keptMemory, uint64(n.Address)+n.Slot, n, int(m.pages))
 }
 
+// dropRecord undoes saveRecord for one of the two slots.
 func (m *memory) dropRecord(slot uint64) {
 	m.w.keep(keptMemory, uint64(m.Address)+slot, nil)
 	m.w.keep(keptSpares, uint64(m.Address)+slot, nil)
@@ -34,7 +37,7 @@ func (m *memory) resize(v *message.Mapping) {
 	next := m.memoryRecord
 	next.Size = v.Size
 	next.Exact = v.Attributes().Size
-	if next.Exact == 0 {
+	if next.Exact == 0 { // an empty object still has an allocation, but programs must not access it
 		next.Size = 0
 	}
 	if next == m.memoryRecord {
@@ -46,18 +49,20 @@ func (m *memory) resize(v *message.Mapping) {
 		m.pages.Punch(end, pageSize-end%pageSize)
 		m.spares.Punch(sparesOffset+end, pageSize-end%pageSize)
 	}
-	if next.Size == m.Size {
+	if next.Size == m.Size { // only Exact changes, so the files stay as they are
 		m.saveRecord(next)
 		m.Exact = next.Exact
 		return
 	}
 
+	// When shrinking, discard the table entries, statistics and spares of the pages that are cut off.
 	if kept := int((next.Size + pageSize - 1) / pageSize); kept < len(m.table) {
 		clear(m.table[kept:])
 		clear(m.stats)
 		m.Forget(kept, len(m.table)-kept)
 	}
 
+	// Save the new record in the other slot, resize the file, and only then drop the old record.
 	next.Slot = 1 - m.Slot
 	m.saveRecord(next)
 	m.pages.Resize(int(next.Size))
@@ -80,7 +85,7 @@ func (m *memory) inodeID() uint64 { return 1<<63 | uint64(m.Address) }
 // Since every handle is really write-only, O_DSYNC marks one that the program opened with O_RDONLY. fcntl cannot clear that
 // flag.
 func (m *memory) openHandle(readOnly bool) (memfile.File, error) {
-	if m.inode < 0 {
+	if m.inode < 0 { // the first handle creates the inode file
 		name := fmt.Sprintf("dmalloc-shm-%x-%x", uint64(m.Address), m.Token)
 		f, err := memfile.NewSealed(name, 0, unix.F_SEAL_WRITE|unix.F_SEAL_SEAL)
 		if err != nil {
@@ -120,7 +125,7 @@ func (m *memory) publish() {
 	_ = unix.Fchmod(int(m.inode), f.Mode)
 }
 
-// checkInode undoes a resize that bypassed the C library, which would otherwise be visible on this node only.
+// checkInode undoes a resize of the inode file that bypassed the C library, which would otherwise be visible on this node only.
 func (m *memory) checkInode() {
 	if m.inode < 0 || m.view == nil || uint64(m.inode.Stat().Size) == m.Exact {
 		return

@@ -23,7 +23,7 @@ type flush struct {
 func (m *memory) flush(f *flush) {
 	m.serial++
 	m.flushes[m.serial] = f
-	if m.holder.Begun() {
+	if m.holder.Begun() { // otherwise begun sends it
 		m.sendFlush(m.serial, f)
 	}
 }
@@ -35,16 +35,16 @@ func (m *memory) sendFlush(id uint64, f *flush) {
 		First: first,
 		Pages: min(f.n, m.count()-first),
 		Write: f.drop, // in a Flush, this asks to invalidate the sender's copies
-		Stamp: id,
+		Stamp: id,     // the home's reply carries it back
 	})
 }
 
-// flushed completes a flush that the home has answered.
+// flushed completes a flush that the home has answered. lost means that it had to skip lost pages.
 func (m *memory) flushed(id uint64, lost bool) {
 	f := m.flushes[id]
 	delete(m.flushes, id)
 	switch {
-	case f == nil:
+	case f == nil: // it has already been completed
 	case lost:
 		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so it was only partly saved; run `map accept %[1]s` to continue with their older contents", m.Address))
 	default:
@@ -71,7 +71,7 @@ func (r request) sync(flags uint64) error {
 			}
 			m.unsavedFirst = min(m.unsavedFirst, r.first)
 			m.unsavedEnd = max(m.unsavedEnd, r.first+r.n)
-			m.deferrals++
+			m.deferrals++ // tells a flush in progress that the range has new changes
 			done(nil)
 		default:
 			m.flush(&flush{first: r.first, n: r.n, then: done})
@@ -79,7 +79,7 @@ func (r request) sync(flags uint64) error {
 	})
 }
 
-// saveDeferred starts to save the pages of requests with Later.
+// saveDeferred starts to save the unsaved range, unless that is empty or already being saved. Each tick calls it.
 func (m *memory) saveDeferred() {
 	if m.unsavedFirst != m.unsavedEnd && !m.saving {
 		m.saving = true

@@ -56,7 +56,8 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	return a, err
 }
 
-// fileChange converts the arguments of ChangeFile. kind is one of the Set constants of package ctlsock.
+// fileChange converts the arguments of ChangeFile. kind is one of the Set constants of package ctlsock, and id is the request's
+// idempotency key.
 func fileChange(kind, value, id uint64) message.FileChange {
 	c := message.FileChange{Request: id}
 	low, high := uint32(value), uint32(value>>32)
@@ -86,15 +87,15 @@ func (r request) change(c message.FileChange) error {
 	defer cancel()
 	h, err := r.w.cluster.client(ctx)
 	if err == nil {
-		err = needsFiles(ctx, h, r.w.cluster.dir.Load())
+		err = needsFiles(ctx, h, r.w.cluster.dir.Load()) // fails if the cluster's data format is too old
 	}
 	if err != nil {
 		return err
 	}
 
 	var x *message.Mapping
-	err = reclaiming(ctx, h, func() (err error) {
-		stepCtx := wait.WithStepTimeout(m.ctx, changeTimeout)
+	err = reclaiming(ctx, h, func() (err error) { // if space is short, waits for unlinked memories to be freed
+		stepCtx := wait.WithStepTimeout(m.ctx, changeTimeout) // limits each attempt instead of the whole change
 		mapping := &message.Mapping{Address: m.Address, Token: m.Token}
 		x, err = h.MapStep(stepCtx, mapping, message.MapChange, message.MapStep{File: &c})
 		return err
@@ -109,14 +110,15 @@ func (r request) change(c message.FileChange) error {
 // exactSize returns the size of the object, once the node's lease guarantees that it is current.
 func (r request) exactSize() (size uint64, err error) {
 	err = r.until(requestTimeout, func() bool {
-		r.m.expire()
+		r.m.expire() // freezes the memory if its lease has run out
 		size = r.m.Exact
 		return r.m.until != 0 // the lease is valid
 	})
 	return size, err
 }
 
-// transfer calls f while the node has all pages of the request. It returns false if the object no longer contains the range.
+// transfer calls f while the node has all pages of the request, for writing if write is set. It returns false and no error if the
+// object no longer contains the range.
 func (r request) transfer(write bool, f func()) (done bool, err error) {
 	m := r.m
 	r.first = int(r.offset / pageSize)
@@ -139,7 +141,7 @@ func (r request) transfer(write bool, f func()) (done bool, err error) {
 
 // read fills b as far as the object has bytes, and returns their number.
 func (r request) read(b []byte) (uint64, error) {
-	for {
+	for { // repeats if the object is truncated between the two steps
 		size, err := r.exactSize()
 		if err != nil || r.offset >= size {
 			return 0, err
@@ -153,7 +155,7 @@ func (r request) read(b []byte) (uint64, error) {
 	}
 }
 
-// write grows the object if necessary, and stores b.
+// write grows the object if necessary, and stores b. id is the idempotency key for the growing.
 func (r request) write(b []byte, id uint64) error {
 	// Another program may truncate the object between the two steps. Then try again, with a new request ID.
 	for end := r.offset + r.size; ; id++ {

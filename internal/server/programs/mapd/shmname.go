@@ -51,6 +51,7 @@ func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.M
 		var f message.File
 		at, err := h.Named(ctx, name)
 		switch {
+		// The name does not exist, and O_CREAT is set.
 		case message.CodeOf(err) == message.NotAllocated && flags&ctlsock.Create != 0:
 			done := make(chan struct{})
 			if other, busy := creating.LoadOrStore(name, done); busy {
@@ -60,7 +61,7 @@ func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.M
 			a, f, err = g.createFile(ctx, h, name, q)
 			creating.Delete(name)
 			close(done)
-			if message.CodeOf(err) == message.Taken {
+			if message.CodeOf(err) == message.Taken { // another node has created it first
 				continue
 			}
 		case err != nil:
@@ -76,6 +77,7 @@ func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.M
 			}
 		}
 
+		// The results of OpenFile are whether it has created the object, and the object's mode, owner and group.
 		a.Args = [6]uint64{0, uint64(f.Mode), uint64(f.UID), uint64(f.GID)}
 		if f.Creator == requestID {
 			a.Args[0] = 1 // this request created the object
@@ -141,6 +143,7 @@ func (g *programConn) createFile(
 	if err != nil {
 		// Free the object, unless the name may have been set after all.
 		code := message.CodeOf(err)
+		// The open has failed, or SetName was refused.
 		certainlyUnnamed := len(a.FDs) == 0 || code == message.Taken || code == message.OutOfMemory
 		if certainlyUnnamed {
 			_, _ = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}) // the first error matters more
@@ -164,6 +167,7 @@ func (g *programConn) allocateFile(
 	all = all[1:] // without the directory
 	turn := c.Request % uint64(len(all))
 	all = slices.Concat(all[turn:], all[:turn]) // spread simultaneous creations over companies that are equally full
+	// Try the companies in the order of their free space (Room).
 	space := func(c client.Company) uint64 {
 		if c.Leader == nil {
 			return 0
@@ -190,11 +194,13 @@ func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string)
 	if err != nil {
 		return a, err
 	}
+	// Find or create the mapping, for its token.
 	x, err := h.MapStep(ctx, &message.Mapping{Address: at}, message.MapOpen, message.MapStep{Member: g.w.self})
 	if err != nil {
 		return a, err
 	}
 	f, err := attributesAt(ctx, h, at)
+	// The pid is for unlinkFile.
 	return ctlsock.Message{Args: [6]uint64{uint64(at), x.Token, uint64(os.Getpid()), uint64(f.UID)}}, err
 }
 
@@ -205,6 +211,8 @@ func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock
 	// the following steps before it died.
 	resent := q.Args[2] != uint64(os.Getpid())
 
+	// Check that the mapping with this token still exists, then remove the name, and then unlink the mapping. After a resend, a
+	// step that finds its work already done counts as a success.
 	_, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self})
 	switch {
 	case message.CodeOf(err) == message.Missing && resent:

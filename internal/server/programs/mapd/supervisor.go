@@ -33,11 +33,11 @@ import (
 
 // The descriptors that a worker inherits. The supervisor itself inherits controlFD, the control socket, from the node.
 const (
-	controlFD = 3 + iota
-	peersFD
-	heartbeatFD
-	boardFD
-	stateFD
+	controlFD   = 3 + iota // the listener for programs
+	peersFD                // the listener for other workers
+	heartbeatFD            // see heartbeat
+	boardFD                // see package board
+	stateFD                // the connection to the supervisor, for the state that it saves
 )
 
 // heartbeat is a page of memory that the supervisor and the worker share.
@@ -60,11 +60,11 @@ type kept struct {
 
 // The kinds of saved state, in the order in which a new worker receives them.
 const (
-	keptSpares = iota + 1
-	keptMemory
-	keptClaim
-	keptStash
-	keptSwap // plus a swap.Kind
+	keptSpares = iota + 1 // a memory's spares file
+	keptMemory            // a memory's record and pages file
+	keptClaim             // a claim with its userfaultfd, or a memory's inode file
+	keptStash             // the file of the pages that are stored for another node
+	keptSwap              // state of package swap; a swap.Kind is added to it
 )
 
 // supervisor restarts the worker, and holds the descriptors and records that must survive its crashes.
@@ -88,7 +88,7 @@ func Keep() error {
 	if err := k.open(); err != nil {
 		return err
 	}
-	defer k.abandon()
+	defer k.abandon() // revokes the memories that are still open when the supervisor ends
 
 	failures := 0 // consecutive workers that failed by themselves, right after they started
 	for {
@@ -97,7 +97,7 @@ func Keep() error {
 		if err == nil || k.config.Dead { // Dead is an injected failure of the machine
 			return nil
 		}
-		if k.configs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
+		if k.configs == nil && time.Since(k.ended) > ctlsock.LeaveTime { // mapd was told to stop, and the time for that is over
 			return nil
 		}
 
@@ -157,13 +157,13 @@ func (k *supervisor) open() error {
 	return err
 }
 
-// watch runs one worker until it exits.
+// watch starts one worker, and serves it until it exits. It returns the worker's exit error.
 func (k *supervisor) watch() error {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
-	theirs := os.NewFile(uintptr(pair[1]), "shelf")
+	theirs := os.NewFile(uintptr(pair[1]), "shelf") // the worker's end, which becomes its stateFD
 	defer theirs.Close()
 	line, err := ctlsock.Socket(pair[0])
 	if err != nil {
@@ -175,12 +175,12 @@ func (k *supervisor) watch() error {
 	cmd.ExtraFiles = append(slices.Clip(k.files), theirs)
 	cmd.Stdout = os.Stdout
 	k.heartbeat.due.Store(int64(boottime.Exact() + startTimeout))
-	in, err := ctlsock.Start(cmd)
+	in, err := ctlsock.Start(cmd) // in is the worker's standard input, which carries the configurations
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	_ = theirs.Close()
+	_ = theirs.Close() // so that line reports the end when the worker exits
 
 	ended := make(chan struct{})
 	go func() { // ends with the worker
@@ -195,7 +195,7 @@ func (k *supervisor) watch() error {
 		if k.config.Dead {
 			_ = cmd.Process.Kill()
 		}
-		if k.configs == nil {
+		if k.configs == nil { // closing its input tells the worker to stop
 			_ = in.Close()
 		}
 
@@ -256,7 +256,7 @@ func (k *supervisor) serveState(line *ctlsock.Conn) {
 		old.Close()
 		delete(k.state, key)
 		if len(l.Data) > 0 {
-			l.Data = slices.Clone(l.Data)
+			l.Data = slices.Clone(l.Data) // Receive reuses its buffer
 			k.state[key] = l
 		}
 	}
@@ -270,6 +270,7 @@ func (k *supervisor) abandon() {
 			continue
 		}
 
+		// Collect the memory's claims, and its inode file.
 		var claims []claimRecord
 		inode := memfile.File(-1)
 		why := fmt.Sprintf("the machine of node %s failed", k.config.Node)
@@ -288,7 +289,7 @@ func (k *supervisor) abandon() {
 			}
 		}
 
-		fence(k.board, inode, m, claims, why)
+		fence(k.board, inode, m, claims, why) // kills the programs that hold its locks
 		abandon(memfile.File(l.FDs[0]), m, claims, why)
 	}
 }
@@ -297,7 +298,7 @@ func (k *supervisor) abandon() {
 func abandon(pages memfile.File, m memoryRecord, claims []claimRecord, why string) {
 	notified := map[int]bool{}
 	for _, c := range claims {
-		if !notified[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
+		if !notified[c.Pid] && ctlsock.Locked(int(pages), c.ID) { // the lock shows that the program still has its claim
 			notified[c.Pid] = true
 			warnProcess(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", m.title(), why))
 		}

@@ -18,12 +18,12 @@ import (
 // waiter is a fault or a request that needs a range of pages. It acquires them in ascending order.
 type waiter struct {
 	claim    *claim // nil for a request, as opposed to a fault
-	thread   int
+	thread   int    // that has faulted; 0 if there is none
 	first, n int
 	done     int // how many of the pages have arrived
 	write    bool
-	pin      *pagePin // pins the pages that have arrived; if nil, other nodes may take them again
-	then     func(error)
+	pin      *pagePin    // pins the pages that have arrived; if nil, other nodes may take them again
+	then     func(error) // called when all pages are here, or with the reason why they cannot be
 }
 
 // isPoisonRetry reports whether retryPoisoned created the waiter, rather than a thread's fault or a request.
@@ -36,10 +36,10 @@ func (w *waiter) covers(page int) bool { return uint(page-w.first) < uint(w.n) }
 type pagePin struct {
 	first, n int
 	write    bool
-	copied   bool // a program works on a copy, so other local programs must not write
-	growing  bool // its waiter does not have all its pages yet
-	thread   int  // the thread that just got the page, and may not have run yet
-	timer    *time.Timer
+	copied   bool        // a program works on a copy, so other local programs must not write
+	growing  bool        // its waiter does not have all its pages yet
+	thread   int         // the thread that just got the page, and may not have run yet
+	timer    *time.Timer // ends the pin; nil until memory.pin starts it
 }
 
 func (h *pagePin) touches(first, n int) bool { return h.first < first+n && first < h.first+h.n }
@@ -47,7 +47,8 @@ func (h *pagePin) touches(first, n int) bool { return h.first < first+n && first
 // partialPinTime is how long a growing pin, whose waiter still lacks some pages, may delay other nodes that want those it has.
 const partialPinTime = 100 * time.Millisecond
 
-// usable reports whether a program may access a page now.
+// usable reports whether a program may access a page now: the node has it with that permission, and no program works on a
+// conflicting copy.
 func (m *memory) usable(page int, write bool) bool {
 	if !m.holder.State(page).Allows(write) {
 		return false
@@ -92,7 +93,7 @@ func (m *memory) try(w *waiter) bool {
 		w.pin.n = w.done
 	}
 
-	switch page := w.first + w.done; {
+	switch page := w.first + w.done; { // the first page that is missing
 	case w.done == w.n:
 		w.then(nil)
 		return true
@@ -107,7 +108,7 @@ func (m *memory) try(w *waiter) bool {
 	return false
 }
 
-// pin activates h, and releases it after d.
+// pin activates h, and releases it after d. If pin is called for h again, only the later timer counts.
 func (m *memory) pin(h *pagePin, d time.Duration) {
 	if !slices.Contains(m.pins, h) {
 		m.pins = append(m.pins, h)
@@ -119,7 +120,8 @@ func (m *memory) pin(h *pagePin, d time.Duration) {
 	h.timer = timer
 }
 
-// blockedByPin reports whether a pin conflicts with a message that takes pages away.
+// blockedByPin reports whether a pin conflicts with a message that takes pages away. A growing pin has no time limit until it
+// blocks a message, so blockedByPin starts its timer.
 func (m *memory) blockedByPin(x coherence.Message) (blocked bool) {
 	for _, h := range m.pins {
 		overlaps := h.n > 0 && h.touches(x.First, x.Pages)
@@ -134,11 +136,12 @@ func (m *memory) blockedByPin(x coherence.Message) (blocked bool) {
 	return blocked
 }
 
-// release ends the pins that over selects, and reports whether there were any. Other nodes are served before local waiters.
-func (m *memory) release(over func(*pagePin) bool) bool {
+// release ends the pins for which selects returns true, and reports whether there were any. It then handles the messages that the
+// pins had delayed, before it retries the local waiters.
+func (m *memory) release(selects func(*pagePin) bool) bool {
 	before := len(m.pins)
 	m.pins = slices.DeleteFunc(m.pins, func(h *pagePin) bool {
-		ended := over(h)
+		ended := selects(h)
 		if ended && h.timer != nil {
 			h.timer.Stop()
 			h.timer = nil
@@ -152,7 +155,7 @@ func (m *memory) release(over func(*pagePin) bool) bool {
 	deferred := m.deferred
 	m.deferred = nil
 	for _, x := range deferred {
-		m.receive(m.view.Home, x)
+		m.receive(m.view.Home, x) // such messages always come from the home
 	}
 	m.serve()
 	return true
@@ -170,10 +173,10 @@ func (m *memory) begun() {
 	for id, q := range m.questions {
 		m.sendQuestion(id, q)
 	}
-	if m.robust {
+	if m.robust { // new members do not know that yet
 		m.broadcast(coherence.Message{Kind: coherence.Robust})
 	}
-	m.retryPoisoned()
+	m.retryPoisoned() // pages that were lost may be available in this epoch
 }
 
 // sleep is a program that waits for Wake.

@@ -40,8 +40,8 @@ const (
 
 // worker is the process that serves programs and peers. Its goroutines end when the process exits.
 type worker struct {
-	nonblock.Poller // its method Expect busy-polls briefly, to cut the latency of a message that is about to arrive
-	self            message.Mapper
+	nonblock.Poller                // its method Expect busy-polls briefly, to cut the latency of a message that is about to arrive
+	self            message.Mapper // this node as a member of mappings
 	config          atomic.Pointer[config]
 	full            atomic.Bool // this machine is short of memory
 	leaving         atomic.Bool // the node is stopping
@@ -49,17 +49,17 @@ type worker struct {
 	handingOver     atomic.Bool // other nodes must move their pages away from this one
 	heartbeat       *heartbeat
 	certs           *certs.Config
-	guard           *auth.Guard // nil with certificates, and without tokens
-	pending         auth.Pending
+	guard           *auth.Guard  // authenticates other workers by token; nil with certificates, and without tokens
+	pending         auth.Pending // connections of other workers that have not completed their handshake
 	cluster         *cluster
 	links           links
 	faults          faultRouter
 	board           *board.Board
-	heaps           *swap.Heaps
-	stash           *stash.Server
+	heaps           *swap.Heaps   // the private heaps of this node's programs
+	stash           *stash.Server // the pages that this node stores for other nodes
 	programSlots    connLimiter
-	aliasFile       *os.File // the Config.AliasListener that alias was made from
-	alias           net.Listener
+	aliasFile       *os.File     // the Config.AliasListener that alias was made from
+	alias           net.Listener // the node's second control socket; see serveAlias
 
 	stateMu sync.Mutex
 	state   *ctlsock.Conn // to the supervisor
@@ -104,6 +104,7 @@ func Work() (err error) {
 	}
 	w.board.Changes.Add(1) // makes programs ask again about their locks, in case the previous worker died before it announced a change
 
+	// Set up the worker's parts, and take over the previous worker's state.
 	w.self = message.Mapper{Node: cfg.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
 	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && cfg.AdvertiseHost != "" {
 		w.self.Listens = net.JoinHostPort(cfg.AdvertiseHost, fmt.Sprint(at.Port))
@@ -117,6 +118,7 @@ func Work() (err error) {
 	w.applyConfig(cfg)
 	w.inherit()
 
+	// Start to serve.
 	raisePriority()
 	w.heaps.Start()
 	go w.programSlots.accept(programs, w.serveProgram)
@@ -139,7 +141,7 @@ type config struct {
 func (w *worker) applyConfig(cfg ctlsock.Config) {
 	next := &config{Config: cfg}
 	_ = json.Unmarshal([]byte(cfg.NodeState), next) // NodeState may still be empty
-	if cfg.Leave {
+	if cfg.Leave {                                  // the node is stopping
 		next.Frozen = false
 		next.Faults = faults.View{}
 	}
@@ -170,7 +172,7 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 		case cfg, more := <-configs:
 			if more {
 				w.applyConfig(cfg)
-			} else {
+			} else { // the supervisor has closed the input: stop in any case
 				configs = nil
 				w.outlives.Store(false)
 				w.leaving.Store(true)
@@ -194,6 +196,8 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 		}
 		w.heartbeat.due.Store(int64(due + watchdogGrace))
 
+		// Update the times of the orphan state. Other nodes must take their pages away once this node stops, or has long been
+		// gone.
 		cfg := w.config.Load()
 		outlive := cfg.Outlive && configs != nil
 		orphan := cfg.Orphan && configs != nil
@@ -224,6 +228,7 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 			}
 		}
 
+		// An orphan exits when its shutdown is complete, or nothing needs it.
 		if orphan && (left || w.unused(time.Since(unusedSince) > unsavedTime)) {
 			return
 		}
@@ -231,20 +236,21 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 }
 
 // leave continues the shutdown of private heaps, by returning their evicted pages to the programs. It returns the answer to
-// Config.Leave, or "" if it needs more time. outlive means that mapd may keep running without its node, so that it can answer
-// Stays. late means that the time for the shutdown is over.
+// Config.Leave: Left if mapd can exit, Stays if programs still depend on it, or "" if it needs more time. outlive means that mapd
+// may keep running without its node, so that it can answer Stays. late means that the time for the shutdown is over.
 func (w *worker) leave(outlive, late bool) string {
 	if !outlive {
-		if len(w.all()) == 0 && (w.heaps.Recall() || late) {
+		if len(w.all()) == 0 && (w.heaps.Recall() || late) { // Recall reports whether all pages are back
 			return ctlsock.Left
 		}
 		return ""
 	}
 
+	// Return only the heaps that fit into memory. stays means that some do not.
 	spare := func(pid uint64) int64 { return swap.Spare(os.DirFS("/"), pid, swap.ShortShare) }
 	done, stays := w.heaps.RecallFitting(spare)
 	switch {
-	case !done || !w.stash.Released():
+	case !done || !w.stash.Released(): // Released: other nodes no longer need the pages stored here
 		return ""
 	case stays || len(w.all()) > 0:
 		return ctlsock.Stays
@@ -287,6 +293,7 @@ func (w *worker) keep(kind uint32, id uint64, record any, fds ...int) {
 	_ = w.state.Send(l) // if the supervisor is gone, the worker is shutting down
 }
 
+// decodeRecord decodes a record that keep has saved.
 func decodeRecord[T any](l ctlsock.Message) (record T) {
 	must("decode the supervisor's state", json.Unmarshal(l.Data, &record))
 	return record
@@ -316,11 +323,11 @@ func (w *worker) inherit() {
 		case keptClaim:
 			claims = append(claims, &claim{claimRecord: decodeRecord[claimRecord](l), uffd: uffd.FD(f)})
 		case keptStash:
-			w.stash.Restore(message.NodeID(l.Args[0]), decodeRecord[uint64](l), f)
+			w.stash.Restore(message.NodeID(l.Args[0]), decodeRecord[uint64](l), f) // the ID is the node, and the record its session
 		case 0: // the end of the state
 			w.resume(claims)
 			return
-		default:
+		default: // state of package swap
 			err = w.heaps.Restore(swap.Kind(l.Op-keptSwap), l.Args[0], l.Data, int(f))
 		}
 		must("take over from the previous worker", err)
@@ -337,7 +344,7 @@ func (w *worker) resume(claims []*claim) {
 				}
 			}
 			const late = false
-			m.tick(late)
+			m.tick(late) // freezes the memory if its lease ran out while there was no worker
 		})
 		go m.runMembership()
 	}

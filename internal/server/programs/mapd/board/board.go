@@ -46,6 +46,7 @@ type slot struct {
 	held    atomic.Uint32 // the number of robust mutexes that the thread holds (BOARD3)
 }
 
+// alive reports whether the slot's thread still runs. The kernel clears the thread ID in the futex word when it exits.
 func (s *slot) alive() bool { return s.life.Load()&futexThreadID != 0 }
 
 // Create returns the file of an empty board.
@@ -68,7 +69,8 @@ func (b *Board) Wake(a message.Addr) bool {
 	bucket := &b.buckets[hash>>(64-bucketBits)]
 	old := bucket.Load()
 	hasSleepers := old&1 != 0
-	if !hasSleepers || !bucket.CompareAndSwap(old, old+1) { // adding 1 clears the low bit, and changes the futex word
+	// Adding 1 clears the low bit, and changes the futex word. If the swap fails, someone else has just woken the sleepers.
+	if !hasSleepers || !bucket.CompareAndSwap(old, old+1) {
 		return false
 	}
 	_, _, _ = unix.RawSyscall(unix.SYS_FUTEX, uintptr(unsafe.Pointer(bucket)), futexWake, math.MaxInt32)
@@ -94,6 +96,7 @@ func (b *Board) Holds(pid int) bool {
 // Locking reports whether a thread of a process is locking or unlocking a mutex in a page. page is the address of that page in
 // the process.
 func (b *Board) Locking(pid int, page uint64) bool {
+	// A lower address wraps around, and fails too.
 	return b.anyThread(pid, func(s *slot) bool { return s.locking.Load()-page < message.PageSize })
 }
 

@@ -55,7 +55,7 @@ type Peer struct {
 	host    PeerHost
 	moved   func(before, now Location) // see NewPeer
 	down    atomic.Int64               // when requests began to fail, in Unix nanoseconds; 0 while the node answers
-	leaving atomic.Bool
+	leaving atomic.Bool                // see Leaving
 
 	writer, readers pool // puts and drops share one connection (STASH1); gets use several
 
@@ -65,7 +65,7 @@ type Peer struct {
 
 // pool is a bounded set of connections. It reuses the most recent one first, whose buffers are still in the cache.
 type pool struct {
-	semaphore chan struct{}
+	semaphore chan struct{} // limits the connections in use
 	mu        sync.Mutex
 	idle      []*conn
 }
@@ -118,7 +118,7 @@ func (p *Peer) Drop(slots []uint32) error {
 
 // Ping checks whether the node answers, and whether it is handing over. Silent and Leaving report the result. Calls must not overlap.
 func (p *Peer) Ping() {
-	err := p.Get(nil, nil)
+	err := p.Get(nil, nil) // a get without slots is a ping
 	if err == nil || err == errLeaving {
 		p.leaving.Store(err == errLeaving)
 	}
@@ -129,18 +129,19 @@ func (p *Peer) Leaving() bool { return p.leaving.Load() }
 
 // AskForTime tells a node that is about to stop that its pages are still needed (STASH3). The caller repeats this, so a failure
 // does not matter.
-func (p *Peer) AskForTime() { _ = p.Put(nil) }
+func (p *Peer) AskForTime() { _ = p.Put(nil) } // a put without slots
 
 // Release tells the node that it may stop. If that fails, the node stops after handoverTimeout.
-func (p *Peer) Release() { _ = p.call(&p.writer, request{op: drop}, nil, nil) }
+func (p *Peer) Release() { _ = p.call(&p.writer, request{op: drop}, nil, nil) } // a drop without slots
 
-// call sends a request on a connection from a pool, reads the reply's pages into answer, and records whether the node answered.
+// call sends a request on a connection from a pool, followed by the pages in body. It reads the reply's pages into answer, and
+// records whether the node answered.
 func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err error) {
-	from.semaphore <- struct{}{} // each request has a deadline
+	from.semaphore <- struct{}{} // the wait is bounded, because each request has a deadline
 	defer func() { <-from.semaphore }()
 
 	for retry := true; retry; {
-		c := from.take()
+		c := from.take() // nil if no connection is idle; exchange then makes one
 		reused := c != nil
 		c, err = p.exchange(c, q, body, answer)
 		if c != nil {
@@ -187,7 +188,7 @@ func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *co
 		}
 	}
 
-	time.Sleep(p.host.Lag(p.Node))
+	time.Sleep(p.host.Lag(p.Node)) // an injected delay
 	c.head = q.append(c.head[:0])
 	_ = c.SetDeadline(time.Now().Add(requestTimeout)) // it fails only on a closed connection, and so does the write
 	if body == nil {

@@ -97,6 +97,7 @@ func (s *Server) Expire() {
 	}
 }
 
+// forget drops a node's pages, also in the supervisor. s.mu is held.
 func (s *Server) forget(n message.NodeID) {
 	s.of[n].file.Close()
 	s.of[n].file = -1
@@ -126,15 +127,15 @@ func (s *Server) open(from message.NodeID, session uint64) (x *store, connection
 
 // Serve answers the requests of a node until the connection ends or a request is malformed.
 func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
-	socket, _ := c.(*net.TCPConn)
+	socket, _ := c.(*net.TCPConn) // nil with TLS
 	c = nonblock.Wrap(c)
 	x, connection := s.open(from, session)
 
 	in := bufio.NewReader(c)
 	scratch := make([]byte, 4*maxDropped)
 	var q request
-	var reply []byte // the status, and then the pages of a put or get
-	for x != nil && q.read(in, scratch) == nil {
+	var reply []byte                             // the status, and then the pages of a put or get
+	for x != nil && q.read(in, scratch) == nil { // x is nil if the store could not be created
 		if socket != nil && q.op == get && inLongRuns(q.slots) { // a faster path, with sendfile
 			if s.host.Cut(from) || s.send(x, socket, q.slots) != nil {
 				return
@@ -142,6 +143,8 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 			continue
 		}
 
+		// reply has one byte for the status, and then space for the pages. A put reads its pages into that space, and replies
+		// with only the status.
 		size := 1
 		if q.op != drop {
 			size += len(q.slots) * pageSize
@@ -165,7 +168,8 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 	}
 }
 
-// do executes a request, and returns false if the connection is obsolete.
+// do executes a request on the store x, with reply as its buffer (see Serve). connection is the number of the request's
+// connection. do returns false if that is obsolete, because the store was dropped or a newer connection has written.
 func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request, reply []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,6 +201,7 @@ func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request
 		return true
 	}
 
+	// Transfer or free each run of consecutive slots with one call.
 	runs(q.slots, func(i, n int) {
 		at := int(q.slots[i]) * pageSize
 		switch q.op {
@@ -219,7 +224,7 @@ func inLongRuns(slots []uint32) bool {
 	return count > 0 && len(slots) >= long*count
 }
 
-// send answers a get without copying the pages.
+// send answers a get with sendfile, which does not copy the pages through this process.
 func (s *Server) send(x *store, socket *net.TCPConn, slots []uint32) error {
 	raw, err := socket.SyscallConn()
 

@@ -61,12 +61,12 @@ func (q *request) append(b []byte) []byte {
 
 // read reads a request, but not the pages that follow it. scratch must be large enough for the longest list of slots.
 func (q *request) read(in io.Reader, scratch []byte) error {
-	if _, err := io.ReadFull(in, scratch[:5]); err != nil {
+	if _, err := io.ReadFull(in, scratch[:5]); err != nil { // the operation and the count
 		return err
 	}
 	op := scratch[0]
 	n := order.Uint32(scratch[1:])
-	hasList := op >= dropChunks
+	hasList := op >= dropChunks // all but putChunk and getChunk
 	hasPages := op == put || op == get
 	tooLong := (hasList && n > maxDropped) || (hasPages && n > MaxPages)
 	if op > drop || tooLong {
@@ -101,7 +101,7 @@ func (q *request) read(in io.Reader, scratch []byte) error {
 	return nil
 }
 
-// runs calls f for each run of consecutive slots, with its position in the list.
+// runs calls f for each run of consecutive slots, with its position i in the list and its length n.
 func runs(slots []uint32, f func(i, n int)) {
 	for i := 0; i < len(slots); {
 		end := i + 1

@@ -51,7 +51,8 @@ type job struct {
 // jobs recycles jobs together with their buffers.
 var jobs = sync.Pool{New: func() any { return new(job) }}
 
-// canAdd reports whether a page with entry e, which is stored as x describes, can be fetched together with the job's pages.
+// canAdd reports whether a page with entry e, which is stored as x describes, can be fetched together with the job's pages. A
+// page in the outbox, whose state is not absent, always gets a job of its own.
 func (j *job) canAdd(e entry, x slot) bool {
 	if len(j.pages) >= jobPages || j.stored[0].nodes() != x.nodes() {
 		return false
@@ -65,14 +66,14 @@ func (h *heap) address(page int) uint64 {
 	return cmp.Or(h.knownBase.Load(), uint64(message.PrivateBase)) + uint64(page)*pageSize
 }
 
-// attach takes a userfaultfd, and serves its faults.
+// attach takes the program's userfaultfd, and starts to serve its faults.
 func (h *heap) attach(fd int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.faults != nil || h.table == nil || h.ctx.Err() != nil {
+	if h.faults != nil || h.table == nil || h.ctx.Err() != nil { // a duplicate, or the heap is not paging or has ended
 		_ = unix.Close(fd)
 	} else {
-		h.s.host.KeepSwap(keptFaults, h.id, true, fd)
+		h.s.host.KeepSwap(keptFaults, h.id, true, fd) // for the next worker
 		h.uffd = uffd.FD(fd)
 		h.faults = os.NewFile(uintptr(fd), "userfaultfd")
 		h.setTarget()
@@ -80,7 +81,7 @@ func (h *heap) attach(fd int) {
 		h.uffd.Wake(h.address(0), 2*message.PrivateSize)
 		h.users.Go(h.readFaults)
 	}
-	answer(&h.served, accepted)
+	answer(&h.served, accepted) // the program waits for this answer in its table
 }
 
 // readFaults handles the program's faults until the heap is closed.
@@ -107,7 +108,7 @@ func (h *heap) fault(at uint64) {
 	var e entry
 	ready := func() bool {
 		e = h.entry(page)
-		return e&leaving == 0 && len(h.fetching) < maxInFlight
+		return e&leaving == 0 && len(h.fetching) < maxInFlight // leaving is the flag that the evictor sets meanwhile
 	}
 	for !ready() {
 		if !h.awaitEvictor(ready) {
@@ -124,6 +125,7 @@ func (h *heap) fault(at uint64) {
 		return
 	}
 
+	// Make one job for the page that the thread demands, and further ones for the pages that are predicted to follow.
 	p := h.predict(page, e)
 	all := h.plan([]int{page}, p.hot)
 	if len(all) == 0 { // the entry has just changed
@@ -147,7 +149,8 @@ func (h *heap) fault(at uint64) {
 	}
 }
 
-// plan creates jobs for the pages that are neither resident nor being fetched. The caller holds h.mu.
+// plan creates jobs for those of the pages that are neither resident nor being fetched, and counts them as in flight (h.fetching
+// and h.coming). The caller holds h.mu.
 func (h *heap) plan(pages []int, hot bool) (all []*job) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()
@@ -194,6 +197,7 @@ func (h *heap) run(j *job) {
 		slices.Reverse(j.stored)
 	}
 
+	// The first entry tells the source of all the job's pages: zeros, other nodes, or the outbox (queued).
 	data := zeros[:len(j.pages)*pageSize]
 	e := j.entries[0]
 	fetched := true
@@ -205,9 +209,9 @@ func (h *heap) run(j *job) {
 
 	h.mu.Lock()
 	if fetched {
-		h.admit(len(j.pages))
+		h.admit(len(j.pages)) // waits until the heap's limit allows them
 	}
-	if e.state() == queued {
+	if e.state() == queued { // the page is still in the outbox
 		data = h.buffer(uint64(e.position()))
 	}
 	for _, page := range j.pages {
@@ -223,17 +227,18 @@ func (h *heap) run(j *job) {
 	}
 
 	h.coming.Add(-int64(len(j.pages)))
-	h.makeRoom()
+	h.makeRoom() // wakes the evictor if the heap is above its target
 	h.mu.Unlock()
 }
 
 // fetch reads a job's pages into its buffer, and reports whether it succeeded. It tries a prefetch only once. If a thread waits
 // for the page, it keeps trying until the page is certainly lost, or for fetchTime.
 func (h *heap) fetch(j *job) bool {
-	first := j.stored[0].nodes()
+	first := j.stored[0].nodes() // for the message
 	end := time.Now().Add(fetchTime)
 	for {
-		ok, final := h.s.load(j.slots, j.stored, j.buffer)
+		ok, final := h.s.load(j.slots, j.stored, j.buffer) // final: trying again is useless
+		// A changed entry means that the page is no longer needed from this slot.
 		if ok || !j.demand || h.entry(j.pages[0]) != j.entries[0] {
 			return ok
 		}
@@ -259,7 +264,7 @@ func (h *heap) fetch(j *job) bool {
 // gets SIGBUS.
 func (h *heap) abandon(j *job) {
 	page, e := j.pages[0], j.entries[0]
-	if j.demand && h.swap(page, e, e|filling) {
+	if j.demand && h.swap(page, e, e|filling) { // the flag keeps the evictor away (SWAP2)
 		h.uffd.Poison(h.address(page))
 		h.swap(page, e|filling, e)
 	}
@@ -274,12 +279,12 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 		// Mark a run of consecutive pages as filling (SWAP2). It ends before the first entry that has changed.
 		n := 0
 		for ; i+n < len(pages) && pages[i+n] == pages[i]+n; n++ {
-			h.groups[pages[i+n]/groupSize].CompareAndSwap(unused, occupied)
+			h.groups[pages[i+n]/groupSize].CompareAndSwap(unused, occupied) // scans of the table skip unused groups
 			if !h.swap(pages[i+n], entries[i+n], entries[i+n]|filling) {
 				break
 			}
 		}
-		if n == 0 {
+		if n == 0 { // this page's entry has changed, so skip it
 			h.uffd.Wake(h.address(pages[i]), pageSize)
 			i++
 		}
@@ -295,7 +300,7 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 				continue
 			}
 
-			handled := max(size/pageSize, 1)
+			handled := max(size/pageSize, 1) // the pages that were copied, or the one that has failed
 			// If the kernel says that the page exists, mark it as resident. The exception is a page whose entry is 0 (zeros),
 			// because the program may be in the middle of discarding it.
 			alreadyPresent := err == unix.EEXIST && entries[i] != 0
@@ -308,12 +313,15 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 	}
 }
 
-// settle rewrites the entries of consecutive pages without the flag filling. If present is set, it marks the pages as resident.
+// settle rewrites the entries of consecutive pages without the flag filling. If present is set, it marks the pages as resident. A
+// hot page gets more lives, so that the evictor spares it for longer, and its count of returns increases.
 func (h *heap) settle(first int, entries []entry, present bool, hot bool) {
 	var added int64
 	for i, e := range entries {
 		if present && (e.state() == absent || e.state() == queued) {
-			e = here | entry(e.slot()) | (e & returns) | (coldLives * life) // keeps the slot and the count of returns (table.go)
+			// The new entry has the state here and coldLives lives, and keeps the slot and the count of returns. life and return1
+			// are the lowest bits of those two counters.
+			e = here | entry(e.slot()) | (e & returns) | (coldLives * life)
 			if hot {
 				extraLives := (hotLives - coldLives) * life
 				oneReturn := min(returns-(e&returns), return1) // the counter saturates
@@ -344,11 +352,11 @@ func (h *heap) recallPages() {
 		batch = 1 // after the first attempt, fetch each page alone, because one lost page would fail its whole job
 	}
 
-	flush := func() {
+	fetchBatch := func() {
 		h.mu.Lock()
 		var all []*job
 		if h.faults != nil {
-			all = h.plan(pages, false)
+			all = h.plan(pages, false) // not hot
 		}
 		h.mu.Unlock()
 		var running sync.WaitGroup
@@ -363,11 +371,12 @@ func (h *heap) recallPages() {
 		if e.remote() || e.state() == queued {
 			pages = append(pages, page)
 			if len(pages) == batch {
-				flush()
+				fetchBatch()
 			}
 		}
 	}
-	flush()
+	fetchBatch()
+	// The recall is complete only when the evictor has stopped, and no page is left to bring back.
 	if h.evicting.Load() != 0 || h.pages() == 0 {
 		return
 	}

@@ -31,11 +31,11 @@ const (
 type Kind uint32
 
 const (
-	keptSlots Kind = iota
-	keptPeer
-	keptTable
-	keptFaults
-	keptLine
+	keptSlots  Kind = iota // the file that records where each evicted page is stored
+	keptPeer               // the address and session of a node that stores pages
+	keptTable              // a heap's table
+	keptFaults             // a heap's userfaultfd
+	keptLine               // a program's line
 )
 
 // Host is what Heaps needs from mapd.
@@ -67,14 +67,14 @@ type Heaps struct {
 	resumed   []func()         // what Start has to do for restored state
 	recalling bool             // the pages of all heaps are returning to their programs
 	recalled  bool             // they have all returned
-	slots
+	slots                      // where the evicted pages are stored
 }
 
 // heap is one process's private heap. head and table point into the memory file that the process shares with mapd (table.go).
 type heap struct {
 	*head
-	*table // nil for the table of a program that is not paging
-	s      *Heaps
+	*table        // nil for the table of a program that is not paging
+	s      *Heaps // the Heaps that it belongs to
 	id     uint64
 	file   memfile.File
 	mapped []byte
@@ -82,7 +82,7 @@ type heap struct {
 	ctx       context.Context // ends with the program
 	cancel    context.CancelFunc
 	users     sync.WaitGroup // goroutines that use mapped or faults
-	nudged    chan struct{}  // capacity 1
+	nudged    chan struct{}  // capacity 1; wakes drain
 	recalling time.Time      // when the recall began; used only by drain
 	swept     uint64         // head.left + head.discards at the last sweep, to detect a change; guarded by s.mu
 
@@ -108,7 +108,7 @@ func New(host Host, self message.Mapper) *Heaps {
 	}
 }
 
-// Restore takes over what the previous worker passed to KeepSwap.
+// Restore takes over what the previous worker passed to KeepSwap. Work that needs all of the state is left to Start.
 func (s *Heaps) Restore(k Kind, id uint64, note []byte, fd int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,7 +185,7 @@ func (s *Heaps) open(f memfile.File) (*heap, error) {
 
 // recover clears the flags that a crashed worker has left in the table (SWAP3).
 func (h *heap) recover() {
-	h.coming.Store(0)
+	h.coming.Store(0) // no pages are being fetched any more
 	for page, e := range h.all() {
 		if e&filling != 0 {
 			h.swap(page, e, e&^filling)
@@ -193,6 +193,7 @@ func (h *heap) recover() {
 	}
 }
 
+// start begins to send the heap's evicted pages to other nodes, unless the program is not paging.
 func (h *heap) start() {
 	if h.table != nil {
 		h.users.Go(h.drain)
@@ -205,7 +206,7 @@ func (h *heap) close() {
 	go func() {
 		h.mu.Lock()
 		if h.faults != nil {
-			_ = h.faults.SetReadDeadline(time.Unix(1, 0)) // interrupts readFaults
+			_ = h.faults.SetReadDeadline(time.Unix(1, 0)) // a time in the past, which interrupts readFaults
 		}
 		h.mu.Unlock()
 
@@ -252,7 +253,7 @@ func (s *Heaps) reapExited() {
 		}
 		delete(s.heaps, id)
 		if h.table != nil {
-			s.needsSweep = true
+			s.needsSweep = true // its slots are garbage now
 			s.host.KeepSwap(keptFaults, id, nil)
 		}
 		s.host.KeepSwap(keptTable, id, nil)
@@ -281,7 +282,7 @@ func (s *Heaps) Recall() bool {
 
 // startRecall starts to return the heap's pages to its program, and reports whether that is complete.
 func (h *heap) startRecall() bool {
-	h.recall.Store(1)
+	h.recall.Store(1) // the evictor stops, and drain fetches the pages
 	h.nudge()
 	return h.pages() == 0 || h.recalled.Load() != 0
 }
@@ -315,7 +316,7 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 		if h.table == nil {
 			return
 		}
-		if size := away(h); h.recall.Load() == 0 && size > 0 {
+		if size := away(h); h.recall.Load() == 0 && size > 0 { // recall is 0 unless a recall has already started
 			if coming+size > spare(h.pid.Load()) {
 				stays = true
 				return
@@ -325,6 +326,7 @@ func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
 		done = h.startRecall() && done
 	})
 
+	// Once all pages are back, ping releases the nodes that stored them. Wait until each one knows.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.recalling = !stays
@@ -355,6 +357,8 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		// Count each page as here (resident or in the outbox), lost or elsewhere. Pages of zeros take no memory. Copies is the
+		// lowest number of copies of any page.
 		for _, e := range h.all() {
 			if e.state() != absent {
 				x.Here += pageSize
@@ -378,7 +382,7 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 // program may be about to die.
 func (h *heap) warn(topic, text string) {
 	h.mu.Lock()
-	if !h.warned[topic] && h.textLength.Load() == 0 {
+	if !h.warned[topic] && h.textLength.Load() == 0 { // textLength is 0 once the evictor has written the previous line
 		h.warned[topic] = true
 		length := copy(h.text[:len(h.text)-1], "dmalloc: "+text+"\n")
 		h.textLength.Store(uint64(length))

@@ -41,7 +41,7 @@ func (h *heap) setTarget() { h.target.Store(uint64(h.capacity() - reserve(h.capa
 
 // makeRoom wakes the evictor if there is a full batch to evict.
 func (h *heap) makeRoom() {
-	excess := h.resident.Load() + h.coming.Load() - int64(h.target.Load())
+	excess := h.resident.Load() + h.coming.Load() - int64(h.target.Load()) // coming counts the pages that are being fetched
 	batch := min(reserve(h.capacity())/2, evictSize)
 	if excess >= int64(batch) {
 		h.wakeEvictor()
@@ -71,7 +71,8 @@ func (h *heap) awaitEvictor(done func() bool) bool {
 	return h.ctx.Err() == nil
 }
 
-// admit waits until n more pages may be resident: SWAP6. The caller holds h.mu.
+// admit waits until n more pages may be resident (SWAP6). If the evictor makes no progress for stallTime, admit sets h.stalled,
+// which makes mayAdmit give up waiting. The caller holds h.mu.
 func (h *heap) admit(n int) {
 	proceed := func() bool { return h.mayAdmit(n) }
 	evicted := h.left.Load() // the number of pages that have been evicted so far
@@ -82,7 +83,7 @@ func (h *heap) admit(n int) {
 			lastProgress = time.Now()
 		} else if time.Since(lastProgress) > stallTime {
 			h.stalled = evicted + 1 // plus one, because 0 means not stalled
-			if h.unstored {
+			if h.unstored {         // the cause is that no node has accepted the evicted pages
 				h.mu.Unlock()
 				h.warn("stalled", "the heap exceeds its limit on this machine, because no other node accepts its pages; run `status` and `memory` in the shell to see why")
 				h.mu.Lock()
@@ -107,7 +108,7 @@ func (h *heap) mayAdmit(n int) bool {
 // Relieve tells large heaps how much memory their machine or cgroup has for them.
 func (s *Heaps) Relieve() {
 	s.each(func(h *heap) {
-		if h.budget.Load() != 0 || h.used.Load() > minPagedSize {
+		if h.budget.Load() != 0 || h.used.Load() > minPagedSize { // it already has a budget, or is large
 			h.updateBudget()
 		}
 	})
@@ -119,11 +120,11 @@ func (h *heap) updateBudget() {
 	pid := h.pid.Load()
 	residentKiB := uint64(cgroup.Number(root, fmt.Sprintf("proc/%d/status", pid), "RssAnon:"))
 	resident := (residentKiB << 10) / pageSize
-	if h.pages() > 0 {
+	if h.pages() > 0 { // the program is paging, so count only the memory that paging controls
 		resident = uint64(max(h.resident.Load(), 0)) + h.ringSize() + evictSize
 	}
 
-	answer(&h.budget, budgetFor(resident, Spare(root, pid, ShortShare)))
+	answer(&h.budget, budgetFor(resident, Spare(root, pid, ShortShare))) // stores it in the table, and wakes the program
 	if h.table != nil {
 		h.setTarget()
 		h.makeRoom()
@@ -147,7 +148,7 @@ func Spare(root fs.FS, pid uint64, share float64) int64 {
 		spare = 1024 * (cgroup.Number(root, "proc/meminfo", "MemAvailable:") - share*all)
 	}
 	for _, g := range cgroup.Memory(root, pid) {
-		spare = min(spare, (1-share)*float64(g.Limit)-float64(g.Used)+float64(g.Cache))
+		spare = min(spare, (1-share)*float64(g.Limit)-float64(g.Used)+float64(g.Cache)) // the kernel can reclaim the cache
 	}
 	return int64(spare)
 }

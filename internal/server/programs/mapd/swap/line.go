@@ -14,7 +14,9 @@ import (
 // process has closed it. first is the message that identified it as a line, or nil.
 func (s *Heaps) Line(fd int, first *ctlsock.Message) {
 	id := memfile.File(fd).Stat().Ino
-	s.host.KeepSwap(keptLine, id, true, fd) // a paging program assumes that mapd has exited if its line closes
+	// Let the supervisor keep the socket open across a crash, because a paging program assumes that mapd has exited if its line
+	// closes.
+	s.host.KeepSwap(keptLine, id, true, fd)
 	c, err := ctlsock.Socket(fd)
 	admitted := s.lines.Add(1) <= maxHeaps && err == nil
 	if admitted && first != nil {
@@ -43,21 +45,21 @@ func (s *Heaps) Line(fd int, first *ctlsock.Message) {
 // message refers to a heap, its first argument is the heap's ID.
 func (s *Heaps) handle(q *ctlsock.Message) {
 	switch id := q.Args[0]; {
-	case q.Op == ctlsock.Nudge:
+	case q.Op == ctlsock.Nudge: // the program has changed its table
 		s.with(id, (*heap).nudge)
-	case q.Op == ctlsock.Notify || q.Op == ctlsock.Asleep:
+	case q.Op == ctlsock.Notify || q.Op == ctlsock.Asleep: // these concern locks in shared memory
 		s.host.Waiting(q)
 	case len(q.FDs) != 1: // the remaining operations need a descriptor
-	case q.Op == ctlsock.Announce:
+	case q.Op == ctlsock.Announce: // a new program sends its table
 		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return !s.host.Leaving() })
-	case q.Op == ctlsock.Inherit:
+	case q.Op == ctlsock.Inherit: // a program that is about to fork sends the child's table
 		s.inherit(id, memfile.File(q.FDs[0]))
-	case q.Op == ctlsock.Attach:
+	case q.Op == ctlsock.Attach: // a program sends its userfaultfd
 		s.with(id, func(h *heap) {
 			h.attach(q.FDs[0])
 			q.FDs = nil
 		})
-	case q.Op == ctlsock.Connect:
+	case q.Op == ctlsock.Connect: // a program sends a socket for requests that need replies
 		s.host.ServeSocket(q.FDs[0])
 		q.FDs = nil
 	}
@@ -89,7 +91,7 @@ func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 		s.reapExited()
 	}
 	switch {
-	case s.heaps[h.id] != nil:
+	case s.heaps[h.id] != nil: // a duplicate
 		answer(&h.known, accepted)
 	case len(s.heaps) >= maxHeaps || !prepare(h):
 		answer(&h.known, refused)
@@ -100,7 +102,7 @@ func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 		answer(&h.known, accepted)
 		return
 	}
-	h.close()
+	h.close() // the new mapping of the table is not needed
 }
 
 // inherit copies a table for a child that is about to be forked. The parent has paused its evictor.
@@ -109,6 +111,7 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 		parent.mu.Lock()
 		defer parent.mu.Unlock()
 		s.add(childFile, func(h *heap) bool {
+			// Either of them is not paging, or the parent is about to stop.
 			if h.table == nil || parent.pages() == 0 || parent.recall.Load() != 0 {
 				return false
 			}
@@ -121,7 +124,7 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 	}
 }
 
-// copyFrom initializes a child's table with its parent's counters, entries and queued pages.
+// copyFrom initializes a child's table with its parent's counters, entries and queued pages. Type head describes the counters.
 func (h *heap) copyFrom(parent *heap) {
 	h.keep.Store(parent.keep.Load())
 	h.budget.Store(parent.budget.Load())
@@ -133,7 +136,7 @@ func (h *heap) copyFrom(parent *heap) {
 	h.top.Store(parent.top.Load())
 	h.outboxPages = parent.outboxPages
 
-	var resident, away int64
+	var resident, away int64 // away counts the pages that are in the outbox or on other nodes
 	for page, e := range parent.all() {
 		h.groups[page/groupSize].Store(occupied)
 		h.entries[page].Store(uint64(e))
@@ -153,14 +156,14 @@ func (h *heap) copyFrom(parent *heap) {
 
 // nudge wakes everything that waits for a change in the table.
 func (h *heap) nudge() {
-	if h.table == nil {
+	if h.table == nil { // a program that is not paging only needs its budget
 		h.updateBudget()
 		return
 	}
-	wait.Signal(h.nudged)
+	wait.Signal(h.nudged) // wakes drain
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.progress != nil {
+	if h.progress != nil { // wakes awaitEvictor
 		close(h.progress)
 		h.progress = nil
 	}

@@ -18,7 +18,7 @@ func (h *heap) drain() {
 	tick := time.NewTicker(tickTime) // a Nudge can be lost
 	defer tick.Stop()
 	for {
-		if h.recall.Load() != 0 {
+		if h.recall.Load() != 0 { // mapd is about to stop, so the pages must return to the program instead
 			h.recallPages()
 		}
 		for h.hasPagesToStore() {
@@ -46,6 +46,7 @@ func (h *heap) hasPagesToStore() bool {
 func (h *heap) storeBatch() bool {
 	from := h.stored.Load()
 	ring := h.ringSize()
+	// A batch is at most half of the ring, and at most what one put can carry.
 	to := from + min(h.queued.Load()-from, max(ring/2, 1), stash.MaxPages)
 
 	var pages []int
@@ -54,7 +55,7 @@ func (h *heap) storeBatch() bool {
 	var sums []uint32
 	joined := false // the page at the previous position is in the batch, so its buffer can be extended
 	for position := from; position != to; position++ {
-		page := int(h.outboxPages[position%ring] % heapPages)
+		page := int(h.outboxPages[position%ring] % heapPages) // the program writes this number, so keep it in range
 		e := h.entry(page)
 		b := h.buffer(position)
 		// Skip a page that has returned to the program since, or was discarded.
@@ -69,7 +70,7 @@ func (h *heap) storeBatch() bool {
 			parts = append(parts, b)
 		}
 		pages = append(pages, page)
-		entries = append(entries, e&^filling)
+		entries = append(entries, e&^filling) // the entry that publish expects
 		sums = append(sums, crc32.Checksum(b, castagnoli))
 		joined = true
 	}
@@ -85,6 +86,7 @@ func (h *heap) storeBatch() bool {
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	// Record the outcome for admit, which stops making faults wait if no node accepts pages.
 	if len(pages) > 0 {
 		h.unstored = !done
 		if done {

@@ -25,13 +25,13 @@ type prediction struct {
 func (h *heap) predict(page int, e entry) prediction {
 	var ahead []int
 	// The page is hot if it was evicted recently: fewer pages than the heap can hold have been evicted since.
-	hot := e != 0 && e.age(h.left.Load()) < uint64(h.capacity())
+	hot := e != 0 && e.age(h.left.Load()) < uint64(h.capacity()) // h.left counts the evicted pages
 	window := min(maxWindow, max(h.capacity()/32, clusterPages))
-	top := h.pages()
+	top := h.pages() // the end of the heap
 
 	switch {
-	case e.remote():
-		p := h.reads.Miss(page, window)
+	case e.remote(): // the page is on other nodes
+		p := h.reads.Miss(page, window) // the plan for a scan; it is empty if there is none
 		for next := range p.Pages() {
 			if next >= 0 && next < top && h.entry(next).remote() {
 				ahead = append(ahead, next)
@@ -44,7 +44,7 @@ func (h *heap) predict(page int, e entry) prediction {
 		// the page has already returned twice, the hot pages do not all fit, and its neighbors would only displace others.
 		clusterStart := page / clusterPages * clusterPages
 		clusterEnd := min(clusterStart+clusterPages, top)
-		if hot && e&returns < 2*return1 {
+		if hot && e&returns < 2*return1 { // fewer than two returns
 			for next := clusterStart; next < clusterEnd; next++ {
 				if h.entry(next).remote() {
 					ahead = append(ahead, next)
@@ -56,13 +56,13 @@ func (h *heap) predict(page int, e entry) prediction {
 		add := func(cluster int) {
 			end := min((cluster+1)*clusterPages, top)
 			for next := max(cluster, 0) * clusterPages; next < end; next++ {
-				if h.entry(next) == 0 {
+				if h.entry(next) == 0 { // untouched
 					ahead = append(ahead, next)
 				}
 			}
 		}
 		add(page / clusterPages)
-		p := h.growth.Miss(page/clusterPages, window/clusterPages)
+		p := h.growth.Miss(page/clusterPages, window/clusterPages) // this tracker counts in clusters instead of pages
 		if p.Stride == 1 || p.Stride == -1 {
 			for cluster := range p.Pages() {
 				add(cluster)
@@ -73,7 +73,8 @@ func (h *heap) predict(page int, e entry) prediction {
 }
 
 // dropBehind tells the evictor to prefer the pages that a long scan has passed. Otherwise a scan that is larger than the limit
-// would evict each page just before it needs it, along with all the hot ones.
+// would evict each page just before it needs it, along with all the hot ones. p.Length is how far the scan has come in all, and
+// p.Passed how far since its previous plan.
 //
 // It applies only once the scan has covered a quarter of the limit. A repeated scan that fits therefore gains a quarter of the
 // limit in each pass, and is fully resident within four.
@@ -83,8 +84,8 @@ func (h *heap) dropBehind(page int, p readahead.Plan) {
 		return
 	}
 
-	const margin = 2 * clusterPages // pages that the program may still be using
-	first := min(page-p.Stride*margin, page-p.Stride*(margin+p.Passed))
+	const margin = 2 * clusterPages                                     // pages that the program may still be using
+	first := min(page-p.Stride*margin, page-p.Stride*(margin+p.Passed)) // the lower end of the range, in either direction
 	// Add the range to h.behind, a ring of ranges that the evictor reads. h.spent counts the ranges that were added.
 	n := h.spent.Load()
 	if first >= 0 {

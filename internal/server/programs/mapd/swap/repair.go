@@ -23,7 +23,8 @@ const (
 	repairPages = 1 << 14         // per round
 )
 
-// ping finds out which nodes answer, and which are stopping.
+// ping finds out which nodes answer, and which are stopping. Once all pages have returned to their programs (s.recalled), it
+// instead releases the nodes.
 func (s *Heaps) ping() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -33,7 +34,7 @@ func (s *Heaps) ping() {
 	}
 
 	for _, p := range s.peers {
-		if p.Silent(0) != p.silent { // the node has stopped answering, or has started again
+		if p.Silent(0) != p.silent { // Silent(0): its latest request has failed
 			p.silent = !p.silent
 			s.needsSweep = true
 		}
@@ -49,7 +50,7 @@ func (s *Heaps) ping() {
 				} else {
 					s.check(p)
 				}
-				p.released.Store(recalled)
+				p.released.Store(recalled) // RecallFitting waits for this
 			}()
 		}
 	}
@@ -71,7 +72,7 @@ func (s *Heaps) check(p *peer) {
 func (s *Heaps) needs(n message.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for on := range s.stored {
+	for on := range s.stored { // each set of nodes that has slots
 		if !on.has(n) {
 			continue
 		}
@@ -100,15 +101,15 @@ func (s *Heaps) Copies() (bytes [copies + 1]uint64) {
 func (s *Heaps) repair() {
 	s.mu.Lock()
 	underReplicated := slices.DeleteFunc(slices.Collect(maps.Keys(s.stored)), func(on nodes) bool {
-		return s.recalling || s.staying(on, downTime).count() == copies
+		return s.recalling || s.staying(on, downTime).count() == copies // during a recall, nothing is worth repairing
 	})
 	s.mu.Unlock()
 
 	ctx := context.Background()
-	stuck := map[nodes]bool{}
+	stuck := map[nodes]bool{} // the sets that this round cannot improve; needs reads them
 	if len(underReplicated) > 0 {
 		// Find the nodes that could take a copy. If there are too few, fetch the newest list of nodes, and look again.
-		targets := s.candidates(ctx, 0, 0, false)
+		targets := s.candidates(ctx, 0, 0, false) // for any slot, without a refresh
 		if len(targets) < copies {
 			targets = s.candidates(ctx, 0, 0, true)
 		}
@@ -142,9 +143,9 @@ func (s *Heaps) movable(on nodes, targets []*peer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	safe := s.staying(on, 0) != 0 // another node has a copy, answers, and is not stopping
-	local := on.has(s.self.Node)  // this node has a copy
-	if s.reachable(slotOf(0, on), 0) == 0 {
+	safe := s.staying(on, 0) != 0           // another node has a copy, answers, and is not stopping
+	local := on.has(s.self.Node)            // this node has a copy
+	if s.reachable(slotOf(0, on), 0) == 0 { // none of the nodes answers
 		return false // there is nothing to copy
 	}
 	if safe == local {
@@ -163,12 +164,12 @@ func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
 	steps := 0
 	top := s.top()
 	for len(sets) > 0 && steps < int(top) && found < repairPages {
-		s.repairCursor = s.repairCursor%top + 1
+		s.repairCursor = s.repairCursor%top + 1 // slots are numbered from 1 to top
 		if on := s.words[s.repairCursor].nodes(); slices.Contains(sets, on) {
 			all[on] = append(all[on], s.repairCursor)
 			found++
 		}
-		s.pause(&steps)
+		s.pause(&steps) // releases s.mu now and then
 	}
 	return all
 }
@@ -178,8 +179,8 @@ func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
 func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []byte) bool {
 	s.mu.Lock()
 	stored := make([]slot, len(slots))
-	have := s.staying(from, downTime)
-	nodeLosses := s.nodeLosses
+	have := s.staying(from, downTime) // the copies that still count
+	nodeLosses := s.nodeLosses        // to notice a node that loses its pages during the move
 	for i, slot := range slots {
 		stored[i] = s.words[slot]
 	}
@@ -194,7 +195,7 @@ func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []by
 	to := s.replicate(ctx, slots, [][]byte{pages}, have)
 
 	s.mu.Lock()
-	var own *peer
+	var own *peer                  // this node's own stash
 	safe := s.staying(to, 0) != 0  // another node has a copy, answers, and is not stopping
 	local := from.has(s.self.Node) // this node has a copy
 	if local || !safe {

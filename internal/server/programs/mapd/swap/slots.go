@@ -65,6 +65,7 @@ func (s nodes) count() (n int) {
 
 func (s nodes) has(n message.NodeID) bool { return slices.Contains(s.list(), n) }
 
+// with returns the set with n added. It must have space for that.
 func (s nodes) with(n message.NodeID) nodes { return s | nodes(n+1)<<(nodeBits*s.count()) }
 
 // only returns the subset of the nodes for which keep is true.
@@ -93,7 +94,7 @@ type slots struct {
 // peer is a node that stores pages for this one.
 type peer struct {
 	*stash.Peer
-	pinging  atomic.Bool
+	pinging  atomic.Bool // a ping is in flight
 	released atomic.Bool // it knows that all pages have returned to their programs
 	silent   bool        // it was not answering when Heaps.ping last looked
 }
@@ -116,7 +117,7 @@ func (s *slots) useSlots(f memfile.File) error {
 	return nil
 }
 
-// set changes a slot.
+// set changes slot i, and keeps the counts in s.stored up to date.
 func (s *slots) set(i uint32, x slot) {
 	if old := s.words[i].nodes(); old != 0 {
 		s.stored[old]--
@@ -130,6 +131,7 @@ func (s *slots) set(i uint32, x slot) {
 	}
 }
 
+// top returns the highest slot number that has been used.
 func (s *slots) top() uint32 {
 	if s.words == nil {
 		return 0
@@ -137,6 +139,7 @@ func (s *slots) top() uint32 {
 	return uint32(s.words[0])
 }
 
+// slot returns slot i, or 0 if there is none. i may come from a program's table, and so be invalid.
 func (s *slots) slot(i uint32) slot {
 	if i == 0 || i > s.top() {
 		return 0
@@ -162,6 +165,7 @@ func (s *Heaps) anyLeaving(on nodes) bool {
 	return on.only(func(n message.NodeID) bool { return s.peer(n).Leaving() }) != 0
 }
 
+// peer returns the client for a node, and creates it if necessary.
 func (s *Heaps) peer(n message.NodeID) *peer {
 	if s.peers[n] == nil {
 		s.addPeer(n, stash.Location{})
@@ -169,12 +173,13 @@ func (s *Heaps) peer(n message.NodeID) *peer {
 	return s.peers[n]
 }
 
+// addPeer creates the client for a node whose mapd was last seen at the given location, or zero.
 func (s *Heaps) addPeer(n message.NodeID, at stash.Location) {
 	moved := func(before, now stash.Location) {
 		if before.Session != 0 && before.Session != now.Session { // its mapd has restarted, and has lost the pages
 			s.markNodeLost(n)
 		}
-		s.host.KeepSwap(keptPeer, uint64(n), now)
+		s.host.KeepSwap(keptPeer, uint64(n), now) // for the next worker
 	}
 	s.peers[n] = &peer{Peer: stash.NewPeer(s.host, n, at, moved)}
 }
@@ -204,7 +209,7 @@ func (s *Heaps) markNodeLost(node message.NodeID) {
 
 // take reserves n free slots, or returns nil.
 func (s *Heaps) take(n int) (taken []uint32) {
-	if s.words == nil {
+	if s.words == nil { // the first eviction creates the file
 		f, err := memfile.New("dmalloc-slots", 8*stash.MaxSlots)
 		if err != nil || s.useSlots(f) != nil {
 			return nil
@@ -220,7 +225,7 @@ func (s *Heaps) take(n int) (taken []uint32) {
 			taken = append(taken, s.free[last])
 			s.free = s.free[:last]
 		} else {
-			s.words[0]++
+			s.words[0]++ // raises top
 			taken = append(taken, s.top())
 		}
 	}
@@ -241,7 +246,7 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, have nodes, refresh bo
 			p := s.peer(n.ID)
 			return p.Silent(0) || p.Leaving()
 		})
-		turn := int(s.self.Node) + int(i/stripe)
+		turn := int(s.self.Node) + int(i/stripe) // differs between nodes and between stripes, which spreads the load
 		for _, n := range rank(group, turn, have) {
 			all = append(all, s.peer(n.ID))
 		}
@@ -265,6 +270,7 @@ func rank(group []message.Node, turn int, have nodes) []message.Node {
 	cost := func(n message.Node) int { return ring.Crowding(n.Site(), []ring.Site{group[first].Site()}) }
 	rest := slices.Concat(group[first+1:], group[:first])
 	slices.SortStableFunc(rest, func(a, b message.Node) int { return cost(a) - cost(b) })
+	// tied is how many are equally best, or -1 if all are.
 	tied := slices.IndexFunc(rest, func(n message.Node) bool { return cost(n) > cost(rest[0]) })
 	if tied > 0 {
 		second := turn / len(group) % tied
@@ -273,7 +279,8 @@ func rank(group []message.Node, turn int, have nodes) []message.Node {
 	return slices.Insert(rest, 0, group[first])
 }
 
-// replicate stores pages on further nodes, in parallel, until they have enough copies. It returns all nodes that have them.
+// replicate stores the pages in parts on further nodes, in parallel, until they have enough copies. have is the nodes that
+// already store them. It returns all nodes that have them now.
 func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
 	const refresh = false
 	rest := s.candidates(ctx, slots[0], have, refresh)
@@ -296,9 +303,9 @@ func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, h
 	return have
 }
 
-// store puts pages with the given checksums into new slots (SWAP5). On success it calls publish, which enters the slots into the
-// heap's table. It holds outer (the heap's mutex) and s.mu during that call, because a sweep would free slots that no table
-// names.
+// store puts the pages in parts, which have the given checksums, into new slots (SWAP5). On success it calls publish, which
+// enters the slots into the heap's table. It holds outer (the heap's mutex) and s.mu during that call, because a sweep would free
+// slots that no table names.
 func (s *Heaps) store(
 	ctx context.Context, sums []uint32, parts [][]byte, outer *sync.Mutex, publish func(slots []uint32),
 ) bool {
@@ -315,9 +322,10 @@ func (s *Heaps) store(
 	defer outer.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Record the slots even after a failure, so that the next sweep frees them.
 	for i, slot := range taken {
 		s.set(slot, slotOf(sums[i], on))
-		s.mark(slot)
+		s.mark(slot) // protects it from a sweep that is running now
 	}
 	s.needsSweep = true
 	if on == 0 || s.anyLeaving(on) || s.nodeLosses != nodeLosses { // a node may have restarted after it answered
@@ -327,7 +335,8 @@ func (s *Heaps) store(
 	return true
 }
 
-// load reads slots that are stored on the same nodes. If it fails, final reports that trying again is useless.
+// load reads slots that are stored on the same nodes into a buffer. stored has their checksums and nodes. If it fails, final
+// reports that trying again is useless.
 func (s *Heaps) load(slots []uint32, stored []slot, into []byte) (ok, final bool) {
 	peers := make([]*peer, 0, copies)
 	s.mu.Lock()
@@ -336,7 +345,7 @@ func (s *Heaps) load(slots []uint32, stored []slot, into []byte) (ok, final bool
 	}
 	s.mu.Unlock()
 
-	if len(peers) > 0 && peers[0].Silent(0) {
+	if len(peers) > 0 && peers[0].Silent(0) { // try the node that answers first
 		slices.Reverse(peers)
 	}
 	final = true

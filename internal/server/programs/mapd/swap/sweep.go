@@ -45,6 +45,7 @@ func (s *Heaps) sweep() {
 		}
 	}
 
+	// Mark the slots in use, and collect the others, together with the nodes that store them.
 	var dead []uint32
 	drops := map[*peer][]uint32{}
 	if top := s.top(); s.needsSweep {
@@ -53,7 +54,7 @@ func (s *Heaps) sweep() {
 		s.markAll()
 		steps := 0
 		for i := uint32(1); i <= top; i++ {
-			x := s.words[i]
+			x := s.words[i] // 0 if it is free, or its page is still being sent
 			if x != 0 && !s.isMarked(i) {
 				for n := range s.reachable(x, 0).each {
 					drops[s.peer(n)] = append(drops[s.peer(n)], i)
@@ -67,10 +68,11 @@ func (s *Heaps) sweep() {
 	}
 	s.mu.Unlock()
 
+	// Free the memory on those nodes. Only then may the slots be reused.
 	for p, slots := range drops {
 		_ = p.Drop(slots) // what remains there is overwritten when its slot is reused
 	}
-	slices.Reverse(dead)
+	slices.Reverse(dead) // the free list is in descending order
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.free = append(s.free, dead...)
@@ -105,13 +107,13 @@ func (s *Heaps) markHeap(h *heap, steps *int) {
 	usable := false
 	for page, e := range h.all() {
 		s.mark(e.slot())
-		if x := s.slot(e.slot()); x != 0 && e.state() != absent {
+		if x := s.slot(e.slot()); x != 0 && e.state() != absent { // a page on this machine that still has a slot
 			if x.nodes() != checked {
 				checked = x.nodes()
 				usable = s.reachable(x, 0) != 0
 			}
 			if !usable {
-				busy := e&(filling|leaving) != 0
+				busy := e&(filling|leaving) != 0 // mapd or the evictor is working on the page
 				withoutSlot := e - entry(e.slot())
 				if busy || !h.swap(page, e, withoutSlot) {
 					s.needsSweep = true // try again in the next sweep

@@ -134,11 +134,12 @@ func (e entry) age(left uint64) uint64 {
 
 func (t *table) entry(page int) entry { return entry(t.entries[page].Load()) }
 
+// swap changes a page's entry from old to next, and reports whether it was still old.
 func (t *table) swap(page int, old, next entry) bool {
 	return t.entries[page].CompareAndSwap(uint64(old), uint64(next))
 }
 
-// pages returns how many entries the heap has.
+// pages returns how many entries the heap has, which is 0 if the program is not paging.
 func (h *heap) pages() int {
 	if h.table == nil {
 		return 0
@@ -162,6 +163,7 @@ func (h *heap) all() iter.Seq2[int, entry] {
 	}
 }
 
+// ringSize returns the size of the outbox in pages.
 func (h *heap) ringSize() uint64 { return min(max(h.ring.Load(), 1), maxRing) }
 
 // buffer returns the page at a position of the outbox.
@@ -182,6 +184,7 @@ func answer(word *atomic.Uint64, value uint64) {
 	wake(word)
 }
 
+// wakeEvictor tells the evictor to look for work. It makes a system call only if the evictor is asleep.
 func (h *head) wakeEvictor() {
 	h.wakeups.Add(1)
 	if h.asleep.Swap(0) != 0 {
