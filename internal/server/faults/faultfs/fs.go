@@ -24,7 +24,7 @@ type Options struct {
 // Wrap returns a file system that injects the faults of o.Disk into inner, and reports failures to o.Failed.
 func Wrap(inner vfs.FS, o Options) vfs.FS {
 	if o.Disk == nil {
-		o.Disk = (*Switch)(nil)
+		o.Disk = (*Switch)(nil) // a nil Switch is a healthy disk
 	}
 	if o.Failed == nil {
 		o.Failed = func(string, string, error) {}
@@ -111,7 +111,7 @@ func (f *filesystem) ReuseForWrite(from, to string) (vfs.File, error) {
 }
 
 func (f *filesystem) MkdirAll(dir string, mode os.FileMode) error {
-	if _, err := f.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := f.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) { // a directory that exists needs no space
 		if err := f.checkSpace("make", dir, 0); err != nil {
 			return err
 		}

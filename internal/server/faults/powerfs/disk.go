@@ -97,12 +97,12 @@ func within(path, dir string) bool {
 	return ok && (rest == "" || rest[0] == filepath.Separator)
 }
 
-// release forgets an entry that is not open and has no unsynced changes. d.mu is held.
+// release forgets an entry if it is not open and has no unsynced changes. d.mu is held.
 func (d *Disk) release(e *entry) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	unused := e.handles == 0 && len(e.names) == 0 && !e.unsynced()
-	if unused && d.entries[e.path] == e {
+	if unused && d.entries[e.path] == e { // another file may have taken its path
 		delete(d.entries, e.path)
 	}
 }
@@ -111,7 +111,7 @@ func (d *Disk) release(e *entry) {
 func (d *Disk) forget(path string) {
 	for p, e := range d.entries {
 		if within(p, path) {
-			e.commitNames(len(e.names))
+			e.commitNames(len(e.names)) // closes the files that its recorded renames keep open
 			delete(d.entries, p)
 		}
 	}

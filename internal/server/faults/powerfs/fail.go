@@ -19,9 +19,9 @@ import (
 //
 // Each step leaves a state that a power failure could have left, so the process may also be killed in the middle.
 func (d *Disk) Fail(grace time.Duration, random *rand.Rand) error {
-	d.failing.Store(true)
+	d.failing.Store(true) // from now on, syncs hang
 	time.Sleep(grace)
-	d.power.Lock()
+	d.power.Lock() // waits for the operations in progress, and blocks all later ones
 	return d.FailCopy(d.root, random)
 }
 
@@ -47,7 +47,7 @@ func (d *Disk) FailCopy(dir string, random *rand.Rand) error {
 	return nil
 }
 
-// loseData drops or tears the unsynced writes of a file (POWERFS2).
+// loseData drops or tears the unsynced writes of a file (POWERFS2). target is the file to change: the tracked one, or its copy.
 func (e *entry) loseData(target string, random *rand.Rand) (err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -83,8 +83,8 @@ func (e *entry) loseData(target string, random *rand.Rand) (err error) {
 
 // undoOverwrites restores the old content of all overwritten blocks or, for a torn file, of a random half. e.mu is held.
 func (e *entry) undoOverwrites(f *os.File, torn bool, random *rand.Rand) error {
-	lost := map[int64]bool{} // by block
-	for _, o := range slices.Backward(e.undo) {
+	lost := map[int64]bool{}                    // by block
+	for _, o := range slices.Backward(e.undo) { // newest first, so that the oldest content wins
 		at, old := o.at, o.old
 		for len(old) > 0 {
 			block := at / blockSize
@@ -109,7 +109,7 @@ func (e *entry) loseNames(target string, random *rand.Rand) error {
 	if len(e.names) == 0 {
 		return nil
 	}
-	keep := 0
+	keep := 0 // how many of the oldest changes survive
 	if random.IntN(2) == 0 {
 		keep = random.IntN(len(e.names) + 1)
 	}

@@ -10,7 +10,7 @@ import (
 // File is an os.File whose changes are tracked. It does not embed one, because methods such as ReadFrom would bypass the Tracker.
 type File struct {
 	file    *os.File
-	tracker *Tracker
+	tracker *Tracker // nil if the path is not tracked; its methods then only call the real operation
 }
 
 // OpenFile is os.OpenFile.

@@ -71,13 +71,13 @@ func Mkdir(path string, perm fs.FileMode) error {
 	defer d.mu.Unlock()
 	err := os.Mkdir(path, perm)
 	if err == nil {
-		d.forget(abs)
+		d.forget(abs) // entries left from an earlier file or directory of that name
 		d.record(abs, nameChange{})
 	}
 	return err
 }
 
-// MkdirAll is os.MkdirAll.
+// MkdirAll is os.MkdirAll. Below a tracked directory, it creates each missing level with Mkdir, so that each is recorded.
 func MkdirAll(path string, perm fs.FileMode) error {
 	if d, abs := diskOf(path); d != nil {
 		if _, err := os.Stat(abs); errors.Is(err, fs.ErrNotExist) {
@@ -106,7 +106,7 @@ func Rename(from, to string) error {
 		return os.Rename(from, to)
 	}
 
-	replaced, openErr := os.Open(to)
+	replaced, openErr := os.Open(to) // keeps the content of a file that the rename replaces
 	err := os.Rename(from, to)
 	if err == nil {
 		d.move(source, target)
@@ -115,6 +115,7 @@ func Rename(from, to string) error {
 			d.record(target, nameChange{from: filepath.Base(source), replaced: replaced})
 			return nil
 		}
+		// It cannot be undone, so it counts as durable, together with the earlier changes of both directories.
 		d.commitParent(source)
 		d.commitParent(target)
 	}

@@ -62,7 +62,7 @@ func Track[F Descriptor](path string, flag int, open func() (F, error)) (F, *Tra
 		return f, nil, err
 	}
 
-	d.power.RLock()
+	d.power.RLock() // keeps Fail from running during the operation
 	defer d.power.RUnlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -81,6 +81,7 @@ func Track[F Descriptor](path string, flag int, open func() (F, error)) (F, *Tra
 		return f, nil, nil
 	}
 
+	// Record a new name in its directory. Then find the file's entry, or make one that takes the present content as synced.
 	if created {
 		d.record(abs, nameChange{})
 	}
@@ -116,7 +117,7 @@ func (t *Tracker) WriteAt(at int64, n int, write func() error) error {
 	defer e.mu.Unlock() // held during the write, or a concurrent sync would discard the old content too early
 
 	saved := true
-	if at < e.syncedSize {
+	if at < e.syncedSize { // it overwrites synced bytes
 		saved = t.save(at, n)
 	}
 	err := write()
@@ -179,7 +180,7 @@ func (t *Tracker) WriteSync(at int64, n int, write func() error) error {
 	if t == nil {
 		return write()
 	}
-	if t.disk.failing.Load() {
+	if t.disk.failing.Load() { // the simulated power failure has begun
 		_ = t.WriteAt(at, n, write) // it is in progress when the power fails, and may be torn
 		hang()
 	}

@@ -11,6 +11,7 @@ var FS vfs.FS = filesystem{vfs.Default}
 
 type filesystem struct{ vfs.FS }
 
+// opened converts the results of OpenFile, so that a failure gives a nil interface.
 func opened(f *File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err

@@ -46,7 +46,7 @@ type Log struct {
 
 	mu     sync.Mutex // guards what follows
 	limits [numKinds]limit
-	stages [maxStages]stages // a ring buffer
+	stages [maxStages]stages // the times of recent requests in replicas, for Answered; a ring buffer
 	next   int               // the index in stages to write next
 }
 

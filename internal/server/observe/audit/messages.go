@@ -48,7 +48,7 @@ func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message
 func (l *Log) Proxied(from transport.Peer, to message.NodeID, m *message.Message) {
 	if admin := isAdministrative(m); admin || isDestructive(m) {
 		r := Request{Caller{from.Address, from.Credential}, m.Op.String(), targetOf(m)}
-		asAdmin := admin && from.Role.Access() == message.Admin
+		asAdmin := admin && from.Role.Access() == message.Admin // otherwise it is logged as destructive
 		l.Finished(r, asAdmin, "relayed to node "+to.String())
 	}
 }
@@ -69,11 +69,11 @@ func isAdministrative(m *message.Message) bool {
 	case message.TRACE: // only the first request of a trace counts; it has no cursor, so its Run is 0
 		var q trace.Query
 		return json.Unmarshal(m.Data, &q) != nil || q.Run == 0
-	case message.STEP:
+	case message.STEP: // it counts if it carries out a user's action, such as dropping a message
 		var q stepping.Request
 		return json.Unmarshal(m.Data, &q) != nil || q.Changes()
 	case message.FAULT: // Size is the variant. Nodes exchange their faults routinely, and the injector logs any resulting change.
-		return m.Size != message.FaultExchange || targetOf(m) != ""
+		return m.Size != message.FaultExchange || targetOf(m) != "" // an exchange counts only if it names a fault
 	case message.NODEREMOVE: // Size is the variant; a poll only asks for the progress
 		return m.Size != message.RemovePoll
 	}
@@ -114,7 +114,7 @@ func targetOf(m *message.Message) string {
 		text := fmt.Sprintf("every %v, keep %d, to %s", every, data.Keep, data.To)
 		return strings.TrimSuffix(text, ", to ") // if there is no destination
 	case message.KEEP, message.RESTORE, message.TABLEADD, message.TABLEDROP, message.FAULT, message.HEAL:
-		return cmp.Or(data.Name, data.ID, data.Undo.Undoes, data.Fault)
+		return cmp.Or(data.Name, data.ID, data.Undo.Undoes, data.Fault) // whichever of them the operation has
 	}
 	return ""
 }

@@ -83,6 +83,7 @@ func (l *Log) Answered(m *message.Message, result message.Code, took time.Durati
 			attrs = append(attrs, slog.String("address", m.Address.String()))
 		}
 
+		// Split the time into the stages that the replica has reported, and the rest.
 		s := l.stagesOf(m, time.Now().Add(-took))
 		raftStage := "read_index"
 		if spec.Logged { // a change, which goes through the Raft log
@@ -134,7 +135,7 @@ func (l *Log) describeKey(key []byte) (name, text string) {
 		return "", ""
 	}
 	id := hex.EncodeToString(key[:message.TableID])
-	own := key[message.TableID+1:]
+	own := key[message.TableID+1:] // without the table's ID and the byte for the kind
 	for _, t := range l.directory().Tables {
 		if t.ID != id {
 			continue

@@ -50,6 +50,7 @@ func (r *Recorder) placement(old, now *message.Directory) {
 	if before, after := registerNodes(old), registerNodes(now); !slices.Equal(before, after) {
 		r.log.Info("registers moved", "from", before, "to", after)
 	}
+	// Report a node that is down, and has just lost its last replica.
 	for _, n := range now.Nodes {
 		_, down := r.down[n.ID]
 		if down && !n.Gone && owns(old, n.ID) && !owns(now, n.ID) {
@@ -69,7 +70,7 @@ func (r *Recorder) owners(was, is *message.Company, d *message.Directory) {
 		replaced := slices.IndexFunc(is.Owners, func(x message.Owner) bool {
 			return o.Instead != 0 && x.Replica == o.Instead
 		})
-		if replaced >= 0 && !slices.Contains(was.Owners, o) {
+		if replaced >= 0 && !slices.Contains(was.Owners, o) { // o is a learner that was not there before
 			r.moveCauses[company] = r.moveCause(d, is.Owners[replaced].Node)
 		}
 	}

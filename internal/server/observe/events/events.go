@@ -59,6 +59,7 @@ func NewRecorder(log *slog.Logger) *Recorder {
 // Observe logs what has changed since the last call.
 func (r *Recorder) Observe(v View) {
 	r.members(v)
+	// Compare the directories: their nodes, the owners of companies and registers, and the slots of tables.
 	if r.directory != nil && r.directory != v.Directory {
 		r.nodes(r.directory, v.Directory)
 		r.placement(r.directory, v.Directory)

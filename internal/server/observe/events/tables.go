@@ -2,12 +2,13 @@ package events
 
 import "dmalloc/message"
 
-// moves logs the moves of slots that have begun or ended between two directories.
+// moves logs the moves of slots that have begun or ended between two directories. A slot is a part of a table's keys, which moves
+// between companies as a whole.
 func (r *Recorder) moves(old, now *message.Directory) {
 	for i := range now.Tables {
 		t := &now.Tables[i]
 		was := old.Table(t.Name)
-		if was == nil || was.ID != t.ID || t.SamePlacement(was) {
+		if was == nil || was.ID != t.ID || t.SamePlacement(was) { // the table is new, or nothing has moved
 			continue
 		}
 

@@ -21,10 +21,11 @@ type Host interface {
 // Observer is a client for views of the cluster. It must not be used for changes.
 type Observer struct {
 	*client.Heap
-	link *transport.Transport
+	link *transport.Transport // the client connections to the other nodes
 }
 
-// New returns an observer, which the caller must close. link has the node's credentials.
+// New returns an observer, which the caller must close. launcher supplies what only the launcher knows: the states of the nodes'
+// processes, and the injected faults. link is the configuration of the observer's transport, with the node's credentials.
 func New(host Host, launcher *client.Control, link transport.Config) (*Observer, error) {
 	link.Self = message.NoNode // connect as a client, to which injected link faults do not apply
 	t, err := transport.New(link)
@@ -89,6 +90,7 @@ func (c *carrier) updateAddresses() {
 
 func (c *carrier) Slack() time.Duration { return c.host.Slack() }
 
+// Forget needs only link, because a request to the node itself has the ID 0, which Forget ignores.
 func (c *carrier) Forget(id uint64) { c.link.Forget(id) }
 
 func (c *carrier) Heard(to message.NodeID) time.Time {

@@ -42,7 +42,7 @@ type Config struct {
 type Server struct {
 	host    service.Host
 	cfg     Config
-	startMS int64
+	startMS int64         // when this process created the Server, in Unix milliseconds
 	changed chan struct{} // capacity 1; wakes saveLoop
 
 	mu      sync.Mutex
@@ -99,7 +99,7 @@ func (s *Server) Update(f func(*election.History) (changed bool)) {
 	}
 }
 
-// Count records a vote request or a vote. Raft's goroutines call it.
+// Count records a vote request or a vote. Raft's goroutines call it. s.election is the effective election timeout.
 func (s *Server) Count(b election.Ballot) {
 	s.Update(func(h *election.History) bool {
 		return h.Count(b, s.cfg.Now().UnixMilli(), campaignPause*s.election().Milliseconds())
@@ -110,7 +110,7 @@ func (s *Server) Count(b election.Ballot) {
 func (s *Server) saveLoop() {
 	s.host.Go(s.sampleLoop)
 	lastChange := time.Now()
-	for ctx := s.host.Context(); ; wait.Sleep(ctx, saveInterval) {
+	for ctx := s.host.Context(); ; wait.Sleep(ctx, saveInterval) { // the sleep keeps writes at least saveInterval apart
 		select {
 		case <-s.changed:
 			lastChange = time.Now()
@@ -131,7 +131,7 @@ func checkpointDelay(unchangedFor time.Duration) time.Duration {
 // save writes the history to its file. stopping means that the node is shutting down, which ends its own tenures.
 func (s *Server) save(stopping bool) {
 	var file saved
-	s.Update(s.sampleAll)
+	s.Update(s.sampleAll) // brings the times at which the leaders were last heard up to date
 	s.View(func(h *election.History) { file.Record = h.Checkpoint(stopping) })
 
 	options := atomicfile.Options{NoSync: true, Remove: os.Remove}
@@ -143,14 +143,15 @@ func (s *Server) save(stopping bool) {
 // answerElections replies with as much of the newest history as fits into a message.
 func (s *Server) answerElections(m *message.Message, reply service.Reply) {
 	a := m.Answer(message.Done, "")
-	// Try the whole history, then a limit of 128, and then halve the limit until the reply fits.
+	// The limit is on each company's tenures and campaigns. Try without one, then with 128, and then halve it until the reply
+	// fits.
 	for limit := math.MaxInt; a.Data == nil || len(a.Data) > message.MaxData; limit = min(limit, 256) / 2 {
 		var r election.Record
 		s.View(func(h *election.History) { r = h.Record(limit) })
 		if m.Value == election.AskRecord { // the caller wants the whole record, and not just the tenures
 			a.Data = message.JSON(r)
 		} else {
-			a.Data = message.JSON(append([]message.Tenure{}, r.Tenures...))
+			a.Data = message.JSON(append([]message.Tenure{}, r.Tenures...)) // so that an empty list is [] rather than null
 		}
 	}
 	reply(a)

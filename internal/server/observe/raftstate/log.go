@@ -27,7 +27,7 @@ func (s *Server) answerLog(m *message.Message, reply service.Reply) {
 			if q.Details {
 				nameKey(s.host.Directory(), &lines[i])
 			} else {
-				lines[i].AppliedUS = 0
+				lines[i].AppliedUS = 0 // it is one of the details
 			}
 		}
 		return lines, nil

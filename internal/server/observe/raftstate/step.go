@@ -44,7 +44,7 @@ func (s *Server) answerStep(m *message.Message, reply service.Reply) {
 		if r == nil {
 			return nil, message.Errorf(message.Unavailable, "node %s has no running replica of company %s", s.host.ID(), id)
 		}
-		return r.Step(ctx, q, s.cfg.Reconcile)
+		return r.Step(ctx, q, s.cfg.Reconcile) // a step of `raft hold`; Reconcile lets it wait for membership changes
 	})
 }
 

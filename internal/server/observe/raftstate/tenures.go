@@ -17,11 +17,11 @@ const sampleInterval = 500 * time.Millisecond
 // changed.
 func (s *Server) Observe(id message.CompanyID, term uint64, leader message.NodeID) (changed bool) {
 	s.Update(func(h *election.History) bool {
-		old, oldTerm, hadLeader := h.WhoIs(id)
+		old, oldTerm, hadLeader := h.WhoIs(id) // the latest leader in the history
 		ended := term > oldTerm || (term == oldTerm && leader == message.NoNode)
 		if hadLeader && ended { // close the old leader's tenure, at the time when it was last heard
 			s.sample(h, id)
-			h.End(id, s.witness(old))
+			h.End(id, s.witness(old)) // this node ends it as the leader itself, or as a follower
 		}
 
 		now := s.cfg.Now().UnixMilli()
@@ -75,8 +75,8 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 	}
 
 	h.MaxSilenceMS = s.maxSilence().Milliseconds()
-	// heard has times on the monotonic clock of package coalesce, whose current reading is clock. A follower hears only its
-	// leader.
+	// heard says when each other replica was last heard, on the monotonic clock of package coalesce, whose current reading is
+	// clock. A follower hears only its leader, so the latest of these times is the one it wants.
 	heard := r.LastHeard(term)
 	now, clock := s.cfg.Now(), coalesce.Now()
 	var last time.Duration
@@ -113,7 +113,7 @@ func (s *Server) Unheard(x *message.ReplicaStatus, suspected func(message.NodeID
 	heard := r.LastHeard(x.Term)
 	for _, o := range c.Owners {
 		at, replied := heard[o.Replica]
-		overdue := x.SinceMS >= limit.Milliseconds() && coalesce.Now()-at > limit
+		overdue := x.SinceMS >= limit.Milliseconds() && coalesce.Now()-at > limit // SinceMS: how long this node has led
 		otherVoter := o.Replica != r.Replica && !o.Joining
 		if !otherVoter {
 			continue

@@ -67,7 +67,7 @@ func (h *Histogram) quantile(q float64, count uint64) float64 {
 
 // quantile returns the q-quantile of count durations, in nanoseconds. bucket returns the count of each bucket.
 func quantile(q float64, count uint64, bucket func(b int) uint64) float64 {
-	want := uint64(q * float64(count))
+	want := uint64(q * float64(count)) // how many durations precede the quantile
 	for b := range len(Histogram{}.buckets) {
 		n := bucket(b)
 		if n > want {

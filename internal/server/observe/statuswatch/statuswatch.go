@@ -33,16 +33,16 @@ type Config struct {
 type Server struct {
 	host  service.Host
 	cfg   Config
-	slots chan struct{}
+	slots chan struct{} // a semaphore for the waiting polls
 
-	mu          sync.Mutex // guards the fields below
-	active      bool       // there has been a recent poll
-	lastPoll    time.Time  // when the last poll arrived
-	version     uint64     // counts events; never 0
-	changed     chan struct{}
+	mu          sync.Mutex    // guards the fields below
+	active      bool          // there has been a recent poll
+	lastPoll    time.Time     // when the last poll arrived
+	version     uint64        // counts events; never 0
+	changed     chan struct{} // closed and replaced by advance
 	votes       []recordedVote
-	windowStart *stats.Sample // the sample at the start of the rate window
-	rates       []message.Work
+	windowStart *stats.Sample  // the sample at the start of the rate window
+	rates       []message.Work // the latest result of currentRates
 }
 
 // recordedVote is a vote, with the version that it created.
@@ -144,7 +144,7 @@ func (s *Server) subscribe(seen uint64) <-chan struct{} {
 // handlePoll serves PULSE. It replies at the next event, or when the poll times out.
 func (s *Server) handlePoll(m *message.Message, reply service.Reply) {
 	next := s.subscribe(m.PulseRequest().After)
-	requested := time.Duration(min(m.PulseRequest().WaitMS, math.MaxInt32)) * time.Millisecond
+	requested := time.Duration(min(m.PulseRequest().WaitMS, math.MaxInt32)) * time.Millisecond // min prevents an overflow
 	timeout := min(requested, maxPollTime)
 	if next == nil || timeout == 0 {
 		reply(s.response(m, 0))

@@ -104,6 +104,7 @@ func (c *cache) entry(hash string, module []byte) (*entry, error) {
 	return e, nil
 }
 
+// compile compiles the module of e, and wakes the jobs that wait for it. A failure is not cached.
 func (c *cache) compile(e *entry, hash string, module []byte) {
 	c.compiler <- struct{}{}
 	m, err := compile(module, c.config, c.limit)

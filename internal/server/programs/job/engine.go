@@ -49,10 +49,11 @@ func compile(module []byte, config wazero.RuntimeConfig, limit uint64) (_ *compi
 		}
 	}()
 
-	if ready.interpret {
+	if ready.interpret { // prepare has found that compiling would take too long
 		config = wazero.NewRuntimeConfigInterpreter()
 	}
 	c.runtime = wazero.NewRuntimeWithConfig(ctx, config.WithDebugInfoEnabled(false))
+	// Provide the two modules that a job may import from: dmalloc's functions, and WASI.
 	if err := buildHost(ctx, c.runtime); err != nil {
 		return nil, &message.Error{Code: message.Internal, Text: "module dmalloc", Err: err}
 	}
@@ -135,7 +136,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	mem := &memory{ctx: ctx, limit: limit}
 	defer mem.release()
 	state := &callState{task: t}
-	out := &stdout{cancel: t.cancel}
+	out := &stdout{cancel: t.cancel} // cancels the job if the output grows too large
 	stderr := &tailBuffer{}
 	defer func() {
 		if r := recover(); r != nil {
@@ -146,7 +147,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 		}
 	}()
 
-	ctx = context.WithValue(ctx, callKey{}, state)
+	ctx = context.WithValue(ctx, callKey{}, state) // for the host functions
 	ctx = experimental.WithMemoryAllocator(ctx, mem)
 
 	// The module gets no files, environment or sockets. The engine's default clock and random numbers are fake, and the same in
@@ -171,7 +172,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 		_, err = m.ExportedFunction(c.entry[i]).Call(ctx)
 	}
 
-	if exit, ok := errors.AsType[*sys.ExitError](err); ok && exit.ExitCode() == 0 {
+	if exit, ok := errors.AsType[*sys.ExitError](err); ok && exit.ExitCode() == 0 { // a WASI program may end by calling exit(0)
 		err = nil
 	}
 	if err == nil {
@@ -180,7 +181,7 @@ func (c *compiled) run(ctx context.Context, t *task, limit uint64) (result []byt
 	if err != nil {
 		return nil, err
 	}
-	if state.hasResult {
+	if state.hasResult { // the module has called result, which takes precedence over standard output
 		return state.result, nil
 	}
 	return out.Bytes(), nil

@@ -18,10 +18,12 @@ const hostModule = "dmalloc"
 // passed in the context.
 type callState struct {
 	*task
-	buf       []byte // read buffer on Go's heap, so that Data never sees the module's memory
+	// buf is the read buffer. Data reads into it rather than into the module's memory, which is unmapped when the job ends. For
+	// the same reason, task.writeAt passes Data a copy.
+	buf       []byte
 	result    []byte // the argument of the last call of result
 	hasResult bool
-	lastErr   error // the last error that a host function returned as a code
+	lastErr   error // the last error that a host function returned as a code; explainFailure reports it if the job fails
 }
 
 type callKey struct{}
@@ -161,12 +163,13 @@ func (c *callState) readInto(ctx context.Context, mem api.Memory, stack []uint64
 		err = checkOffset(stack[1])
 	}
 
+	// Read in chunks of at most readSize, until the module's buffer is full or the data ends.
 	offset := stack[1]
 	got := 0
 	for err == nil && got < len(to) {
 		remaining := len(to) - got
 		if len(c.buf) < min(readSize, remaining) {
-			c.buf = make([]byte, min(readSize, max(remaining, 4<<10)))
+			c.buf = make([]byte, min(readSize, max(remaining, 4<<10))) // at least 4 KiB, so that small reads can reuse it
 		}
 		chunk := c.buf[:min(len(c.buf), remaining)]
 		var n int
@@ -207,7 +210,8 @@ func (c *callState) argsRead(_ context.Context, mem api.Memory, stack []uint64) 
 	stack[0] = uint64(copy(to, args))
 }
 
-// setResult copies the module's result. If the module calls it several times, the last call wins.
+// setResult implements result(ptr, len). It copies the module's result, or ends the job if that is too large. If the module calls
+// it several times, the last call wins.
 func (c *callState) setResult(_ context.Context, mem api.Memory, stack []uint64) {
 	if uint32(stack[1]) > message.MaxJobResult {
 		panic(errResultTooLarge)

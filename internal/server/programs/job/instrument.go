@@ -69,7 +69,8 @@ const (
 // charges for all of it: one unit per 32 bytes of code, which take about 10 ns.
 func fuelCost(body []byte) int64 { return 1 + int64(len(body))/32 }
 
-// fuelCheck returns the code of a fuel check. The code leaves the stack and the locals unchanged.
+// fuelCheck returns the code of a fuel check that consumes weight units. The code leaves the stack and the locals unchanged.
+// s.fuel and s.yield are the indexes of the added global and function.
 func (s *rewriter) fuelCheck(weight int64) []byte {
 	fuel := appendU32(nil, s.fuel)
 
@@ -114,9 +115,10 @@ const smallLeaf = 128
 
 // instrument appends a function body to out, with fuel checks and yields inserted.
 func (s *rewriter) instrument(out []byte, body []byte) []byte {
+	// The body starts with its local variables, in groups of one type.
 	p := &parser{b: body}
 	locals := uint64(0)
-	for range p.count("groups of locals", 2, maxLocals) {
+	for range p.count("groups of locals", 2, maxLocals) { // each takes at least 2 bytes
 		locals += uint64(p.u32())
 		p.byte() // their type
 	}
@@ -139,6 +141,7 @@ func (s *rewriter) instrument(out []byte, body []byte) []byte {
 		return append(appendU32(out, uint32(len(body))), body...)
 	}
 
+	// Write the new size, the declarations, a check at the start, and then the code with the insertions.
 	check := s.fuelCheck(fuelCost(body))
 	yield := s.yieldCall()
 	size := len(body) + len(check)
@@ -202,7 +205,7 @@ func scanInstructions(p *parser, fuel uint32) (insertions []insertion, calls boo
 
 		skipImmediates(p, op)
 		if op == opLoop {
-			insertions = append(insertions, insertion{at: p.at})
+			insertions = append(insertions, insertion{at: p.at}) // after the loop's header, so that it runs in every iteration
 		}
 	}
 

@@ -23,7 +23,8 @@ type memory struct {
 	denied bool   // the module tried to exceed the limit
 }
 
-// Allocate implements experimental.MemoryAllocator. It is called at most once per job, because a module has only one memory.
+// Allocate implements experimental.MemoryAllocator. It is called at most once per job, because a module has only one memory. It
+// ignores the suggested capacity, and maps the lower of the job's limit and the engine's.
 func (m *memory) Allocate(_, limit uint64) experimental.LinearMemory {
 	if n := min(m.limit, limit); n > 0 && m.mapped == nil {
 		const readWrite = syscall.PROT_READ | syscall.PROT_WRITE

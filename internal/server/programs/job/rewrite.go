@@ -85,7 +85,8 @@ type prepared struct {
 	interpret bool // compiling would take too long, so the interpreter runs it
 }
 
-// prepare checks a module's structure and limits, and rewrites it. Type checking and cross-references are left to the engine.
+// prepare checks a module's structure and limits, and rewrites it. memory is a job's memory limit in bytes. Type checking and
+// cross-references are left to the engine.
 func prepare(module []byte, memory uint64) (*prepared, error) {
 	if len(module) > message.MaxJobModule {
 		return nil, invalidModule("it is %d bytes, but the limit is %d", len(module), message.MaxJobModule)
@@ -121,7 +122,7 @@ func prepare(module []byte, memory uint64) (*prepared, error) {
 	if s.bodies == 0 {
 		return nil, invalidModule("it contains no code")
 	}
-	s.emit(sectionCustom, s.names)
+	s.emit(sectionCustom, s.names) // the function names that customSection has kept
 	return &prepared{code: s.out, hasMemory: s.memories > 0, interpret: s.compileCost > maxCompileCost}, nil
 }
 
@@ -207,7 +208,8 @@ func (s *rewriter) section(id byte, content []byte) error {
 	return s.p.err
 }
 
-// extendVector returns the vector of n items that was just parsed, with one item appended. Its first item is at offset from.
+// extendVector returns the vector of n items that was just parsed, with one more item appended, whose bytes are in item. The
+// vector's first item is at offset from in the section.
 func (s *rewriter) extendVector(n, from int, item ...byte) []byte {
 	out := make([]byte, 0, len(s.p.b)+len(item)+8)
 	out = appendU32(out, uint32(n+1))
@@ -262,7 +264,7 @@ func (s *rewriter) tableSection() []byte {
 		kind := s.p.byte()
 		limits := s.p.byte()
 		initial := s.p.u32()
-		limit := uint32(maxElements / n)
+		limit := uint32(maxElements / n) // each table gets an equal share
 		if limits == limitsMinMax {
 			limit = min(limit, s.p.u32())
 		} else if limits != limitsMin {
@@ -349,7 +351,7 @@ func (s *rewriter) elementSection() {
 			s.p.u32() // table index
 		}
 		if active {
-			s.skipConstExpr()
+			s.skipConstExpr() // the offset in the table
 		}
 		if !active || explicit {
 			s.p.byte() // element type
@@ -364,7 +366,7 @@ func (s *rewriter) elementSection() {
 			if expressions {
 				s.skipConstExpr()
 			} else {
-				s.p.u32()
+				s.p.u32() // a function index
 			}
 		}
 	}
@@ -387,6 +389,7 @@ func (s *rewriter) codeSection() []byte {
 	return append(out, s.yieldBody()...)
 }
 
+// dataSection checks the data segments, which initialize the memory.
 func (s *rewriter) dataSection() {
 	for range s.p.count("segments", 2, maxSegments) {
 		switch kind := s.p.u32(); kind {
@@ -399,7 +402,7 @@ func (s *rewriter) dataSection() {
 		default:
 			s.p.fail("unknown segment kind %d", kind)
 		}
-		s.p.take(s.p.u32())
+		s.p.take(s.p.u32()) // the segment's bytes
 	}
 }
 
@@ -417,7 +420,7 @@ func (s *rewriter) customSection() {
 
 		q := parser{b: content}
 		for range q.count("names", 2, maxFunctions) {
-			q.u32()
+			q.u32() // the function's index
 			if !utf8.ValidString(q.name(message.MaxText)) {
 				q.fail("a name is not valid UTF-8")
 			}

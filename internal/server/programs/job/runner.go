@@ -49,7 +49,7 @@ func (c Config) WithDefaults() Config {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
-	c.Memory = min(c.Memory, MaxMemory) / wasmPage * wasmPage
+	c.Memory = min(c.Memory, MaxMemory) / wasmPage * wasmPage // rounded down to whole pages
 	c.Time = min(c.Time, MaxTime)
 	return c
 }
@@ -166,7 +166,9 @@ func (r *Runner) do(ctx context.Context, t *task, module Module) ([]byte, error)
 	defer cancel()
 	out, err := run(ctx)
 	if cause := context.Cause(ctx); err != nil && cause != nil {
-		return nil, cmp.Or(t.outage, cause) // the real cause, whatever error the job returned
+		// Report why the context has ended, whatever error the job returned. t.outage takes precedence: it is set if the time ran
+		// out while the job's data was unavailable.
+		return nil, cmp.Or(t.outage, cause)
 	}
 	return out, err
 }
@@ -215,6 +217,7 @@ func (r *Runner) enter(ctx context.Context) error {
 	}
 }
 
+// leave releases the slot that enter has acquired.
 func (r *Runner) leave() {
 	<-r.slots
 	r.jobs.Done()
@@ -252,6 +255,7 @@ func callerError(job string, err error) error {
 	case errors.Is(err, context.Canceled):
 		code, text = message.Canceled, "canceled by the caller"
 	}
+	// 8 bytes are for the separator and the ellipsis.
 	return &message.Error{Op: op, Code: code, Text: truncate(text, message.MaxText-len(op)-8), Err: nil}
 }
 

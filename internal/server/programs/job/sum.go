@@ -53,6 +53,7 @@ func sum(ctx context.Context, t *task) (any, error) {
 			}
 		}
 
+		// Split the data into numbers, which may cross the boundaries of its chunks.
 		var err error
 		if wordType == "text" {
 			w := wordSplitter{emit: all.addText}
@@ -76,6 +77,7 @@ func sum(ctx context.Context, t *task) (any, error) {
 	}{all.json(), all.numbers}, nil
 }
 
+// addWord adds an 8-byte word of the given type.
 func (t *accumulator) addWord(wordType string, w uint64) {
 	t.numbers++
 	switch wordType {
@@ -114,7 +116,7 @@ func (t *accumulator) addText(word []byte) error {
 	onlyDigits := digits != "" && strings.Trim(digits, "0123456789") == ""
 	ok := signs <= 1 && onlyDigits && len(fraction) <= fractionDigits
 	if ok {
-		_, ok = t.scratch.SetString(digits+strings.Repeat("0", fractionDigits-len(fraction)), 10)
+		_, ok = t.scratch.SetString(digits+strings.Repeat("0", fractionDigits-len(fraction)), 10) // the digits in fixed point
 	}
 	if !ok {
 		return message.Errorf(message.InvalidArgument, "%s is not a decimal number with at most %d digits after the point", message.Quote(string(word)), fractionDigits)

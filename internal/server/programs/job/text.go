@@ -27,7 +27,7 @@ type countedAddress struct {
 
 // count is the built-in job that counts bytes, lines and words, as wc does.
 func count(ctx context.Context, t *task) (any, error) {
-	if err := t.arguments(&struct{}{}); err != nil {
+	if err := t.arguments(&struct{}{}); err != nil { // rejects any argument
 		return nil, err
 	}
 
@@ -152,6 +152,7 @@ func compilePattern(s string) (*regexp.Regexp, error) {
 			message.SizeText(uint64(len(s))), message.SizeText(maxPattern))
 	}
 
+	// Compile it by hand first, because package regexp does not reveal the size of its program.
 	tree, err := syntax.Parse(s, syntax.Perl)
 	if err != nil {
 		return nil, message.Errorf(message.InvalidArgument, "invalid pattern %s: %v", message.Quote(s), err)
@@ -167,6 +168,7 @@ func compilePattern(s string) (*regexp.Regexp, error) {
 	return re, nil
 }
 
+// add counts a match, and keeps it if the result has space.
 func (f *grepResult) add(m match) {
 	f.Total++
 	b, _ := json.Marshal(m)                                          // an address, a number and a string always encode
@@ -224,7 +226,7 @@ type hashedAddress struct {
 
 // sum256 is the built-in job sha256.
 func sum256(ctx context.Context, t *task) (any, error) {
-	if err := t.arguments(&struct{}{}); err != nil {
+	if err := t.arguments(&struct{}{}); err != nil { // rejects any argument
 		return nil, err
 	}
 

@@ -44,8 +44,8 @@ func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, e
 	return have, nil
 }
 
-// jobData implements job.Data with a client that prefers this node's own replicas. It caches the last register, so that a
-// job that asks for a register's size and then reads it in pieces sees one value.
+// jobData implements job.Data with a client that prefers this node's own replicas. It caches the last register, so that a job
+// that asks for a register's size and then reads it in pieces sees one value.
 type jobData struct {
 	heap         *client.Heap
 	readRegister func(context.Context, uint64) (client.Register, error) // that of heap, except in tests
@@ -53,7 +53,7 @@ type jobData struct {
 	touched      bool                                                   // the job has called Size or WriteAt, so it has started
 	cachedAt     message.JobAddress                                     // address of the cached register
 	cached       *client.Register
-	sized        bool // the last call returned the size of the cached register
+	sized        bool // the last call was Size of the cached register, so ReadAt must use that value
 }
 
 // register returns a register from the cache. It reads the register if another one is cached, or if fresh is set.
@@ -86,7 +86,7 @@ func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error
 	if err != nil {
 		return 0, err
 	}
-	return allocation.Size - (a.Number - uint64(allocation.Address)), nil
+	return allocation.Size - (a.Number - uint64(allocation.Address)), nil // from the address to the end of its allocation
 }
 
 func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) (int, error) {

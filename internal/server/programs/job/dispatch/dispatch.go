@@ -51,9 +51,9 @@ type Dispatcher struct {
 	host    service.Host
 	cfg     Config
 	modules moduleCache
-	paused  pausedJobs
+	paused  pausedJobs // jobs that wait for a permit to write
 
-	leftovers leftovers
+	leftovers leftovers // pieces of modules that may be garbage
 }
 
 // New returns a node's dispatcher.
@@ -81,13 +81,14 @@ func (s *Dispatcher) handleAdd(m *message.Message, reply service.Reply) {
 			reply(m.Fail(err))
 			return
 		}
-		s.host.Submit(m, reply)
+		s.host.Submit(m, reply) // has the directory list the module
 	})
 	if !started {
 		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
 	}
 }
 
+// validateModule reads the module that the JSON in data describes, and checks that it can run as a job.
 func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
 	var j message.Job
 	if err := json.Unmarshal(data, &j); err != nil {
@@ -110,8 +111,9 @@ func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
 	s.serve(m, reply, s.runWithFailover)
 }
 
-// runWithFailover is the runFunc for JOB. It tries the nodes in the order of job.Place, and fails over while that is safe
-// (DISPATCH1). It gives up once message.MaxJobLost nodes have become unreachable while they ran the job.
+// runWithFailover serves a JOB. It tries the nodes in the order of job.Place, and fails over while that is safe (DISPATCH1). It
+// gives up once message.MaxJobLost nodes have become unreachable while they ran the job. If it fails, its second result reports
+// whether the job may have started.
 func (s *Dispatcher) runWithFailover(
 	ctx context.Context, q message.JobRequest, run *runningJob,
 ) (message.JobResult, bool, error) {
@@ -168,7 +170,7 @@ func (s *Dispatcher) rankNodes(holders [][]message.NodeID) []message.NodeID {
 
 // canFailOver reports whether err means that the node is unreachable or full, so that another node may succeed.
 func canFailOver(err error) bool {
-	var link interface{ MaybeSent() bool }
+	var link interface{ MaybeSent() bool } // an error of the transport
 	return errors.As(err, &link) || message.CodeOf(err) == message.Busy
 }
 
@@ -211,14 +213,17 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do runFunc) 
 	end := s.cfg.Uptime.Exact() + limit
 
 	started := s.host.Go(func() {
+		// The job's requests check that the names through which the client found its addresses (References) are still valid.
 		ctx := byname.Begin(s.host.Context(), q.References...)
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		inTime := func() bool { return s.cfg.Uptime.Exact() < end } // expires also if the machine was suspended
+		// The job's client stops sending requests once inTime is false.
 		ctx, cancel = stall.WithCaller(ctx, inTime)
 		defer cancel()
 		ctx = caller.With(ctx, caller.Job{For: uint64(m.Caller)}) // the job's requests are made on behalf of its sender
 
+		// If the job pauses, run.m and run.reply change to those of the permit, which then gets the result.
 		run := &runningJob{s: s, m: m, reply: reply}
 		out, begun, err := do(ctx, q, run)
 		if err != nil {
@@ -266,9 +271,10 @@ func (s *Dispatcher) forward(
 	if paused {
 		run.mayHaveWritten = true
 		if run.m.Flags&message.AskFirst != 0 {
-			run.reportPaused(a.Token, to)
+			run.reportPaused(a.Token, to) // answers the client, so the result below goes nowhere
 			return out, true, nil
 		}
+		// Send the permit, and wait for the result. It is sent only once, because the job may write from now on.
 		m = message.New(message.JOBRUN)
 		m.Token = a.Token
 		a, err = s.cfg.AskOnce(ctx, to, m)
@@ -279,7 +285,7 @@ func (s *Dispatcher) forward(
 	}
 	if err != nil {
 		var link interface{ MaybeSent() bool }
-		begun = !errors.As(err, &link) || link.MaybeSent()
+		begun = !errors.As(err, &link) || link.MaybeSent() // unless the transport knows that the request never left
 		text := fmt.Sprintf("node %s became unreachable during the job; %s", to, wrote)
 		return out, begun, &message.Error{Code: message.Unavailable, Text: text, Err: err}
 	}
@@ -312,7 +318,8 @@ func (s *Dispatcher) locate(ctx context.Context, addresses []message.JobAddress)
 	return all, nil
 }
 
-// runLocally runs a job on this node. begun reports whether the job left the queue: only then can it have written.
+// runLocally runs a job on this node. holders lists the nodes that hold each address, for the statistics. begun reports whether
+// the job left the queue: only then can it have written.
 func (s *Dispatcher) runLocally(
 	ctx context.Context, q message.JobRequest, holders [][]message.NodeID, run *runningJob,
 ) (_ message.JobResult, begun bool, _ error) {
@@ -323,7 +330,7 @@ func (s *Dispatcher) runLocally(
 			return message.JobResult{}, false, err
 		}
 		module = func(ctx context.Context) (string, []byte, error) {
-			begun = true
+			begun = true // the Runner calls this once the job has left the queue
 			bytes, err := s.modules.get(j.SHA256, func() ([]byte, error) { return s.host.Heap().JobModule(ctx, j) })
 			return j.SHA256, bytes, err
 		}

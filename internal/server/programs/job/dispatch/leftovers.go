@@ -49,7 +49,8 @@ func (l *leftovers) observe(found []message.RegisterID) (due bool) {
 	return len(found) > 0 && l.quiet >= quietSearches
 }
 
-// spare keeps the pieces of a module for at least quietSearches more intervals. When it returns, none is being emptied (DISPATCH3).
+// spare protects the pieces of a module from removal: the next search finds them new, so they stay for at least quietSearches
+// more intervals. When it returns, none is being emptied (DISPATCH3).
 func (l *leftovers) spare(module message.Job) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -70,8 +71,8 @@ func (l *leftovers) remove(id message.RegisterID, empty func() error) error {
 
 // collectLeftovers runs until the node stops. Only the directory's leader collects, because every new module passes through it.
 func (s *Dispatcher) collectLeftovers() {
-	ctx := wait.WithStepTimeout(s.host.Context(), service.QueryTimeout)
-	for wait.Sleep(ctx, coalesce.Until(searchInterval)) {
+	ctx := wait.WithStepTimeout(s.host.Context(), service.QueryTimeout) // limits each request, and not the whole loop
+	for wait.Sleep(ctx, coalesce.Until(searchInterval)) {               // aligned with other timers, which saves wake-ups
 		if err := s.collectOnce(ctx); err != nil && ctx.Err() == nil {
 			s.host.Log().Warn("failed to remove the leftovers of job modules", "error", err)
 		}

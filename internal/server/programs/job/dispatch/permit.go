@@ -27,7 +27,7 @@ func discardReply(*message.Message) {}
 
 // awaitPermit is called before each write of a local job. The first call pauses the job until its client permits writes.
 func (j *runningJob) awaitPermit(ctx context.Context) error {
-	if j.mayHaveWritten || j.m.Flags&message.AskFirst == 0 {
+	if j.mayHaveWritten || j.m.Flags&message.AskFirst == 0 { // already permitted, or the client does not want to be asked
 		j.mayHaveWritten = true
 		return nil
 	}
@@ -35,7 +35,7 @@ func (j *runningJob) awaitPermit(ctx context.Context) error {
 	token, permits := j.s.paused.add()
 	j.reportPaused(token, j.s.host.ID())
 	select {
-	case p := <-permits:
+	case p := <-permits: // the permit takes the place of the first request, which has its reply
 		j.m = p.m
 		j.reply = p.reply
 		j.mayHaveWritten = true
@@ -43,6 +43,7 @@ func (j *runningJob) awaitPermit(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 
+	// The job has ended while it was paused.
 	waiting := j.s.paused.remove(token, nil)
 	if !waiting { // the permit arrived at the same moment, so it must get the error
 		p := <-permits
