@@ -174,8 +174,8 @@ func (h *Holder) recordLost(lost []cache.Range) {
 // settling a run of preallocated blocks.
 func (h *Holder) settled(x cache.Range) bool { return h.dirtyBytes(x) == 0 && h.lossesKnown(x) }
 
-// lossesKnown reports whether losses.lost is complete for a range: no flush in it is in flight, and every loss so far is recorded.
-// Unlike settled, it ignores the writes that are still dirty in the cache.
+// lossesKnown reports whether losses.lost is complete for a range: no flush in it is in flight, and every loss so far is
+// recorded. Unlike settled, it ignores the writes that are still dirty in the cache.
 func (h *Holder) lossesKnown(x cache.Range) bool {
 	h.losses.mu.Lock()
 	defer h.losses.mu.Unlock()
