@@ -38,13 +38,17 @@ func unanswered(err error) error {
 	return err
 }
 
-// caller makes calls on a heap and records each with its outcome, so its users may ignore errors.
+// caller makes calls on a heap, and records each with its outcome in the history. The checker judges the outcomes later, so
+// the users of a caller may ignore its errors.
+//
+// A call is recorded as a history.Op. Its arguments are Arg (the value to write or add) and Old (the value that a swap expects).
+// Its results include Got (the value that came back) and Torn (a description of a result that no correct heap can return).
 type caller struct {
 	heap    Heap
 	log     *history.Log
 	timeout time.Duration
-	buf     [spanSize]byte
-	full    bool // the recorder has refused a call, so the client must stop
+	buf     [spanSize]byte // reused by reads; it holds the largest cell
+	full    bool           // the recorder has refused a call, so the client must stop
 
 	cachesWrites bool           // lease holders may cache writes (write-back)
 	home         message.NodeID // the node that holds this client's leases
@@ -75,6 +79,7 @@ func (c *caller) op(t *target, do history.Action) history.Op {
 	return o
 }
 
+// read reads a target. It keeps a cell's value in t.seen, which the next swap expects.
 func (c *caller) read(ctx context.Context, t *target) error {
 	if t.shape == register {
 		return c.readRegister(ctx, t.key)
@@ -104,7 +109,7 @@ func (c *caller) readRegister(ctx context.Context, k history.Key) error {
 // write writes a new value to a target. If large is set, a register's value is padded to largeValue bytes.
 func (c *caller) write(ctx context.Context, t *target, large bool) error {
 	o := c.op(t, history.Write)
-	o.Arg = c.log.Value()
+	o.Arg = c.log.Value() // a value that was never written before
 	return c.call(ctx, o, func(ctx context.Context, o *history.Op) error {
 		if t.shape == register {
 			size := 0
@@ -121,7 +126,7 @@ func (c *caller) write(ctx context.Context, t *target, large bool) error {
 		p := make([]byte, t.width()) // not c.buf: the heap may retain it after the call times out
 		fill(p, o.Arg)
 		w, err := c.heap.Write(ctx, p, t.addr)
-		o.Absorbed = err == nil && w.WriteBack
+		o.Absorbed = err == nil && w.WriteBack // a lease holder has only cached the write, so it may still be lost
 		return err
 	})
 }

@@ -21,7 +21,7 @@ func standingSkew(active []string) time.Duration {
 	sum := clockTolerance
 	for _, line := range active {
 		if c, err := ParseCommand(line); err == nil && c.Kind() == Clock {
-			sum += c.Amount.Abs()
+			sum += c.Amount.Abs() // Amount is the clock's offset
 		}
 	}
 	return sum

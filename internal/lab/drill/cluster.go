@@ -69,11 +69,11 @@ type Config struct {
 	ReplaceAfter time.Duration
 	// WriteBack reports whether the holder of an exclusive lease may cache writes.
 	WriteBack bool
-	Leases    Leasing
-	Format    int  // the cluster's data format
-	AcksAll   bool // a change waits for all owners, not only a majority
-	Relayed   bool // some nodes reach each other only through others, so one failure may disconnect a majority
-	FullHeap  bool // keep the heap full or nearly full during the faults
+	Leases    Leasing // whether the clients take leases
+	Format    int     // the cluster's data format
+	AcksAll   bool    // a change waits for all owners, not only a majority
+	Relayed   bool    // some nodes reach each other only through others, so one failure may disconnect a majority
+	FullHeap  bool    // keep the heap full or nearly full during the faults
 	// Active lists the faults that were injected before the drill and have not ended, as commands.
 	Active []string
 
@@ -112,6 +112,7 @@ func (c Config) WithDefaults() (Config, error) {
 	}
 	c.Length = cmp.Or(c.Length, 30*time.Second)
 	c.CheckTimeout = cmp.Or(c.CheckTimeout, max(time.Minute, c.Length/4))
+	// Make space for twice the calls that the clients can make within Length.
 	enoughCalls := 2 * c.Length.Seconds() * float64(c.Rate) * float64(c.Clients+c.Mapped)
 	c.MaxCalls = cmp.Or(c.MaxCalls, int(min(maxDefaultCalls, max(minDefaultCalls, enoughCalls))))
 
@@ -161,7 +162,7 @@ func (c Config) plan() Plan {
 	}
 }
 
-// timetable returns the timetable for a plan that starts now.
+// timetable returns the timetable for a plan that starts now. It tells the player when each step is due (pace.go).
 func (c Config) timetable(now time.Duration) *timetable {
 	rows, _ := c.plan().specs() // Steps has already validated the plan
 	return &timetable{begin: now, margin: c.plan().pace(rows).margin, began: map[int]stepTime{}}
@@ -182,13 +183,14 @@ func countFaults(steps []Step, replaceAfter time.Duration) map[string]int {
 	return all
 }
 
-// changesOwners reports whether the owners of companies may change while the steps are played.
+// changesOwners reports whether the owners of companies may change while the steps are played. They may if the cluster replaces
+// dead nodes quickly, or if a step adds or removes a node.
 func (c Config) changesOwners(steps []Step) bool {
 	changesMembership := func(s Step) bool { return s.Command.changesMembership() }
 	return c.plan().replaces() || slices.ContainsFunc(steps, changesMembership)
 }
 
-// steps returns the script to play.
+// steps returns the script to play: a generated plan, or Config.Script. The latter must name only nodes that exist.
 func (c Config) steps() ([]Step, error) {
 	if c.Script == nil {
 		return c.plan().Steps()

@@ -228,6 +228,7 @@ func ParseCommand(line string) (Command, error) {
 		return Command{}, message.Errorf(message.InvalidArgument, "empty command: expected a fault such as kill, pause or partition, or heal")
 	}
 
+	// Find the verb, which has one word or two.
 	verb, rest := words[0], words[1:]
 	if len(rest) > 0 {
 		twoWords := verb + " " + rest[0]
@@ -245,6 +246,7 @@ func ParseCommand(line string) (Command, error) {
 				"clock, lie, reg spread, node add, node remove or heal", message.Quote(verb))
 	}
 
+	// Take out the options. The words that remain are the operands.
 	c := Command{Verb: verb}
 	rest, err := c.parseOptions(f, rest)
 	if err != nil {
@@ -300,6 +302,7 @@ func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 	return rest, nil
 }
 
+// parseOperand parses s as an operand of type o, and stores it in the field of c for that type.
 func (c *Command) parseOperand(o operand, s string) (err error) {
 	switch o {
 	case nodeOperand:

@@ -98,6 +98,7 @@ func (f *HTTPFigures) String() string {
 }
 
 // tally adds up the named counters of all workloads. The workloads choose these names when they fill workload.Result.Tally.
+// l.report has one result for each workload, once load.finish has run.
 func (l *load) tally(names ...string) (n int) {
 	for _, x := range l.report {
 		for _, name := range names {
@@ -119,6 +120,7 @@ func (l *load) counts(name string) (sum workload.Counts) {
 
 func (l *load) summary() string {
 	all := l.counts("")
+	// Go and HTTP count the answered requests of the two kinds of clients.
 	return fmt.Sprintf("%s: %d requests answered, %d changes, %d events watched",
 		plural.Count(len(l.report), "workload"), all.Go+all.HTTP, all.Changes, all.Events)
 }
@@ -151,7 +153,7 @@ func (l *load) keyFigures() *KeyFigures {
 
 // httpFigures combines the counts of the HTTP transport (l.traffic) with those of the workloads, the probes and the filler.
 func (l *load) httpFigures() *HTTPFigures {
-	if l.noHTTP != nil {
+	if l.noHTTP != nil { // the reason why the drill could not use HTTP
 		return &HTTPFigures{Skipped: l.noHTTP.Error(), Filled: l.filler.filled}
 	}
 

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// With Config.FullHeap, the filler tests the cluster under lack of space. It allocates all of the heap but a small part, the
+// slack. In each cycle it then allocates the slack too, and frees it again.
+
 const (
 	fullFor         = time.Second     // how long the heap has no free space in each cycle
 	nearlyFullFor   = 2 * time.Second // how long the slack is free in each cycle
@@ -17,9 +20,8 @@ const (
 	slackPasses     = 3               // passes of blockSet.fill for the slack
 )
 
-// filler keeps the heap nearly full, and makes it completely full every few seconds. It holds most of the free space in base.
-// The small remainder is called the slack, which the filler takes and releases in each cycle. It never writes to its blocks, so
-// they take address space and quota but no memory.
+// filler keeps the heap nearly full, and makes it completely full every few seconds. It never writes to its blocks, so they take
+// address space and quota but no memory.
 type filler struct {
 	companies int
 	base      blockSet // all of the heap but the slack
@@ -65,6 +67,7 @@ func (b *blockSet) fill(ctx context.Context, passes int) error {
 			}
 		}
 
+		// A malloc may go to a company that has less space than the one it was sized for. So also try half of each size.
 		wholeErr := b.take(ctx, sizes)
 		halfErr := b.take(ctx, halves)
 		if err := cmp.Or(wholeErr, halfErr); err != nil {

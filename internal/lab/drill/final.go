@@ -20,11 +20,13 @@ func (r *run) finalCheck(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
 	defer cancel()
 
+	// Collect the targets that remain, hot, retired and private, and their allocations.
 	targets := r.work.keys.all()
 	var blocks []message.Allocation // allocations that the clients may still hold
 	for _, w := range r.workers {
 		targets = append(targets, w.private...)
-		// Skip these if the user's program shares the heap: it may have been given the same address and size since.
+		// maybeFreed has the allocations whose free got no answer. Skip them if the user's program shares the heap (Shared): it
+		// may have been given the same address and size since.
 		if !r.evidence.Shared {
 			blocks = append(blocks, w.maybeFreed...)
 		}
@@ -35,6 +37,7 @@ func (r *run) finalCheck(ctx context.Context) {
 		}
 	}
 
+	// End the programs that use shared memory, and read every target through every current member.
 	if r.mapped != nil {
 		r.mapped.end(ctx)
 	}
@@ -44,6 +47,7 @@ func (r *run) finalCheck(ctx context.Context) {
 	}
 	wg.Wait()
 
+	// Compare the replicas, and remove the workloads' data. Then record the allocation table, before the final frees.
 	r.verify(ctx)
 	if err := r.load.remove(ctx); err != nil {
 		r.report(history.Stuck, "cannot remove the workloads' data after healing: %v", err)
@@ -59,14 +63,17 @@ func (r *run) finalCheck(ctx context.Context) {
 	}
 	r.evidence.AfterStamp = r.rec.Stamp()
 
+	// LastLog is a log that records calls even if the recorder has reached its limit.
 	r.freeAll(ctx, &caller{heap: heap, log: r.rec.LastLog(), timeout: r.cfg.Timeout}, blocks)
 	r.checkLeaks(ctx, heap, extents(blocks))
 }
 
+// extent identifies an allocation by its address and size.
 func extent(a message.Allocation) history.Extent {
 	return history.Extent{Addr: a.Address, Size: a.Size}
 }
 
+// extents returns the allocations of a table as a set.
 func extents(table []message.Allocation) map[history.Extent]bool {
 	all := map[history.Extent]bool{}
 	for _, a := range table {
@@ -143,8 +150,8 @@ func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent
 	for _, a := range r.evidence.Before {
 		preexisting[a.Address] = true
 	}
-	acked, unansweredSizes := r.rec.Mallocs()
-	shared := r.evidence.Shared // the user's program used the heap too
+	acked, unansweredSizes := r.rec.Mallocs() // the address of an unanswered malloc is unknown, so it is recognized by its size
+	shared := r.evidence.Shared               // the user's program used the heap too
 
 	// freeOrphans returns how many of the run's allocations are in the table, and frees those of unanswered mallocs.
 	freeOrphans := func(table []message.Allocation) (left int) {
@@ -163,6 +170,8 @@ func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent
 		return left
 	}
 
+	// Poll the table and the used bytes until both are back at their state before the run. The used bytes prove nothing if the
+	// user's program shares the heap.
 	var still idleDetector
 	for {
 		table, err := readTable(ctx, heap, r.cfg.Timeout)
@@ -177,14 +186,14 @@ func (r *run) checkLeaks(ctx context.Context, heap Heap, held map[history.Extent
 				}
 				r.evidence.End = table
 				r.evidence.UsedEnd = used
-				r.evidence.Tables = true // all three tables have now been read
+				r.evidence.Tables = true // the allocation tables Before, After and End have all been read, so they can be checked
 				if left == 0 && (shared || used == r.evidence.UsedBefore) {
 					return
 				}
 			}
 		}
 
-		if still.observe(time.Now(), err == nil, companies, table) {
+		if still.observe(time.Now(), err == nil, companies, table) { // nothing changes any more, so what is left has leaked
 			return
 		}
 		if !wait.Sleep(ctx, pollInterval) {
@@ -217,7 +226,7 @@ func readTable(ctx context.Context, heap Heap, limit time.Duration) ([]message.A
 	}
 }
 
-// readUsage returns the companies and the sum of their used bytes. The directory has no heap.
+// readUsage returns the companies and the sum of their used bytes. It skips company 0, the directory, which has no heap.
 func readUsage(ctx context.Context, view View, limit time.Duration) ([]client.Company, uint64, error) {
 	companies, err := within(ctx, limit, view.Companies)
 	var sum uint64
@@ -233,7 +242,8 @@ func readUsage(ctx context.Context, view View, limit time.Duration) ([]client.Co
 	return companies, sum, err
 }
 
-// storedBytes returns the bytes that allocations and tables take, without the gaps between values.
+// storedBytes returns the bytes that allocations and key-value tables take. Unlike the used bytes, they leave out the gaps
+// between values.
 func storedBytes(companies []client.Company) (inBlocks, inTables uint64) {
 	for _, c := range companies {
 		inBlocks = inBlocks + c.Stored - c.InTables

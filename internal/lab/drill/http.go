@@ -42,7 +42,7 @@ type httpAPI struct {
 	access    HTTPAccess
 	timeout   time.Duration
 	transport *http.Transport
-	nodes     atomic.Pointer[[]HTTPNode]
+	nodes     atomic.Pointer[[]HTTPNode] // the last known members; refresh replaces the list
 }
 
 // dialHTTP connects to the HTTP API. It returns errNoAccess if this process cannot use the API, which is not the cluster's fault.
@@ -65,6 +65,7 @@ func (r *run) dialHTTP(ctx context.Context) (*httpAPI, error) {
 		return nil, err
 	}
 
+	// The API is usable if at least one node accepts a request.
 	for _, url := range h.urls() {
 		err = h.send(ctx, http.MethodGet, url+"/v1", "")
 		if err == nil {
@@ -128,7 +129,7 @@ func (h *httpAPI) send(ctx context.Context, method, url, body string) error {
 	switch a.StatusCode {
 	case http.StatusOK:
 		return nil
-	case http.StatusForbidden:
+	case http.StatusForbidden: // the token has too few rights
 		return errNoToken
 	}
 	return fmt.Errorf("%s %s returned %s", method, url, a.Status)

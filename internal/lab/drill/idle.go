@@ -17,9 +17,9 @@ const (
 	idlePolls = 40
 )
 
-// idleDetector tells checkLeaks when to stop waiting for the remaining allocations to disappear: once the cluster has not
-// changed for idleDuration. It can only make a drill fail sooner, because checkLeaks tests for success first. The detector is
-// correct if all pending work has a visible effect within idleDuration, which holds for these reasons:
+// idleDetector tells checkLeaks (final.go) when to stop waiting for the remaining allocations to disappear: once the cluster has
+// not changed for idleDuration. It can only make a drill fail sooner, because checkLeaks tests for success first. The detector
+// is correct if all pending work has a visible effect within idleDuration, which holds for these reasons:
 //
 //   - No client has a call in flight: all have stopped, and each call has returned or timed out.
 //   - A node rejects a request or appends it to the log within 3 s, and a healthy company with a stable leader applies its
@@ -32,7 +32,7 @@ const (
 // A new leader starts to count those 2 s again, and a returning owner may bring new state. So both restart the detector's timer,
 // as does a failed poll.
 type idleDetector struct {
-	seen  string    // the fingerprint of the last poll
+	seen  string    // the fingerprint of the last poll: a text with the leaders, terms, used bytes and allocations
 	begin time.Time // when that fingerprint first appeared
 	polls int       // consecutive polls with that fingerprint
 }

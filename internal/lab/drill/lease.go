@@ -25,7 +25,7 @@ const (
 
 // lease requests a lease on a cell's block and returns its length, or 0 if it got none. An unacknowledged grant just expires.
 func (c *caller) lease(ctx context.Context, t *target, mode string, length time.Duration) time.Duration {
-	o, recorded := c.log.Begin(c.op(t, history.Lease))
+	o, recorded := c.log.Begin(c.op(t, history.Lease)) // stamps the call; it enters the history only through Granted below
 	if !recorded {
 		c.full = true
 		return 0
@@ -46,7 +46,7 @@ func (c *caller) writeBack(ctx context.Context, t *target, release bool) {
 	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, leaseTimeout))
 	defer cancel()
 
-	o := c.log.Start(c.op(t, history.Sync))
+	o := c.log.Start(c.op(t, history.Sync)) // like Begin, but the recorder cannot refuse it
 	var err error
 	if release {
 		_, err = c.heap.Release(ctx, t.addr)
@@ -57,7 +57,7 @@ func (c *caller) writeBack(ctx context.Context, t *target, release bool) {
 		_, err = c.heap.Sync(ctx, t.addr)
 	}
 	if err == nil {
-		c.log.WroteBack(o)
+		c.log.WroteBack(o) // records the call; one that failed promises nothing, and is left out
 	}
 }
 
@@ -68,7 +68,7 @@ type heldLease struct {
 	until time.Time
 }
 
-// randomLease chooses the mode and length of a lease request.
+// randomLease chooses the mode and length of a lease request. The mode "r" is shared, and "w" is exclusive.
 func (w *worker) randomLease() (mode string, length time.Duration) {
 	mode = "r"
 	if w.leases == AnyLease {
@@ -92,11 +92,13 @@ func (w *worker) toggleLease(ctx context.Context) {
 		return
 	}
 
+	// Choose a slot of the key pool, each of which holds one hot target. Registers have no leases.
 	keys := w.work.keys
 	i := w.rng.IntN(len(keys.slots))
 	if keys.slots[i].shape == register {
 		return
 	}
+	// pick begins a use of the target, which done ends. For an empty slot, it may ask this client to create the target.
 	t, readOnly, create := keys.pick(i)
 	if t == nil {
 		if create {

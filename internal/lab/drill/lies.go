@@ -50,7 +50,7 @@ func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 	}
 
 	r.lies = &Lies{Lied: []message.NodeID{}, Caught: []message.NodeID{}}
-	for _, d := range r.player.spans() {
+	for _, d := range r.player.spans() { // every command that the player ran
 		c := d.Command
 		provableLie := c.Kind() == Lie && c.Lie != "silent"
 		if provableLie && !slices.Contains(r.lies.Lied, c.Nodes[0].Node) {
@@ -64,7 +64,8 @@ func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 		if slices.Contains(r.lies.Lied, l.Node) {
 			r.lies.Caught = append(r.lies.Caught, l.Node)
 			if !caughtBefore {
-				_, _ = r.cluster.Evidence.Forgive(ctx, l.Node) // on failure the evidence stays, and is still true
+				// Forgive removes the evidence. If it fails, the evidence stays, and is still true.
+				_, _ = r.cluster.Evidence.Forgive(ctx, l.Node)
 			}
 		} else if !caughtBefore {
 			r.report(history.Slander, "found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)

@@ -22,8 +22,8 @@ const (
 	// loadSlowdown is how many times less often a workload sends requests than one of the main clients. Workloads do not wait
 	// for replies, so at a higher rate they would crowd out the main clients on a busy machine.
 	loadSlowdown = 40
-	// maxLoadRate limits a workload's requests per second. A request may be repeated after longestDelay, and by then its company
-	// must not have received so many other idempotency keys that it has forgotten this one.
+	// maxLoadRate limits a workload's requests per second. A request may be repeated minutes later (longestDelay), and by then its
+	// company must not have received so many other idempotency keys that it has forgotten this one.
 	maxLoadRate = 10
 	// loadRegisters is how far after Config.Registers the workloads' registers begin.
 	loadRegisters = 1 << 39
@@ -37,8 +37,8 @@ const (
 type load struct {
 	cfg    Config
 	heap   *client.Heap
-	prefix string // of all names; it is random, so that no object of the user has it
-	set    *workload.Set
+	prefix string        // of all names; it is random, so that no object of the user has it
+	set    *workload.Set // the running workloads
 	healed chan struct{} // closed when the faults are over
 	filler filler        // idle without Config.FullHeap
 
@@ -48,10 +48,10 @@ type load struct {
 	noHTTP  error
 
 	// What run and finish have seen.
-	stalls            []stall
-	moves, movedSlots int
-	fillErr           error
-	report            workload.Report
+	stalls            []stall         // periods in which a company accepted no probe
+	moves, movedSlots int             // slot moves that succeeded, and the slots in them
+	fillErr           error           // why the filler failed
+	report            workload.Report // one result for each workload
 }
 
 // startLoad starts the workloads, unless Cluster.Dial gives clients without the full API. It comes last in the preparation, because
@@ -77,6 +77,7 @@ func (r *run) startLoad(ctx context.Context) error {
 		return err
 	}
 
+	// If the HTTP API is accessible, let the workloads use it too, and allocate a word in each company for the probes.
 	api, err := r.dialHTTP(ctx)
 	switch {
 	case errors.Is(err, errNoAccess):
@@ -104,6 +105,7 @@ func (r *run) startLoad(ctx context.Context) error {
 		return cmp.Or(dialErr, err)
 	}
 
+	// Tell the workloads which failures to excuse: clock skew while the player injects it, and lack of space.
 	r.player.cluster.Faults = skewAnnouncer{r.cluster.Faults, l.set.MaySkew}
 	l.set.MayFill() // for the whole run: the user's data, the filler and disk faults can all take the space
 	if r.cfg.FullHeap {
@@ -132,9 +134,9 @@ func (l *load) workloadConfig() workload.Config {
 		Prefix:   l.prefix,
 		Rate:     min(max(1, l.cfg.Rate/loadSlowdown), maxLoadRate),
 		Timeout:  l.cfg.Timeout,
-		Later:    longestDelay,
-		Patience: l.cfg.HealTimeout,
-		Skew:     standingSkew(l.cfg.Active),
+		Later:    longestDelay,               // before a request is repeated with the same idempotency key
+		Patience: l.cfg.HealTimeout,          // for setting up, and for each final step
+		Skew:     standingSkew(l.cfg.Active), // from clock faults that were active before the drill
 	}
 }
 
@@ -151,7 +153,7 @@ func (r *run) unwrittenRegisters(ctx context.Context) (first uint64, err error) 
 	first = r.cfg.Registers + loadRegisters
 	for n := first; n < first+registerRange && ctx.Err() == nil; n++ {
 		if !r.workers[0].unwritten(ctx, n) {
-			first = n + 1
+			first = n + 1 // this register is in use, so start the range again after it
 		}
 	}
 	return first, ctx.Err()
@@ -160,7 +162,7 @@ func (r *run) unwrittenRegisters(ctx context.Context) (first uint64, err error) 
 // run runs the probes, the filler and the slot moves until stop is closed. It ignores an interruption, because an interrupted drill
 // still heals and cleans up.
 func (l *load) run(ctx context.Context, stop <-chan struct{}) {
-	interruptible := ctx
+	interruptible := ctx // only Settle, which checks the history so far, may be interrupted
 	ctx, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
 	var wg sync.WaitGroup
@@ -186,6 +188,7 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 		l.set.Settle(interruptible)
 	}
 
+	// Start no new requests, and give the goroutines above HealTimeout to finish. The workloads stay open for finish.
 	l.set.Pause()
 	deadline := time.AfterFunc(l.cfg.HealTimeout, giveUp)
 	defer deadline.Stop()
@@ -202,13 +205,14 @@ func (l *load) finish(ctx context.Context) (found []history.Finding) {
 	l.report = l.set.Finish(context.WithoutCancel(ctx), 0) // 0: no idle time before the last repeats
 	for _, x := range l.report {
 		for _, f := range x.Check() {
+			// x is the result of one workload. Label its finding for the report, with the workload's name before the key.
 			f.Check = releasedCheck(x.Name, f)
 			f.Key = strings.TrimSuffix(x.Name+", "+f.Key, ", ")
 			f.Requests = httpLines(f.Text)
 			found = append(found, f)
 		}
 	}
-	return history.AtMost(found)
+	return history.AtMost(found) // shortens a long list
 }
 
 // releasedCheck returns the check name under which the JSON report lists a finding of the named workload. Earlier releases named

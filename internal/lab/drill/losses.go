@@ -12,7 +12,8 @@ import (
 )
 
 // Under write-back, the node that holds a lease acknowledges writes from its cache, and may lose them before they reach the log.
-// The checker excuses such a loss only within a history.Window. This file finds those windows by polling each node.
+// The checker excuses such a loss only within a history.Window: a period in which the node reported lost bytes, or in which its
+// process may have died. This file finds those windows by polling each node. Times are stamps of the recorder's clock.
 
 // LossReport is a node's report on the writes that it cached as a lease holder.
 type LossReport struct {
@@ -39,7 +40,7 @@ func (r *run) monitorLosses(ctx context.Context) (finish func() []history.Window
 	ctx = context.WithoutCancel(ctx) // an interrupted drill is checked too
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
-	seen := map[message.NodeID]*[]lossSample{}
+	seen := map[message.NodeID]*[]lossSample{} // each poller stores its node's samples here when it ends
 
 	// Start a poller for each node, including those that join later.
 	wg.Go(func() {
@@ -47,7 +48,7 @@ func (r *run) monitorLosses(ctx context.Context) (finish func() []history.Window
 			return
 		}
 		for {
-			for _, n := range *r.work.nodes.Load() {
+			for _, n := range *r.work.nodes.Load() { // the current members
 				if seen[n] == nil {
 					samples := new([]lossSample)
 					seen[n] = samples
@@ -117,8 +118,8 @@ func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.W
 
 		died := s.Session != before.Session
 		if died {
-			// The checker excuses a loss in this window only if a command stopped the node. The restart is certain only if
-			// before is a real sample.
+			// The checker excuses a loss in this window only if a command stopped the node. Sure says that the restart is
+			// certain, which it is only if before is a real sample.
 			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0})
 			before.Lost = 0 // a new process counts from 0
 		}

@@ -27,7 +27,9 @@ type Program interface {
 type Programs struct {
 	// Start starts a Program. NoSuchNode means that the node runs on another machine.
 	Start func(ctx context.Context, node message.NodeID, memory message.Addr) (Program, error)
+	// Unmap has the pages of a shared memory saved in the log, after its programs have ended.
 	Unmap func(ctx context.Context, memory message.Addr) error
+	// Locks is the client for the workload in which programs compete for POSIX locks.
 	Locks lockdrill.Heap
 }
 
@@ -63,7 +65,7 @@ const (
 type mappedWorkload struct {
 	r        *run
 	block    message.Allocation
-	keys     *keyPool
+	keys     *keyPool      // the words that are in use now; a word is replaced after a number of calls
 	words    atomic.Uint64 // number of words handed out
 	programs []Program
 	users    []*worker           // alternately a client and a program
@@ -78,6 +80,7 @@ func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 			"this cluster's data format does not support shared memory; omit --mapped, or run `upgrade`")
 	}
 
+	// Three words are in use at a time: two for all kinds of calls, and a counter that is only read and incremented.
 	c := &mappedWorkload{r: r, keys: &keyPool{slots: []slot{{shape: word}, {shape: word}, {shape: counter}}}}
 	c.block, err = r.workers[0].heap.Malloc(ctx, sharedPages*message.PageSize)
 	if err != nil {
@@ -87,6 +90,7 @@ func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 
 	// The programs that use locks need `map accept`, which older data formats lack.
 	if r.cfg.Format >= message.AcceptedFormat {
+		// Mapped+1 programs compete for each lock.
 		c.locks, err = lockdrill.Start(ctx, r.cluster.Programs.Locks, r.cfg.IDs, r.cfg.Mapped+1, r.cfg.Seed)
 		if err != nil {
 			return err
@@ -125,6 +129,7 @@ func (c *mappedWorkload) startPrograms(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		// Add a worker for the client, and one whose calls the program executes.
 		for _, h := range []Heap{heap, mappedHeap{heap, p}} {
 			c.users = append(c.users, &worker{
 				caller: caller{heap: h, log: r.rec.Log(), timeout: r.cfg.Timeout},
@@ -135,7 +140,8 @@ func (c *mappedWorkload) startPrograms(ctx context.Context) error {
 	return nil
 }
 
-// newTarget returns an unused word, or nil if none is left. Each pair of consecutive words shares a page.
+// newTarget returns an unused word, or nil if none is left. Words are handed out in pairs that share a page, and consecutive
+// pairs go to consecutive pages.
 func (c *mappedWorkload) newTarget(_ context.Context, s shape) *target {
 	n := c.words.Add(1) - 1
 	if n >= c.block.Size/8 {
@@ -161,7 +167,7 @@ func (c *mappedWorkload) work(ctx context.Context, stop <-chan struct{}, w *work
 		interval *= programCallsPerClientCall
 	}
 	for !w.full && sleepUnlessStopped(ctx, stop, interval) {
-		w.useSlot(ctx, c.keys, w.rng.IntN(len(c.keys.slots)), c.newTarget)
+		w.useSlot(ctx, c.keys, w.rng.IntN(len(c.keys.slots)), c.newTarget) // one call to a random word in use
 	}
 }
 
@@ -199,7 +205,7 @@ func (c *mappedWorkload) end(ctx context.Context) {
 	}
 }
 
-// close frees the shared memory. c may be nil.
+// close ends all programs that still run, and frees the shared memory. c may be nil.
 func (c *mappedWorkload) close(ctx context.Context) {
 	if c == nil {
 		return
@@ -207,7 +213,7 @@ func (c *mappedWorkload) close(ctx context.Context) {
 	for _, p := range c.programs {
 		p.Close()
 	}
-	c.finishLocks(ctx) // if the drill did not start
+	c.finishLocks(ctx) // does nothing unless the drill failed to start
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.HealTimeout)
 	defer cancel()

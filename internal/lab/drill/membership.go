@@ -10,6 +10,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file handles drills in which nodes join, leave or are replaced: it delays faults while companies lack owners, validates
+// the node IDs in a script, and moves the clients to the current members.
+
 // ownerWaitTimeout is how long a fault that takes nodes out waits for companies to regain their owners.
 const ownerWaitTimeout = 30 * time.Second
 
@@ -24,7 +27,7 @@ func (p *player) awaitOwners(ctx context.Context, c Command, later []Step) error
 		return nil
 	}
 
-	damages := c.damages(later)
+	damages := c.damages(later) // c is a kill, and the node's files will be wiped or corrupted
 	err := retryFor(ctx, ownerWaitTimeout, func() error {
 		companies, err := within(ctx, viewTimeout, p.cluster.View.Companies)
 		out := len(p.state.Out(p.now()))
@@ -56,6 +59,7 @@ func (c Command) damages(later []Step) bool {
 		return false
 	}
 	for _, s := range later {
+		// The node's next revive, resume or corrupt (see ends) decides.
 		if s.Command.ends() && s.Command.targets(c.Nodes[0]) {
 			return s.Command.Wipe || s.Command.Verb == "corrupt"
 		}
@@ -63,7 +67,7 @@ func (c Command) damages(later []Step) bool {
 	return false
 }
 
-// targets reports whether the command's first node is w.
+// targets reports whether the command's first node is w. Two victims are the same if their numbers are; 0 means a node ID.
 func (c Command) targets(w NodeRef) bool {
 	if len(c.Nodes) == 0 {
 		return false
@@ -75,7 +79,8 @@ func (c Command) targets(w NodeRef) bool {
 	return first.Victim == 0 && first.Node == w.Node
 }
 
-// refuse records that a command was not run because it was unsafe.
+// refuse records that a command was not run because it was unsafe. It marks the node as failed, so that player.do also skips
+// the commands that would end this fault.
 func (p *player) refuse(c Command, err error) {
 	p.failed[c.Nodes[0].Node] = true
 	p.done = append(p.done, Done{At: p.now(), Until: p.now(), Command: c, Err: err})
@@ -84,7 +89,7 @@ func (p *player) refuse(c Command, err error) {
 // kind returns the effective kind of the fault: a kill that lasted longer than replaceAfter counts as Replace.
 func (d Done) kind(replaceAfter time.Duration) Kind {
 	k := d.Command.Kind()
-	killsOneNode := k == Kill || (k == Power && !d.Command.blocks())
+	killsOneNode := k == Kill || (k == Power && !d.Command.blocks()) // the power failure that blocks is that of all nodes
 	longEnough := replaceAfter > 0 && d.Until-d.At > replaceAfter
 	if killsOneNode && longEnough {
 		return Replace
@@ -107,7 +112,8 @@ func deadFor(steps []Step) (d time.Duration) {
 	return 0
 }
 
-// checkNodesExist rejects a script that names a node that is not a member at that point, or removes the last node.
+// checkNodesExist rejects a script that names a node that is not a member at that point, or removes the last node. s starts with
+// the initial members, and is updated as the script adds and removes nodes.
 func checkNodesExist(steps []Step, s *State) error {
 	for _, step := range steps {
 		c := step.Command
@@ -141,7 +147,8 @@ func nodeList(nodes []message.NodeID) string {
 	return history.Join(nodes, ", ", message.NodeID.String)
 }
 
-// followMembership reconnects the client after a membership change. Its index selects one of the current nodes.
+// followMembership reconnects the client after a membership change. Its index selects one of the current nodes. If that is not
+// its home, the node that it is connected to, it dials the new one. w.retry is the earliest time for another attempt.
 func (w *worker) followMembership(ctx context.Context) {
 	nodes := *w.work.nodes.Load()
 	n := nodes[w.index%len(nodes)]
@@ -161,6 +168,6 @@ func (w *worker) followMembership(ctx context.Context) {
 	w.heap = heap
 	w.close = done
 	w.home = n
-	w.held = heldLease{}
+	w.held = heldLease{} // the lease belonged to the previous node
 	w.retry = time.Time{}
 }

@@ -23,7 +23,8 @@ type pace struct {
 }
 
 // pace chooses fault durations short enough to keep Plan.Pace, given that only a minority may be out at once (DRILL2). Without a
-// Pace nothing is scaled, and the durations limit how often faults start.
+// Pace nothing is scaled, and the durations limit how often faults start. rows has the kinds of faults that the plan draws from,
+// each repeated by its weight.
 func (p Plan) pace(rows []kindSpec) pace {
 	if p.Pace == 0 {
 		return pace{gap: 1, duration: 1, margin: faultMargin}
@@ -32,7 +33,7 @@ func (p Plan) pace(rows []kindSpec) pace {
 	outages := 0 // kinds that take nodes out
 	revives := 0 // kinds that end with a revive
 	for _, r := range rows {
-		if r.out > 0 || r.exclusive {
+		if r.out > 0 || r.exclusive { // it takes nodes out, or must run while no other node is out
 			outages++
 		}
 		if r.revives {
@@ -68,7 +69,8 @@ func (c pace) scaleFaultTime(d time.Duration) time.Duration { return scaleDurati
 // scaleGap scales a default gap to this pace.
 func (c pace) scaleGap(d time.Duration) time.Duration { return scaleDuration(d, c.gap) }
 
-// next advances to the start of the next fault. With an explicit Pace, a fault that had to wait does not delay the later ones.
+// next advances g.at, the planner's current time, to the start of the next fault. With an explicit Pace, a fault that had to
+// wait does not delay the later ones: g.due keeps the undelayed schedule, and g.at catches up with it in short gaps.
 func (g *planner) next() {
 	gap := g.pace.scaleGap(g.gap())
 	if g.Pace == 0 {
@@ -103,7 +105,7 @@ func (t *timetable) due(s Step) time.Duration {
 	if start, ok := t.began[c.victim()]; ok && c.ends() {
 		return max(due, start.done+t.at-start.planned)
 	}
-	if c.Kind() == "" { // the step starts no fault
+	if c.Kind() == "" { // the step starts no fault, so it need not wait for others
 		return due
 	}
 
@@ -118,6 +120,8 @@ func (t *timetable) due(s Step) time.Duration {
 
 // done records that the current step, whose command is c, finished at now.
 func (t *timetable) done(c Command, now time.Duration) {
+	// Record when a fault ended or will end. That is now if c ends one, or if c returns only when its effect is over (blocks).
+	// A fault with --for ends after that duration.
 	if c.ends() || c.blocks() {
 		t.note(stepTime{t.at, now})
 	} else if c.For > 0 {

@@ -13,6 +13,10 @@ import (
 	"dmalloc/message"
 )
 
+// The player runs the steps of a script one after the other. In a plan, a command names victims, such as "the leader of company
+// 2", which the player resolves to node IDs shortly before it runs the command. It records the resolved commands as a new
+// script, so that the run can be replayed.
+
 // Unrecovered is the check that fails when a node refuses its own files after a power failure.
 const Unrecovered = "restart"
 
@@ -26,13 +30,15 @@ type Done struct {
 
 // player plays a script: it waits, resolves victims, runs the commands and records them. One goroutine owns it.
 type player struct {
-	cluster         Cluster
-	now             func() time.Duration
-	say             func(string)
-	state           *State
-	victims         map[int]message.NodeID  // the node that was chosen for each victim number
-	failed          map[message.NodeID]bool // nodes whose fault could not be injected, so there is nothing to end
-	done            []Done
+	cluster Cluster
+	now     func() time.Duration   // the time since the run began
+	say     func(string)           // prints a line for the user
+	state   *State                 // the members and active faults, as inferred from the commands so far
+	victims map[int]message.NodeID // the node that was chosen for each victim number
+	// failed has the nodes whose last fault could not be injected, so that do skips the commands that would end it. A node is
+	// added by do or refuse. It is removed when it becomes a new victim, and by the final heal.
+	failed          map[message.NodeID]bool
+	done            []Done                 // the outcome of each command, for the checker and the report
 	steps           []Step                 // the commands that were actually run
 	restartFailures []history.Finding      // nodes that did not start after a power failure
 	last            time.Duration          // when the previous command returned
@@ -52,8 +58,8 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 	isPlan := p.times != nil
 	p.last = p.now()
 	for i, s := range steps {
-		// A script's pauses are kept in full even after a slow command, so that a fault with --for has expired before the next
-		// starts.
+		// Wait until the step is due. A plan follows its timetable. A given script keeps each pause in full even after a slow
+		// command, so that a fault with --for has expired before the next starts.
 		pause := s.After
 		c := s.Command
 		if isPlan {
@@ -71,8 +77,10 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 			continue
 		}
 
+		// Run the command, unless the companies lack so many owners that it could lose data. A plan's command is resolved
+		// already, and resolving it again changes nothing. The calls below are for a given script, which may have victims too.
 		at := p.now()
-		var waited time.Duration // for owners, and for a change of membership
+		var waited time.Duration // for owners, and for a change of membership; it stays 0 for a refused command
 		if err := p.awaitOwners(ctx, c, steps[i+1:]); err != nil {
 			p.refuse(p.resolve(ctx, c), err)
 		} else {
@@ -90,20 +98,23 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 	}
 }
 
-// do runs one command. If a revived node rejects its files, do revives it again with --wipe.
+// do runs one command, records its outcome, and updates p.state. If a revived node rejects its files, do revives it again with
+// --wipe.
 func (p *player) do(ctx context.Context, c Command) {
-	if c.ends() && p.failed[c.Nodes[0].Node] {
+	if c.ends() && p.failed[c.Nodes[0].Node] { // c is a revive, a resume or a corrupt
 		return // the fault was never injected
 	}
 
-	// Before an outage in which programs may lose their locks, have a program on the affected nodes keep a lock, so that another
-	// node has to take it over.
-	out := p.state.outOf(c)
+	// Programs lose their locks if the fault hits the node's mapd too (Machine), or lasts so long that other nodes take the locks
+	// over. Before such a fault, Trap makes a program on the affected nodes keep a lock for the time machineOutage, so that the
+	// fault hits a holder.
+	out := p.state.outOf(c) // the nodes that c takes out
 	mayLoseLocks := c.Machine || c.For > lockTakeover
 	if p.locks != nil && out != nil && mayLoseLocks {
 		p.locks.Trap(ctx, out, machineOutage)
 	}
 
+	// Run the command, and handle the failures that a revive can have.
 	at := p.now()
 	err := p.run(ctx, c)
 	switch {
@@ -113,6 +124,7 @@ func (p *player) do(ctx context.Context, c Command) {
 		// script that is now being replayed.
 		err = nil
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
+		// The node rejects its files. That is a bug if it has only lost power. Either way it must run again.
 		if p.state.onlyLostPower(c.Nodes[0].Node) {
 			text := fmt.Sprintf("after a power failure, %v", err)
 			p.restartFailures = append(p.restartFailures, history.Finding{Check: Unrecovered, Text: text})
@@ -120,10 +132,11 @@ func (p *player) do(ctx context.Context, c Command) {
 		p.say(fmt.Sprintf("%s: %v; deleting the node's files", c, err))
 		c.Wipe = true
 		err = p.run(ctx, c)
-	case len(c.Nodes) == 1:
+	case len(c.Nodes) == 1: // a command for one node has failed
 		p.failed[c.Nodes[0].Node] = true
 	}
 
+	// Record the outcome. For most commands, spans fills in later when the fault ended.
 	until := at
 	if c.blocks() {
 		until = p.now()
@@ -150,6 +163,8 @@ func (p *player) afterBlackout(ctx context.Context, err error) {
 	for _, n := range p.state.nodes {
 		p.state.end(n, "pause") // a paused node now has a new process, which runs
 		if err != nil && !slices.Contains(p.state.Out(p.now()), n) {
+			// The state learns nothing from a failed command. Mark the node as dead, so that it counts as out, and is revived
+			// by the final heal, if the revive below fails too.
 			p.state.Do(p.now(), Command{Verb: "kill", Nodes: []NodeRef{nodeRef(n)}, Power: true})
 			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Nodes: []NodeRef{nodeRef(n)}})
 		}
@@ -170,7 +185,8 @@ func (p *player) run(ctx context.Context, c Command) error {
 	return err
 }
 
-// resolve replaces the victims in a command with node IDs.
+// resolve replaces the victims in a command with node IDs. A victim's node is chosen at its first mention, and stays the same
+// for all later commands.
 func (p *player) resolve(ctx context.Context, c Command) Command {
 	out := p.state.Out(p.now())
 	var taken []message.NodeID // nodes that this command already names
@@ -180,7 +196,7 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 			if w.Victim != 0 {
 				if _, chosen := p.victims[w.Victim]; !chosen {
 					p.victims[w.Victim] = p.choose(ctx, w, out, taken)
-					delete(p.failed, p.victims[w.Victim])
+					delete(p.failed, p.victims[w.Victim]) // this is a new fault, whatever became of the node's last one
 				}
 				w = nodeRef(p.victims[w.Victim])
 			}
@@ -196,6 +212,8 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 		c.Groups[i] = resolveAll(g)
 	}
 
+	// In a partition, Rest stands for a group of all nodes that the command does not name. It is the last group, or the first if
+	// Inward is set: a one-way partition then cuts the traffic from the rest to the named nodes.
 	if c.Rest {
 		var rest []NodeRef
 		for _, n := range p.state.nodes {
@@ -222,7 +240,7 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 		return p.state.has(n) && !slices.Contains(out, n) && !slices.Contains(taken, n)
 	}
 
-	if w.Role == Leader || w.Role == Backup {
+	if w.Role == Leader || w.Role == Backup { // the leader, or a follower, of the company w.Company
 		companies, _ := within(ctx, viewTimeout, p.cluster.View.Companies) // on failure, choose by number
 		for _, c := range companies {
 			if c.ID != w.Company {
@@ -243,7 +261,7 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 	}
 
 	nodes := p.state.nodes
-	if w.Role == Newest {
+	if w.Role == Newest { // the node that joined last, which has the highest ID
 		for _, n := range slices.Backward(nodes) {
 			if free(n) {
 				return n
@@ -264,7 +282,7 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 
 // healAll ends all active faults.
 func (p *player) healAll(ctx context.Context) {
-	clear(p.failed)
+	clear(p.failed) // so that do skips none of these commands
 	for _, c := range p.state.HealCommands() {
 		p.do(ctx, c)
 	}
@@ -274,6 +292,7 @@ func (p *player) healAll(ctx context.Context) {
 func (p *player) spans() []Done {
 	for i := range p.done {
 		d := &p.done[i]
+		// Moving the registers is not a fault, and never ends. For a command that blocks, do has set Until already.
 		if d.Command.Verb == "reg spread" || d.Command.blocks() {
 			continue
 		}
@@ -295,9 +314,10 @@ func (p *player) spans() []Done {
 func (c Command) endsFaultOf(earlier Command) bool {
 	switch c.Verb {
 	case "heal":
-		return !needsRevive(earlier.Verb)
+		return !needsRevive(earlier.Verb) // a heal does not restart a node that was killed, corrupted or out of disk space
 	case "revive", "resume":
-		// The node's other faults, such as a slow disk, last until a heal.
+		// A revive or resume ends only the faults that stop its node. Others, such as a slow disk, last until a heal. An earlier
+		// `revive --wipe` also counts as a fault, of kind Wipe, which lasts until the node's next revive.
 		sameNode := len(earlier.Nodes) == 1 && earlier.Nodes[0] == c.Nodes[0]
 		paused := earlier.Verb == "pause"
 		revived := c.Verb == "revive" && (needsRevive(earlier.Verb) || earlier.Wipe)

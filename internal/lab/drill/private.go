@@ -30,16 +30,16 @@ func (w *worker) usePrivate(ctx context.Context) {
 	roll := w.rng.IntN(20) // of 20 steps, 1 takes a new lease, 1 releases, 4 sync, 2 read and 12 write
 
 	switch {
-	case now.After(t.leased) || roll == 0: // take a new lease
+	case now.After(t.leased) || roll == 0: // take a new exclusive ("w") lease; t.leased is when the last one expires
 		length := minPrivateLease + time.Duration(w.rng.Int64N(int64(maxPrivateLease-minPrivateLease)))
 		granted := w.lease(ctx, t, "w", length)
 		t.leased = now.Add(granted)
 	case roll < 2: // release the lease
 		t.leased = time.Time{}
-		w.writeBack(ctx, t, true)
+		w.writeBack(ctx, t, true) // true: by releasing the lease
 	case roll < 6: // sync
-		w.writeBack(ctx, t, false)
-	case roll < 8 || t.unknown >= maxOpenWrites: // more writes with an unknown outcome would slow down the checker
+		w.writeBack(ctx, t, false) // false: by a sync, which keeps the lease
+	case roll < 8 || t.unknown >= maxOpenWrites: // read; also in place of a write, if too many had an unknown outcome
 		_ = w.read(ctx, t)
 	default:
 		err := w.write(ctx, t, false) // false: not a large value

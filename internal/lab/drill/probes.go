@@ -61,8 +61,8 @@ func (t *probeTarget) end(now time.Time) {
 // probes write to every company through every node, so that both sides of any network partition have clients (DRILL92).
 type probes struct {
 	api       *httpAPI
-	blocks    blockSet
-	targets   []*probeTarget
+	blocks    blockSet       // the words that place has allocated
+	targets   []*probeTarget // one for each company
 	succeeded atomic.Int64
 }
 
@@ -101,6 +101,7 @@ func (p *probes) probe(ctx context.Context, id message.NodeID, t *probeTarget) {
 			p.succeeded.Add(1)
 		}
 
+		// There is one such loop for each node and company. Together they must stay within probesPerSecond.
 		fairInterval := time.Duration(len(nodes)*len(p.targets)) * time.Second / probesPerSecond
 		wait.Sleep(ctx, max(minProbeInterval, fairInterval))
 	}
@@ -127,7 +128,7 @@ func (p *probes) run(ctx context.Context, stop <-chan struct{}) (all []stall) {
 	cancel()
 	wg.Wait()
 	for _, t := range p.targets {
-		t.end(time.Now())
+		t.end(time.Now()) // a stall may still be going on
 		all = append(all, t.stalls...)
 	}
 	return all

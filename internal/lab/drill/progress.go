@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file checks that companies make progress (DRILL92). The probes have recorded stalls: periods in which a company accepted
+// no write. majorityPeriods replays the commands of the run to find when every company had a connected majority, and
+// checkProgress reports a stall that overlaps such a period for too long.
+
 // Progress says how long a company with a connected majority accepted no write.
 type Progress struct {
 	LongestMS int64             `json:"longest_stall_ms"` // stalls of less than half a second count as 0
@@ -29,7 +33,8 @@ func (p *Progress) String() string {
 type period struct{ from, to time.Duration }
 
 // tolerates returns how many nodes may be impaired (out, slow or losing messages) while every company is still sure to have a
-// connected majority.
+// connected majority. That is none if a change waits for all owners (AcksAll), or if some nodes are connected only through
+// others (Relayed).
 func (c Config) tolerates() int {
 	if c.AcksAll || c.Relayed {
 		return 0
@@ -63,6 +68,7 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	instants = slices.DeleteFunc(instants, func(t time.Duration) bool { return t > end })
 	instants = slices.Compact(instants)
 
+	// state tracks the nodes that are out. lasting adds the faults that only slow a node down.
 	// Replay the commands, and keep each interval between two instants in which few enough nodes were impaired.
 	var periods []period
 	var lasting []Done // commands that have begun, and whose Until has not come
@@ -78,9 +84,10 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 		}
 		lasting = slices.DeleteFunc(lasting, func(d Done) bool { return d.Until <= now })
 		if impaired(state.Out(now), lasting, c.IDs) > c.tolerates() {
-			continue
+			continue // some company may have had no majority in this interval
 		}
 
+		// Extend the previous period if this interval follows it directly.
 		if n := len(periods); n > 0 && periods[n-1].to == now {
 			periods[n-1].to = instants[i+1]
 		} else {
@@ -112,6 +119,7 @@ func (c Config) checkProgress(stalls []stall, begin time.Time, majority []period
 	var found []history.Finding
 	for _, s := range stalls {
 		for _, p := range majority {
+			// Intersect the stall with the period. begin converts the stall's times to times since the start of the run.
 			from := max(p.from, s.from.Sub(begin))
 			to := min(p.to, s.to.Sub(begin))
 			if ms := (to - from).Milliseconds(); ms > out.LongestMS {
@@ -126,5 +134,5 @@ func (c Config) checkProgress(stalls []stall, begin time.Time, majority []period
 			}
 		}
 	}
-	return out, history.AtMost(found)
+	return out, history.AtMost(found) // AtMost shortens a long list
 }

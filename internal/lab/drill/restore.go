@@ -32,6 +32,7 @@ func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 		return
 	}
 
+	// Check each snapshot of this run, which its note identifies.
 	var mine []string        // the IDs of this run's snapshots
 	var good []string        // those among them that are consistent
 	for _, x := range list { // includes those whose reply was lost
@@ -50,14 +51,16 @@ func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 		}
 	}
 
+	// Every snapshot that was acknowledged (s.taken) must be listed.
 	for _, t := range s.taken {
 		if !slices.Contains(mine, t.id) {
 			s.report(history.Lost, "snapshot %.8s was taken, but is not listed", t.id)
 		}
 	}
 	s.result.Taken = len(mine)
-	s.result.torn = len(good)+s.result.Gone < len(mine)
+	s.result.torn = len(good)+s.result.Gone < len(mine) // some snapshot was inconsistent or unreadable
 
+	// Restore a random snapshot and undo that. Each of the two restores leaves an undo snapshot, which must be removed too.
 	if len(good) > 0 && mayRestore {
 		rng := rand.New(rand.NewPCG(s.cfg.Seed, 1))
 		undo, ok := s.restore(ctx, good[rng.IntN(len(good))])
@@ -73,6 +76,7 @@ func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 		}
 	}
 
+	// Free the counters, with a new time limit, because the checks may have used up that of ctx.
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Timeout)
 	defer cancel()
 	if err := freeAll(last, s.heap, s.words); err != nil {
@@ -113,7 +117,7 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 	if at < 0 || len(words) == 0 {
 		return true // only an acknowledged snapshot has bounds on its first counter
 	}
-	low, high := s.taken[at].low, s.taken[at].high
+	low, high := s.taken[at].low, s.taken[at].high // the counter's bounds before and after the request for the snapshot
 	if words[0] < low || words[0] > high {
 		s.report(history.Torn, "snapshot %.8s contains %s, but the first counter was between %d and %d while the snapshot was taken",
 			id, s.text(words), low, high)
@@ -134,8 +138,8 @@ func (s *snapshotWorkload) read(ctx context.Context, id string) (past SnapshotRe
 	return past, words, err
 }
 
-// readWorkloads adds what each acknowledged snapshot holds to the workloads' histories. It retries, as read does. An
-// interrupted drill skips the rest.
+// readWorkloads reads the data of package workload from each acknowledged snapshot, and adds it to the workloads' histories,
+// which are checked later. It retries, as read does. In an interrupted drill, it skips the remaining snapshots.
 func (s *snapshotWorkload) readWorkloads(ctx context.Context) {
 	for _, x := range s.taken {
 		begin := time.Now()
@@ -147,7 +151,7 @@ func (s *snapshotWorkload) readWorkloads(ctx context.Context) {
 				break
 			}
 			if message.CodeOf(err) == message.Missing && s.mayBeGone(x.began.UnixMilli()) {
-				break
+				break // lost with a majority of the disks, which is allowed
 			}
 
 			if time.Since(begin) > s.cfg.RecoveryTimeout {
@@ -265,6 +269,7 @@ func (s *snapshotWorkload) differs(ctx context.Context, id string) (wrong string
 		return err.Error()
 	}
 
+	// Compare the first bytes of evenly spaced allocations.
 	for i := 0; i < len(table); i += 1 + len(table)/sampledAllocations {
 		a := table[i]
 		if a.State != message.Allocated {

@@ -102,6 +102,7 @@ func (r *run) result(e *history.Evidence) *Result {
 		out.BackMS[name] = took.Milliseconds()
 	}
 
+	// Add the sections of the features that this drill has used.
 	out.Leases = len(e.Grants)
 	if r.cfg.WriteBack && r.cfg.Leases != NoLeases {
 		out.Absorbed = e.Absorbed()
@@ -124,6 +125,7 @@ func (r *run) result(e *history.Evidence) *Result {
 
 	// Show violations with a counterexample first, and incomplete checks last.
 	slices.SortStableFunc(out.Findings, func(a, b history.Finding) int { return cmp.Compare(rank(a), rank(b)) })
+	// The heading of the script records the settings that a replay needs.
 	out.heading = []string{
 		fmt.Sprintf("dmalloc drill --seed %d --for %v --clients %d: %s", r.cfg.Seed, r.cfg.Length, r.cfg.Clients, out.Verdict),
 		fmt.Sprintf("%d nodes, %d replicas, %d companies", r.cfg.Nodes, r.cfg.Replicas, r.cfg.Companies),
@@ -146,9 +148,9 @@ func (r *run) result(e *history.Evidence) *Result {
 // rank returns a finding's position in the report: lower ranks come first.
 func rank(f history.Finding) int {
 	switch {
-	case f.Check == history.Undecided || f.Check == history.Idle || f.Check == history.NotInject:
+	case f.Check == history.Undecided || f.Check == history.Idle || f.Check == history.NotInject: // the drill is incomplete
 		return 2
-	case len(f.Ops) == 0:
+	case len(f.Ops) == 0: // a violation without a counterexample
 		return 1
 	}
 	return 0
@@ -205,7 +207,7 @@ func (r *Result) Story() string {
 	b.WriteString("\n")
 	lineIf(r.Progress != nil, "%s", r.Progress)
 	name, took := slowestGroup(&r.History)
-	recovered := name != "" && len(r.History.Never) == 0
+	recovered := name != "" && len(r.History.Never) == 0 // Never lists the groups of calls that did not recover
 	lineIf(recovered, "fully recovered within %v after healing (slowest: %s)", took.Round(time.Millisecond), name)
 
 	for _, f := range r.Findings {

@@ -14,17 +14,17 @@ import (
 
 // run is a drill in progress.
 type run struct {
-	findings
+	findings                   // the violations so far; it provides add and report
 	evidence *history.Evidence // the input of the final history.Check
 	say      func(string)      // announces a phase
 	cluster  Cluster
 	cfg      Config
 	begin    time.Time
-	rec      *history.Recorder
-	work     *sharedWork
-	planned  map[string]int // faults, by kind
+	rec      *history.Recorder // records the clients' calls
+	work     *sharedWork       // what the workers share: the hot targets and the current members
+	planned  map[string]int    // faults, by kind
 	workers  []*worker
-	closers  []func()
+	closers  []func() // close the connections when the run ends
 	player   *player
 	snaps    *snapshotWorkload // nil if the cluster has no snapshots
 	load     *load             // nil if the clients lack the full API
@@ -58,13 +58,15 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
 
-	finishLosses := r.monitorLosses(ctx)
-	knownLiars := r.liars(ctx)
+	// Play the script under load, and heal the cluster.
+	finishLosses := r.monitorLosses(ctx) // polls the nodes for cached writes that they have lost
+	knownLiars := r.liars(ctx)           // nodes that were caught lying before the drill
 	r.injectFaults(ctx, steps)
 	if r.snaps != nil {
-		r.snaps.diskLosses = r.diskLosses()
+		r.snaps.diskLosses = r.diskLosses() // they may excuse a missing snapshot
 	}
 
+	// Finish the workloads. The methods of r.mapped accept a nil receiver.
 	r.add(r.mapped.finishLocks(ctx)...)
 	r.finishLoad(ctx)
 	if ctx.Err() != nil {
@@ -74,6 +76,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.say("reading all data through every node")
 	r.finalCheck(ctx)
 
+	// Check the recorded history, and then the features that have checks of their own.
 	evidence := r.evidence
 	evidence.History = r.rec.History()
 	evidence.Losses = history.Losses{
@@ -90,8 +93,8 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.checkLiars(ctx, knownLiars)
 	if r.snaps != nil {
 		r.say("checking the snapshots")
-		r.snaps.check(ctx, !evidence.Shared) // a restore would change the data of the user's program
-		r.add(history.AtMost(r.snaps.found)...)
+		r.snaps.check(ctx, !evidence.Shared)    // restores a snapshot, unless that would change the data of the user's program
+		r.add(history.AtMost(r.snaps.found)...) // AtMost shortens a long list
 	}
 	r.mapped.close(ctx)
 	return r.result(evidence), nil
@@ -109,7 +112,7 @@ func newRun(cluster Cluster, cfg Config, steps []Step, say func(string)) *run {
 		evidence: &history.Evidence{Shared: cluster.Command != nil},
 	}
 	r.work.nodes.Store(&cfg.IDs)
-	r.work.next.Store(cfg.Registers)
+	r.work.next.Store(cfg.Registers) // the first register to use
 	now := func() time.Duration { return time.Since(r.begin) }
 	r.rec = history.NewRecorder(now, cfg.MaxCalls)
 
@@ -171,6 +174,7 @@ func (r *run) prepare(ctx context.Context, steps []Step) error {
 		}
 	}
 
+	// Record what the heap holds before the run, for the final check for leaks.
 	e := r.evidence
 	var err error
 	e.Before, err = readTable(ctx, r.workers[0].heap, r.cfg.Timeout)
@@ -247,7 +251,8 @@ func (r *run) abandon(ctx context.Context) {
 	}
 }
 
-// createFirstKeys fills every slot of the key pool. It retries until ctx ends.
+// createFirstKeys fills every slot of the key pool with a hot target. A failed attempt leaves the slot's target (t) nil, and is
+// retried until ctx ends.
 func (r *run) createFirstKeys(ctx context.Context) error {
 	w := r.workers[0]
 	keys := r.work.keys
@@ -274,7 +279,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	for _, w := range r.workers {
 		wg.Go(func() {
 			w.run(ctx, stop, time.Second/time.Duration(r.cfg.Rate))
-			if w.full {
+			if w.full { // the recorder has refused one of its calls
 				stopPlaying()
 			}
 		})
@@ -282,8 +287,8 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 
 	if r.snaps != nil {
 		r.snaps.load = r.load
-		wg.Go(func() { r.snaps.count(ctx, stop) })
-		wg.Go(func() { r.snaps.take(ctx, stop) })
+		wg.Go(func() { r.snaps.count(ctx, stop) }) // increments counters
+		wg.Go(func() { r.snaps.take(ctx, stop) })  // takes snapshots of them
 	}
 	if r.mapped != nil {
 		for _, w := range r.mapped.users {
@@ -294,7 +299,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 		wg.Go(func() { r.load.run(ctx, stop) })
 	}
 
-	if r.cfg.Script == nil {
+	if r.cfg.Script == nil { // only a generated plan has a timetable
 		r.player.times = r.cfg.timetable(r.player.now())
 	}
 	limit := r.cfg.Length + 2*faultMargin // commands take time too, which must not lengthen the run
@@ -306,10 +311,10 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 	// Heal even if the drill was interrupted.
 	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout+commandTimeout)
 	defer cancel()
-	commandEndedEarly := r.command != nil && closed(r.command.process.Done())
+	commandEndedEarly := r.command != nil && closed(r.command.process.Done()) // the user's program has exited already
 	r.say("healing")
 	r.player.healAll(heal)
-	r.rec.Heal()
+	r.rec.Heal() // recovery times count from here
 
 	r.say("waiting for the cluster to recover")
 	recovery, cancelRecovery := context.WithTimeout(heal, r.cfg.HealTimeout)
@@ -322,7 +327,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 		r.report(history.Stuck, "the cluster was still unhealthy %v after healing: %v", r.cfg.HealTimeout, err)
 	}
 	if r.load != nil {
-		close(r.load.healed)
+		close(r.load.healed) // makes the filler free the heap
 	}
 	if play.Err() == nil { // the clients are still running, so wait until their calls succeed again
 		if err := retryFor(ctx, r.cfg.RecoveryTimeout, r.rec.Recovered); err != nil {
@@ -342,7 +347,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step) {
 
 // diskLosses returns the times at which nodes lost their files.
 func (r *run) diskLosses() (all []time.Time) {
-	for _, d := range r.player.spans() {
+	for _, d := range r.player.spans() { // the commands that were run, each with the end of its fault in Until
 		switch d.kind(r.cfg.ReplaceAfter) {
 		case Wipe, Corrupt, Replace, Leave:
 			all = append(all, r.begin.Add(d.Until))

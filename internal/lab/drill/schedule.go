@@ -46,11 +46,11 @@ const (
 // kindSpec describes how to plan a kind of fault.
 type kindSpec struct {
 	kind      Kind
-	out       int  // nodes that it takes out
-	links     bool // needs two nodes
-	exclusive bool // allowed only while no other node is out (DRILL3)
-	revives   bool // ends with a revive, which takes time
-	plan      func(p *planner, duration time.Duration)
+	out       int                                      // nodes that it takes out
+	links     bool                                     // needs two nodes
+	exclusive bool                                     // allowed only while no other node is out (DRILL3)
+	revives   bool                                     // ends with a revive, which takes time
+	plan      func(p *planner, duration time.Duration) // adds the fault's commands, and appends it to planner.ongoing
 }
 
 func kindSpecs() []kindSpec {
@@ -197,10 +197,10 @@ func (p Plan) maxFaulty() int { return max(p.Minority(), p.Liars) }
 type planner struct {
 	Plan
 	rng     *rand.Rand
-	pace    pace
+	pace    pace          // scales the gaps and the durations to Plan.Pace
 	at      time.Duration // the current time in the plan
 	due     time.Duration // when the next fault would start if it did not have to wait
-	events  []event
+	events  []event       // the commands so far, not yet sorted by time
 	ongoing []plannedFault
 	victims int           // victim numbers used so far
 	nodes   int           // cluster size after the steps so far
@@ -234,12 +234,14 @@ func (p Plan) Steps() ([]Step, error) {
 		pace:  p.pace(rows),
 		rng:   rand.New(rand.NewPCG(p.Seed, 0x6472696c6c)), // "drill" in ASCII
 	}
+	// The first fault starts within a second.
 	g.at = g.between(200*time.Millisecond, min(time.Second, p.Length/4+200*time.Millisecond))
 	g.due = g.at
 
 	var again *kindSpec // a kind that did not fit, and is tried again
 	for {
-		// Draw the duration. The plan is complete when not even the shortest fault has time to end.
+		// Draw the duration, a short one in a quarter of the cases. The plan is complete when not even the shortest fault has
+		// time to end.
 		duration := g.between(minFaultTime, maxFaultTime)
 		if g.rng.IntN(4) == 0 {
 			duration = g.between(minFaultTime, 2*minFaultTime)
@@ -258,7 +260,8 @@ func (p Plan) Steps() ([]Step, error) {
 		}
 		row = g.substitute(row) // Join for an impossible Leave, or the reverse
 
-		// If the fault cannot start now, advance the time and draw again.
+		// If the fault cannot start now, advance the time and draw again. possible is about the cluster's size and the time that
+		// is left, and fits is about the ongoing faults.
 		if !g.possible(row) {
 			g.at += g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			again = nil
@@ -277,9 +280,10 @@ func (p Plan) Steps() ([]Step, error) {
 		if row.revives { // the node counts as out until it has had time to catch up
 			g.ongoing[len(g.ongoing)-1].ends += g.pace.revive
 		}
-		g.next()
+		g.next() // advances g.at by a random gap
 	}
 
+	// Sort the commands, add the final heal, and convert their times to pauses.
 	slices.SortStableFunc(g.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	g.event(p.Length.Truncate(time.Millisecond), Command{Verb: "heal"})
 
@@ -340,7 +344,7 @@ func (p Plan) specs() ([]kindSpec, error) {
 	return rows, nil
 }
 
-// fits reports whether the fault may start now and, if not, when to try again.
+// fits reports whether the fault may start now and, if not, when to try again. It first forgets the faults that are over.
 func (g *planner) fits(row kindSpec) (start time.Duration, fits bool) {
 	g.ongoing = slices.DeleteFunc(g.ongoing, func(f plannedFault) bool { return f.ends+g.pace.margin <= g.at })
 
@@ -368,7 +372,7 @@ func (g *planner) fits(row kindSpec) (start time.Duration, fits bool) {
 		}
 	}
 
-	notAlone := row.exclusive && len(g.ongoing) > mild
+	notAlone := row.exclusive && len(g.ongoing) > mild // some ongoing fault takes a node out
 	tooManyFaulty := row.out > 0 && out+row.out > g.maxFaulty()
 	breaksMajority := row.out > 0 && row.kind != Lie && out-lying+row.out > g.Minority()
 	tooManyMild := row.out == 0 && !row.exclusive && mild >= maxMildFaults
@@ -394,7 +398,8 @@ func (g *planner) between(low, high time.Duration) time.Duration {
 
 func (g *planner) event(at time.Duration, c Command) { g.events = append(g.events, event{at, c}) }
 
-// markOngoing records a fault that starts now and takes out the given number of nodes for duration.
+// markOngoing records a fault that starts now and takes out the given number of nodes for duration. If alone is set, no other
+// fault may take a node out meanwhile.
 func (g *planner) markOngoing(duration time.Duration, out int, alone bool) {
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + duration, out: out, exclusive: alone})
 }
@@ -419,7 +424,7 @@ func (g *planner) victim() NodeRef {
 	return w
 }
 
-// link returns two victims, usually of the same company.
+// link returns the two ends of a link as victims. The second is usually a follower in the company of the first.
 func (g *planner) link() []NodeRef {
 	a := g.victim()
 	g.victims++

@@ -6,7 +6,12 @@ import (
 	"dmalloc/internal/core/faults"
 )
 
-// timed adds a fault that expires, and takes out the given number of nodes until then.
+// This file adds each kind of fault to a plan. g.at is the plan's current time, and g.event schedules a command. g.victim
+// returns a new placeholder for a node, and g.link returns two. g.markOngoing records how long the fault lasts, how many nodes
+// it takes out, and whether it is exclusive, so that later faults can respect it. Most methods get a random duration from
+// Plan.Steps.
+
+// timed adds a fault that expires after c.For, and takes out the given number of nodes until then.
 func (g *planner) timed(c Command, out int) {
 	g.event(g.at, c)
 	g.markOngoing(c.For, out, false)
@@ -32,6 +37,7 @@ func (g *planner) wipe(duration time.Duration) {
 	g.outage(g.victim(), Command{Verb: "kill"}, Command{Verb: "revive", Wipe: true}, duration, true)
 }
 
+// corrupt kills a node, and damages its files halfway through the outage.
 func (g *planner) corrupt(duration time.Duration) {
 	v := g.victim()
 	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, duration, true)
@@ -42,6 +48,7 @@ func (g *planner) pause(duration time.Duration) {
 	g.outage(g.victim(), Command{Verb: "pause"}, Command{Verb: "resume"}, duration, false)
 }
 
+// partition separates one node from the rest.
 func (g *planner) partition(duration time.Duration) {
 	g.timed(Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, For: duration}, 1)
 }
@@ -88,6 +95,7 @@ func (g *planner) clock(duration time.Duration) {
 	g.timed(Command{Verb: "clock", Nodes: []NodeRef{g.victim()}, Amount: shift, For: duration}, 0)
 }
 
+// lie makes a register replica misbehave in a random mode. The node counts as out for registers, but still serves its companies.
 func (g *planner) lie(duration time.Duration) {
 	all := faults.Lies()
 	g.event(g.at, Command{Verb: "lie", Nodes: []NodeRef{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: duration})
@@ -136,7 +144,7 @@ const (
 // oneWayLong cuts one direction of the traffic between a node and all others. Usually that is the incoming traffic: the node
 // keeps sending, so it looks alive to the others. The cut is made long only if the last long one was long enough ago.
 func (g *planner) oneWayLong(duration time.Duration) {
-	if g.at >= g.longCut {
+	if g.at >= g.longCut { // the earliest time for the next long cut
 		long := min(maxLongCut, g.Length/longCutShare, g.timeLeft()).Truncate(time.Millisecond)
 		duration = max(duration, long)
 		g.longCut = g.at + longCutShare*maxLongCut
@@ -145,8 +153,8 @@ func (g *planner) oneWayLong(duration time.Duration) {
 	g.timed(Command{
 		Verb:   "partition",
 		Groups: [][]NodeRef{{g.victim()}},
-		Rest:   true,
-		Inward: g.rng.IntN(4) > 0,
+		Rest:   true,              // the other side is all other nodes
+		Inward: g.rng.IntN(4) > 0, // the cut is from them to the victim
 		OneWay: true,
 		For:    duration,
 	}, 1)

@@ -7,6 +7,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file plans the kinds that change the membership: Join, Leave and Replace. In a planner, Nodes is the initial size of the
+// cluster, and nodes is its size after the steps so far.
+
 const (
 	maxJoined         = 3               // nodes beyond the initial cluster size
 	minRemainingNodes = 3               // a plan never shrinks the cluster below this
@@ -72,7 +75,7 @@ func (g *planner) possible(row kindSpec) bool {
 func (g *planner) join(duration time.Duration) {
 	g.nodes++
 	g.event(g.at, Command{Verb: "node add"})
-	g.markOngoing(duration, 0, false)
+	g.markOngoing(duration, 0, false) // no node out, not exclusive
 }
 
 // leave usually removes the newest node, so that the clients keep their home nodes. No other node may be out meanwhile.
@@ -84,7 +87,7 @@ func (g *planner) leave(duration time.Duration) {
 	}
 	g.nodes--
 	g.event(g.at, Command{Verb: "node remove", Nodes: []NodeRef{v}})
-	g.markOngoing(duration, 0, true)
+	g.markOngoing(duration, 0, true) // no node out, but exclusive
 }
 
 // Bounds on how long a node stays dead beyond --replace-after, while the others notice and copy its data.
@@ -99,5 +102,5 @@ func (g *planner) replace(time.Duration) {
 	v := g.victim()
 	duration := g.ReplaceAfter + g.between(minReplaceTime, maxReplaceTime)
 	duration = min(duration, g.timeLeft()).Truncate(time.Millisecond)
-	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, duration, true)
+	g.outage(v, Command{Verb: "kill"}, Command{Verb: "revive"}, duration, true) // true: no other node may be out meanwhile
 }

@@ -17,7 +17,9 @@ import (
 	"dmalloc/message"
 )
 
-// snapshotAPI is the snapshot service of a cluster, whose snapshots are read through an R.
+// snapshotAPI is the snapshot service of a cluster. Snap takes a snapshot, KeptSnapshots lists those that exist, and Past opens
+// one for reading through an R. It is generic so that the client's concrete reader and the drill's interface share one
+// definition.
 type snapshotAPI[R any] interface {
 	Snap(ctx context.Context, note string) (client.CreatedSnapshot, error)
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
@@ -84,15 +86,17 @@ const (
 // it increments counters in several companies in a fixed order, each only after the previous increment was acknowledged. In a
 // consistent snapshot, no counter is therefore ahead of the one before it (DRILL41). The checks are in restore.go.
 type snapshotWorkload struct {
-	findings
-	store SnapshotStore
-	heap  Heap
-	cfg   Config
-	note  string         // identifies this run's snapshots
-	words []message.Addr // the addresses of the counters, in the order in which they are incremented
-	load  *load          // its data is checked in each snapshot too; may be nil
+	findings // the violations so far; it provides report
+	store    SnapshotStore
+	heap     Heap
+	cfg      Config
+	note     string         // identifies this run's snapshots
+	words    []message.Addr // the addresses of the counters, in the order in which they are incremented
+	load     *load          // its data is checked in each snapshot too; may be nil
 
-	requested, acked atomic.Uint64 // upper and lower bound on the first counter
+	// requested counts the rounds of increments that have begun, and acked those that are complete. So they are an upper and a
+	// lower bound on the first counter. count sets them, and snap reads them.
+	requested, acked atomic.Uint64
 	taken            []ackedSnapshot
 	diskLosses       []time.Time // when nodes lost their files
 	result           Snapshots
@@ -179,7 +183,7 @@ func (s *snapshotWorkload) increment(ctx context.Context, stop <-chan struct{}, 
 		cancel()
 
 		switch {
-		case err == nil && (now == n || now == n+1):
+		case err == nil && (now == n || now == n+1): // this attempt has succeeded, or an earlier one whose reply was lost
 			return true
 		case err == nil:
 			s.report(history.Lost, "the counter at %s is %d, but its only writer had reached %d", a, now, n)
@@ -222,6 +226,7 @@ func (s *snapshotWorkload) snap(ctx context.Context) error {
 	defer cancel()
 	x := ackedSnapshot{low: s.acked.Load(), began: time.Now()}
 	if s.load != nil {
+		// Tell the workloads that a snapshot is being taken, until end is called.
 		var end func()
 		x.saved, end = s.load.set.Snapshot()
 		defer end()
@@ -229,7 +234,7 @@ func (s *snapshotWorkload) snap(ctx context.Context) error {
 
 	created, err := s.store.Snap(ctx, s.note)
 	switch message.CodeOf(err) {
-	case message.Done:
+	case message.Done: // success
 		x.id = created.ID
 		x.high = s.requested.Load()
 		s.taken = append(s.taken, x)

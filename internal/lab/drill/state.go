@@ -58,7 +58,7 @@ func (s *State) Do(at time.Duration, c Command) {
 		s.end(c.Nodes[0].Node, "pause")
 	case "heal":
 		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool { return !needsRevive(a.command.Verb) })
-	default:
+	default: // every other verb starts a fault
 		a := activeFault{command: c, out: s.outOf(c)}
 		if c.For > 0 {
 			a.ends = at + c.For
@@ -96,6 +96,7 @@ func (s *State) outOf(c Command) []message.NodeID {
 	case "kill all":
 		return slices.Clone(s.nodes)
 	case "partition":
+		// Find the largest group. The nodes of all other groups are out.
 		largest := 0
 		for i, g := range c.Groups {
 			size, largestSize := len(g), len(c.Groups[largest])

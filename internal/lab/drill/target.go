@@ -24,7 +24,7 @@ const (
 )
 
 const (
-	spanSize = 64
+	spanSize = 64 // bytes, half of them in each page
 	// Some register values are padded to this size, because values over 16 KiB take a different path.
 	largeValue    = 20 << 10
 	maxOpenWrites = 3   // writes in flight or with an unknown outcome, per key; each doubles the checker's search
@@ -83,7 +83,8 @@ func fill(p []byte, v uint64) {
 	}
 }
 
-// decodeCell stores the value of a cell's bytes in o.
+// decodeCell stores the value of a cell's bytes in o.Got. Every write fills a cell with one value, so a cell whose words differ
+// is torn, and o.Torn then describes it.
 func decodeCell(o *history.Op, p []byte) {
 	o.Got, o.Torn = decode(p)
 	if o.Torn != "" && len(p) == spanSize {

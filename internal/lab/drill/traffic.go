@@ -91,6 +91,7 @@ func requestHash(q *http.Request) string {
 
 // countKeyed counts an answer as a change if it is the first to its request, and otherwise as a repeat.
 func (t *traffic) countKeyed(request, host string, sent time.Time) {
+	// From time to time, forget the answers that are too old to be repeated.
 	now := time.Now()
 	if now.Sub(t.pruned) > longestDelay {
 		maps.DeleteFunc(t.answers, func(_ string, a firstAnswer) bool { return now.Sub(a.at) > 2*longestDelay })

@@ -68,6 +68,7 @@ func (c *userCommand) finish(
 	ctx context.Context, patience time.Duration, early bool,
 ) (*CommandResult, []history.Finding) {
 	out := &CommandResult{Early: early}
+	// The process's Done channel serves as the stop signal, so each sleep ends as soon as the program exits.
 	sleepUnlessStopped(ctx, c.process.Done(), patience)
 	if !closed(c.process.Done()) {
 		out.Terminated = true

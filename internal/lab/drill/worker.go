@@ -13,11 +13,11 @@ import (
 
 // worker is one of the run's main clients. It makes one call at a time until it is stopped.
 type worker struct {
-	caller
+	caller  // makes and records the calls
 	work    *sharedWork
 	rng     *rand.Rand
 	private []*target // allocations that only this client writes, and has not freed yet
-	held    heldLease
+	held    heldLease // the lease that it took last on a hot cell
 
 	// The client's connection; see followMembership.
 	dial  Dial
@@ -34,11 +34,11 @@ type worker struct {
 
 // sharedWork is what the clients of a run share.
 type sharedWork struct {
-	keys    *keyPool
+	keys    *keyPool                         // the hot targets, each in a slot
 	numbers atomic.Uint64                    // numbers the cells, and varies their allocation sizes
 	next    atomic.Uint64                    // the next unused register
 	nodes   atomic.Pointer[[]message.NodeID] // the current members
-	private privateTargets
+	private privateTargets                   // the private allocations of all clients, so that others can read them
 }
 
 const (
@@ -70,19 +70,19 @@ func (w *worker) run(ctx context.Context, stop <-chan struct{}, interval time.Du
 
 // step performs one random action of a few calls.
 func (w *worker) step(ctx context.Context) {
-	caches := w.cachesWrites && w.leases == AnyLease
-	retired := w.work.keys.oldest() // nil unless there are too many retired targets
+	caches := w.cachesWrites && w.leases == AnyLease // its writes can be cached, which needs write-back and an exclusive lease
+	retired := w.work.keys.oldest()                  // nil unless there are too many retired targets
 	switch {
 	case retired != nil:
 		w.readAndFree(ctx, retired)
 	case w.leases != NoLeases && w.rng.IntN(leaseOneIn) == 0:
-		w.toggleLease(ctx)
+		w.toggleLease(ctx) // takes a lease on a hot cell, or releases it
 	case caches && len(w.private) > 0 && w.rng.IntN(privateOneIn) == 0:
-		w.usePrivate(ctx)
+		w.usePrivate(ctx) // leases, writes, syncs or reads one of its private allocations
 	case caches && w.rng.IntN(visitOneIn) == 0:
-		w.visit(ctx)
+		w.visit(ctx) // reads a private allocation of any client
 	case w.rng.IntN(8) == 0:
-		w.churn(ctx)
+		w.churn(ctx) // creates or frees a private allocation
 	default:
 		used := w.useSlot(ctx, w.work.keys, w.pickSlot(), w.newTarget)
 		if !used {
@@ -96,6 +96,7 @@ type targetMaker func(context.Context, shape) *target
 
 // useSlot makes one random call to the hot key in a slot, or creates that key. It returns false if another client is creating it.
 func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget targetMaker) bool {
+	// pick begins a use of the target, which done ends. readOnly means that too many of its writes are unfinished.
 	t, readOnly, create := keys.pick(i)
 	if t == nil {
 		if create {
@@ -104,6 +105,7 @@ func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget ta
 		return create
 	}
 
+	// Errors need no handling, because every call is recorded and checked later.
 	// Half of the calls are reads. The others are the changes that the target's shape allows.
 	var err error // stays nil after a read
 	roll := w.rng.IntN(100)
@@ -161,7 +163,7 @@ func (w *worker) churn(ctx context.Context) {
 		return
 	}
 	w.private = append(w.private, t)
-	_ = w.read(ctx, t)
+	_ = w.read(ctx, t)    // the checker expects zeros
 	w.work.private.add(t) // other clients may now read it
 
 	// Sometimes take a lease. The free must end it, so that no cached copy serves the freed bytes.
@@ -169,12 +171,12 @@ func (w *worker) churn(ctx context.Context) {
 		mode, length := w.randomLease()
 		w.lease(ctx, t, mode, length)
 	}
-	_ = w.write(ctx, t, false)
+	_ = w.write(ctx, t, false) // false: not a large value
 }
 
 // readAndFree reads a target for the last time. Unless it is a register, it then frees it and checks that it is gone.
 func (w *worker) readAndFree(ctx context.Context, t *target) {
-	w.work.private.remove(t)
+	w.work.private.remove(t) // waits for other clients that are reading it; does nothing for a retired hot target
 	_ = w.read(ctx, t)
 	if t.shape == register {
 		return
@@ -185,7 +187,7 @@ func (w *worker) readAndFree(ctx context.Context, t *target) {
 	case w.full: // the free was not sent, so leave the block to the final check
 		w.private = append(w.private, t)
 	case err == nil:
-		_ = w.peek(ctx, t)
+		_ = w.peek(ctx, t) // reads the freed address
 	case unanswered(err) != nil:
 		w.maybeFreed = append(w.maybeFreed, t.block)
 	}
