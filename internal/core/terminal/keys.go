@@ -33,9 +33,9 @@ const (
 // Event is a key press or a run of text.
 type Event struct {
 	Key    Key
-	Code   byte
-	Text   []byte
-	Pasted bool // it came from a bracketed paste, so its newlines are text
+	Code   byte   // for Control
+	Text   []byte // for Text
+	Pasted bool   // it came from a bracketed paste, so its newlines are text
 }
 
 // The escape codes of bracketed paste mode.
@@ -63,7 +63,7 @@ const (
 // Keys decodes terminal input. Call Feed, then Next until it returns false, and Flush if no input arrives within Timeout.
 type Keys struct {
 	buf      []byte // the input that has not been decoded
-	burst    bool   // buf arrived in one read, faster than typing
+	burst    bool   // the last Feed had several bytes, which is faster than typing
 	pasting  bool   // a bracketed paste has begun, and not ended
 	dropping bool   // the paste was interrupted, and its rest is discarded
 	paste    []byte // the text of the paste so far
@@ -93,7 +93,8 @@ func (k *Keys) Timeout() time.Duration {
 	return keyTimeout
 }
 
-// Flush signals a timeout, after which Next interprets incomplete input as it is.
+// Flush signals a timeout, after which Next interprets incomplete input as it is. It also ends an interrupted paste, whose
+// closing code may never come.
 func (k *Keys) Flush() {
 	k.flushed = true
 	if k.dropping {
@@ -138,6 +139,7 @@ func (k *Keys) Next() (Event, bool) {
 		c := k.buf[0]
 		switch {
 		case c == escape:
+			// n is the length of the escape sequence, or 0 if it is incomplete.
 			e, n := parseEscape(k.buf)
 			if n == 0 && k.flushed {
 				n = len(k.buf) // a key that was cut short, or Escape itself
@@ -154,7 +156,7 @@ func (k *Keys) Next() (Event, bool) {
 			return e, true
 		case isText(k.buf, 0):
 			return k.text()
-		case c == tab && k.tabsMayPrecedeText():
+		case c == tab && k.tabsMayPrecedeText(): // wait for more input or a timeout
 			return Event{}, false
 		}
 		k.take(1)
@@ -249,6 +251,7 @@ func (k *Keys) pasted() (Event, bool) {
 		k.paste = append(k.paste, part[:min(len(part), MaxPaste+1-len(k.paste))]...)
 	}
 
+	// Without the closing code, wait for more. With it, the paste is complete.
 	if end < 0 {
 		k.take(len(part))
 		return Event{}, false

@@ -61,7 +61,7 @@ func String(text []rune) string {
 }
 
 // Draw returns the output that replaces the previous rendering with l.
-func (s *Screen) Draw(l Line) []byte { return s.draw(l, true) }
+func (s *Screen) Draw(l Line) []byte { return s.draw(l, true) } // true: with a cursor and hints
 
 // Leave renders the line for the last time, with a suffix such as ^C, and moves to the next row.
 func (s *Screen) Leave(l Line, end string) []byte {
@@ -69,7 +69,7 @@ func (s *Screen) Leave(l Line, end string) []byte {
 	l.Pos = len(l.Text)
 	l.Hint = ""
 	l.Below = ""
-	drawn := append(s.draw(l, false), "\r\n"...)
+	drawn := append(s.draw(l, false), "\r\n"...) // false: without a cursor
 	s.row = 0
 	return drawn
 }
@@ -128,8 +128,8 @@ func (s *Screen) arrange(l Line, cursor bool) layout {
 	out := layout{from: []int{0}}
 	col := Width(l.Prompt)
 	for i := 0; i < len(l.Text); {
-		end, w := measure(l.Text, i, col, width)
-		if col+w > width {
+		end, w := measure(l.Text, i, col, width) // the character is the runes [i, end), and takes w columns
+		if col+w > width {                       // start a new row, and measure again, because a tab's width depends on its column
 			out.from = append(out.from, i)
 			col = 0
 			end, w = measure(l.Text, i, col, width)
@@ -146,6 +146,7 @@ func (s *Screen) arrange(l Line, cursor bool) layout {
 		i = end
 	}
 
+	// The loop has placed a cursor that is inside the text. Place one that is at its end.
 	if l.Pos >= len(l.Text) {
 		if col >= width && cursor {
 			out.from = append(out.from, len(l.Text))
@@ -229,7 +230,7 @@ func (s *Screen) printRow(b []byte, l Line, r, from, to int, more bool) []byte {
 			}
 			return b
 		}
-		b = show(b, l.Text[i:end], w)
+		b = show(b, l.Text[i:end], w) // escapes an unprintable character
 		col += w
 		i = end
 	}

@@ -98,7 +98,7 @@ func escaped(r rune) string {
 		return "^" + string(r+'@') // caret notation: 1 is ^A
 	case r == erase:
 		return "^?"
-	case r >= invalid && r <= invalid+0xff:
+	case r >= invalid && r <= invalid+0xff: // a byte of invalid UTF-8; see Byte
 		return fmt.Sprintf(`\x%02x`, r-invalid)
 	}
 	return fmt.Sprintf(`\u%04x`, r)

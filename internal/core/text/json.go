@@ -42,7 +42,7 @@ func CheckJSON(b []byte) error {
 		rest := bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")
 		return ErrorAt(b, len(b)-len(rest), "invalid JSON: unexpected text after the value")
 	case errors.As(err, &syntax):
-		// The offset follows the first wrong byte in Go 1.26, but the whole character or escape sequence in Go 1.27.
+		// Find the wrong byte. The offset follows it in Go 1.26, but follows the whole character or escape sequence in Go 1.27.
 		at := min(max(int(syntax.Offset)-1, 0), len(b)-1)
 		if escape := firstInvalidEscape(b, at); escape >= 0 {
 			return ErrorAt(b, escape, `invalid JSON: invalid escape sequence; write a backslash as \\`)
@@ -53,6 +53,7 @@ func CheckJSON(b []byte) error {
 		}
 		return ErrorAt(b, at, "invalid JSON: "+syntaxReason(b, at, syntax))
 	}
+	// Any other error means that the text ends inside the value.
 	return ErrorAt(b, len(bytes.TrimRight(b, " \t\r\n")), "invalid JSON: unexpected end of the text")
 }
 

@@ -121,7 +121,7 @@ func (r *reader) fill() {
 	r.err = err
 	if r.encoding == unknown {
 		var mark int
-		r.encoding, mark = detect(r.raw, err != nil)
+		r.encoding, mark = detect(r.raw, err != nil) // after an error, including io.EOF, no more bytes will come
 		if r.encoding == unknown {
 			return
 		}

@@ -13,7 +13,7 @@ const (
 	DefaultLimit = 64 << 20
 	// entryCost is the memory of a map entry or a Change, without its key and value.
 	entryCost = 96
-	// maxMarks bounds the keys of one table whose order is tracked while it moves.
+	// maxMarks bounds the keys of one table whose order is tracked while its slots move; see table.marks.
 	maxMarks = 1 << 16
 )
 
@@ -30,7 +30,7 @@ type Change struct {
 	Partial bool  // Kind, Value and Expires are unknown, so the key must be read before it is delivered
 	Size    int   // of the value, also if the change is partial
 
-	Memo any // belongs to the caller
+	Memo any // for the caller's own use; this package never reads it
 
 	queues int // the number of queues that hold the change
 }
@@ -46,7 +46,7 @@ func (c *Change) Order() uint64 {
 
 func (c *Change) cost() int { return entryCost + len(c.Key) + c.Size }
 
-// Cursors holds a position in the feed of each company.
+// Cursors holds a cursor, which is a log index, for the feed of each company.
 type Cursors map[message.CompanyID]uint64
 
 // Board holds the watchers of one client. The zero value is ready to use.
@@ -55,16 +55,16 @@ type Board struct {
 	Limit int
 
 	cursors    Cursors
-	encoded    string // cursors as text; empty after they have changed
+	encoded    string // cursors as text, cached by Position; empty after they have changed
 	tables     map[string]*table
 	queued     int // bytes in all queues
-	remembered int // bytes in the known sets of all watchers
+	remembered int // bytes with which the watchers remember the versions that they have delivered (Watcher.known)
 }
 
 // table holds the watchers of one table.
 type table struct {
-	byKey  map[string][]*Watcher
-	ranges []*Watcher
+	byKey  map[string][]*Watcher // the watchers of a single key
+	ranges []*Watcher            // all others
 
 	// The feeds of two companies are not ordered against each other. After a slot has moved, the old company's feed may still
 	// report states that are older than those from the new one. marks filters them out until a barrier has drained that feed.
@@ -88,10 +88,10 @@ func (t *table) watchers() []*Watcher {
 	return all
 }
 
-// Cursor returns the position in a company's feed, or 0 if that feed has not begun.
+// Cursor returns the cursor of a company's feed, or 0 if that feed has not begun.
 func (b *Board) Cursor(c message.CompanyID) uint64 { return b.cursors[c] }
 
-// Advance sets the position in a company's feed; 0 forgets the company. The caller has passed the changes up to there to Heard,
+// Advance sets the cursor of a company's feed; 0 forgets the company. The caller has passed the changes up to there to Heard,
 // or calls Lost for the tables whose changes it has missed.
 func (b *Board) Advance(c message.CompanyID, cursor uint64) {
 	if b.cursors[c] == cursor {
@@ -128,6 +128,7 @@ func (b *Board) Heard(tableID string, c *Change) {
 		}
 	}
 
+	// Queue the change for each watcher of its key. That may take the queues over their limit.
 	for _, w := range t.byKey[c.Key] {
 		b.offer(w, c)
 	}
@@ -139,7 +140,8 @@ func (b *Board) Heard(tableID string, c *Change) {
 	b.evict()
 }
 
-// Moved records that a feed has reported a change of the table's placement. The caller must then run a barrier.
+// Moved records that a feed has reported a change of the table's placement. From now on, Heard keeps marks for the table. The
+// caller must then run a barrier, whose end removes them.
 func (b *Board) Moved(tableID string) {
 	if t := b.tables[tableID]; t != nil {
 		t.lastMove = t.barriers
@@ -163,7 +165,7 @@ func (b *Board) BeginBarrier(tableID string) (end func()) {
 		return func() {}
 	}
 	t.barriers++
-	n := t.barriers
+	n := t.barriers // the number of this barrier
 	return func() {
 		if t.lastMove < n { // no move was heard since this barrier began
 			t.marks = nil
@@ -177,7 +179,7 @@ func (b *Board) BeginBarrier(tableID string) (end func()) {
 func (b *Board) Lost(tableID string) {
 	if t := b.tables[tableID]; t != nil {
 		for _, w := range t.watchers() {
-			b.restart(w)
+			b.restart(w) // drops its queue
 		}
 	}
 }
@@ -189,7 +191,8 @@ func (b *Board) limit() int {
 	return cmp.Or(b.Limit, DefaultLimit)
 }
 
-// evict enforces FANOUT4. It frees a quarter of the limit at a time, because it has to sort the watchers.
+// evict keeps the queues within their limit (FANOUT4). It restarts the watchers with the largest queues, which drops those
+// queues. It frees a quarter of the limit at a time, because it has to sort the watchers.
 func (b *Board) evict() {
 	if b.queued <= b.limit() {
 		return
@@ -204,7 +207,7 @@ func (b *Board) evict() {
 		if b.queued <= b.limit()/4*3 {
 			return
 		}
-		w.resume = nil // replaying would fill the queue again
+		w.resume = nil // read the state, and do not replay from a position, which would fill the queue again
 		b.restart(w)
 	}
 }
@@ -230,7 +233,8 @@ func (b *Board) release(w *Watcher, c *Change) {
 	}
 }
 
-// keepNewest stores c in states, unless the key has a newer state there. It reports whether the key is new.
+// keepNewest stores c in states, which is one of w's queues, unless the key has a newer state there. It reports whether the key
+// was not in states before.
 func (b *Board) keepNewest(w *Watcher, states *map[string]*Change, c *Change) (added bool) {
 	old := (*states)[c.Key]
 	if old != nil && old.Order() >= c.Order() {

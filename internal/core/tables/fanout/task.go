@@ -5,6 +5,18 @@ import (
 	"slices"
 )
 
+// A Board does no I/O, so a watcher that needs some gives its caller a Task. The methods below complete tasks. They use these
+// fields of a Watcher:
+//
+//	readUpTo  the keys before this one have been read, so their changes go directly to the queue
+//	early     changes of later keys that arrive while a page is being read
+//	keys      the keys in the queue, in the order of delivery
+//	due       how many of them must be delivered before the next page is read, or before the event Ready
+//	known     the versions that the consumer has, if the watcher knows them
+//	resume    the cursors at which to resume, or nil if the state must be read
+//
+// In a Change, Version is 0 if the key is gone, and Order sorts the states of one key by time.
+
 // TaskKind is the kind of a Task.
 type TaskKind int
 
@@ -24,7 +36,7 @@ type Task struct {
 	From, To Cursors
 
 	watcher *Watcher
-	attempt int // the watcher's attempt when the task began; see Void
+	attempt int // the watcher's restart count when the task began; see Void
 }
 
 // Task returns the I/O that a watcher needs now, if any. It asks for a page only when the previous one has been delivered, so a
@@ -34,7 +46,7 @@ func (b *Board) Task(w *Watcher) (Task, bool) {
 	switch {
 	case w.busy || w.table == nil: // a task is running, or the watcher has left
 		return t, false
-	case w.partial != nil:
+	case w.partial != nil: // the next change to deliver lacks its value
 		t.Kind = Load
 		t.Change = w.partial
 	case w.phase == syncing:
@@ -96,9 +108,10 @@ func (b *Board) Paged(t *Task, rows []*Change, end string) {
 		states[c.Key] = c
 	}
 
-	// Apply the changes that arrived while the page was read. A removal is an event only if the consumer may have the key.
+	// Apply the changes that arrived while the page was read. A removal is an event only if the consumer may have the key. That
+	// is so if the watcher is comparing: it reads the state again, and delivers only the differences from known.
 	for key, c := range w.early {
-		b.release(w, c)
+		b.release(w, c) // c leaves w.early, so it no longer counts toward the memory limit
 		old := states[key]
 		newer := old == nil || old.Order() < c.Order()
 		deliverable := page.Contains(key) && (c.Version != 0 || w.comparing)
@@ -117,6 +130,7 @@ func (b *Board) Paged(t *Task, rows []*Change, end string) {
 		}
 	}
 
+	// Queue the page, and advance to the next one. After the last, only changes follow.
 	for _, key := range slices.Sorted(maps.Keys(states)) {
 		b.enqueue(w, states[key])
 	}
@@ -127,7 +141,7 @@ func (b *Board) Paged(t *Task, rows []*Change, end string) {
 		w.phase = following
 		w.comparing = false
 	}
-	b.evict()
+	b.evict() // the page may have taken the queues over their limit
 }
 
 // Loaded completes a Load. c is the key's state, or nil if it is gone; the feed then reports its removal or expiry.
@@ -138,8 +152,9 @@ func (b *Board) Loaded(t *Task, c *Change) {
 	}
 
 	w.partial = nil
-	w.loaded = c
-	// If the read is ahead of the feed, the feed will still report older states of the key. Note what they must exceed.
+	w.loaded = c // Next delivers it in place of the partial change
+	// If the read is ahead of the feed, the feed will still report older states of the key. Note the order of this one, so that
+	// Next skips those.
 	if c != nil && c.Order() > t.Change.Order() {
 		if w.ahead == nil {
 			w.ahead = map[string]uint64{}

@@ -36,11 +36,12 @@ type Watcher struct {
 	table    *table // nil once the watcher has left
 	id       string // identifies Table and Range in a position
 	phase    phase
-	attempt  int     // grows with each restart, which voids a running task
+	attempt  int     // grows with each restart; a task that began in an earlier attempt is void
 	busy     bool    // a task is running
 	resume   Cursors // the position to resume at; nil if the state must be read
 	readUpTo string  // the keys before this one have been read, so their changes are queued
 
+	// The queue. A key appears in it once, with its newest state.
 	keys  []string           // the keys that have undelivered changes, in the order of delivery
 	queue map[string]*Change // the newest undelivered state of each element of keys
 	early map[string]*Change // changes of unread keys that arrived while a page was being read
@@ -49,14 +50,16 @@ type Watcher struct {
 
 	oweReset, oweReady bool // these events have yet to be delivered
 
-	partial *Change           // the next change to deliver, which must be read first
-	loaded  *Change           // the result of that read
-	ahead   map[string]uint64 // the order of delivered states that a read returned before the feed reported them
+	// A partial change lacks its value. Next puts it into partial, the task Load reads the key, and Loaded puts the result into
+	// loaded, which Next then delivers.
+	partial *Change
+	loaded  *Change
+	ahead   map[string]uint64 // by key, the Change.Order of a state that a Load returned before the feed reported it
 
 	// known holds the versions that the consumer has. With it, a restart delivers only the differences, and no Reset. It is nil
 	// if there are too many keys, or if the consumer got them from an earlier watch.
 	known      map[string]uint64
-	knownBytes int
+	knownBytes int  // the memory that known uses
 	comparing  bool // the state is being read again without a Reset, so the differences from known must be delivered
 }
 
@@ -96,9 +99,9 @@ func (b *Board) Join(w *Watcher, position string) {
 	}
 
 	w.id = watchID(w.Table, w.Range)
-	w.resume = parsePosition(w.id, position)
+	w.resume = parsePosition(w.id, position) // nil if position is empty, invalid or from another watch
 	w.oweReady = true
-	b.restart(w)
+	b.restart(w) // a new watcher starts like one that has lost its queue
 }
 
 // Leave removes a watcher. Its running task becomes void.
@@ -126,11 +129,11 @@ func (b *Board) Leave(w *Watcher) {
 	}
 }
 
-// discard drops everything that a watcher has not delivered.
+// discard drops everything that a watcher has not delivered, voids its task, and returns it to the phase syncing.
 func (b *Board) discard(w *Watcher) {
 	for _, states := range []map[string]*Change{w.queue, w.early} {
 		for _, c := range states {
-			b.release(w, c)
+			b.release(w, c) // takes c out of the memory accounts
 		}
 	}
 	w.keys = nil
@@ -207,6 +210,7 @@ func (b *Board) dequeue(w *Watcher) *Change {
 // Next returns a watcher's next event. If there is none, the caller asks for a Task, and then waits for Wake.
 func (b *Board) Next(w *Watcher) (Event, bool) {
 	for w.table != nil {
+		// Find the next candidate for delivery, unless a Reset or a Ready is due first.
 		var c *Change
 		switch {
 		case w.oweReset:
@@ -229,6 +233,7 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 			}
 		}
 
+		// Deliver the candidate, unless the consumer has it already or its value is missing.
 		switch {
 		case w.redundant(c): // skip it
 		case c.Partial: // the next Task reads the value
@@ -257,7 +262,7 @@ func (w *Watcher) redundant(c *Change) bool {
 	if w.known == nil {
 		return false
 	}
-	notNewer := c.Order() <= 2*version // the order of the state that the consumer has
+	notNewer := c.Order() <= 2*version // 2*version is the Change.Order of the state that the consumer has
 	alreadyGone := c.Version == 0 && !has
 	return notNewer || alreadyGone
 }
@@ -273,7 +278,7 @@ func (b *Board) remember(w *Watcher, c *Change) {
 	if c.Version == 0 {
 		delete(w.known, c.Key)
 	}
-	grown := (len(w.known) - before) * (entryCost + len(c.Key))
+	grown := (len(w.known) - before) * (entryCost + len(c.Key)) // negative if the key was removed
 	w.knownBytes += grown
 	b.remembered += grown
 
@@ -293,7 +298,7 @@ func (b *Board) remember(w *Watcher, c *Change) {
 // Position returns the text with which another watcher can continue after the events that Next has returned. It is empty while
 // there are undelivered changes, and while the table moves: the feeds' cursors may then not describe one instant.
 func (b *Board) Position(w *Watcher) string {
-	if w.table == nil || w.table.marks != nil || !w.caughtUp() {
+	if w.table == nil || w.table.marks != nil || !w.caughtUp() { // the table has marks while it moves
 		return ""
 	}
 	if b.encoded == "" {

@@ -16,6 +16,10 @@ import (
 //	CHANGE          target  stores the keys and the new record, and so commits the transaction
 //	COMMITPREPARED  source  commits: stores the new record and removes the keys; the writers are redirected
 //	FINISH          target  forgets the decision
+//
+// In this file, x is the entry that the moving slots have before the batch. x.move is the rank of the move that wrote it, and
+// x.owner has the slots' keys. If x.target is not 0, the slots are divided: that company has the keys at the positions
+// [x.from, x.before). End is the position after all keys.
 type batch struct {
 	*Mover
 	move *message.SlotMove
@@ -25,12 +29,12 @@ type batch struct {
 	patience          int // how many times fetch asks for keys that other transactions still hold
 
 	// These belong to the current attempt.
-	source, target side
+	source, target side    // what each company stored when load read it: its record and its marker
 	known          *Record // the newest entries of the directory and both companies
 
 	// These are the result.
-	committed   bool
-	keys, bytes uint64
+	committed   bool   // the target has committed, so the caller starts a new batch
+	keys, bytes uint64 // what the batch has moved
 }
 
 func (mv *Mover) newBatch() *batch {
@@ -55,8 +59,8 @@ func (b *batch) run() (done bool, err error) {
 
 	// A company's record can be outdated after a recovery, or if another mover ran between the two reads. Repair it first.
 	for _, s := range []side{b.source, b.target} {
-		if !s.record.sameShare(b.known, s.id) {
-			err := b.adopt(s, b.known)
+		if !s.record.sameShare(b.known, s.id) { // its record gives it other keys than the newest entries do
+			err := b.adopt(s, b.known)          // stores the newest entries in it
 			return false, cmp.Or(err, errAgain) // even after a successful repair, the records must be read again
 		}
 	}
@@ -92,7 +96,7 @@ func (b *batch) load() (err error) {
 		return err
 	}
 
-	t, err := b.confirm(b.source, b.target)
+	t, err := b.confirm(b.source, b.target) // the table as the directory defines it now
 	if err != nil {
 		return err
 	}
@@ -122,7 +126,7 @@ func (b *batch) remaining(x entry) (from, limit Position, left bool) {
 
 // advance returns the entry of the moving slots after the keys up to a position have reached the target.
 func (b *batch) advance(x entry, before Position) entry {
-	next := entry{move: rank(b.move), batch: 1, owner: b.target.id}
+	next := entry{move: rank(b.move), batch: 1, owner: b.target.id} // batch counts the batches of one move
 	if x.move == next.move {
 		next.batch = x.batch + 1
 	}
@@ -141,14 +145,14 @@ func (b *batch) advance(x entry, before Position) entry {
 	return next
 }
 
-// plan asks the source where the next batch ends.
+// plan asks the source where the next batch ends. The batch begins at from, and ends at limit at the latest.
 func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 	m := message.New(message.OUTBOUND)
 	message.Set(m, message.OutboundRequest{MaxKeys: b.maxKeys, MaxBytes: b.maxBytes})
 	// The source tells which keys will leave from a proposed record, so send the one that it will have at the end of the move.
 	final := b.known.with(b.move, b.advance(x, limit))
-	m.Data = b.replace(b.source, final, 0)
-	m.Data = appendRanges(m.Data, b.prefix, from, limit)
+	m.Data = b.replace(b.source, final, 0)               // the items that store a record; with 0, the company chooses its version
+	m.Data = appendRanges(m.Data, b.prefix, from, limit) // the items that name the keys to move
 
 	a, err := b.call(b.source.id, m)
 	switch {
@@ -156,7 +160,7 @@ func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 		return "", err
 	case len(a.Data) == 0: // all remaining keys fit into the batch
 		return limit, nil
-	case !Placed(a.Data):
+	case !Placed(a.Data): // the reply must be a key that belongs to a slot
 		return "", message.Errorf(message.Internal, "company %s named an invalid end for a batch of keys", b.source.id)
 	}
 	return PositionOf(a.Data), nil
@@ -164,7 +168,7 @@ func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 
 // transfer moves the keys at the positions [from, before).
 func (b *batch) transfer(x entry, from, before Position) error {
-	next := b.known.with(b.move, b.advance(x, before))
+	next := b.known.with(b.move, b.advance(x, before)) // the record that both companies have after this batch
 	txn := b.Cluster.NewTxn()
 
 	prepare := message.New(message.PREPARE)
@@ -176,7 +180,8 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	if a != nil && err != nil {
 		return err // refused, so nothing is locked
 	}
-	// If no reply came, the source may have prepared all the same, so that failure needs Resolve too.
+	// If no reply came, the source may have prepared all the same. So after that failure too, call Resolve, which ends the
+	// transaction in the source as the target decides.
 	if err == nil {
 		err = b.commit(txn, next)
 	}
@@ -219,7 +224,8 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 	m.Txn = txn
 	m.Index = b.target.index                           // aborts the change after a restore or a recovery of the target
 	m.Blocks = []message.Block{{Company: b.source.id}} // the companies that have prepared the transaction
-	// The record's version raises the target's counter above every version that the source has used (SLOTS3).
+	// Newest is the highest version that the source has used. The record's version raises the target's counter to at least that,
+	// so that the moved keys' later versions are greater (SLOTS3).
 	m.Data = b.replace(b.target, next, max(fetched.Newest, b.target.version+1))
 	// A read-only namespace must be read-only in its new company too.
 	if b.source.marker == MarkerReadOnly && b.target.marker == 0 {
@@ -246,12 +252,13 @@ func (b *batch) fetch(txn message.Txn) (*message.Message, error) {
 		m := message.New(message.OUTBOUND)
 		m.Txn = txn
 		a, err := b.call(b.source.id, m)
+		// call reports both Conflict and Aborted as errAgain. Only after a Conflict is it worth asking again.
 		switch {
 		case message.CodeOf(err) == message.OutOfBounds: // writers have filled the range since it was planned
 			b.maxKeys = max(b.maxKeys/2, 1)
 			b.maxBytes = b.maxBytes / 2
 			return nil, errAgain
-		case !errors.Is(err, errAgain) || a.Status == message.Aborted: // anything but Conflict, including success
+		case !errors.Is(err, errAgain) || a.Status == message.Aborted: // success, or any failure but Conflict
 			return a, err
 		case n == b.patience: // the other transaction's client may be dead, and writers should not wait for it too
 			b.patience = min(2*b.patience, 16*firstPatience)

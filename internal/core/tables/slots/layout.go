@@ -13,8 +13,8 @@ import (
 // A stored key is the table's ID, a key space and a suffix. Space 0 has the marker and the placement record, of which each
 // company has its own. The keys of the other spaces belong to slots.
 const (
-	firstSpace = message.TableKeys
-	noteSpace  = 3 // the sync notes of mirrored documents
+	firstSpace = message.TableKeys // the ordinary keys of a table, or the documents of a namespace
+	noteSpace  = 3                 // the sync notes of mirrored documents
 	lastSpace  = noteSpace
 
 	suffixAt = message.TableID + 1 // the offset of the suffix in a stored key
@@ -41,7 +41,7 @@ func MarkerKey(prefix string) []byte { return append([]byte(prefix), 0) }
 
 // MarkerOf is MarkerKey for a definition.
 func MarkerOf(t *message.Table) []byte {
-	id, _ := hex.DecodeString(t.ID) // no client can have stored anything under an invalid ID
+	id, _ := hex.DecodeString(t.ID) // an error is harmless, because no client can have stored anything under an invalid ID
 	return MarkerKey(string(id))
 }
 
@@ -81,7 +81,8 @@ func LayoutOf(t *message.Table) Layout {
 // table returns the definition of a table that has not moved, for its slot arithmetic.
 func (l Layout) table() *message.Table { return &message.Table{Companies: l.Companies} }
 
-// hashed returns the bytes that decide where a key is stored. A note is stored with its document.
+// hashed returns the bytes that decide where a key is stored. For a namespace, its name replaces the ID. A note is hashed like
+// its document, so that both are stored together.
 func (l Layout) hashed(key []byte) []byte {
 	if l.Namespace == "" {
 		return key
@@ -104,8 +105,8 @@ func (l Layout) Slot(key []byte) int {
 	// CRCs of similar keys differ in a regular way, which the multiplication hides. The result has 32 bits.
 	hash := (uint64(crc32.ChecksumIEEE(b)) * 0x9e3779b97f4a7c15) >> 32
 
-	firstSlot := int(tables.Place(b, l.Companies)-1) * perCompany
-	offset := int((hash * uint64(perCompany)) >> 32) // scales the hash to [0, perCompany)
+	firstSlot := int(tables.Place(b, l.Companies)-1) * perCompany // companies that store keys are numbered from 1
+	offset := int((hash * uint64(perCompany)) >> 32)              // scales the hash to [0, perCompany)
 	return firstSlot + offset
 }
 

@@ -41,7 +41,7 @@ type Mover struct {
 	// BatchKeys overrides the number of keys that a batch moves.
 	BatchKeys uint64
 
-	prefix string // the table's ID in binary
+	prefix string // the table's ID in binary, with which its stored keys begin
 }
 
 // errAgain means that a step met a concurrent change, and changed nothing.
@@ -68,6 +68,7 @@ func (mv *Mover) Move() error {
 		return err
 	}
 
+	// Run batches until none is left. A batch that met a concurrent change is tried again after a pause.
 	var keys, size uint64
 	b := mv.newBatch()
 	failures := 0
@@ -77,7 +78,7 @@ func (mv *Mover) Move() error {
 		case errors.Is(err, errAgain):
 			failures++
 			err = mv.Cluster.Pause(failures)
-		case err == nil && b.committed:
+		case err == nil && b.committed: // the batch has moved its keys, so start the next
 			keys += b.keys
 			size += b.bytes
 			if mv.Progress != nil {
@@ -113,13 +114,14 @@ func (mv *Mover) RepairIn(c message.CompanyID) error {
 	}
 }
 
-// repair makes one attempt at RepairIn.
+// repair makes one attempt at RepairIn, for the company only, or for all companies if only is 0.
 func (mv *Mover) repair(only message.CompanyID) error {
 	t, err := mv.confirm()          // without sides, this only reads the table's current definition
 	if err != nil || t.Moves == 0 { // a table that has never moved has nothing to repair
 		return err
 	}
 	if only == 0 {
+		// Reach counts the companies that may have keys of the table, plus the directory, which is company 0.
 		all := make([]message.CompanyID, t.Reach()-1)
 		for i := range all {
 			all[i] = message.CompanyID(i + 1)
@@ -136,7 +138,7 @@ func (mv *Mover) repair(only message.CompanyID) error {
 }
 
 // reconcile reads the records of some companies, and merges them with the directory's slot map into the newest entry of each slot.
-// It stores the result in the company only, or in all of the companies if only is 0.
+// It stores the result in the one company that the parameter only names, or in all of the companies if that is 0.
 func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyID) (err error) {
 	sides := make([]side, len(companies))
 	for i, c := range companies {
@@ -157,10 +159,10 @@ func (mv *Mover) reconcile(only message.CompanyID, companies ...message.CompanyI
 
 	var again error
 	for _, s := range sides {
-		if s.record.sameRoutes(newest) {
+		if s.record.sameRoutes(newest) { // it already sends every key to the right company
 			continue
 		}
-		// The repair of a single company changes its record only if it owns the wrong keys.
+		// The repair of a single company changes its record only if that gives it other keys (its share) than newest does.
 		if only != 0 && (s.id != only || s.record.sameShare(newest, only)) {
 			continue
 		}
@@ -209,7 +211,8 @@ func (mv *Mover) dropped() error {
 	return message.Errorf(message.Missing, "cannot move the keys of %s: it is being dropped", mv.Table.Name)
 }
 
-// call is Send with a refusal as an error. The refusals that concurrent changes cause become errAgain.
+// call is Send with a refusal as an error. The refusals that concurrent changes cause become errAgain. The reply is nil only if
+// none came.
 func (mv *Mover) call(c message.CompanyID, m *message.Message) (*message.Message, error) {
 	a, err := mv.Cluster.Send(c, m)
 	switch {
@@ -276,7 +279,7 @@ func (mv *Mover) replace(s side, r *Record, version uint64) []byte {
 // refuses the change if it was restored or recovered after it was read.
 func (mv *Mover) adopt(s side, r *Record) error {
 	m := message.New(message.CHANGE)
-	m.Index = s.index
+	m.Index = s.index // names the generation that was read
 	m.Data = mv.replace(s, r, 0)
 	if !s.record.sameShare(r, s.id) {
 		// The company's keys change, so make it remove all that r gives to others.

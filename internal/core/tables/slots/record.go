@@ -13,8 +13,8 @@ import (
 // entry says where the keys of one slot are.
 type entry struct {
 	// move and batch order the entries of a slot. Each batch stores a newer one in both of its companies.
-	move  uint64 // see rank; 0 if the slot has never moved
-	batch uint64
+	move  uint64 // the rank of the move that stored the entry; 0 if the slot has never moved
+	batch uint64 // the number of the batch within that move
 
 	owner message.CompanyID
 	// While the slot moves, the keys at the positions [from, before) are in the company target. Otherwise target is 0.
@@ -57,7 +57,7 @@ func (x entry) route() entry {
 type Record struct {
 	Layout
 	slots []entry
-	span  int // see Span
+	span  int // one more than the highest company that the record mentions; see Span
 }
 
 // newRecord returns the record with the entries that f returns.
@@ -79,7 +79,7 @@ func Initial(l Layout) *Record {
 
 // recordOf returns what the directory knows: the result of the moves that have ended.
 func recordOf(t *message.Table) *Record {
-	ended := t.Moves
+	ended := t.Moves // counts the moves that have begun, including t.Move, which is still running
 	if t.Move != nil {
 		ended--
 	}
@@ -210,6 +210,7 @@ func Parse(b []byte) (*Record, error) {
 		return nil, errRecord
 	}
 
+	// The argument of number and text is the largest value or length that is valid.
 	count := in.number(uint64(l.table().SlotCount()))
 	distinct := make([]entry, count)
 	for i := range distinct {

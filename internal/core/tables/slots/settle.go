@@ -4,9 +4,9 @@ import "dmalloc/message"
 
 // Settled is the placement of a table in a stopped cluster, whose directory and companies may have survived from different times.
 type Settled struct {
-	prefix  string
-	newest  *Record
-	records map[message.CompanyID]*Record
+	prefix  string                        // the table's ID in binary
+	newest  *Record                       // the settled placement: the newest entry of each slot
+	records map[message.CompanyID]*Record // what each company had stored
 }
 
 // Settle determines the placement of table t by taking the newest entry of each slot, as a repair does. records has the record of
@@ -23,6 +23,8 @@ func Settle(t *message.Table, prefix string, records map[message.CompanyID]*Reco
 		}
 	}
 
+	// Compare the newest move that the directory knows with the newest that any company knows. A move with the ID n has the rank
+	// 2n, and its cancellation has 2n+1. t.Moves is the ID of the last move, and t.Move is the one that is running, if any.
 	directoryRank := 2*t.Moves + 1 // the highest rank that a move which has ended can have
 	if t.Move != nil {
 		directoryRank = rank(t.Move)
@@ -33,11 +35,12 @@ func Settle(t *message.Table, prefix string, records map[message.CompanyID]*Reco
 	}
 
 	if newestRank > directoryRank {
+		// The directory is behind. Rewrite t as if that move had ended, with each slot entirely in its owner.
 		owners := make([]byte, len(s.newest.slots))
 		for slot, x := range s.newest.slots {
 			owners[slot] = byte(x.owner)
 		}
-		span := max(t.Reach(), s.newest.span) // before t changes
+		span := max(t.Reach(), s.newest.span) // how many companies may have keys; Reach must be read before t changes
 		t.Slots = owners
 		t.Move = nil
 		t.Moves = newestRank / 2 // the ID of the move with that rank
@@ -62,6 +65,7 @@ func (s *Settled) Differs(c message.CompanyID) bool { return !s.recordIn(c).same
 // Lacks reports whether company c has missed the arrival of keys.
 func (s *Settled) Lacks(c message.CompanyID) bool {
 	for slot, own := range s.recordIn(c).slots {
+		// c lacks keys if its entry is outdated, and the newest makes it the owner, or the target that has part of the slot.
 		newest := s.newest.slots[slot]
 		becameOwner := newest.owner == c && own.owner != c
 		if newest.route() != own.route() && (becameOwner || newest.target == c) {
@@ -75,7 +79,7 @@ func (s *Settled) Lacks(c message.CompanyID) bool {
 // missed the key's arrival, Rescuer returns that company. The key must be copied there, or removing it from c would lose the last
 // copy. Rescuer returns 0 if the key stays in c, or if its owner has a later state of it.
 func (s *Settled) Rescuer(c message.CompanyID, key []byte) message.CompanyID {
-	if !Placed(key) {
+	if !Placed(key) { // a marker or a record, which never moves
 		return 0
 	}
 	owner := s.newest.Owner(key)
@@ -84,6 +88,7 @@ func (s *Settled) Rescuer(c message.CompanyID, key []byte) message.CompanyID {
 	if owner == c {
 		return 0
 	}
+	// The owner has received the key if its own record says that it owns it, in an entry that is at least as new as that of c.
 	ownerIsCurrent := theirs.Owner(key) == owner && theirs.slots[slot].compare(s.recordIn(c).slots[slot]) >= 0
 	if ownerIsCurrent {
 		return 0

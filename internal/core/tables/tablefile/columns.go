@@ -48,6 +48,7 @@ func columnsOf(s Schema) []column {
 		values = append(values, column{name: name, role: field, optional: t.Optional(), typ: t})
 	}
 
+	// unique prepends underscores until no column has the name, even with another case or spacing.
 	unique := func(name string) string {
 		collides := func(c column) bool { return loosely(c.name) == loosely(name) }
 		for slices.ContainsFunc(slices.Concat(keys, values), collides) {
@@ -56,7 +57,7 @@ func columnsOf(s Schema) []column {
 		return name
 	}
 
-	if s.Key.Content {
+	if s.Key.Content { // the key is the hash of the value, so a file need not have it
 		keys = []column{{name: unique(keyName), role: keyPart, optional: true, keyType: "content"}}
 	}
 	for i, c := range s.Key.Columns {
@@ -91,7 +92,7 @@ func uniqueNames(names []string) []string {
 	// taken has the names that were assigned, each with the last suffix that was tried for it, or 1.
 	taken := map[string]int{}
 	for i, base := range unique {
-		hasName := base != "" && base != "*"
+		hasName := base != "" && base != "*" // a field called * would make the type a map
 		if !hasName {
 			base = "column" + strconv.Itoa(i+1)
 		}
@@ -115,9 +116,9 @@ func uniqueNames(names []string) []string {
 	return unique
 }
 
-// namesFor returns the names of a header, some of them changed as Infer changes them (see uniqueNames). A name is changed if the new
-// one is among columns or in the option key, unless it is the first occurrence of a column's own name. The file that has created a
-// table can therefore be imported again, even if it has unnamed or repeated columns.
+// namesFor returns the names of a header, prepared for matching with a table's columns. When Infer creates a table, it renames
+// unnamed and repeated columns (uniqueNames). namesFor repeats that renaming where the new name is among columns or in the
+// option key, so that the same file can be imported again. The first occurrence of a column's own name is never changed.
 func namesFor(names []string, columns []column, key []string) []string {
 	known := map[string]bool{}
 	for _, c := range columns {
@@ -171,10 +172,10 @@ func findName(header []string, name string) int {
 // The columns are in the order of columnsOf, so the first belongs to the key and the last is the deadline.
 type layout struct {
 	columns []column
-	at      []int  // for each column, the index of its cell, or -1
-	used    []bool // for each cell of the header, whether a column has it
-	matches int    // columns that were found by name
-	notes   []string
+	at      []int    // for each column, the index of its cell, or -1
+	used    []bool   // for each cell of the header, whether a column has it
+	matches int      // columns that were found by name
+	notes   []string // for the Report
 }
 
 // matchHeader finds a table's columns in a header. The layout counts the matches even if there is an error.
@@ -185,17 +186,18 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 	last := len(l.columns) - 1 // the deadline
 
 	// First match the columns that options name, and then the others by their own names.
-	named := l.matchOptions(header, o)
+	named := l.matchOptions(header, o) // for each column, whether an option names it
 	for _, spell := range spellings {
 		l.matchBy(spell, header, named)
 	}
-	for i, at := range l.at { // only now, because a field may share its cell with the key or the deadline
+	// Mark the cells of the named columns as used only now, because a field may share its cell with the key or the deadline.
+	for i, at := range l.at {
 		if named[i] && at >= 0 {
 			l.used[at] = true
 		}
 	}
 
-	// A short header that the user has pointed to counts as a match, whatever its names.
+	// If the option Header points to a line of up to two cells, that line counts as a match, whatever its names.
 	if l.matches == 0 && isTrustedShortHeader(header, o) {
 		l.matches = len(header)
 		// The first of two cells is the key. matchRest then gives the second to the value.
@@ -203,7 +205,7 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 			l.assign(0, 0)
 		}
 	}
-	l.matchRest(header, s, key)
+	l.matchRest(header, s, key) // gives a single remaining cell to the key or the value
 
 	// Every cell must have a column, and every required column a cell.
 	if unknown := l.unknown(header); unknown != nil {
@@ -226,7 +228,7 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 // matchOptions renames the columns that the options Key and Expires name, and finds their cells. It reports which they are.
 func (l *layout) matchOptions(header []string, o Options) (named []bool) {
 	named = make([]bool, len(l.columns))
-	// absent means that the file has no cell for the column.
+	// rename gives column i the name from an option, and finds its cell. absent means that the file has no cell for the column.
 	rename := func(i int, name string, absent bool) {
 		l.columns[i].name = name
 		l.columns[i].optional = absent || l.columns[i].role == deadline
@@ -238,7 +240,7 @@ func (l *layout) matchOptions(header []string, o Options) (named []bool) {
 	}
 
 	for i, name := range o.Key {
-		rename(i, name, numbersRows(o.Key))
+		rename(i, name, numbersRows(o.Key)) // a key of row numbers has no cell
 	}
 
 	last := len(l.columns) - 1
@@ -247,7 +249,7 @@ func (l *layout) matchOptions(header []string, o Options) (named []bool) {
 		return named
 	}
 	at := findName(header, l.columns[last].name)
-	if at >= 0 && slices.Contains(l.at, at) { // the cell that is called expires holds the key
+	if at >= 0 && slices.Contains(l.at, at) { // the cell that is called expires holds the key, so there are no deadlines
 		rename(last, None, true)
 	}
 	return named
@@ -359,6 +361,7 @@ func (l *layout) matchRest(header []string, s Schema, key []string) {
 		c = 0
 		subject = "key"
 	}
+	// c is now the column that the cell could fill.
 	if c >= 0 && l.at[c] < 0 {
 		l.assign(c, at)
 		l.notes = append(l.notes, fmt.Sprintf("used the column %s as the %s", message.Quote(header[at]), subject))

@@ -14,6 +14,12 @@ import (
 	"dmalloc/message"
 )
 
+// This file writes rows as CSV, and then converts the rows of a CSV file to rows of a table. A column belongs to the table, and
+// a cell to the file. A variable called at is the index of a cell in the current row.
+//
+// Package csvtext writes single cells. TextCell quotes or escapes a text only as far as necessary, and LiteralCell always marks
+// it as text. CellText reverses both.
+
 // appendHeader appends the line that names the columns.
 func appendHeader(b []byte, columns []column) []byte {
 	for _, c := range columns {
@@ -91,7 +97,7 @@ func appendValueCell(b []byte, c column, v any) ([]byte, error) {
 	case uint64:
 		return strconv.AppendUint(b, v, 10), nil
 	case string:
-		if c.typ.Kind() == "text" && csvtext.IsZeroEnded(v) { // the quotes tell Infer that 3.10 is not a price
+		if c.typ.Kind() == "text" && csvtext.IsZeroEnded(v) { // text such as 3.10; the quotes tell Infer that it is not a number
 			return strconv.AppendQuote(b, v), nil
 		}
 		if c.typ.Kind() != "any" {
@@ -121,12 +127,14 @@ var booleans = map[string]bool{
 	"false": false, "f": false, "no": false, "n": false, "0": false, "falsch": false, "faux": false, "falso": false,
 }
 
-// csvReader converts records to rows.
+// csvReader converts the rows of a CSV file to rows of a table.
 type csvReader struct {
+	// records provides the current row: Cells has its texts, Spans says how each cell was written, and Start is its line.
 	*records
+	// layout provides the table's columns and, in at, the index of each column's cell.
 	*layout
 	schema  Schema
-	numbers fileNumbers
+	numbers fileNumbers    // for each cell, what its numbers have shown about the decimal mark
 	rows    int64          // the number of rows so far
 	key     []any          // the columns of the current row's key
 	fields  map[string]any // the fields of its value
@@ -171,11 +179,12 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 		return Report{}, err
 	}
 
+	// Add notes on what may surprise the user.
 	notes := slices.Concat(f.notes, l.notes)
 	if h.Line == 0 && f.header == nil { // the file has no header, and the table existed before
 		notes = append(notes, "read the cells in the order "+Argument(strings.Join(h.Names, ",")))
 	}
-	if note := f.options.provenMarks.note; note != "" {
+	if note := f.options.provenMarks.note; note != "" { // some column took its decimal mark from the others
 		notes = append(notes, note)
 	}
 	if r.hashRow != "" {
@@ -186,6 +195,7 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 		notes = append(notes, fmt.Sprintf("line %d (%s) was imported like any other row; if it is a sum, remove its key",
 			row.Line, message.Quote(label)))
 	}
+	// end fails with a Question if some number was ambiguous, so that the file is read again with a known decimal mark.
 	return r.report(r.reading(), "cell", notes), r.numbers.end()
 }
 
@@ -195,7 +205,7 @@ func (f *File) headerFor(s Schema) (csvtext.Header, error) {
 		return *f.header, nil
 	}
 	find := func(o Options) (csvtext.Header, error) { return f.start.findHeader(s, o) }
-	return f.locate(find, f.options.Header != None)
+	return f.locate(find, f.options.Header != None) // the second argument says whether the file has a header that names columns
 }
 
 // reading describes how the file was read.
@@ -216,7 +226,7 @@ func (r *csvReader) reading() Reading {
 
 	for i, c := range r.columns {
 		switch at := r.at[i]; {
-		case at < 0:
+		case at < 0: // the file lacks this column
 		case c.role == keyPart:
 			x.Key = append(x.Key, r.header.Names[at])
 		case c.role == wholeValue:
@@ -254,7 +264,7 @@ func (r *csvReader) row() (row Row, err error) {
 		var v any // what the cell has become
 		null := r.meansNull(c, at)
 		switch {
-		case c.role == keyPart && numbersRows(r.options.Key):
+		case c.role == keyPart && numbersRows(r.options.Key): // the key is the row's number
 			row.Key, err = r.schema.Key.Parse(strconv.FormatInt(r.rows, 10))
 		case null && !c.optional && c.typ.Kind() != "any" && c.typ.Kind() != "null":
 			err = invalid("%s means a missing value, but the table requires a value of type %s; fill it in",
@@ -300,6 +310,7 @@ func (r *csvReader) row() (row Row, err error) {
 		}
 	}
 
+	// Encode the key and the value as they are stored.
 	if len(r.key) > 0 {
 		row.Key, err = r.schema.Key.Encode(r.key...)
 		if err != nil {
@@ -310,11 +321,12 @@ func (r *csvReader) row() (row Row, err error) {
 	if err != nil {
 		return row, r.blame(err)
 	}
-	// An ambiguous number was replaced by a placeholder, so the value's hash cannot be compared with the key.
+	// If a column has an open question about its decimal mark, a number was replaced by a placeholder. The value's hash then
+	// cannot be compared with the key.
 	if r.schema.Key.Content && slices.ContainsFunc(r.numbers, func(n numbers) bool { return n.open != nil }) {
 		row.Key = nil
 	}
-	return row, row.complete(r.schema)
+	return row, row.complete(r.schema) // checks the sizes, and derives or verifies a content key
 }
 
 // isOmitted reports whether a cell is blank, and does not stand for a field of blank text.
@@ -339,6 +351,7 @@ func (r *csvReader) meansNull(c column, at int) bool {
 // marker for a missing value.
 func (r *csvReader) count(c column, at int, v any, null bool) {
 	cell := r.cell(at)
+	// Work out how the value would be written, and why that may differ from the cell.
 	reason := "notation of a number"
 	stored := cell // v as text
 	switch v := v.(type) {
@@ -457,7 +470,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	case kind == "int":
 		return r.integer(trimmed, at)
 	case kind == "float":
-		n, err := r.number(trimmed, true, at)
+		n, err := r.number(trimmed, true, at) // true: it may have a fraction
 		return json.Number(csvtext.ShortFloat(string(n))), err
 	case kind == "bool":
 		if b, ok := booleans[strings.ToLower(trimmed)]; ok {
@@ -478,7 +491,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 		problem, _ := splitPosition(err)
 		return nil, invalid("%s", problem)
 	}
-	return shortenFloats(v, func() {}), nil
+	return shortenFloats(v, func() {}), nil // drops needless digits; the callback would report each change
 }
 
 // number converts cell at, whose text is s, to JSON's notation. fractional is false if the table requires an integer.

@@ -64,14 +64,15 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		e.firstLong = where()
 	}
 
-	earlierCells := e.cells
+	earlierCells := e.cells // those before this one
 	e.cells++
 	e.noteQuotes(written, text)
-	s := csvtext.UsualNotation(written)
+	s := csvtext.UsualNotation(written) // rewrites full-width digits, and negative numbers such as (35)
 	if s != written && e.notation.Unusual == "" {
 		e.notation.Unusual = describe()
 	}
 
+	// An integer fits the type int and, if it is short, float.
 	if isInt64(s) {
 		e.ints++
 		if s == written {
@@ -83,6 +84,7 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		return
 	}
 
+	// A cell that does not look like a number is a word. It may also be a time.
 	if !csvtext.IsNumeric(s) {
 		e.addWord(written, describe)
 		e.hasTime = e.hasTime || zonedTime.MatchString(written)
@@ -96,7 +98,7 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 	if csvtext.IsPlainInteger(s) || identifier.MatchString(s) {
 		return
 	}
-	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" {
+	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" { // invalid with a decimal point
 		if e.firstComma == "" && csvtext.ReadNumber(s, ",") != "" {
 			e.firstComma = describe()
 		}
@@ -106,6 +108,7 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		return
 	}
 
+	// Count the types that the number fits. n is the number in JSON's notation; true says that it may have a fraction.
 	e.unlikeExport = e.unlikeExport || text != csvtext.IsZeroEnded(s)
 	if n := e.numbers.read(s, true, where); n != "" {
 		if isInt64(n) {
@@ -114,7 +117,8 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		if _, err := floatType.Import(json.Number(csvtext.ShortFloat(n))); err == nil {
 			e.floats++
 		}
-		// "0" is the placeholder that read returns for an ambiguous number, whose notation cannot be judged yet.
+		// Note whether the cell would lose something as a number, such as the last zero of 3.10. Skip "0", the placeholder that
+		// read returns for an ambiguous number, whose notation cannot be judged yet.
 		if n != "0" || e.numbers.commaFile { // otherwise a question about the decimal mark comes first
 			e.notation.Add(s, n, describe)
 		}
@@ -156,7 +160,7 @@ func (e *evidence) addWord(word string, describe func() string) {
 	}
 }
 
-// kind returns the type that fits all cells of the column.
+// kind returns the type that fits all cells of the column. Infer sets e.doubt after the pass, to keep a numeric column as text.
 func (e *evidence) kind() string {
 	switch {
 	case e.cells == 0 || e.doubt != "": // text, which can hold anything

@@ -47,9 +47,9 @@ type Source func(doing string) io.Reader
 type File struct {
 	source  Source
 	options Options         // Infer fills in Key and Expires
-	start   *input          // only its sample is used
+	start   *input          // from the pass of Open; it has the format and a sample of the file's beginning
 	header  *csvtext.Header // the one that Infer has found
-	notes   []string
+	notes   []string        // for the Report, from the passes before Read
 }
 
 // Open recognizes the format of a file.
@@ -58,6 +58,7 @@ func Open(source Source, o Options) (*File, error) {
 		return nil, err
 	}
 
+	// Read a sample of the beginning. Double it while it has too few rows to tell a header from data.
 	o.sampleSize = sampleSize
 	in, err := open(source, "reading the file", o)
 	for err == nil && in.format == CSV && in.needsLargerSample(o) {
@@ -127,7 +128,7 @@ func lastFieldLooksLikeDeadline(columns []column) bool {
 	if last.role != field || !exportedDeadline.MatchString(last.name) {
 		return false
 	}
-	return strings.HasPrefix(roughly(columns[0].name), keyName) // otherwise the file does not look like an export
+	return strings.HasPrefix(roughly(columns[0].name), keyName) // Infer does so only in an export, which begins with the key
 }
 
 // FormatFor validates a format. The default is CSV for a table, and JSON Lines for a namespace.

@@ -13,6 +13,11 @@ import (
 	"dmalloc/message"
 )
 
+// This file finds the header of a CSV file in a sample of its beginning. A csvtext.Header has the names, the line and the
+// dialect (delimiter and quoting) of one candidate. For a new table the header is guessed. For an existing table, it is the row
+// that names the table's columns.
+
+// start returns the sample in the form in which package csvtext searches it.
 func (in *input) start() csvtext.Start { return csvtext.Start{Text: in.sample, Whole: in.whole} }
 
 var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t| ] *'[^'\n]*')* *\r?\n`)
@@ -33,7 +38,7 @@ func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (c
 		}
 	}
 
-	// Check the encoding of all lines that may be the header.
+	// Check the encoding of all lines that may be the header. Up to MaxTitleRows lines of titles may precede it.
 	lines := bytes.SplitN(f.start.sample, []byte("\n"), csvtext.MaxTitleRows+1)
 	if !f.start.whole || len(lines) > csvtext.MaxTitleRows {
 		lines = lines[:len(lines)-1] // it may end inside a character
@@ -45,6 +50,8 @@ func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (c
 	}
 
 	h, err := find(o)
+	// The sample settles the quoting if the user has stated it, if the header has quotes, or if the delimiter is not a tab or a
+	// pipe.
 	quotingKnown := o.Quote != "" || h.Quoted || !csvtext.MayLackQuoting(h.Delimiter)
 	if err != nil || quotingKnown {
 		return h, err
@@ -65,7 +72,7 @@ func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (c
 // guessHeader finds the header without the help of a table.
 func (in *input) guessHeader(o Options) (csvtext.Header, error) {
 	h, err := in.start().Guess(o.csv())
-	return h, asked(err)
+	return h, asked(err) // turns a csvtext.Doubt into a Question
 }
 
 // findHeader returns the first row that names the table's columns. Otherwise the error is that of the row that came closest.
@@ -80,9 +87,10 @@ func (in *input) findHeader(s Schema, o Options) (csvtext.Header, error) {
 	firstLine := 0 // of the first row that may be the header
 	mostMatches := 0
 	columns := columnsOf(s)
+	// Try each candidate, until one matches the table. doubt is set if a line above the candidate looks like a row.
 	in.start().Headers(o.csv(), func(row csvtext.Header, doubt error) bool {
 		firstLine = cmp.Or(firstLine, row.Line)
-		row.Names = namesFor(row.Names, columns, o.Key)
+		row.Names = namesFor(row.Names, columns, o.Key) // renames unnamed and repeated columns as Infer would
 		l, problem := matchHeader(row.Names, row.Line, s, o)
 		// A row of data can look like a header, but then a real header above it has at least as many matches.
 		if l.matches > mostMatches {
@@ -134,7 +142,7 @@ func missingHeaderError(columns []column, o Options) error {
 	for i, name := range o.Key {
 		columns[i].name = name
 	}
-	if numbersRows(o.Key) && len(columns) > 2 {
+	if numbersRows(o.Key) && len(columns) > 2 { // a key of row numbers has no cell in the file
 		columns = columns[1:]
 	}
 

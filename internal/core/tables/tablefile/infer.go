@@ -41,6 +41,7 @@ func (f *File) inferJSONLines() (Definition, error) {
 		return d, nil
 	}
 
+	// Read all lines to find the type of each member of the key, and whether the lines are flat objects (see jsonl.go).
 	names := o.Key
 	if names == nil {
 		names = []string{keyName}
@@ -59,7 +60,7 @@ func (f *File) inferJSONLines() (Definition, error) {
 			}
 		}
 		isData := func(name string) bool { return !isTimeToLive(name) }
-		flat = flat && slices.ContainsFunc(unknownMembers(object), isData)
+		flat = flat && slices.ContainsFunc(unknownMembers(object), isData) // members other than key, value and expires
 		return err
 	})
 
@@ -97,15 +98,16 @@ func keyType(names, types []string) string {
 
 // inference is a CSV file for which a table is being defined.
 type inference struct {
-	csvtext.Header
-	columns  []evidence
-	numbers  fileNumbers // those of the columns
-	key      []int       // the columns of the key; nil for row numbers
-	deadline int         // the column of the deadlines, or -1
+	csvtext.Header             // Names has the columns' names, and Export says that it looks like the header of an export
+	columns        []evidence  // for each column, what its cells have in common
+	numbers        fileNumbers // for each column, what its numbers show about the decimal mark
+	key            []int       // the columns of the key; nil for row numbers
+	deadline       int         // the column of the deadlines, or -1
 }
 
 // inferCSV is Infer for CSV.
 func (f *File) inferCSV() (d Definition, err error) {
+	// Find the header. No table exists yet whose columns it could name, hence the false.
 	x := inference{deadline: -1}
 	x.Header, err = f.locate(f.start.guessHeader, false)
 	if err != nil {
@@ -119,6 +121,7 @@ func (f *File) inferCSV() (d Definition, err error) {
 		x.columns = append(x.columns, evidence{numbers: &x.numbers[i]})
 	}
 
+	// Examine every cell.
 	r, err := f.records(x.Header, "inferring the types")
 	if err != nil {
 		return d, err
@@ -133,10 +136,11 @@ func (f *File) inferCSV() (d Definition, err error) {
 		return d, err
 	}
 
+	// Settle the names, and keep the header for Read.
 	renamed := x.settleNames(written)
 	f.header = &x.Header
 	_, f.notes = renamed.notes("renamed", "column")
-	if x.Assumed {
+	if x.Assumed { // nothing showed that the line is a header
 		f.notes = append(f.notes, fmt.Sprintf(
 			`assumed that line %d names the columns; if it is data, drop the table and set the option "header" to none`, x.Line))
 	}
@@ -144,7 +148,7 @@ func (f *File) inferCSV() (d Definition, err error) {
 	if err := x.findSpecial(*o, written); err != nil {
 		return d, err
 	}
-	// Tell the user about a column that is called expires but was not taken for deadlines. Then fix the option, so that Read
+	// Tell the user about a column that is called expires but was not taken for deadlines. Then set the option, so that Read
 	// decides the same.
 	expiresColumn := findName(x.Names, deadlineName)
 	noDeadlines := o.Expires == "" && x.deadline < 0
@@ -202,7 +206,7 @@ func (x *inference) findSpecial(o Options, written []string) (err error) {
 	}
 
 	switch {
-	case numbersRows(o.Key):
+	case numbersRows(o.Key): // the key is the row's number, so no column holds it
 	case o.Key != nil:
 		for _, name := range o.Key {
 			x.key = append(x.key, find(name, "key"))
@@ -216,7 +220,7 @@ func (x *inference) findSpecial(o Options, written []string) (err error) {
 	case o.Expires != "":
 		x.deadline = find(o.Expires, "expires")
 	case x.isKeyValueExpires(written):
-		if e := x.columns[2]; e.hasTime || e.cells == 0 {
+		if e := x.columns[2]; e.hasTime || e.cells == 0 { // it has a time, or is empty
 			x.deadline = 2
 		}
 	case x.isExportWithExpires(written):
@@ -273,9 +277,11 @@ func (x *inference) holdsValues(i int) bool {
 	return x.Names[i] != "" && i != x.deadline && !slices.Contains(x.key, i)
 }
 
-// settleTypes keeps as text the columns whose numbers may be something else, and makes sure that the others have a known decimal
-// mark. It explains the types that may surprise.
+// settleTypes keeps as text the columns whose numbers may be something else, such as the version 3.10. It does so by setting
+// their doubt, which evidence.kind reads. It returns notes on the types that may surprise, and a Question if a numeric column
+// has no known decimal mark.
 func (x *inference) settleTypes(o Options) (notes []string, err error) {
+	// A file that leaves some numbers without quotes uses its quotes to mark text.
 	leavesValuesBare := slices.ContainsFunc(x.columns, func(e evidence) bool { return e.bareValue })
 	for i := range x.columns {
 		e := &x.columns[i]
@@ -286,7 +292,8 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 			e.doubt = e.notation.Doubt(e.plainInts > 0 || quotedAsText || quotedAsInExport)
 		}
 		if !x.holdsValues(i) || !e.isNumber() {
-			// The column raises no question about its decimal mark, but it can cast doubt on that of the others.
+			// The column is not stored as numbers, so drop its question about the decimal mark. Keep whether it may have decimal
+			// commas, which casts doubt on the mark of the other columns.
 			mostlyNumbers := !e.otherWords || 2*e.words <= e.cells
 			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && mostlyNumbers}
 		}
@@ -296,8 +303,8 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 	// the cell whatever it means.
 	if x.Delimiter == ',' && !x.numbers.shows(Point) {
 		for i := range x.columns {
-			if e := &x.columns[i]; e.numbers.open != nil {
-				e.doubt = e.notation.Grouped
+			if e := &x.columns[i]; e.numbers.open != nil { // it has an open question about an ambiguous number
+				e.doubt = e.notation.Grouped // describes a cell such as 1,234
 				e.numbers.open = nil
 			}
 		}
@@ -322,6 +329,7 @@ func (f *File) inferKey(x *inference) (string, error) {
 	var names, types []string
 	var problem string
 	for _, i := range x.key {
+		// A key column is an int only if every row has an integer there, written as a program prints it.
 		kind := "text"
 		e := x.columns[i]
 		if e.cells > 0 && e.plainInts == e.cells && e.empties+e.nulls == 0 {

@@ -93,6 +93,7 @@ func open(source Source, doing string, o Options) (*input, error) {
 		return nil, err
 	}
 
+	// Decode the text to UTF-8. A byte-order mark takes precedence over the option Encoding.
 	in := &input{source: source, format: CSV}
 	r = text.NewReader(raw)
 	if legacy != nil && !hasByteOrderMark(string(head)) {
@@ -113,6 +114,7 @@ func open(source Source, doing string, o Options) (*input, error) {
 		in.sample = bytes.ReplaceAll(sample, []byte("\r"), []byte("\n"))
 	}
 
+	// Recognize the format by the first characters. The default is CSV.
 	start := bytes.TrimSpace(sample)
 	switch {
 	case len(start) == 0:
@@ -180,7 +182,7 @@ func (in *input) checkText(s string, line, column int) error {
 		Option: "encoding",
 	}
 
-	used, err := usedBytes(in.source("looking for the encoding"))
+	used, err := usedBytes(in.source("looking for the encoding")) // the distinct bytes of the whole file
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 		if err := json.Compact(&line, text); err != nil {
 			return nil, message.Errorf(message.Corrupt, "a stored document is corrupt: %v", err)
 		}
-		b = append(b, csvtext.EscapeJSON(line.String())...)
+		b = append(b, csvtext.EscapeJSON(line.String())...) // escapes what a terminal would interpret (TABLEFILE2)
 		return append(b, '\n'), nil
 	}
 
@@ -65,7 +65,7 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// eachLine calls each with each line that is not blank.
+// eachLine runs a pass, named by doing, and calls each with each line that is not blank. It counts the blank lines in c.
 func (f *File) eachLine(doing string, c *counts, each func(line []byte, number int) error) error {
 	in, err := open(f.source, doing, f.options)
 	if err != nil {
@@ -161,7 +161,7 @@ func (r *jsonReader) isWrapped(object map[string]any) bool {
 	}
 	typeHasFields := r.schema.Type.Kind() == "object"
 	switch {
-	case r.keyNamed:
+	case r.keyNamed: // the option Key names members of flat objects
 		return false
 	case !has(keyName) && r.key != nil && has(r.key[0]): // the key is under the table's name for it
 		return false
@@ -214,6 +214,7 @@ func shortenFloats(v any, changed func()) any {
 	case json.Number:
 		short := csvtext.ShortFloat(string(x))
 		if short != string(x) {
+			// The number has needless digits. Keep them if it is a large integer, which a float cannot hold exactly.
 			f, _ := x.Float64()
 			largeInteger := math.Abs(f) >= 1<<53 && math.Abs(f) <= 1<<64
 			if largeInteger { // the type any keeps all its digits
@@ -240,7 +241,7 @@ func shortenFloats(v any, changed func()) any {
 
 // jsonReader converts lines to rows.
 type jsonReader struct {
-	counts
+	counts    // the skipped lines and the converted members, for the Report
 	schema    Schema
 	expires   string   // the option Expires
 	rows      int      // the number of rows so far
@@ -257,6 +258,7 @@ type jsonReader struct {
 func (f *File) readJSONLines(s Schema, each func(Row) error) (Report, error) {
 	o := f.options
 	r := &jsonReader{schema: s, key: o.Key, keyNamed: o.Key != nil, expires: o.Expires}
+	// Without the option Key, a flat object has its key under the names of the table's key columns.
 	for _, c := range columnsOf(s) {
 		if o.Key == nil && c.role == keyPart && !s.Key.Content {
 			r.key = append(r.key, c.name)
@@ -315,10 +317,10 @@ func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	switch {
 	case r.wrapped:
 		value, err = r.unwrap(object, &row)
-	case r.isWrapped(object):
+	case r.isWrapped(object): // but the first line was flat
 		err = invalid(`line %d: the row has the form {"key":…,"value":…}, but line %d is a flat object; `+
 			`write all lines in one form%s`, r.number, r.first, r.flatHint())
-	default:
+	default: // a flat object
 		row.Key, err = r.takeKey(object)
 		if err == nil && r.expires != "" && r.expires != None {
 			row.Deadline, err = r.deadline(object, r.expires)
@@ -336,7 +338,7 @@ func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	if err != nil {
 		return row, r.blame(err)
 	}
-	return row, row.complete(r.schema)
+	return row, row.complete(r.schema) // checks the sizes, and derives or verifies a content key
 }
 
 // blame finds the member that made a value invalid.
@@ -399,6 +401,7 @@ func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err err
 			r.converted.add("version, type and size of a listing, dropped", func() string { return Position(r.number, 0) })
 		}
 	}
+	// If the option Expires is None or names another member, "expires" would be dropped silently.
 	if object[deadlineName] != nil && cmp.Or(r.expires, deadlineName) != deadlineName {
 		return nil, invalid(`line %d: the member "expires" is neither a deadline nor part of "value"%s`, r.number, r.flatHint())
 	}
@@ -430,7 +433,7 @@ func (r *jsonReader) take(object map[string]any, member string) {
 
 // takeKey returns the key of a flat object, and removes the members that are not also fields of the value.
 func (r *jsonReader) takeKey(object map[string]any) (key []byte, err error) {
-	if r.key == nil {
+	if r.key == nil { // a content key, which is derived from the value
 		return nil, nil
 	}
 	if numbersRows(r.key) {
@@ -496,7 +499,7 @@ func (r *jsonReader) document() (row Row, err error) {
 	signed := document.Sign(d.Copy(), nil, fakeID)
 	err = signed.Check()
 	if err == nil {
-		_, err = document.Put(nil, signed)
+		_, err = document.Put(nil, signed) // a trial against no existing document; it stores nothing
 	}
 	if err != nil {
 		return row, lineError(err, r.number)

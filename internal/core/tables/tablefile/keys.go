@@ -14,6 +14,9 @@ import (
 	"dmalloc/internal/core/tables/csvtext"
 )
 
+// If the key that Infer has chosen is empty or not unique, the import fails with a Question. This file searches the file for
+// another key to suggest in it.
+
 // The search for a key keeps a hash of each cell that it examines, so these bound its memory.
 const (
 	searchColumns = 24
@@ -38,9 +41,9 @@ type keySearch struct {
 // searchedColumn is a column that may be part of a key.
 type searchedColumn struct {
 	name   string
-	hashes []uint64
-	unfit  bool // a cell is blank, long, or a number with a fraction
-	words  bool // a cell is not a number
+	hashes []uint64 // of its cell in each row
+	unfit  bool     // a cell is blank, long, or a number with a fraction
+	words  bool     // a cell is not a number
 }
 
 // KeyQuestion returns the error for a file whose key does not work, after Infer has chosen it. It offers keys that do.
@@ -53,7 +56,7 @@ func (f *File) KeyQuestion(problem string) error {
 
 	q := &Question{Problem: problem, Option: "key", Choices: []Choice{{RowNumber, "row numbers"}}}
 	switch key := s.find(f.options.Key); {
-	case key == "":
+	case key == "": // none was found, so only row numbers are offered
 	case err != nil: // errEnough: the search has not seen all rows
 		q.Choices = append(q.Choices, Choice{key, fmt.Sprintf("a key that is unique in the first %d rows", s.rows)})
 	default:
@@ -65,7 +68,7 @@ func (f *File) KeyQuestion(problem string) error {
 // eachCells calls each with the cells of every row. The columns of JSON Lines are the members of the first object.
 func (f *File) eachCells(each func(names []string, cell func(int) string) error) error {
 	const doing = "looking for a key"
-	if f.header != nil {
+	if f.header != nil { // CSV
 		r, err := f.records(*f.header, doing)
 		if err != nil {
 			return err

@@ -58,6 +58,7 @@ type numbers struct {
 	assumed *Question // the first number that was read with a point because that is the convention of comma-separated files
 }
 
+// provesMark reports whether the column has a number that is valid with only one mark.
 func (n numbers) provesMark() bool { return n.point || n.comma }
 
 // provenMarks is the decimal marks that an earlier pass has proved. Unlike Options.Decimal, they do not say that 1.10 is a number.
@@ -155,8 +156,9 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 	return result
 }
 
-// end is called after a pass. It returns a Question if the file has to be read again with known decimal marks. If the user must
-// choose the mark of some column, that is the question. Otherwise its evident answer carries the marks of all columns.
+// end is called after a pass, and returns nil if no number was ambiguous. Otherwise it returns a Question, and the file has to
+// be read again. If the user must choose the mark of some column, the question is about that column. If the evidence settles
+// every column, the question has an evident answer, which carries the marks of all columns.
 func (all fileNumbers) end() (evident error) {
 	marks := provenMarks{byColumn: map[int]string{}}
 	anyComma := all.mayHaveDecimalComma()
@@ -179,7 +181,7 @@ func (all fileNumbers) end() (evident error) {
 			marks.note = fmt.Sprintf(borrowedMarkNote, mark, n.firstAmbiguous)
 		}
 		q.Evident = mark
-		q.provenMarks = marks
+		q.provenMarks = marks // shares the map byColumn, so it also gets the marks of later columns
 		evident = q
 	}
 	return evident

@@ -29,6 +29,7 @@ func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 		return err
 	}
 
+	// Read the file as if it had escapes. Splitting a line fails if one of its backslashes is not a valid escape.
 	first := 0 // the first line that has a backslash
 	hasQuotes := false
 	looksLikeDump := false
@@ -38,7 +39,7 @@ func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 			break
 		}
 		hasQuotes = hasQuotes || bytes.IndexByte(line, '"') >= 0
-		if bytes.IndexByte(line, '\\') >= 0 && !r.IsMarkup(line) {
+		if bytes.IndexByte(line, '\\') >= 0 && !r.IsMarkup(line) { // markup is a border or an end mark, and not a row
 			looksLikeDump = looksLikeDump || dumpEscape.Match(line)
 			first = cmp.Or(first, r.Line)
 			err = r.Split(line)
@@ -69,11 +70,11 @@ func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 
 // quoteSurvey is what a whole file looks like under one quoting.
 type quoteSurvey struct {
-	fit       csvtext.Fit
-	first     string // describes the first quoted cell
-	escaped   bool   // a quoted cell on one line contains a quote or the delimiter, which shows a writer that quotes
-	multiline bool   // a quoted cell contains a line end, so it may have swallowed rows
-	bare      bool   // an unquoted cell contains a quote, which shows a writer that does not
+	fit       csvtext.Fit // from worst to best: Broken (a row is invalid), Loose (a row is short), Exact
+	first     string      // describes the first quoted cell
+	escaped   bool        // a quoted cell on one line contains a quote or the delimiter, which shows a writer that quotes
+	multiline bool        // a quoted cell contains a line end, so it may have swallowed rows
+	bare      bool        // an unquoted cell contains a quote, which shows a writer that does not
 	// A writer that quotes usually follows one of two rules: it quotes whole columns (byColumn), or like Excel exactly the cells
 	// that contain a comma (byComma). These say whether the file follows each rule.
 	byColumn, byComma bool
@@ -93,6 +94,7 @@ func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
 		return "", err
 	}
 
+	// Prefer the quoting that fits better. If that does not decide, go by the signs of how the file's writer treats quotes.
 	bothFit := with.fit == without.fit && !with.multiline && !with.bare
 	writerQuotes := with.escaped || with.byColumn || with.byComma
 	switch {
@@ -135,6 +137,7 @@ func (f *File) survey(h csvtext.Header, quoting string) (s quoteSurvey, err erro
 			s.fit = csvtext.Loose
 		}
 		for i, cell := range r.Cells[:min(len(r.Cells), len(h.Names))] {
+			// Spans says how each cell was written: Quoted in quotes, or Bare with a quote inside an unquoted cell.
 			s.bare = s.bare || r.Spans[i].Bare
 			s.byComma = s.byComma && r.Spans[i].Quoted == strings.Contains(cell, ",")
 			if !r.Spans[i].Quoted {
@@ -157,6 +160,7 @@ func (f *File) survey(h csvtext.Header, quoting string) (s quoteSurvey, err erro
 		return nil
 	})
 
+	// The writer quotes by column if some column has several quoted cells, and no column has both kinds.
 	s.byColumn = slices.Max(quoted) > 1
 	for i := range quoted {
 		s.byColumn = s.byColumn && (quoted[i] == 0 || plain[i] == 0)

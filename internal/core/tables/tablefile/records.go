@@ -15,8 +15,10 @@ import (
 
 // records reads the rows below a header.
 type records struct {
+	// Scanner splits the lines. Cells has the current row, and Spans says how each of its cells was written. Start is the row's
+	// first line, and Line is the last line that was read.
 	csvtext.Scanner
-	counts
+	counts  // the skipped lines and the converted cells, for the Report
 	input   *input
 	header  csvtext.Header
 	options Options
@@ -37,6 +39,7 @@ func (f *File) records(h csvtext.Header, doing string) (*records, error) {
 		header:  h,
 		options: f.options,
 	}
+	// h.Body lines precede the first row. The first h.Above of them are above the header, and count as skipped.
 	for r.Line < h.Body {
 		line, err := r.NextLine()
 		if err != nil {
@@ -49,7 +52,7 @@ func (f *File) records(h csvtext.Header, doing string) (*records, error) {
 	return r, nil
 }
 
-// each calls f for each row, which is then in r.Cells. It skips markup, comments and blank rows.
+// each calls f for each row, which is then in r.Cells. It skips markup (borders and end marks), comments and blank rows.
 func (r *records) each(f func() error) error {
 	for {
 		line, err := r.NextLine()
@@ -110,11 +113,12 @@ func (r *records) isComment(line []byte) (bool, error) {
 	cells := 1 + bytes.Count(line, []byte{r.Delimiter})
 	width := len(r.header.Names)
 	switch {
-	case cells == 1 && width > 1: // too few cells for a row
+	case cells == 1 && width > 1: // too few cells for a row, so it is a comment
 		return true, nil
-	case !csvtext.SpacedHash.Match(line): // a cell such as #ff0000
+	case !csvtext.SpacedHash.Match(line): // no space follows the #, so it is a cell such as #ff0000
 		return false, nil
-	case cells != width && !bytes.Contains(line, []byte{r.Delimiter, '"'}): // a quoted cell would make the count unreliable
+	// The line has the wrong number of cells for a row. A quoted cell would make that count unreliable.
+	case cells != width && !bytes.Contains(line, []byte{r.Delimiter, '"'}):
 		return true, nil
 	case r.header.Export: // an export has no comments, so take the line as a row, and mention it in the report
 		if r.hashRow == "" {
