@@ -20,6 +20,7 @@ func (s *standalone) certificate(id message.NodeID) (*certs.Config, error) {
 		return c, nil
 	}
 
+	// Loading has failed. Find the most helpful explanation.
 	missing := func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return errors.Is(err, fs.ErrNotExist)

@@ -78,6 +78,7 @@ func (c *collector) applyLimit() {
 	free := samples[4].Value.Uint64()
 	objects := samples[5].Value.Uint64()
 
+	// Compute the smallest limit that leaves space for the live heap and some garbage, and never set a lower one.
 	overhead := total - released - free - objects // stacks, metadata and fragmentation
 	garbage := max(live/liveDivisor, scanned/scanDivisor)
 	needed := overhead + (live+garbage)*100/(100-runtimeMargin)

@@ -19,7 +19,8 @@ import (
 // it has announced. If the cluster has recorded a later one, the node has run from other files since, and these are outdated
 // (DAEMON5).
 
-// starts is the part of join.json that distinguishes a data directory from its older copies.
+// starts is the part of join.json that distinguishes a data directory from its older copies. It is embedded in membership, so
+// its fields appear below as those of s.me, this node's membership.
 type starts struct {
 	Boot      uint64 `json:"boot,omitempty"`      // of the last start without a launcher
 	Announced uint64 `json:"announced,omitempty"` // the last boot number that may have been sent to the directory
@@ -28,7 +29,8 @@ type starts struct {
 	current uint64 // the boot number of this run
 }
 
-// next returns the starts for the run that follows the given boot number in identity.json.
+// next returns the starts for a new run. boot is the number of the last start according to identity.json, which the node itself
+// writes at every start, with or without a launcher.
 func (s starts) next(boot uint64) starts {
 	// If the two files disagree, a launcher or an older binary ran the node last. Those do not maintain Announced, so assume
 	// that they announced their last start.
@@ -49,12 +51,12 @@ func (s *standalone) refuseCopy(ctx context.Context) error {
 		return s.outdatedError()
 	}
 
-	own, err := s.certificate(s.me.ID)
+	own, err := s.certificate(s.me.ID) // nil if the cluster has no certificates
 	if err != nil {
 		return err
 	}
 	prober := discovery.Prober{TLS: client.Options{Certs: own}.TLS(), Guard: s.guard, Keys: s.keys()}
-	addresses := slices.Concat(s.seeds(), s.me.Known)
+	addresses := slices.Concat(s.seeds(), s.me.Known) // from the command line, and from the last run
 	slices.Sort(addresses)
 	addresses = slices.Compact(addresses)
 
@@ -94,7 +96,7 @@ func (s *standalone) askMembers(
 			continue
 		}
 		members = append(members, a)
-		if len(members) == 1 {
+		if len(members) == 1 { // after the first member has answered, give the others only a short time
 			stragglers := time.AfterFunc(stragglerTime, cancel)
 			defer stragglers.Stop()
 		}
@@ -110,7 +112,7 @@ func (s *standalone) compare(recorded message.Node) error {
 	s.mu.Unlock()
 
 	sameNode := recorded.ID == own.ID && !recorded.Gone
-	outdated := sameNode && discovery.Compare(recorded, own) > 0
+	outdated := sameNode && discovery.Compare(recorded, own) > 0 // a later incarnation, or a later boot number
 	if !outdated {
 		return nil
 	}

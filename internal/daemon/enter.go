@@ -36,17 +36,19 @@ func (s *standalone) enter(ctx context.Context) error {
 		return err
 	}
 
+	// Without certificates, nodes authenticate each other with a token that has full access. The guard's Keys has only those.
 	tokensOnly := s.guard != nil && s.Node.Certs == ""
 	if tokensOnly && len(s.guard.Keys()) == 0 {
 		return message.Errorf(message.InvalidArgument, "every token in --token-file has a role or scopes that limit it, so the nodes cannot authenticate each other; add a token on a line of its own, or use --certs")
 	}
-	// A founder's ID is its position in the list, so that is the certificate to prefer for now.
+	// The node has no ID yet, so it introduces itself with any certificate that it has. own holds that certificate and the token,
+	// and id is the certificate's node. A founder's ID is its position in the list, so that is the certificate to prefer.
 	position := slices.Index(s.Peers, address)
 	own, id, err := s.provisional(message.NodeID(position))
 	if err != nil {
 		return err
 	}
-	if err := s.me.save(s.Node.Dir); err != nil { // DAEMON1
+	if err := s.me.save(s.Node.Dir); err != nil { // the nonce must be on disk before a peer sees it (DAEMON1)
 		return err
 	}
 
@@ -64,7 +66,7 @@ func (s *standalone) enter(ctx context.Context) error {
 
 	// Survey the peers until their answers allow this node to found or join a cluster.
 	prober := discovery.Prober{TLS: own.TLS(), Guard: s.guard, Keys: s.keys()}
-	waiting := progress{s: s}
+	waiting := progress{s: s} // logs what the node waits for
 	pause := surveyBackoff.First
 	for {
 		survey := prober.Survey(ctx, s.Peers)
@@ -74,7 +76,7 @@ func (s *standalone) enter(ctx context.Context) error {
 
 		step := founding.Next(self, address, survey)
 		switch step.Action {
-		case founding.Found, founding.Adopt:
+		case founding.Found, founding.Adopt: // it creates the cluster, or another founder has created it with this node in it
 			return s.becomeFounder(step)
 		case founding.Join:
 			err := s.rejoin(ctx, self, survey, step.Via, own)
@@ -87,7 +89,7 @@ func (s *standalone) enter(ctx context.Context) error {
 		if step.Why != waiting.last { // something has changed, so ask again soon
 			pause = surveyBackoff.First
 		}
-		lobby.step.Store(&step)
+		lobby.step.Store(&step) // the lobby's answers now reflect this survey
 		waiting.report(step.Why, step.Conflict)
 		if !wait.Sleep(ctx, pause) {
 			return ctx.Err()
@@ -99,7 +101,7 @@ func (s *standalone) enter(ctx context.Context) error {
 // becomeFounder saves this node's membership in the new cluster that step describes.
 func (s *standalone) becomeFounder(step founding.Step) error {
 	s.me.ID = step.ID
-	s.me.Record = step.Record
+	s.me.Record = step.Record // how the cluster was founded: its settings and its founders
 	for id, f := range step.Record.Founders {
 		s.me.Nodes = append(s.me.Nodes, message.Node{ID: message.NodeID(id), Address: f.Address})
 	}
@@ -130,7 +132,7 @@ func (s *standalone) rejoin(
 ) error {
 	dialCtx, cancel := context.WithTimeout(ctx, connectTime)
 	defer cancel()
-	if err := s.followGuard(dialCtx, via.Address, own); err != nil {
+	if err := s.followGuard(dialCtx, via.Address, own); err != nil { // require tokens if the cluster does
 		return err
 	}
 	c, err := client.DialWith(dialCtx, via.Address, own)
@@ -147,13 +149,14 @@ func (s *standalone) rejoin(
 		return errNoMajority
 	}
 
+	// Claim returns the ID of the member whose place this node takes, NoNode if there is none, or a reason to wait.
 	address := s.ports.messages.Addr().String()
 	id, why := founding.Claim(self, address, survey, via.Report.Record, d)
 	switch {
 	case why != "":
 		return errors.New(why)
 	case id == message.NoNode:
-		return s.admit(ctx, c, d, via.Report.Record)
+		return s.admit(ctx, c, d, via.Report.Record) // asks for a new ID
 	}
 
 	// This node takes the place of one that has lost its files.
@@ -162,11 +165,11 @@ func (s *standalone) rejoin(
 	me.ID = id
 	me.Incarnation = lost.Incarnation + 1
 	me.Memory = lost.Memory
-	me.adopt(d, via.Report.Record)
+	me.adopt(d, via.Report.Record)               // copies the cluster's founding record and settings
 	if _, err := s.settingsFor(me); err != nil { // check the settings first, because retire makes the old files invalid for good
 		return err
 	}
-	s.found, err = s.retire(ctx, d, via.Report.Node.ID, me)
+	s.found, err = s.retire(ctx, d, via.Report.Node.ID, me) // the node starts with the directory in s.found
 	if err != nil {
 		return err
 	}

@@ -23,6 +23,8 @@ const (
 
 // join handles --join. A new node must be admitted. A member only checks that the cluster is still its own and copies
 // its settings. If no node answers, the member starts with its stored settings (DAEMON3).
+//
+// The outcome is in s.me, this node's membership, and in s.found, the directory with which the node then starts.
 func (s *standalone) join(ctx context.Context) error {
 	member := s.me.ID != message.NoNode
 	timeout := joinTime
@@ -31,7 +33,8 @@ func (s *standalone) join(ctx context.Context) error {
 		timeout = checkTime
 		preferred = s.me.ID
 	}
-	own, _, err := s.provisional(preferred) // the options for connecting: a token, and a certificate, if possible that of preferred
+	// own holds the options for connecting: a token, and a certificate, if possible that of the node preferred.
+	own, _, err := s.provisional(preferred)
 	if err != nil {
 		return err
 	}
@@ -71,6 +74,7 @@ func (s *standalone) join(ctx context.Context) error {
 		return nil
 	}
 
+	// A member checks that it still belongs to this cluster.
 	if s.me.Settings.Cluster != d.Settings.Cluster {
 		return message.Errorf(message.InvalidArgument,
 			"%s belongs to node %s of cluster %s, but the node at %s is in cluster %s; choose another directory, or join through a node of the original cluster",
@@ -103,7 +107,7 @@ func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Direc
 	me := s.me
 	me.ID = message.NodeID(len(d.Nodes))
 	me.Memory = s.Settings.Memory
-	hasOurKey := func(n message.Node) bool { return n.Key == me.Key }
+	hasOurKey := func(n message.Node) bool { return n.Key == me.Key } // Key is the data directory's nonce
 	if i := slices.IndexFunc(d.Nodes, hasOurKey); i >= 0 {
 		me.ID = d.Nodes[i].ID
 	}
@@ -117,7 +121,7 @@ func (s *standalone) admit(ctx context.Context, c *client.Conn, d *message.Direc
 		return err
 	}
 
-	if err := s.me.save(s.Node.Dir); err != nil { // DAEMON1
+	if err := s.me.save(s.Node.Dir); err != nil { // store the nonce first, so that a retry after a crash gets the same ID (DAEMON1)
 		return err
 	}
 	var err error
@@ -185,17 +189,18 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 	switch {
 	case err != nil:
 		return err
-	case !peer.Guarded:
+	case !peer.Guarded: // the cluster requires no tokens
 		if s.guard != nil {
 			s.Log.Warn("the cluster has no tokens, so --token-file protects only this node's HTTP port; start the cluster with --token-file to protect the message ports")
 		}
 		s.guard = nil
 		s.me.Guarded = false
 		return nil
-	case peer.Guard == nil && len(s.guard.Keys()) == 0:
+	case peer.Guard == nil && len(s.guard.Keys()) == 0: // the peer shares none, and this node has none with full access
 		return message.Errorf(message.InvalidArgument, "the cluster at %s requires a token, because it runs as another Unix user or on another machine; pass a copy of its token file with --token-file (the file must contain a token with full access)", address)
 	}
 
+	// Accept both this node's own tokens and the peer's. A node without a token file also uses the peer's for HTTP.
 	tokens := slices.Concat(s.Node.Tokens, peer.Guard.Tokens())
 	s.guard = auth.NewGuard(tokens)
 	s.me.Guarded = true
@@ -208,7 +213,7 @@ func (s *standalone) followGuard(ctx context.Context, address string, own client
 // awaitGuard waits until it can fetch the cluster's tokens from a peer (DAEMON4).
 func (s *standalone) awaitGuard(ctx context.Context) error {
 	if s.Node.Certs != "" {
-		return nil
+		return nil // certificates protect the message port, so no tokens are needed
 	}
 
 	waiting := progress{s: s}
@@ -219,11 +224,11 @@ func (s *standalone) awaitGuard(ctx context.Context) error {
 			}
 			err := s.followGuard(ctx, address, client.Options{})
 			if message.CodeOf(err) != message.Unavailable {
-				return err
+				return err // nil if the peer has shared its tokens
 			}
 		}
 
-		const conflict = false
+		const conflict = false // nothing is misconfigured, so this is logged as information
 		waiting.report("the cluster requires tokens, and no peer is up to share them; --token-file lets this node start first", conflict)
 		if !wait.Sleep(ctx, surveyBackoff.Max) {
 			return ctx.Err()

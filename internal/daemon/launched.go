@@ -20,7 +20,7 @@ import (
 // Launched runs a node for a launcher until ctx ends or the launcher exits. It reads the peers' addresses and the injected
 // faults from in, and writes events to out. It reports an error as an event, and also returns it.
 func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufio.Reader, out io.Writer) error {
-	limitThreads(cfg.Spill)
+	limitThreads(cfg.Spill) // sets GOMAXPROCS
 	l := &launcherLink{in: in, out: out}
 	if err := cfg.Guarded(); err != nil { // refuses a non-loopback address without certificates
 		_ = l.fail(err)
@@ -42,7 +42,7 @@ func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufi
 		HTTP:    ports.http.Addr().String(),
 	})
 	l.failPower = node.WatchPower(cfg.Dir, cfg.Temporary) // for the injected power failure
-	first, err := l.receive()
+	first, err := l.receive()                             // the first line has the peers' addresses and the faults that are active
 	if err != nil {
 		return l.fail(fmt.Errorf("wait for peer addresses: %w", err))
 	}
@@ -58,6 +58,7 @@ func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufi
 	}
 	defer n.Close()
 
+	// With ForwardRequests, the node's requests to the launcher, such as for a fault, travel over standard output and input.
 	var pipe *launcher.Pipe
 	if cfg.ForwardRequests {
 		pipe = launcher.NewPipe()
@@ -79,6 +80,7 @@ func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufi
 		defer socket.Close()
 	}
 
+	// The node runs. Follow the launcher's input, report when the node is ready, and wait for a reason to stop.
 	l.acknowledgeFaults(first.Peers)
 	inputEnded := make(chan error, 1)
 	go func() { inputEnded <- l.applyInput(n, pipe) }() // ends with standard input, which ends with the process or its launcher
@@ -164,7 +166,7 @@ func (l *launcherLink) applyInput(n *node.Node, pipe *launcher.Pipe) error {
 		if err != nil {
 			return err
 		}
-		if line.Answer != nil && pipe != nil {
+		if line.Answer != nil && pipe != nil { // the reply to a forwarded request; every other line is a peer list
 			pipe.DeliverReply(*line.Answer)
 			continue
 		}

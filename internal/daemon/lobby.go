@@ -32,6 +32,7 @@ func (s *standalone) openLobby(report founding.Report, id message.NodeID, o clie
 	l := &lobby{report: report}
 	l.step.Store(&founding.Step{Why: "it is looking for its peers"})
 
+	// Serve duplicates of the listeners, so that closing the lobby leaves the ports open for the node.
 	messages, err := s.ports.messages.duplicate()
 	if err != nil {
 		return nil, err
@@ -71,7 +72,7 @@ func (s *standalone) openLobby(report founding.Report, id message.NodeID, o clie
 func (l *lobby) handle(_ context.Context, _ transport.Peer, m *message.Message, reply func(*message.Message)) {
 	report := l.report
 	step := l.step.Load()
-	if m.Op != message.PEER {
+	if m.Op != message.PEER { // PEER is the request of a survey
 		reply(m.Answer(message.Unavailable, "the node has no cluster yet: "+step.Why))
 		return
 	}

@@ -29,7 +29,7 @@ func NewLogger(w io.Writer, o LogOptions) *slog.Logger {
 	if o.JSON {
 		h.Handler = slog.NewJSONHandler(w, options)
 	}
-	if o.Level > slog.LevelDebug {
+	if o.Level > slog.LevelDebug { // at the level debug, repeated lines are kept
 		h.repeats = &repeats{seen: map[string]*repeat{}}
 	}
 	return slog.New(h)
@@ -155,7 +155,7 @@ func (p *repeats) admit(key string, now time.Time) (dropped int, keep bool) {
 		}
 		dropped = r.dropped
 	} else if len(p.seen) == maxRepeats {
-		clear(p.seen)
+		clear(p.seen) // bounds the memory; at worst, each line is logged once more
 	}
 	p.seen[key] = &repeat{logged: now, last: now}
 	return dropped, true

@@ -25,18 +25,18 @@ const membershipFile = "join.json"
 // membership is the content of join.json: which node of which cluster a data directory belongs to. Older binaries read the
 // fields that they know, and drop the others when they write the file.
 type membership struct {
-	Key uint64         `json:"key"` // the nonce of this data directory, and the idempotency key of its admission
-	ID  message.NodeID `json:"id"`  // message.NoNode until the node has a cluster
-	founding.Record
-	Memory uint64   `json:"memory,omitempty"` // of a node that joined; 0 means the cluster's setting
-	Known  []string `json:"known,omitempty"`  // the addresses of Nodes, for older binaries
+	Key             uint64         `json:"key"` // the nonce of this data directory, and the idempotency key of its admission
+	ID              message.NodeID `json:"id"`  // message.NoNode until the node has a cluster
+	founding.Record                // how the cluster was founded: Settings, Hosts and Founders
+	Memory          uint64         `json:"memory,omitempty"` // of a node that joined; 0 means the cluster's setting
+	Known           []string       `json:"known,omitempty"`  // the addresses of Nodes, for older binaries
 
 	Incarnation uint64         `json:"incarnation,omitempty"`
 	Nodes       []message.Node `json:"nodes,omitempty"`   // the table of package discovery
 	Started     bool           `json:"started,omitempty"` // the node's other files exist (DAEMON2)
 	Guarded     bool           `json:"guarded,omitempty"` // the cluster that it joined has tokens (DAEMON4)
 	Removed     bool           `json:"removed,omitempty"` // it has left the cluster
-	starts
+	starts                     // the boot numbers that reveal an outdated copy of the directory (copies.go)
 
 	format int // the cluster's current data format, if it is known; Settings has the one that it was created with
 }
@@ -55,15 +55,15 @@ func readMembership(dir string) (membership, error) {
 			"%s holds a whole cluster of `dmalloc up`; pass the directory of one node, such as %s", dir, filepath.Join(dir, "node-0"))
 	}
 
-	stored, err := node.ReadStored(dir)
+	stored, err := node.ReadStored(dir) // the identity in the node's own files; nil if there are none
 	if err != nil {
-		return m, failureIfDisk(err, err)
+		return m, failureIfDisk(err, err) // the cause, and the error to return; it becomes a Failure if the disk is at fault
 	}
 	hasFiles := stored != nil
 
 	path := filepath.Join(dir, membershipFile)
 	switch b, err := os.ReadFile(path); {
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist): // keep the new nonce
 	case err != nil:
 		return m, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err))
 	default:
@@ -74,6 +74,7 @@ func readMembership(dir string) (membership, error) {
 		}
 	}
 
+	// Check that join.json and the other files fit together.
 	switch {
 	case m.Started && !hasFiles: // DAEMON2
 		return m, message.Errorf(message.Corrupt,
@@ -81,7 +82,7 @@ func readMembership(dir string) (membership, error) {
 			m.ID, dir, membershipFile)
 	case m.ID == message.NoNode && hasFiles: // a launcher has run this node
 		var ok bool
-		m.Settings, m.Hosts, ok, err = launcher.Origin(dir)
+		m.Settings, m.Hosts, ok, err = launcher.Origin(dir) // from the launcher's cluster.json
 		if err == nil && !ok {
 			err = message.Errorf(message.Corrupt,
 				"%s has the files of node %s, but neither %s nor cluster.json; restore that file, or run `revive %[2]s --wipe`",

@@ -105,7 +105,8 @@ type placement struct {
 	host      string // the default name of the node's failure domain
 }
 
-// place fills in the addresses that the configuration leaves open.
+// place fills in the addresses that the configuration leaves open. It validates the flags, determines the advertised address,
+// and derives the others from it.
 func (s *standalone) place(ctx context.Context) (p placement, err error) {
 	p.listen, err = parseAddressFlag("--listen", s.Listen)
 	if err != nil {
@@ -192,7 +193,7 @@ func bindAddress(ctx context.Context, listen, advertise string) string {
 	switch {
 	case unspecified(host) || loopback(host):
 		return address
-	case isIP && (explicit || localhost.Address(ip)):
+	case isIP && (explicit || localhost.Address(ip)): // Address reports whether ip belongs to this machine
 		return address
 	case !isIP && explicit:
 		resolved, err := lookUp(ctx, host)
@@ -214,7 +215,8 @@ func lookUp(ctx context.Context, host string) ([]netip.Addr, error) {
 	return all, err
 }
 
-// ownEntry finds this node in --peers. It waits while names do not resolve, because a name server may start later than the node.
+// ownEntry finds this node in --peers, and returns the address to advertise. listen and advertise are the flags, which may be
+// empty. It waits while names do not resolve, because a name server may start later than the node.
 func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (string, error) {
 	member := s.me.ID != message.NoNode // it has an ID, so it need not be listed
 	list := strings.Join(s.Peers, ",")
@@ -227,6 +229,7 @@ func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (st
 		return listen, nil
 	}
 
+	// The flags do not name an entry, so look for one that is an address of this machine.
 	waiting := progress{s: s}
 	for {
 		mine, unresolved := localEntries(ctx, s.Peers, listen)
@@ -243,7 +246,7 @@ func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (st
 
 		why := fmt.Sprintf("this node is not in --peers, unless it is one of the names that do not resolve (%s); --advertise avoids the lookup",
 			strings.Join(unresolved, ", "))
-		const conflict = false
+		const conflict = false // nothing need be misconfigured, so this is logged as information
 		waiting.report(why, conflict)
 		if !wait.Sleep(ctx, time.Second) {
 			return "", ctx.Err()
@@ -254,7 +257,7 @@ func (s *standalone) ownEntry(ctx context.Context, listen, advertise string) (st
 // localEntries returns the peers that resolve to listen, or to this machine if listen names no host. If it had to use the name
 // server, it also returns the names that do not resolve.
 func localEntries(ctx context.Context, peers []string, listen string) (mine, unresolved []string) {
-	ours := localhost.Address
+	ours := localhost.Address // reports whether an IP address is this node's; by default, any address of this machine is
 	if host := founding.HostOf(listen); !unspecified(host) {
 		bound, _ := lookUp(ctx, host)
 		ours = func(a netip.Addr) bool { return slices.Contains(bound, a) }
@@ -272,7 +275,7 @@ func localEntries(ctx context.Context, peers []string, listen string) (mine, unr
 			local = ours(ip)
 		} else {
 			short, _, _ := strings.Cut(host, ".")
-			local = localhost.Name(host) || localhost.Name(short)
+			local = localhost.Name(host) || localhost.Name(short) // it is this machine's name
 		}
 		if local {
 			mine = append(mine, p)
@@ -304,8 +307,8 @@ func (s *standalone) routeToCluster(ctx context.Context, listen string) (string,
 	}
 
 	var failure error
-	for _, address := range slices.Concat(s.Join, s.me.Known) {
-		if u, err := url.Parse(address); err == nil && u.Host != "" {
+	for _, address := range slices.Concat(s.Join, s.me.Known) { // Known has the members' addresses from the last run
+		if u, err := url.Parse(address); err == nil && u.Host != "" { // --join also takes a URL
 			address = u.Host
 		}
 		address, err := ParseAddress(address)

@@ -158,6 +158,7 @@ func (p Process) nodeConfig(c launcher.NodeConfig, at ports, own *certs.Config, 
 // everything else, and `dmalloc run` reports the problem. The node's mapd (its shared memory daemon) survives a
 // crash of this process.
 func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Activator {
+	// The socket starts mapd on demand, and tells it how to reach the node. Give it a peer list with only this node.
 	address := at.messages.Addr().String()
 	peers := launcher.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}
 	config := ctlsock.Config{
@@ -166,7 +167,7 @@ func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctls
 		Listen:    at.messages.TCPListener.Addr().String(),
 		Certs:     c.Certs,
 		Tokens:    guard.Tokens(),
-		Outlive:   true,
+		Outlive:   true, // mapd keeps running if this process dies
 		NodeState: string(message.JSON(peers)),
 	}
 	if address != config.Listen {

@@ -13,7 +13,8 @@ import (
 )
 
 // reloadOnSignal reads the certificates and the token file again at each signal, until ctx ends. If a file is invalid, the node
-// keeps what it has.
+// keeps what it has. own is the node's certificate, or nil. mapd is the control socket that starts the paging daemon, which
+// needs the tokens too.
 func (s *standalone) reloadOnSignal(ctx context.Context, n *node.Node, own *certs.Config, mapd *ctlsock.Activator) {
 	fileTokens := s.Node.Tokens
 	for {
@@ -27,7 +28,7 @@ func (s *standalone) reloadOnSignal(ctx context.Context, n *node.Node, own *cert
 			s.reloadCertificates(own)
 		}
 
-		if s.ReadTokens == nil {
+		if s.ReadTokens == nil { // the node has no token file
 			if s.guard != nil {
 				s.Log.Warn("cannot reload the tokens, because they came from a peer; restart the node, or give it --token-file")
 			}
@@ -70,6 +71,7 @@ func (s *standalone) reloadTokens(
 		return nil, errors.New("the file has no token with full access, which the nodes need to reach each other")
 	}
 
+	// The node gets only the file's tokens. The guard of the message port, and mapd, also keep the inherited ones.
 	if err := n.SetTokens(tokens); err != nil {
 		return nil, err
 	}

@@ -73,7 +73,7 @@ type standalone struct {
 	usesHostname bool // Host defaults to this machine's hostname, as it does with --join
 
 	mu sync.Mutex // guards me once the node runs
-	me membership
+	me membership // which node of which cluster this is, as stored in join.json
 }
 
 // Standalone runs a node until ctx ends or the node has been removed from its cluster.
@@ -97,7 +97,7 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	}
 	defer release()
 	s.Node.Dir = dir
-	if warning := launcher.VolatileWarning(dir); warning != "" && !temporary {
+	if warning := launcher.VolatileWarning(dir); warning != "" && !temporary { // its files may not survive a reboot
 		s.Log.Warn(warning)
 	}
 
@@ -109,6 +109,7 @@ func (s *standalone) run(ctx context.Context) (err error) {
 		return s.removedError()
 	}
 	if s.me.ID != message.NoNode {
+		// A member must not run from an outdated or duplicated data directory.
 		if err := s.refuseCopy(ctx); err != nil {
 			return err
 		}
@@ -125,9 +126,9 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	case len(s.Join) > 0:
 		err = s.join(ctx)
 	case s.me.ID == message.NoNode:
-		err = s.enter(ctx)
+		err = s.enter(ctx) // founds or joins a cluster with its peers
 	case s.me.Guarded && s.guard == nil:
-		err = s.awaitGuard(ctx)
+		err = s.awaitGuard(ctx) // fetches the tokens from a peer
 	}
 	if err != nil {
 		return err
@@ -177,7 +178,7 @@ func (s *standalone) openPorts(ctx context.Context) error {
 func (s *standalone) settingsFor(me membership) (message.Settings, error) {
 	asked := s.Settings
 	asked.Data = s.Node.Dir
-	format := max(me.Settings.Version, me.format)
+	format := max(me.Settings.Version, me.format) // the data format at creation, or a later one after an upgrade
 	return asked.Resume(me.Settings, format)
 }
 
@@ -217,10 +218,11 @@ func (s *standalone) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := me.save(s.Node.Dir); err != nil { // DAEMON1
+	if err := me.save(s.Node.Dir); err != nil { // the ID must be on disk before the node creates a log (DAEMON1)
 		return err
 	}
 
+	// Complete the node's configuration from its membership. A node that is not an original founder joins running companies.
 	s.Node.ID = me.ID
 	s.Node.Incarnation = me.Incarnation
 	s.Node.Settings = me.Settings
@@ -248,6 +250,7 @@ func (s *standalone) serve(ctx context.Context) error {
 		return Failure{err}
 	}
 	defer n.Close()
+	// The node's files exist now. Record that (DAEMON2), and the boot number of this run.
 	err = s.update(func(m *membership) {
 		m.Started = true
 		m.Boot = m.current
@@ -256,9 +259,9 @@ func (s *standalone) serve(ctx context.Context) error {
 		return Failure{err}
 	}
 
-	mapd := openControlSocket(s.Node, s.ports, s.guard)
-	defer mapd.Detach() // a node that has failed is restarted, so its programs continue
-	n.SetLauncher(nil)  // requests for a launcher go through other nodes
+	mapd := openControlSocket(s.Node, s.ports, s.guard) // starts the paging daemon when a program needs it
+	defer mapd.Detach()                                 // leaves it running, so that programs outlast the restart of a failed node
+	n.SetLauncher(nil)                                  // requests for a launcher go through other nodes
 
 	scheme := "http"
 	if own != nil {
@@ -314,7 +317,7 @@ func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership
 	}
 
 	if d, err := n.Heap().Directory(ctx); err == nil {
-		if reason := s.Settings.IgnoredReplicas(d); reason != "" {
+		if reason := s.Settings.IgnoredReplicas(d); reason != "" { // the requested number of replicas has no effect
 			s.Log.Warn("ignoring an option", "reason", reason)
 		}
 	}
