@@ -110,6 +110,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	}
 	cfg.Blocks = cmp.Or(cfg.Blocks, 4*cfg.Clients)
 
+	// Create the blocks and the registers that the operations need. The deferred call frees whatever is in shared by then.
 	var shared []message.Addr
 	defer func() { freeAll(ctx, cfg, shared) }()
 	if cfg.Mix["write"]+cfg.Mix["read"] > 0 {
@@ -243,7 +244,7 @@ func (w *worker) awaitTurn(ctx context.Context, end time.Time) bool {
 // step does one operation drawn from the mix.
 func (w *worker) step(ctx context.Context, record bool) {
 	kind := w.draw()
-	if kind == "free" && len(w.own) == 0 {
+	if kind == "free" && len(w.own) == 0 { // there is nothing to free yet
 		kind = "malloc"
 	}
 
@@ -300,6 +301,7 @@ func (w *worker) do(ctx context.Context, kind string) error {
 		return w.heap.Free(ctx, a)
 	}
 
+	// The kind is "malloc" or "pair".
 	a, err := w.heap.Malloc(ctx, w.cfg.Size)
 	if err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// register picks one of the measurement's registers at random.
+// register picks one of the measurement's registers at random. It uses as many registers as blocks.
 func (w *worker) register() uint64 { return FirstRegister + uint64(w.rng.IntN(w.cfg.Blocks)) }
 
 // fillRegisters writes the registers that the measurement will read.
@@ -68,5 +68,6 @@ func Lost(
 			return Row{}, fmt.Errorf("bring node %s back: %w", node, err)
 		}
 	}
+	// Sum's zeros are the failed operations and the bytes moved.
 	return Sum("longest operation of a client when a replica is "+b.Name, worst, 0, 0, time.Since(begin)), nil
 }

@@ -74,6 +74,7 @@ func Failover(ctx context.Context, h *client.Heap, k Killer, rounds int) (Row, e
 			return Row{}, fmt.Errorf("revive node %s: %w", node, err)
 		}
 	}
+	// Sum turns the latencies into a Row. Its zeros, here and below, are the failed operations and the bytes moved.
 	return Sum("kill of the leader to the next write", took, 0, 0, time.Since(begin)), nil
 }
 
@@ -99,6 +100,7 @@ func Allocations(
 		}
 		return err
 	}
+	// sampleWith allocates until live allocations exist, and then measures.
 	sampleWith := func(live int) (Row, error) {
 		missing := live - int(done.Load())
 		if err := ForEach(clients, missing, allocate); err != nil {
@@ -148,6 +150,7 @@ func Stream(ctx context.Context, h Heap, total uint64) (write, read Row, err err
 		buf[i] = byte(i * 7)
 	}
 
+	// pass calls f for each step of the allocation, and times the calls.
 	pass := func(name string, f func(p []byte, a message.Addr) error) (Row, error) {
 		var took []time.Duration
 		begin := time.Now()

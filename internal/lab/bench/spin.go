@@ -39,7 +39,7 @@ func Spin(
 		wg.Go(func() {
 			var took []time.Duration
 			var err error
-			done, bad := 0, 0
+			done, bad := 0, 0 // calls after the warm-up that succeeded, and that failed
 			for turn := 0; ctx.Err() == nil; {
 				start := time.Now()
 				if !start.Before(end) {

@@ -37,7 +37,7 @@ func certificates(f Facts) (out []Finding) {
 	}
 
 	authority := c.Expiries[0]
-	out = append(out, c.finding(authority, 0, health.ReplaceAdvice))
+	out = append(out, c.finding(authority, 0, health.ReplaceAdvice)) // 0: this line mentions no other certificates
 
 	first := authority // expires first
 	due := 0           // certificates that are due for renewal
@@ -45,7 +45,7 @@ func certificates(f Facts) (out []Finding) {
 		if e.At.Before(first.At) {
 			first = e
 		}
-		if e.At.Sub(c.Now) < health.RenewalTime {
+		if e.At.Sub(c.Now) < health.RenewalTime { // it expires soon, or has expired
 			due++
 		}
 	}

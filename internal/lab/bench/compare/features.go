@@ -7,7 +7,7 @@ import "dmalloc/internal/lab/bench/peer"
 // The arguments of newRow are the row's name, descriptions of the workload and of the baseline, the unit, the target ratio
 // (0 for none), the task on dmalloc, and the baseline's task. Those of newTask are the system, the workload, the size of an
 // operation, the connections, and the operations in flight. many and one are tasks of 16 bytes with 256 operations in
-// flight, and with one.
+// flight, and with one. The system heap is a dmalloc cluster with default settings, and word is 16 bytes.
 func featureRows() []Row {
 	const page = 4096
 	return []Row{

@@ -9,7 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// Workloads for programs on shared memory. Each value is the description on the page. Node 0 is the home of the memory.
+// Workloads for programs on shared memory, as values of Task.Work. Each value is also the description on the page. Node 0 is the
+// home of the memory.
 const (
 	Held     = "a Go program loads from a page resident on its node"
 	HeldShm  = "the same program loads from ordinary shared memory"
@@ -44,15 +45,19 @@ func mappedRows(bulk uint64) []Row {
 	)
 	size := message.SizeText(bulk)
 
-	// ours and plain return a task of a program with and without dmalloc. row takes the arguments of newRow: the name,
-	// descriptions of the workload and of the baseline, the unit, the target ratio, and the two tasks.
+	// ours and plain return a task of a program with and without dmalloc. The arguments of newTask are the system, the workload,
+	// the size, the connections and the operations in flight; a program counts as one of each.
 	ours := func(work string, size uint64) Task { return newTask(Mapped, work, size, 1, 1) }
 	plain := func(work string, size uint64) Task { return newTask(Plain, work, size, 1, 1) }
+
+	// row takes the arguments of newRow: the name, descriptions of the workload and of the baseline, the unit, the target ratio,
+	// and the two tasks. The target is a lower bound for a rate (PerSecond), and an upper bound for a time. Tail is the 99th
+	// percentile of a time.
 	row := func(name, work, against string, u Unit, aim float64, ours, theirs Task) Row {
 		r := newRow(name, work, against, u, aim, ours, theirs)
 		r.Group = "mapped"
-		r.Heap = peer.HeapOne
-		if ours.Size == bulk { // a slow workload
+		r.Heap = peer.HeapOne  // the cluster that must be running
+		if ours.Size == bulk { // the workloads that transfer bulk bytes are slow
 			r.Rounds = fewRounds
 		}
 		return r
@@ -61,6 +66,7 @@ func mappedRows(bulk uint64) []Row {
 	both := func(name, text, against, work string, aim float64, size uint64) Row {
 		return row(name, text, against, Seconds, aim, ours(work, size), plain(work, size))
 	}
+	// paged is both for a workload that runs with half of its heap paged out.
 	paged := func(name, text, work string, aim float64, size uint64) Row {
 		return both(name, text+", half of the heap paged out", "the same program without dmalloc", work, aim, size)
 	}
@@ -78,7 +84,7 @@ func mappedRows(bulk uint64) []Row {
 	)
 
 	return []Row{
-		// Loads and page faults.
+		// Loads and page faults. Redis and memcached read 8 bytes over 64 connections, with 64 reads in flight.
 		row("held-redis", held, "Redis GET, volatile, 64 connections", PerSecond, 300,
 			ours(Held, page), newTask(peer.RedisVolatile, "read", 8, 64, 64)),
 		row("held-memcached", held, "memcached get, 64 connections", PerSecond, 300,
@@ -108,7 +114,7 @@ func mappedRows(bulk uint64) []Row {
 		paged("keep-numpy", "numpy statistics on 8 columns of "+grouped(float64(numbers))+" numbers", keep.Numpy, 1.5, numbers),
 		paged("keep-dict", "a Python dict of "+grouped(float64(entries))+" strings", keep.Dict, 2, entries),
 
-		// Parallel programs.
+		// Parallel programs. Their sizes count operations, such as the 320 handoffs, or rows.
 		both("mutex-private", grouped(float64(pairs))+" uncontended locks and unlocks of a private mutex, under dmalloc run",
 			"glibc alone", program.Mutex, 1.2, pairs),
 		row("mutex-handoff", "handing a contended pthread mutex to another node", trip, Microseconds, 8,

@@ -17,6 +17,8 @@ const Network = "network"
 func NetworkRows(roundTrips []time.Duration, sync time.Duration) (rows []Row) {
 	distinct := slices.Compact(slices.Sorted(slices.Values(roundTrips)))
 	for _, trip := range distinct {
+		// row compares a workload on standalone dmalloc nodes with one on etcd. Each client has one operation of 16 bytes (word)
+		// in flight.
 		row := func(verb, ourWork, theirWork string, clients int) Row {
 			name := fmt.Sprintf("%s-%v-%d", verb, trip, clients)
 			text := fmt.Sprintf("table %ss with TLS, %v round trip, %s", verb, trip, plural.Count(clients, "client"))
@@ -42,7 +44,7 @@ func NetworkRows(roundTrips []time.Duration, sync time.Duration) (rows []Row) {
 		random.Name = fmt.Sprintf("put-%v-random", trip)
 		random.Work += " at random times"
 		random.Unit = Microseconds
-		random.UpperBound = true
+		random.UpperBound = true // the target is now at most etcd's latency
 		random.Ours.Pause = time.Second
 		random.Theirs.Pause = time.Second
 
@@ -73,7 +75,7 @@ func (r *Report) networkTable() (rows [][]string) {
 		"etcd: ops/s (of ideal)", "median ms (round trips)", "ratio (range)", "measured round trip/sync, ms"})
 }
 
-// networkCells formats one side's rate and median latency.
+// networkCells formats the rate and the median latency of one side. samples is o.Us for dmalloc, or o.Them for etcd.
 func (o *Outcome) networkCells(samples []Sample) []string {
 	if len(samples) == 0 {
 		return []string{"-", "-"}
@@ -89,7 +91,7 @@ func (o *Outcome) networkCells(samples []Sample) []string {
 		}
 	}
 
-	latency := medianBy(samples, func(s Sample) float64 { return s.P50 / 1e3 })
+	latency := medianBy(samples, func(s Sample) float64 { return s.P50 / 1e3 }) // in milliseconds
 	roundTrips := latency / milliseconds(o.Conditions.RoundTrip)
 	return []string{rate, fmt.Sprintf("%s (%.2f)", Number(latency), roundTrips)}
 }

@@ -16,6 +16,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file writes a report as two Markdown pages. Their fixed texts, such as pageIntro, and their lists of sections are in
+// sections.go. In an Outcome, Ours and Theirs are the tasks on dmalloc and on the baseline, and Us and Them are their results.
+
 // DetailsFile is where Details belongs, relative to the directory of the main page.
 const DetailsFile = "micro-benchmarks.md"
 
@@ -34,7 +37,7 @@ func (r *Report) Page(w io.Writer, chart string) error {
 	if chart != "" {
 		fmt.Fprintf(b, "\n![A bar chart of the ratios in the following table](%s)\n", url.PathEscape(chart))
 	}
-	results(b, r.outcomes(headlineRows()))
+	results(b, r.outcomes(headlineRows())) // the rows of the chart
 	b.WriteString(legend)
 
 	if rows := r.networkTable(); rows != nil {
@@ -138,7 +141,7 @@ func (o *Outcome) ratioText() string {
 	case !o.hasBaseline():
 		return "-" + o.failureNotes()
 	}
-	x, word := o.inWords()
+	x, word := o.inWords() // a factor of at least 1, and "faster", "slower", "less" or "more"
 	return fmt.Sprintf("**%s× %s** (%s–%s)", grouped(x.Median), word, grouped(x.Min), grouped(x.Max)) + o.failureNotes()
 }
 
@@ -176,7 +179,7 @@ func (r *Report) environment(b *bufio.Writer) {
 	r.Machine.Environment(b, r.Version)
 	var peers []string
 	for _, o := range r.Outcomes {
-		if o.Version == "" || o.Group == "dmalloc" {
+		if o.Version == "" || o.Group == "dmalloc" { // the baseline has no server, or is dmalloc itself
 			continue
 		}
 		product := cmp.Or(productOf[o.Server], o.Server) + " " + o.Version

@@ -11,7 +11,8 @@ import (
 // Ratio summarizes the per-round ratios of dmalloc's result to the baseline's.
 type Ratio struct{ Median, Min, Max float64 }
 
-// Ratio summarizes the rounds (COMPARE2). It returns the zero Ratio if no round was measured.
+// Ratio summarizes the rounds (COMPARE2). o.Us and o.Them have the results of dmalloc and of the baseline, one for each round.
+// Ratio returns the zero Ratio if no round was measured.
 func (o *Outcome) Ratio() Ratio {
 	var all []float64
 	for i := range o.Us {
@@ -87,7 +88,7 @@ func (o *Outcome) failureNotes() (text string) {
 	if failed > 0 {
 		text += fmt.Sprintf("; %d operations failed", failed)
 	}
-	if o.Skipped != "" {
+	if o.Skipped != "" { // why the row stopped before its last round
 		text += fmt.Sprintf("; ended after %s: %s", plural.Count(len(o.Us), "round"), o.Skipped)
 	}
 	return text
@@ -114,6 +115,8 @@ func Number(v float64) string {
 	return fmt.Sprintf("%.2f", v)
 }
 
+// value formats a result with its unit.
 func value(v float64, u Unit) string { return Number(v) + " " + string(u) }
 
+// spread formats the range of the rounds' ratios.
 func (r Ratio) spread() string { return Number(r.Min) + " … " + Number(r.Max) }

@@ -140,7 +140,7 @@ func (o *Outcome) cells() []string {
 	if o.Version != "" {
 		against += " (" + o.Version + ")"
 	}
-	if len(o.Us) == 0 {
+	if len(o.Us) == 0 { // no round was measured; Us and Them have the results of dmalloc and of the baseline
 		return []string{o.Work, against, o.aim(), "-", "-", "-", "-", o.result()}
 	}
 

@@ -49,11 +49,11 @@ const SnapsKept = 20
 
 // Task is one measurement.
 type Task struct {
-	Peer        string
-	Work        string
-	Size        uint64
+	Peer        string // the system to measure, named as in package peer
+	Work        string // the workload
+	Size        uint64 // bytes of one operation, or of all data in a bulk workload
 	Connections int
-	InFlight    int
+	InFlight    int           // concurrent operations, over all connections
 	Batch       int           // elements in each operation, which are counted one by one; 0 without batches
 	Pause       time.Duration // mean of a client's random pause before each operation
 }
@@ -86,8 +86,8 @@ const fanOutWatchers = 4000
 const fewRounds = 3
 
 const (
-	heap = peer.Heap
-	word = 16 // bytes of a small operation
+	heap = peer.Heap // a dmalloc cluster with default settings
+	word = 16        // bytes of a small operation
 )
 
 // many and one return small operations with 256 in flight, and with one.
@@ -130,7 +130,7 @@ func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Tas
 		Heap:       ours.Peer,
 		Unit:       unit,
 		Aim:        aim,
-		UpperBound: unit != PerSecond,
+		UpperBound: unit != PerSecond, // for times and CPU use, less is better
 		Ours:       ours,
 		Theirs:     theirs,
 		Asked:      theirs.Peer == peer.PouchDB,
@@ -142,6 +142,7 @@ func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Tas
 		r.Server = theirs.Peer
 	}
 
+	// Adjust for a workload that needs no shared cluster, and for the slow ones.
 	switch ours.Work {
 	case Inside:
 		r.Heap = "" // it has a cluster of its own
@@ -208,7 +209,7 @@ func Rows(bulk, held uint64) []Row {
 			newTask(peer.HeapOne, "read", word, 64, 64), newTask(peer.RedisVolatile, "read", word, 64, 64)),
 		newRow("leased-redis", "16 B reads under a read lease, from an embedded node",
 			"Redis GET, volatile, 64 connections", PerSecond, 20,
-			newTask(heap, Inside, word, 1, 0), newTask(peer.RedisVolatile, "read", word, 64, 64)),
+			newTask(heap, Inside, word, 1, 0), newTask(peer.RedisVolatile, "read", word, 64, 64)), // Inside sets its own concurrency
 
 		// Registers.
 		newRow("register-reads", "register reads, 16 B, 256 in flight", "heap reads (Raft)", PerSecond, 0,
@@ -336,7 +337,7 @@ func Select(all []Row, names, groups []string) ([]Row, error) {
 
 	kept := slices.DeleteFunc(slices.Clone(all), func(r Row) bool {
 		if len(names) == 0 && len(groups) == 0 {
-			return r.Asked
+			return r.Asked // it runs only on request, so drop it
 		}
 		otherName := len(names) > 0 && !slices.Contains(names, r.Name)
 		otherGroup := len(groups) > 0 && !slices.Contains(groups, r.Group)

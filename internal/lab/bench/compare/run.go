@@ -59,6 +59,7 @@ func Run(
 			group = append(group, &all[i])
 		}
 
+		// A row names up to two servers: Heap is the dmalloc cluster, and Server is the baseline.
 		if err := runServers(ctx, b, first.Heap, first.Server, group, rounds, progress); err != nil {
 			for j := range all {
 				if len(all[j].Us) == 0 && all[j].Skipped == "" {
@@ -128,7 +129,7 @@ func runServers(
 			}
 			if err := openAll(); err != nil {
 				stopUnfinished(group, rounds, err)
-				return context.Cause(ctx)
+				return context.Cause(ctx) // nil unless the run was interrupted, so the other groups still run
 			}
 			if err := o.measure(ctx, b, round); err != nil {
 				o.stop(err)

@@ -35,9 +35,9 @@ func (r *Report) Chart() []byte {
 	var bars []plot.Bar
 	for _, h := range headline {
 		for _, o := range r.outcomes(h.row) {
-			if len(o.Us) > 0 {
-				ratio := o.advantage()
-				factor, word := o.inWords()
+			if len(o.Us) > 0 { // it was measured
+				ratio := o.advantage()      // positions the bar
+				factor, word := o.inWords() // labels it
 				bars = append(bars, plot.Bar{
 					Name:   h.label,
 					Detail: "compared with " + h.baseline,

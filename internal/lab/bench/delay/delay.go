@@ -32,6 +32,7 @@ type Injector struct {
 func New(c Conditions) (_ *Injector, err error) {
 	in := &Injector{Conditions: c, calls: make(chan func())}
 	in.ctx, in.stop = context.WithCancel(context.Background())
+	// Start the thread that Do uses. interceptSyncs then installs a seccomp filter on it, which its child processes inherit.
 	in.tasks.Go(func() {
 		runtime.LockOSThread() // a seccomp filter cannot be removed, so the thread must end with this goroutine
 		for {
@@ -102,6 +103,7 @@ func (in *Injector) listen(serve func(net.Conn)) (string, error) {
 // forward copies one direction of a connection with a delay of half a round trip, and then closes the destination.
 func (in *Injector) forward(to, from net.Conn) {
 	buf := make([]byte, 64<<10)
+	// The callback reads some data, and returns the action that writes it after the delay.
 	in.postpone(in.RoundTrip/2, to, func() (func(), error) {
 		n, err := from.Read(buf)
 		data := bytes.Clone(buf[:n])

@@ -51,6 +51,7 @@ func installFilter() (int, error) {
 		{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW},
 	}
 
+	// An unprivileged process may install a filter only after it has given up gaining privileges.
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, err
 	}
@@ -77,6 +78,7 @@ func (in *Injector) interceptSyncs() error {
 	listener := os.NewFile(uintptr(fd), "seccomp")
 	conn, _ := listener.SyscallConn() // fails only for a nil file
 	in.tasks.Go(func() {
+		// postpone calls this function for each sync, and runs the returned function after the delay.
 		in.postpone(in.Sync, listener, func() (func(), error) {
 			var n notification
 			err := n.await(conn)

@@ -56,7 +56,7 @@ func Measure(ctx context.Context, cfg Config) (perSecond float64, err error) {
 		puts = append(puts, cfg.API.put(key, value))
 		gets = append(gets, cfg.API.get(key))
 	}
-	measured, expected := puts, ""
+	measured, expected := puts, "" // the requests to measure, and a text that each reply must contain
 	if cfg.Work == Get {
 		measured, expected = gets, cfg.API.encode(value)
 	}
@@ -71,6 +71,7 @@ func Measure(ctx context.Context, cfg Config) (perSecond float64, err error) {
 		return 0, err
 	}
 
+	// Store all keys before the measurement, and remove them after it.
 	if err := cfg.sendAll(ctx, cfg.API.create); err != nil {
 		return 0, err
 	}

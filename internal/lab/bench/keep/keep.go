@@ -76,7 +76,7 @@ func Run(
 	script := entriesScript
 	switch work {
 	case Miss:
-		return readBuffer(ctx, launch, python, "miss", size, size/8, length)
+		return readBuffer(ctx, launch, python, "miss", size, size/8, length) // an eighth of the buffer stays in local memory
 	case Scan:
 		return readBuffer(ctx, launch, python, "scan", size, size/2, length)
 	case Numpy:
@@ -159,6 +159,7 @@ func readBuffer(
 
 // runScript runs a Python script that times itself.
 func runScript(ctx context.Context, prefix []string, python, script string, size uint64) (r result, err error) {
+	// Make Python allocate every object with malloc, so that all can be paged out, and run deterministically on one thread.
 	env := []string{"PYTHONMALLOC=malloc", "PYTHONHASHSEED=1", "OPENBLAS_NUM_THREADS=1"}
 	command := slices.Concat(prefix, []string{python, "-c", script + reportScript, fmt.Sprint(size)})
 	err = runWorkload(ctx, env, command, &r.seconds, &r.checksum, &r.peak)

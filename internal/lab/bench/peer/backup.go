@@ -20,7 +20,7 @@ func readyRepositories(context.Context, *Server) error { return nil }
 
 // Renew replaces the repositories with empty ones.
 func (s *Server) Renew(ctx context.Context) error {
-	s.oldest = 1
+	s.oldest = 1 // backups are numbered from 1, and those from oldest to newest exist
 	s.newest = 0
 	return s.forEachRepository(func(dir string) error {
 		if err := os.RemoveAll(dir); err != nil {

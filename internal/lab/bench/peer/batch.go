@@ -56,6 +56,7 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	rng.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 
 	// Measure each batch as one write of package bench. The batch ignores the address of that write, and picks its own targets.
+	// useKeys replaces the mallocs with which package bench prepares, and access is what runs in place of each write.
 	r, err := measure(ctx, o, "write", conns, func(c *adapter) {
 		c.useKeys(func(context.Context, []byte, message.Addr) error { return nil }) // the targets exist already
 		c.access = func(ctx context.Context, p []byte, _ message.Addr) error {
@@ -71,7 +72,7 @@ func batches(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 // PrepareBatches returns the addresses or keys of a measurement, and how to write to them. Call release even after an error.
 func PrepareBatches(ctx context.Context, o *Order, c Conn) (send SendBatch, targets []message.Addr, release func(), err error) {
 	cleanup := context.WithoutCancel(ctx)
-	h, ours := c.(*client.Conn)
+	h, ours := c.(*client.Conn)       // ours means that the peer is dmalloc
 	if ours && o.Work == BatchWrite { // the targets are real allocations
 		for len(targets) < BatchTargets && err == nil {
 			var some []message.Addr
@@ -111,12 +112,12 @@ func writeBatch(ctx context.Context, c Conn, targets []message.Addr, value []byt
 // putBatch is the SendBatch that puts keys into a dmalloc table.
 func putBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
 	puts := make([]tables.Put, len(targets))
-	text := letters(value)
+	text := letters(value) // a JSON string of the same length
 	for i, a := range targets {
 		puts[i] = tables.Put{Key: hexName(a), Value: text}
 	}
 
-	rows, err := c.(*client.Conn).TablePutBatch(ctx, measured, puts)
+	rows, err := c.(*client.Conn).TablePutBatch(ctx, measured, puts) // measured is the table's name
 	if err != nil {
 		return err
 	}
@@ -128,7 +129,8 @@ func putBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte)
 	return nil
 }
 
-// etcdBatch is the SendBatch that sends etcd a Txn of puts.
+// etcdBatch is the SendBatch that sends etcd a Txn of puts. It encodes the protobuf messages by hand: appendBytes adds a field,
+// and find and fields read one. Constants such as putKey are field numbers (etcd_proto.go).
 func etcdBatch(ctx context.Context, c Conn, targets []message.Addr, value []byte) error {
 	request := make([]byte, 0, len(targets)*(len(value)+32))
 	var put, op []byte

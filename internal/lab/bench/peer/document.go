@@ -29,6 +29,7 @@ func documents(ctx context.Context, conns []Conn, work string) (adapt func(*adap
 	case DocumentEditLive:
 		pager.Kind = message.PagerLive
 	case DocumentEditFar:
+		// The pager "sim" mirrors to a second namespace over a simulated link, here without delay or loss.
 		pager = message.Pager{Kind: "sim", Options: json.RawMessage(`{"delay":"0s","loss":"0%"}`)}
 	}
 
@@ -47,7 +48,8 @@ func documents(ctx context.Context, conns []Conn, work string) (adapt func(*adap
 	return adapt, release, nil
 }
 
-// editDocuments maps each address to a document, and edits an entry as a client with a local copy of the document would.
+// editDocuments maps each address to a document, and edits an entry as a client with a local copy of the document would. The
+// function for useKeys runs in place of each malloc, and c.access in place of each write.
 func editDocuments(c *adapter, entries int) {
 	c.useKeys(func(ctx context.Context, p []byte, a message.Addr) error {
 		_, err := c.heap.PutDocument(ctx, measuredDocuments+"/"+hexName(a), documentOf(entries, p), client.AnyVersion)

@@ -19,12 +19,16 @@ import (
 	"dmalloc/message"
 )
 
+// This file has a minimal client of etcd, and starts etcd clusters. The client encodes protobuf messages by hand: appendBytes
+// adds a field, and find reads one by its path. Constants such as putKey and rangeKVs are field numbers (etcd_proto.go).
+
 // etcdConn is one HTTP/2 connection to one member. It multiplexes concurrent calls.
 type etcdConn struct {
 	*keys // makes up the addresses that Malloc returns; each is stored as a key
 	conn  *grpc.ClientConn
 }
 
+// dialEtcd opens the i-th connection of an order. The connections go to the members in turn.
 func dialEtcd(ctx context.Context, o *Order, i int) (Conn, error) {
 	return dialMember(ctx, o.Addresses[i%len(o.Addresses)], o.Certs)
 }
@@ -185,7 +189,7 @@ func launchEtcd(s *Server, cfg Config) error {
 
 // readyEtcd requires a linearizable read from each member, which succeeds only if there is a leader.
 func readyEtcd(ctx context.Context, s *Server) error {
-	return bench.ForEach(1, len(s.Addresses), func(i int) error {
+	return bench.ForEach(1, len(s.Addresses), func(i int) error { // one member at a time; the key need not exist
 		_, err := s.callMember(ctx, i, etcdRange, appendBytes(nil, rangeKey, key(1)))
 		return err
 	})

@@ -69,6 +69,7 @@ func closeAll[C io.Closer](conns []C) {
 // tries them in turn.
 func (s *Server) Failover(ctx context.Context) (time.Duration, error) {
 	return s.withoutLeader(ctx, func(conns []*etcdConn, leader int) (time.Duration, error) {
+		// Both puts write the key 1.
 		if err := conns[leader].put(ctx, 1, []byte("before the kill!")); err != nil {
 			return 0, fmt.Errorf("write to etcd: %w", err)
 		}

@@ -8,6 +8,9 @@ import (
 	"dmalloc/message"
 )
 
+// Requests are protobuf messages that are encoded by hand. appendBytes and appendVarint add a field, and find and fields read
+// one. Constants such as rangeKey are field numbers (etcd_proto.go).
+
 // etcdLocker follows the recipe of etcd's concurrency.Mutex: each contender creates a key under the lock's prefix, and the oldest
 // key holds the lock. All locks of a connection share one lease, as they do in a concurrency.Session.
 //
@@ -40,6 +43,7 @@ func contenderRequest(name string, order uint64) []byte {
 
 // lockRequest builds a Txn that creates the key own and then reads the oldest key of the lock. It does neither if own exists.
 func (l *etcdLocker) lockRequest(name string, own []byte) []byte {
+	// The key is absent if its creation revision is 0.
 	absent := appendVarint(nil, compareTarget, etcdCompareCreation)
 	absent = appendBytes(absent, compareKey, own)
 	absent = appendVarint(absent, compareCreateRevision, 0)
@@ -104,7 +108,7 @@ func (l *etcdLocker) awaitDelete(ctx context.Context, key []byte, from uint64) e
 	return l.conn.watch(ctx, create, func(answer []byte) bool {
 		for e := range fields(answer, watchEvents) {
 			if kind, _ := find(e.bytes, eventType); kind.number == etcdDeleteEvent {
-				return false
+				return false // ends the watch
 			}
 		}
 		return true

@@ -39,6 +39,7 @@ func newWatchTarget(ctx context.Context, work string, conns []Conn) (s watchTarg
 		return nil, nil, message.Errorf(message.InvalidArgument, "measuring events requires two connections")
 	}
 	if e, ok := conns[0].(*etcdConn); ok {
+		// take makes up an unused address, which serves as the key.
 		return &etcdTarget{writer: e, watcher: conns[1].(*etcdConn), at: e.take(16).Address}, func() {}, nil
 	}
 
@@ -50,7 +51,7 @@ func newWatchTarget(ctx context.Context, work string, conns []Conn) (s watchTarg
 		release, err = measuredTable(ctx, h)
 		return &keyTarget{writer: h, watcher: conns[1].(*client.Conn)}, release, err
 	}
-	_, release, err = documents(ctx, conns, DocumentEdit)
+	_, release, err = documents(ctx, conns, DocumentEdit) // creates the namespace measuredDocuments
 	return &documentTarget{
 		writer:  h,
 		watcher: conns[1].(*client.Conn),
@@ -77,7 +78,7 @@ func (s *documentTarget) change(ctx context.Context, n int) (uint64, error) {
 
 func (s *documentTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 	return s.watcher.WatchDocuments(ctx, []client.Seen{{Name: s.name}}, func(e client.DocumentEvent) error {
-		if e.Kind != client.DocumentState {
+		if e.Kind != client.DocumentState { // that kind reports the state of the watch, and is not a change
 			notify(e.Rev)
 		}
 		return nil
@@ -90,6 +91,7 @@ type keyTarget struct{ writer, watcher *client.Conn }
 const watchedKey = "watched"
 
 func (s *keyTarget) change(ctx context.Context, _ int) (uint64, error) {
+	// measured is the name of the table, and letters returns a JSON string of 16 letters.
 	row, err := s.writer.TablePut(ctx, measured, watchedKey, letters(make([]byte, 16)), client.AnyVersion)
 	return row.Version, err
 }
@@ -106,7 +108,7 @@ func (s *keyTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 	return nil
 }
 
-// etcdTarget is a key in etcd.
+// etcdTarget is a key in etcd. Its methods encode and decode protobuf fields by their numbers (etcd_proto.go).
 type etcdTarget struct {
 	writer, watcher *etcdConn
 	at              message.Addr
@@ -121,7 +123,7 @@ func (s *etcdTarget) change(ctx context.Context, _ int) (uint64, error) {
 
 func (s *etcdTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 	return s.watcher.watch(ctx, appendBytes(nil, watchKey, key(s.at)), func(answer []byte) bool {
-		if created, _ := find(answer, watchCreated); created.number == 1 {
+		if created, _ := find(answer, watchCreated); created.number == 1 { // the first response confirms the watch
 			notify(revisionOf(answer))
 		}
 		for e := range fields(answer, watchEvents) {
@@ -229,6 +231,7 @@ func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 		until     = warmupEnd.Add(o.Length)
 	)
 
+	// Start a change at each tick, without waiting for the previous ones.
 	tick := time.NewTicker(changeInterval)
 	defer tick.Stop()
 	for n := 1; ctx.Err() == nil && time.Now().Before(until); n++ {

@@ -25,6 +25,7 @@ const (
 
 // newFanOutTarget returns a watchTarget whose watchers all connect to one member.
 func newFanOutTarget(ctx context.Context, o *Order, conns []Conn) (s watchTarget, release func(), err error) {
+	// Create the object to watch. The watchers below open their own connections, so the second one here is not used.
 	s, release, err = newWatchTarget(ctx, Event, []Conn{conns[0], conns[0]})
 	if err != nil {
 		return nil, nil, err
@@ -119,6 +120,7 @@ func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 	}
 
 	// Start the watchers, and wait until each has seen the first revision.
+	// Each has its own notifications, which record when each revision arrived.
 	all := make([]*notifications, o.InFlight)
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -135,6 +137,7 @@ func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 		return err
 	})
 
+	// Make one change at a time, and wait until every watcher has been notified of it.
 	var took []time.Duration
 	until := time.Now().Add(o.Length)
 	for n := 1; ctx.Err() == nil && time.Now().Before(until); n++ {

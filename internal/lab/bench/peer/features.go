@@ -38,7 +38,7 @@ var features = map[string]operation{
 	HashHere: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
 		err := c.ReadAt(ctx, p, a)
 		sum := sha256.Sum256(p)
-		copy(p, sum[:])
+		copy(p, sum[:]) // uses the result
 		return err
 	},
 	ReadWritten: func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
@@ -70,7 +70,7 @@ func proving(fetch bool) operation {
 			return nil
 		}
 
-		leaves := receipts.Leaves()
+		leaves := receipts.Leaves() // one for each change that was made with that context
 		if len(leaves) != 1 {
 			return message.Errorf(message.Internal, "a write has %d receipts; expected 1", len(leaves))
 		}
@@ -89,7 +89,7 @@ func onBlocks(options client.MallocOptions, do operation) func(*adapter) {
 		c.malloc = func(ctx context.Context, size uint64) (message.Allocation, error) {
 			a, err := c.heap.MallocWith(ctx, size, options)
 			if err == nil {
-				data := letters(make([]byte, size))[:size]
+				data := letters(make([]byte, size))[:size] // bytes that are not zero
 				err = write(ctx, c.heap, data, a.Address)
 			}
 			return a, err

@@ -16,8 +16,8 @@ const leasedBlock = 1 << 20 // bytes that leased reads are spread over
 // dialHeap connects to a dmalloc cluster. Each Conn is a separate client with its own TCP connections.
 func dialHeap(ctx context.Context, o *Order, i int) (_ Conn, err error) {
 	options := client.Options{
-		Confirm: o.Work == ConfirmedRead,
-		Spread:  o.Work == ChangeTwo,
+		Confirm: o.Work == ConfirmedRead, // a majority confirms each read
+		Spread:  o.Work == ChangeTwo,     // allocations go to different companies
 		Dial:    o.Dial,
 	}
 	if o.Certs != "" {
@@ -64,6 +64,7 @@ func leasedReads(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 			return Result{}, err
 		}
 	}
+	// Let package bench read, but give it addresses in the leased block in place of new allocations.
 	return measure(ctx, o, "read", conns, func(c *adapter) {
 		c.malloc = all.take
 		c.free = freeNothing

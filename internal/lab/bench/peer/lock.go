@@ -48,7 +48,7 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 		}
 	}
 
-	names := newKeys()
+	names := newKeys() // each take returns a new address, from which hexName makes a lock's name
 	if o.Work == LockHandoff {
 		return handoffs(ctx, o, lockers, hexName(names.take(0).Address))
 	}
@@ -68,7 +68,7 @@ func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 			a := <-free
 			unlock, err := lock(ctx, hexName(a))
 			if err != nil {
-				free <- names.take(0).Address // the old lock may be held
+				free <- names.take(0).Address // replace the lock with a new one, because the old one may be held
 			}
 			unlocks.Store(a, unlock)
 			return message.Allocation{Address: a, Size: size}, err
@@ -111,7 +111,7 @@ func handoffs(ctx context.Context, o *Order, lockers []locker, name string) (Res
 
 	var took []time.Duration
 	warmupEnd := time.Now().Add(o.Warmup)
-	for turn := 1; len(took) == 0 || time.Since(warmupEnd) < o.Length; turn++ {
+	for turn := 1; len(took) == 0 || time.Since(warmupEnd) < o.Length; turn++ { // measure at least one handoff
 		var d time.Duration
 		unlock, d, err = handoff(ctx, unlock, lockers[turn%2], name)
 		if err != nil {

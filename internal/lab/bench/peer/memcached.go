@@ -16,7 +16,7 @@ import (
 
 // memcachedConn uses memcached's meta commands, one at a time: ms (set), mg (get) and md (delete).
 type memcachedConn struct {
-	*keys
+	*keys // makes up the addresses that Malloc returns; each is stored as a key
 	net.Conn
 	mu sync.Mutex // guards in
 	in *bufio.Reader
@@ -47,7 +47,7 @@ func (c *memcachedConn) do(into []byte, format string, args ...any) error {
 	if into == nil && line == "HD\r\n" { // success without a value
 		return nil
 	}
-	if line != fmt.Sprintf("VA %d\r\n", len(into)) {
+	if line != fmt.Sprintf("VA %d\r\n", len(into)) { // a value of that size follows
 		return message.Errorf(message.NotAllocated, "unexpected reply from memcached: %q", line)
 	}
 	if _, err := io.ReadFull(c.in, into); err != nil {
@@ -85,5 +85,5 @@ func launchMemcached(s *Server, _ Config) error {
 		return err
 	}
 	host, port, _ := net.SplitHostPort(s.Addresses[0])
-	return s.run("memcached", s.kind.program, "-l", host, "-p", port, "-u", me.Username)
+	return s.run("memcached", s.kind.program, "-l", host, "-p", port, "-u", me.Username) // as root, it does not start without -u
 }

@@ -66,7 +66,7 @@ func (s *Server) Leader(ctx context.Context) (int, error) {
 	defer c.Close()
 
 	heap := c.(*client.Conn).Heap
-	id, err := bench.Leader(ctx, heap, message.CompanyID(1).Base())
+	id, err := bench.Leader(ctx, heap, message.CompanyID(1).Base()) // company 1 is the first with a heap, and is filled first
 	if err != nil {
 		return 0, err
 	}
@@ -79,7 +79,7 @@ func (s *Server) Leader(ctx context.Context) (int, error) {
 
 // launchNodes starts dmalloc as an operator would, with `dmalloc node` and its default settings.
 func launchNodes(s *Server, cfg Config) error {
-	ports, err := raw.FreeAddresses(2 * cfg.Replicas)
+	ports, err := raw.FreeAddresses(2 * cfg.Replicas) // a message port and an HTTP port for each node
 	if err != nil {
 		return err
 	}

@@ -127,7 +127,7 @@ var dialers = map[string]func(context.Context, *Order, int) (Conn, error){
 
 // Do runs the measurement that an order describes.
 func Do(ctx context.Context, o Order) (Result, error) {
-	switch o.Peer {
+	switch o.Peer { // the caller times these two as whole processes, so their Result is empty
 	case Disk:
 		return Result{}, plain.Copy(ctx, o.File, o.Dir, o.Replicas)
 	case TCP:
@@ -169,7 +169,7 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	case LeasedRead:
 		return leasedReads(ctx, o, conns)
 	case ConfirmedRead:
-		return measure(ctx, o, "read", conns, nil)
+		return measure(ctx, o, "read", conns, nil) // dialHeap has configured the connections to confirm reads
 
 		// These replace the writes of package bench with another operation.
 	case Lookup:
@@ -267,7 +267,7 @@ func measure(ctx context.Context, o *Order, work string, conns []Conn, adapt fun
 	if len(r.Rows) == 0 {
 		return Result{}, message.Errorf(message.Timeout, "no %s completed within %v", o.Work, o.Length)
 	}
-	return ResultOf(r.Rows[len(r.Rows)-1], r.Error), nil
+	return ResultOf(r.Rows[len(r.Rows)-1], r.Error), nil // the last row is the total, or the only one
 }
 
 // dialAll opens the connections, a few at a time. On error it still returns those that it opened.

@@ -15,8 +15,8 @@ import (
 
 // group is the interface that in-process and multi-process raw Dragonboat share.
 type group interface {
-	Write(ctx context.Context, p []byte) error
-	Confirm(ctx context.Context) error
+	Write(ctx context.Context, p []byte) error // proposes an entry, and waits until it is applied
+	Confirm(ctx context.Context) error         // does the work of a linearizable read
 }
 
 // rawConn adapts raw Dragonboat to Conn. Every change is a proposal whose content the state machine ignores.

@@ -26,7 +26,7 @@ const (
 
 // redisConn has one operation in flight at a time, because Redis replies in order and WAIT blocks all later commands.
 type redisConn struct {
-	*keys
+	*keys        // makes up the addresses that Malloc returns; each is stored as a key
 	replicas int // number of replicas that a write waits for
 	net.Conn
 	mu  sync.Mutex // guards what follows
@@ -130,6 +130,7 @@ func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer
 	if !wait {
 		return a, err
 	}
+	// Read the reply to WAIT even if Redis has refused the command, or it would be taken for the reply to the next one.
 	var refused *message.Error
 	if err != nil && !errors.As(err, &refused) {
 		return a, err // the connection is broken

@@ -277,7 +277,7 @@ func (s *Server) run(name, program string, args ...string) error {
 	p := &process{name: name, words: words, log: log}
 
 	start := p.start
-	if s.Delays != nil {
+	if s.Delays != nil { // a process inherits the delay of its syncs from the thread that starts it
 		start = func() error { return s.Delays.Do(p.start) }
 	}
 	if err := start(); err != nil {

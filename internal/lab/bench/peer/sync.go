@@ -40,6 +40,7 @@ const (
 	installLimit = 5 * time.Minute
 )
 
+// pouchVersionOf ignores the output of npm --version, because the version of interest is that of PouchDB, which is pinned.
 func pouchVersionOf(string) string { return pouchVersion }
 
 // launchPouch installs PouchDB into the directory of the server, and starts it.
@@ -61,6 +62,7 @@ func launchPouch(s *Server, _ Config) error {
 	}
 	s.Addresses = address
 	_, port, _ := net.SplitHostPort(address[0])
+	// The program node is Node.js.
 	return s.run("pouchdb", "node", filepath.Join(s.dir, "sync.js"), "serve", port, fmt.Sprint(SyncedDocuments), fmt.Sprint(SyncedSize))
 }
 
@@ -138,7 +140,7 @@ func syncOnce(ctx context.Context, h *client.Conn, dir string) (time.Duration, e
 		return 0, err
 	}
 	defer c.Close()
-	if err := c.Watch(syncedSpace + "/"); err != nil {
+	if err := c.Watch(syncedSpace + "/"); err != nil { // selects all documents of the namespace for the copy
 		return 0, err
 	}
 	if err := c.Sync(ctx); err != nil {

@@ -27,7 +27,8 @@ func measuredTable(ctx context.Context, h *client.Conn) (release func(), err err
 	return func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }, err
 }
 
-// transactions adapts a connection to measure optimistic read-modify-write transactions.
+// transactions adapts a connection to measure optimistic read-modify-write transactions. An adapter's access runs in place of
+// each write of package bench, and its heap is the connection if that leads to dmalloc.
 func transactions(c *adapter) {
 	if e, ok := c.Conn.(*etcdConn); ok {
 		c.access = e.change
@@ -80,7 +81,7 @@ func tableKeys(c *adapter, gets bool) {
 		_, err := c.heap.TablePut(ctx, measured, hexName(a), letters(p), client.AnyVersion)
 		return err
 	}
-	c.useKeys(put)
+	c.useKeys(put) // each malloc now creates a key
 	if !gets {
 		c.access = put
 		return
@@ -105,7 +106,8 @@ func letters(p []byte) []byte {
 	return append(text, '"')
 }
 
-// change reads a key, and writes it with a Txn that compares the revision that was read. It retries after a conflict.
+// change reads a key, and writes it with a Txn that compares the revision that was read. It retries after a conflict. The
+// protobuf messages are encoded by hand, with the field numbers in etcd_proto.go.
 func (c *etcdConn) change(ctx context.Context, p []byte, a message.Addr) error {
 	for {
 		answer, err := c.call(ctx, etcdRange, appendBytes(nil, rangeKey, key(a)))

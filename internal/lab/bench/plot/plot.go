@@ -262,4 +262,5 @@ func Short(v float64) string {
 	return trim(v)
 }
 
+// trim formats a number with at most four significant digits.
 func trim(v float64) string { return fmt.Sprintf("%.4g", v) }

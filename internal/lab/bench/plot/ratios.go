@@ -50,7 +50,8 @@ func Ratios(title, below, above, caption string, bars ...Bar) []byte {
 	fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="end">← %s</text>`, one-8, barsTop-10, html.EscapeString(below))
 	fmt.Fprintf(&b, `<text x="%.1f" y="%d">%s →</text>`+"\n", one+8, barsTop-10, html.EscapeString(above))
 
-	// Draw a grid line at 1, and at 3, 10, 30 and so on to each side of it.
+	// Draw a grid line at 1, and at 3, 10, 30 and so on to each side of it. tick draws the line at the ratio v, and labels it
+	// with factor, so that 1/3 reads as 3× on the other side.
 	tick := func(factor, v float64) {
 		if x := across.place(v); x >= barsLeft && x <= barsRight {
 			fmt.Fprintf(&b, `<path class="grid" d="M%.1f %dV%d"/><text x="%.1f" y="%d" text-anchor="middle">%s×</text>`+"\n",

@@ -33,7 +33,8 @@ var source embed.FS
 const resultPattern = `^([0-9.e-]+)\n$`
 
 // RunParallel runs one of ParallelWorkloads, and returns microseconds for Handoff and seconds for the others. size counts
-// operations, or rows for Stencil and Join. Files remain in dir for later calls.
+// operations, or rows for Stencil and Join. Files remain in dir for later calls. run.With returns the prefix `dmalloc run
+// OPTIONS --`, or nil if run is nil, so the same code runs the baseline without dmalloc.
 func RunParallel(ctx context.Context, work string, run Launcher, dir string, size uint64) (float64, error) {
 	count := fmt.Sprint(size)
 	switch work {
@@ -51,6 +52,7 @@ func RunParallel(ctx context.Context, work string, run Launcher, dir string, siz
 		return runForNumber(ctx, resultPattern, command...)
 	}
 
+	// The other workloads are single C files.
 	name := map[string]string{Mutex: "mutex", Handoff: "handoff", Malloc: "malloc"}[work]
 	program, err := compile(ctx, dir, run != nil, "source/"+name+".c")
 	if err != nil {
@@ -122,6 +124,7 @@ func stencil(ctx context.Context, prefix []string, dir, size string) (float64, e
 		return seconds, checksum, nil
 	}
 
+	// threads.c runs the ranks as threads of one process.
 	seconds, want, err := run([]string{"env", "DMALLOC_RANKS=2"}, false, "examples/stencil.c", "examples/threads.c")
 	if err != nil || prefix == nil {
 		return seconds, err

@@ -69,6 +69,8 @@ func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length 
 		command := []string{"redis-benchmark", "-h", host, "-p", port, "--csv", "-n", count}
 		return runForNumber(ctx, `"[A-Z]+","([0-9.]+)"`, append(command, options...)...)
 	}
+	// The number of requests is a typical rate times the length. -r is the number of distinct keys, -d the size of a value, -P the
+	// requests in flight on a connection, and -c the number of connections.
 	switch work {
 	case RedisSets:
 		return rate(500_000*length.Seconds(), "-t", "set", "-r", "1000000", "-d", "100", "-P", "16")

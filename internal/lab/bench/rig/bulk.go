@@ -23,6 +23,7 @@ import (
 // process is the shell, which uploads the file to the heap or downloads it. The baselines copy the file on the disk,
 // or receive it over TCP.
 func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Duration, err error) {
+	// Create the input file on first use, and bring it into the page cache.
 	if c.file == "" {
 		name := filepath.Join(c.dir, "file")
 		if err := fill(name, c.cfg.Size); err != nil {
@@ -69,7 +70,7 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	}
 
 	begin := time.Now()
-	_, err = c.client(ctx, o)
+	_, err = c.client(ctx, o) // runs the order in a child process
 	took = time.Since(begin)
 	if err == nil && o.Peer == peer.TCP && o.File != "" {
 		err = compareFiles(c.file, o.File)
@@ -84,7 +85,7 @@ func (c *Comparison) shell(ctx context.Context, lines string) (out []byte, took 
 	return out, time.Since(begin), err
 }
 
-// unload frees the file's allocation, which would otherwise fill a company.
+// unload frees the allocation of the uploaded file, at c.fileAt, which would otherwise fill a company.
 func (c *Comparison) unload(ctx context.Context) error {
 	if c.fileAt != 0 {
 		if err := c.heaps[peer.Heap].Heap().Free(ctx, c.fileAt); err != nil {
@@ -172,7 +173,7 @@ func (c *Comparison) failover(ctx context.Context, t compare.Task) (time.Duratio
 		return 0, err
 	}
 	defer conn.Close()
-	row, err := bench.Failover(ctx, conn.Heap, c.heaps[peer.Heap], 1)
+	row, err := bench.Failover(ctx, conn.Heap, c.heaps[peer.Heap], 1) // one round
 	return time.Duration(row.Max * float64(time.Microsecond)), err
 }
 
@@ -204,7 +205,7 @@ func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Durati
 	if err != nil {
 		return 0, err
 	}
-	return took, heap.Revive(ctx, leader, false, func(string) {})
+	return took, heap.Revive(ctx, leader, false, func(string) {}) // keep its files, and ignore its progress
 }
 
 // fill creates a file of incompressible data.

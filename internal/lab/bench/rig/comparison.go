@@ -26,7 +26,7 @@ type ComparisonConfig struct {
 
 // Comparison implements compare.Bench with real processes.
 type Comparison struct {
-	Program
+	Program      // this executable; its methods run child processes
 	cfg          ComparisonConfig
 	dir          string                    // temporary directory for peers and files
 	tidy         func()                    // deletes dir
@@ -106,7 +106,7 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 		Memory:           3 * max(c.cfg.Size, c.cfg.Held),
 	}
 	switch name {
-	case peer.Heap:
+	case peer.Heap: // the defaults
 	case peer.HeapOne:
 		s.Companies = 1
 	case peer.HeapSpread:
@@ -134,6 +134,7 @@ func (c *Comparison) Close(server string) {
 	delete(c.snapshotters, server)
 	if h := c.heaps[server]; h != nil {
 		h.Close()
+		// The documents and the uploaded file are gone with the cluster.
 		c.filled = false
 		delete(c.heaps, server)
 		c.fileAt = 0
@@ -167,7 +168,7 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 	// The uploaded file stays on the heap during the transfer benchmarks, because later reads need it.
 	keepFile := t.Work == compare.Download || t.Work == compare.Receive || t.Peer == peer.Disk
 	if !keepFile {
-		if err := c.unload(ctx); err != nil {
+		if err := c.unload(ctx); err != nil { // frees it
 			return compare.Sample{}, err
 		}
 	}
@@ -194,7 +195,7 @@ func (c *Comparison) measure(ctx context.Context, t compare.Task, u compare.Unit
 	case compare.Upload, compare.Download, compare.Receive:
 		return inSeconds(c.bulk(ctx, t))
 	case compare.SnapFirst, compare.SnapNext, compare.SnapRemove:
-		return inSeconds(c.snapshotterFor(t).do(ctx, t.Work))
+		return inSeconds(c.snapshotterFor(t).do(ctx, t.Work)) // a heap snapshot, or a backup by the baseline
 	case compare.SnapWait:
 		return c.snapWait(ctx, t)
 	case peer.SyncFirst, peer.SyncNext:
@@ -271,7 +272,7 @@ func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, e
 		c.filled = true
 	}
 	r, err := c.client(ctx, c.order(t, t.Work))
-	return time.Duration(r.P50 * float64(time.Microsecond)), err
+	return time.Duration(r.P50 * float64(time.Microsecond)), err // the client reports its single time as the median
 }
 
 // order builds the request for a client process to run a workload with a task's parameters.

@@ -42,14 +42,14 @@ func (s *Session) growth(ctx context.Context) error {
 			message.SizeText(total), message.SizeText(growthPiece), c.Settings().Replicas)
 	}
 
-	if err := s.settle(ctx, time.Time{}); err != nil {
+	if err := s.settle(ctx, time.Time{}); err != nil { // the zero time means that it prints nothing
 		return err
 	}
 	if err := s.addNodeIdle(ctx, nodes, data); err != nil {
 		return err
 	}
 
-	clients := s.Clients[0]
+	clients := s.Clients[0] // this benchmark uses only the first of the client counts
 	if !s.JSON {
 		fmt.Fprintf(s.Out, "%-28s %8s %10s %10s %8s %12s %12s %12s\n",
 			"under load", "clients", "seconds", "operations", "errors", "p50 us", "longest ms", "over 300 ms")
@@ -65,7 +65,7 @@ func (s *Session) growth(ctx context.Context) error {
 	}{
 		{"node add", addNode},
 		{"node remove", func() error { return c.RemoveNode(ctx, added) }},
-		{"kill and replace", func() error { return c.Kill(ctx, message.NodeID(nodes-1)) }},
+		{"kill and replace", func() error { return c.Kill(ctx, message.NodeID(nodes-1)) }}, // the cluster reassigns its replicas
 	}
 	for _, phase := range phases {
 		took, err := s.underLoad(ctx, data, phase.name, clients, phase.do)
@@ -149,7 +149,7 @@ func (s *Session) settle(ctx context.Context, since time.Time) error {
 func (s *Session) addNodeIdle(ctx context.Context, nodes int, data []message.Addr) error {
 	// Sample the background traffic first, to subtract it later.
 	const samplePeriod = 3 * time.Second
-	idle, err := s.counters(ctx)
+	idle, err := s.counters(ctx) // each counter, summed over all nodes
 	if err != nil {
 		return err
 	}
@@ -165,6 +165,7 @@ func (s *Session) addNodeIdle(ctx context.Context, nodes int, data []message.Add
 		return err
 	}
 
+	// Add the node, and read the counters again when the cluster has settled.
 	start := time.Now()
 	if _, err := s.cluster.AddNode(ctx); err != nil {
 		return err
@@ -253,6 +254,7 @@ func ratioOrNil(dividend, divisor float64) any {
 func (s *Session) underLoad(
 	ctx context.Context, data []message.Addr, name string, clients int, do func() error,
 ) (time.Duration, error) {
+	// Start the clients. Each reads or writes at random places until stop is called.
 	load, stop := context.WithCancel(ctx)
 	defer stop()
 	var all sync.WaitGroup
@@ -286,6 +288,7 @@ func (s *Session) underLoad(
 		})
 	}
 
+	// Make the change.
 	time.Sleep(s.Warmup)
 	begin := time.Now()
 	err := do()

@@ -87,7 +87,7 @@ func (s *Session) spin(ctx context.Context, system, name string, read func(p []b
 
 // inProcess measures leased reads from a node embedded in this process.
 func (s *Session) inProcess(ctx context.Context) error {
-	heap, end, err := s.Inside(ctx, "")
+	heap, end, err := s.Inside(ctx, "") // starts a cluster of one node in this process
 	if err != nil {
 		return err
 	}
@@ -130,6 +130,7 @@ func (s *Session) overConnections(ctx context.Context) error {
 
 	measure := func(name string) error {
 		for _, clients := range s.Clients {
+			// bench.Spin calls the function in a loop on each of clients goroutines; turn counts the calls of one.
 			row, err := bench.Spin(ctx, name, clients, int(s.Size), s.Warmup, s.Length, func(worker, turn int) error {
 				p := make([]byte, s.Size)
 				offset := (turn*7919 + worker*104729) % (leasedBytes - len(p) + 1) // two primes scatter the reads
@@ -168,7 +169,7 @@ func (s *Session) leasedOverHTTP(ctx context.Context, a message.Addr) error {
 		return err
 	}
 	at := slices.IndexFunc(nodes, func(n client.Node) bool { return n.Address == s.Address })
-	if at < 0 {
+	if at < 0 { // the clients' node is not listed under that address, so its HTTP port is unknown
 		return nil
 	}
 
@@ -224,6 +225,7 @@ func (s *Session) revoking(ctx context.Context) error {
 		var took []time.Duration
 		var sum time.Duration // of the writes alone
 		for range 10 * s.Rounds {
+			// Each holder takes a read lease of the default length, and caches the page. The write must then revoke the leases.
 			for _, h := range holders {
 				if _, err := h.Lease(ctx, a.Address, "r", 0); err != nil {
 					return err

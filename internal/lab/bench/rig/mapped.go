@@ -18,7 +18,7 @@ import (
 
 // programs measures a task of the group "mapped": a program on cluster memory, or its baseline. It returns the result in the unit u.
 func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Unit) (value float64, err error) {
-	h := c.heaps[peer.HeapOne]
+	h := c.heaps[peer.HeapOne] // all rows of this group run on a cluster with one company
 	if t.Work == compare.Second {
 		return 1, nil // a constant baseline of one second
 	}
@@ -28,6 +28,7 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 		under = program.Launcher{string(c.Program), "run", "--connect", addresses(h)[0]}
 	}
 	if slices.Contains(program.Workloads, t.Work) {
+		// Before is the prefix of the program's command line: `dmalloc run --`, or nothing.
 		return program.Run(ctx, t.Work, peer.Config{Dir: c.dir, Before: under.With()}, t.Size, c.cfg.Length)
 	}
 
@@ -67,6 +68,7 @@ func (c *Comparison) measureSharing(ctx context.Context, h Cluster, t compare.Ta
 		defer s.probes[i].Close()
 	}
 
+	// The probe reports times in nanoseconds, and its number of operations in Value.
 	r, err := s.do(ctx, t)
 	switch u {
 	case compare.Microseconds:
@@ -116,9 +118,9 @@ func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err e
 	const mark = 7
 	writer, reader := s.probes[0], s.probes[1]
 	switch t.Work {
-	case compare.Count:
+	case compare.Count: // atomic adds on all three nodes
 		return s.count(ctx)
-	case compare.Trip:
+	case compare.Trip: // the baseline: round trips between two probes over loopback
 		r, err = writer.Do(ctx, probe.Command{Verb: probe.Listen})
 		if err != nil {
 			return r, err
@@ -137,15 +139,16 @@ func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err e
 
 	// Some tasks read under an injected fault.
 	switch t.Work {
-	case compare.Takeover:
-		home, err := s.cluster.Heap().Mapd(ctx, 0, true, 0) // the paging daemon of node 0, which is the memory's home
+	case compare.Takeover: // kill the worker of the paging daemon, so that the read has to wait for its replacement
+		// Ask for the paging daemon of node 0, which is the memory's home. true starts it if necessary, and the last 0 names no page.
+		home, err := s.cluster.Heap().Mapd(ctx, 0, true, 0)
 		if err != nil {
 			return r, err
 		}
 		if err := syscall.Kill(home.Pid, syscall.SIGKILL); err != nil {
 			return r, err
 		}
-	case compare.Acquire, compare.Touch:
+	case compare.Acquire, compare.Touch: // slow down the link between the two nodes
 		if err := s.command(ctx, "slow 0 1 500us"); err != nil {
 			return r, err
 		}

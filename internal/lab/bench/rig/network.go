@@ -20,8 +20,8 @@ func (c *Comparison) delayed(ctx context.Context, s *peer.Server, t compare.Task
 	if c.cfg.Replicas > 1 {
 		commit += s.Delays.RoundTrip
 	}
-	o := s.Beside(leader, c.order(t, t.Work))
-	o.Warmup += 5 * commit // so that a measurement has enough writes, however slow they are
+	o := s.Beside(leader, c.order(t, t.Work)) // an order whose clients reach the leader without delay
+	o.Warmup += 5 * commit                    // so that a measurement has enough writes, however slow they are
 	o.Length += 40 * commit
 
 	syncsBefore := s.Delays.Syncs.Load()
@@ -44,7 +44,7 @@ func (c *Comparison) delayed(ctx context.Context, s *peer.Server, t compare.Task
 
 	sample := sampleOf(r, u)
 	leaderAfter, err := s.Leader(ctx)
-	sample.Measured = s.Measured
+	sample.Measured = s.Measured // the round-trip and sync times that the delays really produce
 	if leaderAfter != leader {
 		sample.Warning = t.Peer + " changed its leader during a measurement"
 	}

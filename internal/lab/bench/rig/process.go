@@ -31,7 +31,7 @@ func This() (Program, error) {
 
 // client runs one measurement in a child process.
 func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err error) {
-	if o.Length > 0 {
+	if o.Length > 0 { // a file transfer has no length, and gets no time limit here
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, 2*(o.Warmup+o.Length)+endLimit)
 		defer cancel()
@@ -56,9 +56,9 @@ func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...
 
 // Serve runs one measurement and writes its result to out. It is the child side of Program.client.
 func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error {
-	owner.LogTo(slog.New(slog.DiscardHandler))
+	owner.LogTo(slog.New(slog.DiscardHandler)) // silences Dragonboat
 	do := peer.Do
-	if o.Work == compare.Inside {
+	if o.Work == compare.Inside { // leased reads from a node in this process
 		do = start.readLeased
 	} else if o.Peer != peer.RawInside {
 		// Keep the client from competing with the servers for every CPU. Inside and RawInside run their servers in this process.
@@ -74,7 +74,7 @@ func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error
 
 // ServeRaw runs a replica of raw Dragonboat until ctx ends.
 func ServeRaw(ctx context.Context, cfg raw.ServerConfig) error {
-	owner.LogTo(slog.New(slog.DiscardHandler))
+	owner.LogTo(slog.New(slog.DiscardHandler))           // silences Dragonboat
 	runtime.GOMAXPROCS(max(2, min(4, runtime.NumCPU()))) // as on a node
 	return raw.Serve(ctx, cfg)
 }

@@ -54,22 +54,23 @@ func (s *Session) printOneRoundShare(ctx context.Context) error {
 
 // replicaLoss measures how long a client stalls when its register loses a replica.
 func (s *Session) replicaLoss(ctx context.Context) error {
-	if s.control == nil || s.Rounds == 0 {
+	if s.control == nil || s.Rounds == 0 { // nodes cannot be killed, or no faults were asked for
 		return nil
 	}
-	place, err := s.heap.RegisterPlace(ctx, bench.FirstRegister)
+	place, err := s.heap.RegisterPlace(ctx, bench.FirstRegister) // the nodes that have its replicas
 	if err != nil {
 		return err
 	}
 
 	revive := func(ctx context.Context, id message.NodeID) error {
-		return s.control.Revive(ctx, id, false, func(string) {})
+		return s.control.Revive(ctx, id, false, func(string) {}) // keep its files, and ignore its progress
 	}
 	breakers := []bench.Breaker{
 		{Name: "killed", Break: s.control.Kill, Repair: revive},
 		{Name: "paused", Break: s.control.Pause, Repair: s.control.Resume},
 	}
 	for _, b := range breakers {
+		// In each round, a replica is out for 2 s.
 		row, err := bench.Lost(ctx, s.heap, bench.FirstRegister, place.Nodes, b, s.Rounds, 2*time.Second)
 		if err != nil {
 			return err

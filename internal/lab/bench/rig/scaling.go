@@ -91,7 +91,7 @@ func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 		heaps = append(heaps, c)
 	}
 
-	if _, err := bench.Fill(ctx, heaps, fillers, live-s.live, 16); err != nil {
+	if _, err := bench.Fill(ctx, heaps, fillers, live-s.live, 16); err != nil { // the missing allocations, of 16 bytes each
 		return scale.Memory{}, err
 	}
 	s.live = live
@@ -102,7 +102,7 @@ func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 	}
 	copies := float64(live) * float64(s.cluster.Settings().Replicas)
 	return scale.Memory{
-		Counted:  grown(s.empty.counted, now.counted) / copies,
+		Counted:  grown(s.empty.counted, now.counted) / copies, // as the nodes themselves count it
 		Resident: grown(s.empty.resident, now.resident) / copies,
 	}, nil
 }
@@ -146,6 +146,8 @@ func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, erro
 		Errors:    r.Errors,
 		Error:     r.Error,
 	}
+	// Divide what the nodes have used by their own count of operations (done), which includes the warm-up. changes counts the
+	// operations that needed a log entry.
 	operations := float64(to.done - from.done)
 	if t.Work == scale.Pair {
 		operations /= 2 // the nodes count the malloc and the free separately

@@ -86,7 +86,7 @@ func Open(ctx context.Context, cfg Config, c Cluster) (*Session, error) {
 	}
 
 	s.heap = s.conns[0].Heap
-	if s.control == nil && s.conns[0].Control != nil {
+	if s.control == nil && s.conns[0].Control != nil { // the cluster of another process can be controlled through its launcher
 		s.control = s.conns[0].Control
 	}
 	return s, nil
@@ -122,8 +122,9 @@ func (s *Session) mix(ctx context.Context) error {
 	if s.NoRaw {
 		return nil
 	}
+	// Measure the baseline: a Raft group in this process, without dmalloc on top. Its own log output is discarded.
 	owner.LogTo(slog.New(slog.DiscardHandler))
-	g, err := raw.Start(ctx, raw.Config{Tick: 10, Election: 20, Heartbeat: 2})
+	g, err := raw.Start(ctx, raw.Config{Tick: 10, Election: 20, Heartbeat: 2}) // a tick is 10 ms, and the others count ticks
 	if err != nil {
 		return err
 	}

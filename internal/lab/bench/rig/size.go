@@ -102,13 +102,14 @@ func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs
 // measure runs one step while the steady writer writes, and returns its cost, including the background work that follows it.
 func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 	c := scale.Cost{Step: step.Name}
+	// meter adds the nodes' CPU time, I/O and memory to c, until it is stopped.
 	stopMeter := meter(ctx, r.pids, &c)
 	stopWriter := bench.InBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
 
 	begin := time.Now()
 	_, err := r.process(ctx, r.dir, nil, "shell", "--connect", r.entry, "--stop-on-error", "-c", step.Commands)
 	end := time.Now()
-	limit := max(minQuietLimit, 3*end.Sub(begin))
+	limit := max(minQuietLimit, 3*end.Sub(begin)) // how long settle waits for nodes that are busy, but move no data
 	if err == nil {
 		end, err = r.settle(ctx, limit)
 	}
@@ -130,7 +131,7 @@ func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 		c.Failed = strings.Join(strings.Fields(err.Error()), " ")
 	}
 	c.Seconds = end.Sub(begin).Seconds()
-	c.Writer.Excused = step.Blocks
+	c.Writer.Excused = step.Blocks // if the step blocks writes by design, the writer's errors are not failures
 	return c
 }
 
@@ -161,8 +162,9 @@ func (r *sizeRun) settle(ctx context.Context, limit time.Duration) (replicated t
 			return replicated, err
 		}
 
+		// The quiet period starts again if slots or replicas are moving, or if the nodes are busy.
 		companies, err := r.cluster.Heap().Companies(ctx)
-		d, directoryErr := r.cluster.Heap().Decided(ctx)
+		d, directoryErr := r.cluster.Heap().Decided(ctx) // the directory, read linearizably
 		if err == nil && directoryErr == nil && slices.ContainsFunc(d.Tables, movesSlots) {
 			lastSlotMove = time.Now()
 			quietSince = time.Now()

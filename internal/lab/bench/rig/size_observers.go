@@ -54,7 +54,7 @@ func (w *steadyWriter) run(ctx context.Context) (seen scale.Writer) {
 		if seen.Requests%2 == 0 {
 			_, err = w.conn.WriteAt(request, value, w.at)
 		} else {
-			key := fmt.Sprint("k", seen.Requests/2%64)
+			key := fmt.Sprint("k", seen.Requests/2%64) // cycles through 64 keys
 			_, err = w.conn.TablePut(request, "writer", key, value, client.AnyVersion)
 		}
 		cancel()

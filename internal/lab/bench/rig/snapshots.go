@@ -23,7 +23,7 @@ const (
 
 // snapshotter is a system that takes snapshots of some data. All snapshotters get the same data and the same changes.
 type snapshotter interface {
-	// renew resets the data to the output of fill, and discards all snapshots.
+	// renew resets the data to the same random bytes each time (see fill), and discards all snapshots.
 	renew(ctx context.Context) error
 	// change overwrites the data at an offset.
 	change(ctx context.Context, p []byte, at uint64) error
@@ -43,6 +43,7 @@ type snapshotState struct {
 
 // do runs one task, which is compare.SnapFirst, SnapNext or SnapRemove, after any setup that it needs. The setup is not timed.
 func (k *snapshotState) do(ctx context.Context, work string) (took time.Duration, err error) {
+	// Start from new data with one snapshot. That is the measurement for SnapFirst, and the setup for the other two.
 	if work == compare.SnapFirst || k.snapshots == 0 {
 		k.snapshots = 0
 		k.changes = 0
@@ -111,7 +112,7 @@ type heapSnapshotter struct {
 }
 
 func (k *heapSnapshotter) renew(ctx context.Context) error {
-	if k.at != 0 { // restart, because earlier snapshots would affect the time of the first one
+	if k.at != 0 { // restart the cluster, because earlier snapshots would affect the time of the first one
 		state := k.c.snapshotters[peer.Heap] // Close forgets it
 		k.c.Close(peer.Heap)
 		if _, err := k.c.Open(ctx, peer.Heap, delay.Conditions{}); err != nil {
@@ -127,7 +128,7 @@ func (k *heapSnapshotter) renew(ctx context.Context) error {
 	}
 	defer os.Remove(name)
 	var err error
-	k.at, _, err = k.c.put(ctx, name, k.size)
+	k.at, _, err = k.c.put(ctx, name, k.size) // uploads the file into a new allocation
 	return err
 }
 
@@ -156,7 +157,7 @@ func (k *heapSnapshotter) remove(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	for { // the snapshot is unlisted now; wait until the nodes have deleted its data
-		_, err := h.Past(ctx, all[0].ID)
+		_, err := h.Past(ctx, all[0].ID) // opens the snapshot
 		if message.CodeOf(err) == message.Missing {
 			return time.Since(begin), nil
 		}

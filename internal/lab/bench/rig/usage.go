@@ -28,6 +28,7 @@ type usage struct {
 // readUsage reads the counters. It reads CPU time last, because the queries themselves use some.
 func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 	h := s.cluster.Heap()
+	// Count the log entries of each company, as its first owner has applied them. Applied returns 0 if it gets no answer.
 	for _, c := range s.cluster.Directory().Companies[1:] { // all but the directory
 		owner := c.Owners[0]
 		err := retryQuery(ctx, fmt.Sprintf("the log length of company %s", c.ID), func() bool {
@@ -40,6 +41,7 @@ func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 		}
 	}
 
+	// Ask until every node has answered.
 	x.nodes = len(s.cluster.Processes())
 	var nodes []client.Node
 	var stats []message.NodeStats

@@ -55,7 +55,7 @@ func (r *Report) Page(w io.Writer) error {
 	if busy := r.Machine.Busy(); busy != "" {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
-	fmt.Fprintf(b, legend, many)
+	fmt.Fprintf(b, legend, many) // the number of operations in flight
 
 	r.sweeps(func(s *Sweep, results []Result) {
 		heading := strings.ToUpper(s.Title[:1]) + s.Title[1:]
@@ -112,7 +112,7 @@ func panels(s *Sweep, results []Result) []plot.Panel {
 func loadPanels(s *Sweep, results []Result) []plot.Panel {
 	throughput := plot.Panel{Title: "throughput", X: s.Axis, Y: "operations per second"}
 	latency := plot.Panel{Title: "latency", X: s.Axis, Y: "µs"}
-	measuredSeparately := s.Points[0].Loads[0].Lone != Task{}
+	measuredSeparately := s.Points[0].Loads[0].Lone != Task{} // Lone is the task that measures latency with one operation in flight
 	if measuredSeparately {
 		throughput.Title += fmt.Sprintf(", %d in flight", many)
 		latency.Title += ", 1 in flight"
@@ -128,6 +128,7 @@ func loadPanels(s *Sweep, results []Result) []plot.Panel {
 			}
 			row := &results[j].Rows[i]
 			x := float64(results[j].Point.Value)
+			// row.Many has the samples under full load, one for each round. rate, p50 and p99 select a field of a sample.
 			add(&rates, x, medianOf(row.Many, rate))
 			add(&p50Series, x, medianOf(row.latencySamples(), p50))
 			add(&p99Series, x, medianOf(row.latencySamples(), p99))

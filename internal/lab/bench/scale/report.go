@@ -43,8 +43,9 @@ func cpu(s *Sample) float64      { return s.CPU }
 func frames(s *Sample) float64   { return s.Frames }
 func perEntry(s *Sample) float64 { return s.PerEntry }
 
-// latencySamples returns the samples from which latency is reported: those with one operation in flight, if the load has such a
-// task (SCALE3).
+// latencySamples returns the samples from which latency is reported (SCALE3). A row has up to two lists of samples, with one
+// sample for each round. Many was measured under full load. Few was measured with one operation in flight, if the load has such
+// a task (Lone), and is then the source of the latency.
 func (row *Row) latencySamples() []Sample {
 	if row.Lone == (Task{}) {
 		return row.Many

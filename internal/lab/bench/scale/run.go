@@ -51,8 +51,8 @@ type Sample struct {
 // Row holds the results of a load.
 type Row struct {
 	Load
-	Many   []Sample // results of Load.Busy, one per round
-	Few    []Sample // results of Load.Lone, if there is such a task
+	Many   []Sample // results of Load.Busy, the task with many operations in flight; one per round
+	Few    []Sample // results of Load.Lone, the task with one in flight, if there is such a task
 	Failed string   // why the measurement was skipped or ended early
 }
 
@@ -141,7 +141,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 		}
 		r.Idle = &idle
 	}
-	if r.Point.Live > 0 {
+	if r.Point.Live > 0 { // the point is measured with that many live allocations
 		m, err := b.Fill(ctx, r.Point.Live)
 		if err != nil {
 			r.Failed = fmt.Sprintf("create %d allocations: %s", r.Point.Live, oneLine(err))

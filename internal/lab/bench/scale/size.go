@@ -54,6 +54,7 @@ type Step struct {
 
 // Steps returns the operations on a data set, in order. victim is the node to restart.
 func (d Dataset) Steps(victim message.NodeID) []Step {
+	// The data set is called big. These are the commands for an allocation, and below are those for a table.
 	load := fmt.Sprintf("m %d as big; w big ./%s", d.Heap, InputFile)
 	change := "w big 7 changed"
 	export := "r big ./" + ExportFile
