@@ -41,19 +41,19 @@ type Host interface {
 
 	// Redirect replies that this node has no replica of m's company, and names the nodes that do.
 	Redirect(m *message.Message, reply Reply)
-	// Route returns the local replica that may serve m. If there is none, it replies and returns nil.
+	// Route returns the local replica that may serve m. If there is none, it replies to m and returns nil.
 	Route(m *message.Message, reply Reply) *owner.Replica
-	// Admit is Route for a request that will be logged. It also refuses invalid arguments, and what the cluster's
+	// Admit is Route for a request that will be appended to the Raft log. It also refuses invalid arguments, and what the cluster's
 	// format does not allow.
 	Admit(m *message.Message, reply Reply) *owner.Replica
 	// Submit serves m as if no service had a handler for it: it proposes m to its company or the directory, or reads.
 	Submit(m *message.Message, reply Reply)
-	// RejectLate returns the refusal for a request that has waited since before a stall of this process, and that
+	// RejectLate returns a refusal if this process has stalled (was paused) after the moment since, at which m arrived, and m
 	// could do harm if it ran now. It returns nil if m may run.
 	RejectLate(m *message.Message, since stall.Moment) *message.Message
 
-	// Slow runs f in one of the node's few query slots, with a timeout, and replies with its result. It replies Busy
-	// if no slot is free.
+	// Slow runs f in the background, with a timeout, and replies with its result. The node runs only a few such functions at a
+	// time, each in a query slot. Slow replies Busy if no slot is free.
 	Slow(m *message.Message, reply Reply, timeout time.Duration, f func(context.Context) (*message.Message, error))
 	// Go runs f in a goroutine that the node waits for when it stops. It returns false if the node is stopping.
 	Go(f func()) bool
@@ -62,7 +62,7 @@ type Host interface {
 // QueryTimeout ends a query before its client gives up. Work that grows with the data belongs in package tasks.
 const QueryTimeout = 4500 * time.Millisecond
 
-// Query is [Host.Slow] for a request whose response is JSON.
+// Query runs f through [Host.Slow], and replies with its result encoded as JSON.
 func Query(h Host, m *message.Message, reply Reply, timeout time.Duration, f func(context.Context) (any, error)) {
 	h.Slow(m, reply, timeout, func(ctx context.Context) (*message.Message, error) {
 		v, err := f(ctx)

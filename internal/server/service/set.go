@@ -42,8 +42,8 @@ type Service struct {
 // Set is a node's services in order. Its zero value has none.
 type Set struct {
 	all      []Service
-	handlers [math.MaxUint8 + 1]Handler
-	applied  []func(message.CompanyID, *company.Applied) // without the nil ones: it runs for every entry
+	handlers [math.MaxUint8 + 1]Handler                  // indexed by message.Op
+	applied  []func(message.CompanyID, *company.Applied) // the non-nil Applied hooks, collected once because they run so often
 }
 
 // NewSet returns the set of the given services. If two of them handle one operation (SERVICE1), it closes all of them

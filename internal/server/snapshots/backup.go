@@ -19,6 +19,9 @@ import (
 	"dmalloc/message"
 )
 
+// A backup is a scheduled snapshot that is saved as a file. If the schedule names a directory (Schedule.To), every node writes
+// each such snapshot into that directory on its own host, and keeps the newest Schedule.Keep files. The progress is in s.plan.
+
 const (
 	spaceCheckBytes = 4 << 20 // written between two checks of the free space
 )
@@ -38,10 +41,10 @@ func (s *Service) startBackup() {
 	p := &s.plan
 	t := backupTarget{p.schedule, p.newest}
 	wanted := t.schedule.To != "" && t.snapshot.ID != ""
-	if !wanted || t == p.written || !p.backup.ready() {
+	if !wanted || t == p.written || !p.backup.ready() { // not ready: an attempt is running, or the pause after one has not ended
 		return
 	}
-	p.backup.running = s.host.Go(func() { s.runBackup(t) })
+	p.backup.running = s.host.Go(func() { s.runBackup(t) }) // false if the node is stopping
 }
 
 // runBackup makes one attempt to write a backup, and records the outcome in the plan.
@@ -54,9 +57,12 @@ func (s *Service) runBackup(t backupTarget) {
 	}
 	begin := time.Now()
 	written, err := s.writeBackup(ctx, dir, t)
+
+	// Find the newest complete file, which the status reports. After a failure, look in dir, because the node may have restarted
+	// and forgotten its last success.
 	newest := backupFile{dir.name(t.snapshot), t.snapshot.TakenMS}
-	if err != nil { // after a restart, only the files in dir show the last success
-		files, _, _ := dir.list()
+	if err != nil {
+		files, _, _ := dir.list() // oldest first; none if dir cannot be read
 		newest = backupFile{}
 		if len(files) > 0 {
 			newest = files[len(files)-1]
@@ -69,7 +75,7 @@ func (s *Service) runBackup(t backupTarget) {
 	p.backup.running = false
 	obsolete := p.schedule != t.schedule || s.host.Context().Err() != nil
 	if obsolete || errors.Is(err, errSuperseded) {
-		return
+		return // this is no failure, and the next tick starts a backup of the current target
 	}
 	if newest.name != "" {
 		p.file = newest
@@ -81,7 +87,7 @@ func (s *Service) runBackup(t backupTarget) {
 	}
 
 	p.written = t
-	p.backup = attempts{}
+	p.backup = attempts{} // forgets earlier failures
 	if written > 0 {
 		s.host.Log().Info("backup written",
 			"snapshot", t.snapshot.ID[:8],
@@ -103,6 +109,9 @@ func checkDestination(dir string) error {
 func (s *Service) handleSchedule(m *message.Message, reply service.Reply) {
 	var schedule message.Schedule
 	_ = json.Unmarshal(m.Data, &schedule) // the directory refuses invalid data
+
+	// The check reads files, so it runs as a query, outside the handler. checked receives the query's reply, and submits the
+	// original request if the check has passed.
 	checked := func(a *message.Message) {
 		if a.Status == message.Done {
 			s.host.Submit(m, reply)
@@ -115,6 +124,7 @@ func (s *Service) handleSchedule(m *message.Message, reply service.Reply) {
 	})
 }
 
+// errSuperseded ends a backup whose snapshot has left the directory's list. It does not count as a failure.
 var errSuperseded = errors.New("the snapshot was removed before its backup began")
 
 // writeBackup stores the file and prunes older ones. It returns the number of bytes written, which is 0 if the file was there.
@@ -125,7 +135,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 
 	name := dir.name(t.snapshot)
 	err = dir.store(ctx, name, func(w io.Writer) error {
-		d, err := s.decided(ctx)
+		d, err := s.decided(ctx) // a linearizable read of the cluster's directory
 		if err != nil {
 			return err
 		}
@@ -145,6 +155,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 		return 0, fmt.Errorf("cannot write a backup to %s: %w", dir.path, platform.ExplainSandbox(dir.path, cause(err)))
 	}
 
+	// Delete the older files, so that Keep of them remain.
 	if err := dir.prune(name, t.schedule.Keep); err != nil {
 		return written, fmt.Errorf("cannot remove old backups from %s: %w", dir.path, cause(err))
 	}

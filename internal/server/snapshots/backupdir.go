@@ -92,6 +92,7 @@ func (b backupDir) store(ctx context.Context, name string, write func(io.Writer)
 			return err
 		}
 	}
+	// Sync even if the file was there, because its writer may not have synced the directory yet.
 	return syncDir(b.path)
 }
 
@@ -103,7 +104,7 @@ func (b backupDir) waitForLock(ctx context.Context, lock *flock.Flock) {
 		_, err := lock.TryLockContext(waiting, lockPoll)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) {
-			return
+			return // this node has the lock, or cannot get it at all; store continues in both cases
 		}
 
 		before := size
@@ -145,6 +146,7 @@ func (b backupDir) prune(newest string, keep int) error {
 		return err
 	}
 
+	// The files are sorted by time, so at+1 of them are no newer than newest. If newest is absent, at is -1 and all files stay.
 	at := slices.IndexFunc(files, func(f backupFile) bool { return f.name == newest })
 	for _, f := range files[:max(at+1-keep, 0)] {
 		remove = append(remove, f.name)

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// handleCheck serves CHECK.
+// handleCheck serves CHECK, the request of `snap check`. m.Data is the snapshot's ID.
 func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
 	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) {
 		return s.check(ctx, string(m.Data))
@@ -22,7 +22,7 @@ func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
 // check reads the index and all local chunks of a snapshot, and repairs damaged ones from other nodes, or else from the heap.
 func (s *Service) check(ctx context.Context, id string) (c message.Checked, err error) {
 	c.Node = s.host.ID()
-	if s.neverUsed() {
+	if s.neverUsed() { // this node has no store
 		return c, nil
 	}
 
@@ -33,7 +33,7 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 	if err == nil {
 		err = s.checkChunks(ctx, st, id, &c)
 	}
-	if err == nil && c.Lost > 0 {
+	if err == nil && c.Lost > 0 { // no other node has some of the damaged chunks
 		err = s.recheckWithHeap(ctx, st, id, &c)
 	}
 	if message.CodeOf(err) == message.Corrupt { // the index is damaged, not just chunks
@@ -43,9 +43,11 @@ func (s *Service) check(ctx context.Context, id string) (c message.Checked, err 
 	return c, err
 }
 
-// checkChunks reads the local chunks of a snapshot, repairs them from other nodes, and counts them in c.
+// checkChunks reads the local chunks of a snapshot, and repairs damaged ones from other nodes. It counts the chunks in c: Pieces
+// were read, Mended were repaired, and Lost could not be repaired because no other node has them.
 func (s *Service) checkChunks(ctx context.Context, st *chunkstore.Store, id string, c *message.Checked) (err error) {
 	others := s.peerSource(ctx, s.host.Directory(), noPreferredCompany)
+	// The store calls the function for each damaged chunk.
 	c.Pieces, err = st.Check(ctx, snapshotPrefix+id, func(name image.Name) error {
 		p, err := others.Get([]image.Name{name})
 		if code := message.CodeOf(err); code == message.Missing || code == message.Corrupt {
@@ -63,7 +65,8 @@ func (s *Service) checkChunks(ctx context.Context, st *chunkstore.Store, id stri
 	return err
 }
 
-// recheckWithHeap looks in the heap for the chunks that c counts as lost, and corrects c.
+// recheckWithHeap rebuilds lost chunks from the data of this node's replicas (the heap). It then checks the snapshot again, and
+// counts the chunks that are no longer lost as repaired.
 func (s *Service) recheckWithHeap(ctx context.Context, st *chunkstore.Store, id string, c *message.Checked) error {
 	if err := s.repairFromHeap(st); err != nil {
 		return err
@@ -83,7 +86,7 @@ func (s *Service) resetStore(ctx context.Context, st *chunkstore.Store, why erro
 	if err := s.host.Heap().VerifySnapshots(ctx, message.AllSnapshots); err != nil {
 		return err
 	}
-	all, err := s.host.Heap().KeptElsewhere(ctx, s.host.ID())
+	all, err := s.host.Heap().KeptElsewhere(ctx, s.host.ID()) // each snapshot, with the number of its copies on other nodes
 	if err != nil {
 		return err
 	}

@@ -44,23 +44,26 @@ func (c *localCopy) damaged() bool {
 func (s *Service) localCopy(id string) *localCopy {
 	if s.copies[id] == nil {
 		s.copies[id] = new(localCopy)
-		if s.current { // the snapshot is new; one from before this node's start gets no grace period
+		// s.current is false from the node's start until trackList has recorded the snapshots that already existed. Only a snapshot
+		// that appears after that is new, and gets a grace period.
+		if s.current {
 			s.copies[id].due = time.Now().Add(copyGrace)
 		}
 	}
 	return s.copies[id]
 }
 
-// trackList matches the records to the list of snapshots. The caller holds s.mu.
+// trackList makes s.copies match the directory's list of snapshots. It keeps the record of an unlisted snapshot whose label is
+// still protected, because a client may be about to list it. The caller holds s.mu.
 func (s *Service) trackList() {
-	admitted := s.cfg.Admitted()
+	admitted := s.cfg.Admitted() // if so, the directory that is read next is from after this node's start
 	d := s.host.Directory()
 	maps.DeleteFunc(s.copies, func(id string, _ *localCopy) bool {
 		_, pending := s.recent[snapshotPrefix+id]
 		return !pending && !isListed(d, id)
 	})
 	for _, x := range d.Snapshots {
-		s.localCopy(x.ID)
+		s.localCopy(x.ID) // creates the record
 	}
 	s.current = admitted
 }
@@ -70,7 +73,7 @@ func (s *Service) trackList() {
 func (s *Service) survey(st *chunkstore.Store, d *message.Directory) {
 	for _, x := range d.Snapshots {
 		l, _, _ := st.Label(snapshotPrefix + x.ID) // what is unreadable counts as missing, and the fetch reports why
-		parts, names, _ := manifestParts(l.Value)
+		parts, names, _ := manifestParts(l.Value)  // the label's value is the manifest; names[i] is the root chunk of parts[i]
 		s.noteStored(st, x.ID, parts, names, l.Roots)
 	}
 }
@@ -129,7 +132,7 @@ func (s *Service) missing() (all []message.MissingCopies) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := s.host.Directory()
-	for _, x := range slices.Backward(d.Snapshots) {
+	for _, x := range slices.Backward(d.Snapshots) { // newest first
 		c := s.localCopy(x.ID)
 		m := message.MissingCopies{
 			Companies: s.lacking(d, x, c),
@@ -140,6 +143,7 @@ func (s *Service) missing() (all []message.MissingCopies) {
 		if len(m.Companies) == 0 {
 			continue
 		}
+		// Recent says that the copy is not overdue yet, so it does not count as a problem.
 		m.Recent = m.Error == "" && time.Now().Before(c.due) && !c.damaged()
 
 		last := len(all) - 1

@@ -13,11 +13,15 @@ import (
 	"dmalloc/message"
 )
 
+// The life of a cut: applying a SNAP entry captures a company's state, and enqueueCuts queues it. The service's goroutine (run)
+// writes it with writeCut, and passes the outcome to finishCut. A KEPT request waits for that outcome in awaitCut, and may arrive
+// before the cut does. The client finally sends the manifest, whose label replaces the temporary labels of the cuts.
+
 const (
 	maxQueuedCuts = 2 * message.MaxCompany // each queued cut keeps its company's pages in memory
-	maxCutResults = 1024
-	maxCutWaiters = 16              // KEPT requests per cut
-	cutTTL        = 2 * time.Minute // a snapshot that shows no activity for this long is abandoned
+	maxCutResults = 1024                   // limits each of the maps s.results, s.stored and s.awaited
+	maxCutWaiters = 16                     // KEPT requests per cut
+	cutTTL        = 2 * time.Minute        // a snapshot that shows no activity for this long is abandoned
 )
 
 // cutID identifies one company's part of a snapshot that is being taken.
@@ -33,7 +37,7 @@ func (c cutID) label() string { return fmt.Sprintf("%s%016x %s", cutPrefix, c.to
 // pendingCut is a frozen company state that waits to be written.
 type pendingCut struct {
 	cutID
-	company.Moment
+	company.Moment // the captured state; its method End releases it
 }
 
 // cutResult is the outcome of writing a cut, and the KEPT requests that wait for it.
@@ -41,7 +45,7 @@ type cutResult struct {
 	since   time.Time // cutTTL counts from here
 	queued  bool      // the node has received the cut
 	done    bool
-	kept    message.Kept
+	kept    message.Kept // the reply to KEPT, which describes the written image
 	err     error
 	waiters []func(message.Kept, error)
 }
@@ -50,7 +54,7 @@ type cutResult struct {
 // queue is full (SNAPSHOTS1).
 func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 	for _, m := range applied.Cuts {
-		if !s.cfg.Open() { // log replay at start must not write old cuts again
+		if !s.cfg.Open() { // the node is still replaying its log, and must not write old cuts again
 			m.End() // releases the captured state
 			continue
 		}
@@ -80,7 +84,8 @@ func (s *Service) writeCut(c pendingCut) (message.Kept, error) {
 		return kept, nil
 	}
 
-	// The write may have been the first to meet a damaged or deleted index.
+	// The write may have been the first to meet a damaged index. In that case writableStore now replaces the store, and the cut
+	// gets a second attempt.
 	replacement, err := s.writableStore()
 	if err != nil || replacement == st {
 		return kept, cmp.Or(err, failure)
@@ -91,6 +96,7 @@ func (s *Service) writeCut(c pendingCut) (message.Kept, error) {
 
 // writeCutTo makes one attempt of writeCut, with the given store.
 func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.Kept, err error) {
+	// The cache describes the company's previous cut, which lets WriteChunks skip what has not changed.
 	cache := s.previous[c.company]
 	if cache == nil {
 		cache = new(company.ChunkCache)
@@ -111,7 +117,7 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 			Added:       d.Added(),
 			Tree:        c.ReceiptTree(),
 		}
-		s.protectLabel(c.label(), never)                          // no directory lists a cut, so only cutTTL ends its protection
+		s.protectLabel(c.label(), never)                          // never: no directory lists a cut, so only cutTTL ends its protection
 		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // STORE syncs it
 	}
 	if err != nil {
@@ -120,9 +126,10 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 	return kept, nil
 }
 
-// readBack verifies a new image by reading those of its chunks that are suspect. This does not block writes for long during a
-// restore. A restore takes one cut before it blocks writes, which reads most chunks. The second cut, which it takes while writes
-// are blocked, then has only the latest changes left to read.
+// readBack verifies a new image by reading those of its chunks that are suspect.
+//
+// A restore blocks writes while it takes a cut, but these reads do not prolong that much. The restore takes an earlier cut before
+// it blocks writes, and that cut has already read most of the chunks.
 func (s *Service) readBack(st *chunkstore.Store, root image.Name) error {
 	intact, err := st.Intact(s.host.Context(), root)
 	if err == nil && !intact {
@@ -207,7 +214,7 @@ func (s *Service) finishCut(id cutID, kept message.Kept, err error) {
 	m.err = err
 	waiting := m.waiters
 	m.waiters = nil
-	s.renewCuts(id.token) // for older clients, which do not call for keepAlive
+	s.renewCuts(id.token) // older clients send no keep-alive requests, so each finished cut keeps the others alive
 	s.mu.Unlock()
 
 	for _, tell := range waiting {
@@ -230,6 +237,7 @@ func (s *Service) awaitCut(id cutID, tell func(message.Kept, error)) {
 		return
 	}
 
+	// The cut is finished, or has too many waiters. Answer at once.
 	kept, err := m.kept, m.err
 	if !m.done {
 		err = message.Errorf(message.Busy, "%d requests are already waiting for company %s of this snapshot; try again", maxCutWaiters, id.company)
@@ -255,7 +263,8 @@ func (s *Service) renewLabel(label string) {
 	}
 }
 
-// keepAlive notes that a client still waits for other parts of a snapshot, and keeps the parts that are stored here (SNAPSHOTS6).
+// keepAlive notes that a client still waits for other parts of a snapshot. It restarts cutTTL for the cuts with the token, and for
+// the labels of the snapshot with the given ID, so that the parts that are stored here stay (SNAPSHOTS6).
 func (s *Service) keepAlive(token uint64, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

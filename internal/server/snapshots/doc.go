@@ -11,6 +11,10 @@
 //     replica, and must store those parts.
 //   - A manifest is the chunk that lists the root of each part. Its hash is the snapshot's ID.
 //   - A snapshot is listed once the cluster's directory has it in its list of snapshots.
+//   - A node's copy of a snapshot is the parts that it stores. A snapshot is lost if no node has an intact copy of some part.
+//   - A draft is a set of chunks that is being added to the store. Commit puts it under a label, and Abort discards it.
+//   - A chunk is damaged if it cannot be read, and an image is broken if it has such a chunk.
+//   - A scrub reads all of the store's chunks to find damage.
 //   - A label is a named entry in the store that refers to root chunks. The store keeps only the chunks that a label leads to. A
 //     label is protected while garbage collection must spare it although its snapshot is not listed.
 //   - The index is the store's database of chunks and labels. A chunk is suspect if the store must read it before relying on it.
@@ -27,6 +31,7 @@
 // The service also receives snapshots from files (upload.go), serves `snap check` (check.go), supplies the initial
 // state of restored companies (initialstate.go), takes scheduled snapshots (schedule.go), writes them to files (backup.go) and
 // reports their failures (report.go). [Offline] and [Inspect] read the stores of stopped nodes.
+//
 // # Invariants
 //
 //	SNAPSHOTS1  Applying an entry never waits for a cut to be written. Cuts that log replay repeats at start are discarded.

@@ -15,9 +15,13 @@ import (
 	"dmalloc/message"
 )
 
+// Garbage collection deletes the labels whose snapshots the directory does not list. But a client stores a snapshot first, and
+// lists it afterward. Each label that this node writes is therefore protected for a while, by an entry in s.recent. A snapshot has
+// two labels: "snap ID" holds its chunks, and the empty "pending ID" lets the node restore the protection after a restart.
+
 const (
-	reconcileDelay = 20 * time.Millisecond
-	reconcileRetry = 2 * time.Second // after a failed fetch or collection
+	reconcileDelay = 20 * time.Millisecond // after a trigger, so that a burst of changes causes one reconciliation
+	reconcileRetry = 2 * time.Second       // after a failed fetch or collection
 
 	directoryTimeout = 5 * time.Second        // for a linearizable read of the directory
 	epochTimeout     = 500 * time.Millisecond // for the read in unlistedAt, which can only shorten a protection
@@ -46,7 +50,7 @@ func (s *Service) onDirectory(d *message.Directory) {
 			delete(s.recent, pendingPrefix+x.ID)
 		}
 	}
-	s.trackList()
+	s.trackList() // updates the records from which the node reports missing copies
 
 	// Reconcile only if something that it depends on has changed. It reads every manifest, and the fields that are cleared here
 	// may change many times a second.
@@ -70,29 +74,31 @@ func (s *Service) triggerReconcile() {
 // attempt, or 0 if there is nothing to retry.
 func (s *Service) reconcile() time.Duration {
 	d := s.host.Directory()
-	if len(d.Snapshots) == 0 && s.neverUsed() {
+	if len(d.Snapshots) == 0 && s.neverUsed() { // do not create a store for nothing
 		return 0
 	}
 
+	// Check the store, and collect its garbage.
 	st, err := s.openStore()
 	if err == nil {
 		err = s.findDamage(st)
-		s.survey(st, d)
+		s.survey(st, d) // records for the status which parts are stored, even if findDamage has failed
 	}
 	if err == nil {
 		err = s.collectGarbage(st, d)
 	}
 	if message.CodeOf(err) == message.Corrupt && s.resetStore(s.host.Context(), st, err) == nil {
-		return reconcileDelay
+		return reconcileDelay // the corrupt store has been emptied or set aside, so start again
 	}
 	if err != nil {
 		s.host.Log().Warn("snapshot garbage collection failed", "error", err)
 		for _, x := range d.Snapshots {
-			s.noteFetch(x.ID, err, false)
+			s.noteFetch(x.ID, err, false) // the status gives err as the reason for a missing copy; false: it is not lost
 		}
 		return reconcileRetry
 	}
 
+	// Fetch what is missing. With nothing left to fetch, measure the snapshots' sizes for the next listing.
 	again := reconcileRetry
 	complete := s.replicate(st, d)
 	if complete {
@@ -100,7 +106,7 @@ func (s *Service) reconcile() time.Duration {
 	}
 	cutsRemain := s.expireCuts()
 	if (cutsRemain || s.protectsAny()) && again == 0 {
-		again = cutTTL
+		again = cutTTL // come back to expire them
 	}
 	return again
 }
@@ -120,7 +126,7 @@ func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) err
 		return err
 	}
 
-	// Select the candidates, using the cached directory.
+	// Select the candidates, using the cached directory. reconcileInitialStates has already dealt with the initial states.
 	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool {
 		return strings.HasPrefix(l.Name, initialStatePrefix) || labelsListedSnapshot(d, l)
 	})
@@ -162,7 +168,8 @@ func isListed(d *message.Directory, id string) bool {
 
 // planRemovals records the labels that a garbage collection may delete, so that protectLabel can cancel their removal. That is
 // necessary because a client can load a removed snapshot again, under the same label, while the collection runs. The directory
-// that the collector has read would not show that.
+// that the collector has read would not show that. Each label gets a sync.Once: the collector removes the label inside it, and
+// protectLabel cancels the removal by using the Once first.
 func (s *Service) planRemovals(labels []chunkstore.Label) map[string]*sync.Once {
 	removals := make(map[string]*sync.Once, len(labels))
 	for _, l := range labels {
@@ -175,7 +182,7 @@ func (s *Service) planRemovals(labels []chunkstore.Label) map[string]*sync.Once 
 	return removals
 }
 
-// isProtected reports whether a label is recent enough that its snapshot may still be listed.
+// isProtected reports whether garbage collection must spare a label, because a client may be about to list its snapshot.
 func (s *Service) isProtected(label string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

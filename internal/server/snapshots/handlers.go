@@ -33,6 +33,7 @@ func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 		}
 		service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
 			if len(m.Data) > 0 {
+				// A keep-alive only polls for progress, so it does not make the node read and verify the snapshot.
 				return s.copyOf(string(m.Data), !keepsAlive)
 			}
 			return s.listCopies()
@@ -72,6 +73,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 		if !isSnapshot || id == "" {
 			continue
 		}
+		// The label's value is the manifest. names[i] is the root chunk of parts[i].
 		c := message.Copy{ID: id, Companies: []message.CompanyID{}}
 		record, images, err := past.Parse(manifestChunk(l.Value))
 		if err != nil {
@@ -92,8 +94,9 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 // copyOf returns what this node stores of one snapshot. Unlike listCopies, it reads only that snapshot's label. If verify is
 // set, it lists no part before it has read the chunks of all of them (SNAPSHOTS8).
 func (s *Service) copyOf(id string, verify bool) (c message.Copy, err error) {
+	// Work is the store's progress counter. The client keeps waiting for as long as it grows.
 	c = message.Copy{ID: id, Companies: []message.CompanyID{}, Work: new(s.work.Load())}
-	if id == "-" { // a snapshot that has no ID yet
+	if id == "-" { // the client's placeholder for a snapshot that has no ID yet
 		return c, nil
 	}
 
@@ -104,7 +107,7 @@ func (s *Service) copyOf(id string, verify bool) (c message.Copy, err error) {
 	if verify {
 		verified, err := s.awaitVerification(st, id)
 		if err != nil || !verified {
-			c.Verifying = !verified
+			c.Verifying = !verified // the reading continues in the background, and the client asks again
 			return c, err
 		}
 		c.Lost = s.isLost(id)
@@ -131,8 +134,8 @@ func (s *Service) handleStore(m *message.Message, reply service.Reply) {
 	})
 }
 
-// commitSnapshot durably labels a snapshot with those of its companies that are stored here. It then releases the cuts
-// or the upload that q.Token identifies.
+// commitSnapshot stores a snapshot's manifest, which is body. It durably puts the manifest, and those of its parts that are stored
+// here, under the snapshot's label. It then releases the cuts or the upload that q.Token identifies. The result lists the parts.
 func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.StoreRequest) (c message.Copy, err error) {
 	manifest := manifestChunk(body)
 	parts, names, err := manifestParts(body)
@@ -151,13 +154,14 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	canFetchRegisters := i >= 0 && q.HasSource
 	if canFetchRegisters && s.storesRegisters() {
 		from := s.host.Heap().Pieces(ctx, []message.NodeID{q.Source})
-		if err := image.Copy(d, from, names[i]); err != nil { // the reply omits them, and reconcile tries again
+		// A failure is not fatal: the reply then omits the registers, and reconcile tries again.
+		if err := image.Copy(d, from, names[i]); err != nil {
 			s.host.Log().Warn("fetching the registers of a snapshot failed", "snapshot", c.ID[:8], "error", err)
 		}
 	}
 
 	// Find the parts that are stored here. They become the roots of the label.
-	earlier, _, err := st.Label(snapshotPrefix + c.ID) // a snapshot may be loaded again
+	earlier, _, err := st.Label(snapshotPrefix + c.ID) // it exists if the snapshot is being loaded a second time
 	if err != nil {
 		return c, errors.Join(err, d.Abort())
 	}
@@ -171,11 +175,13 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 		if intact {
 			c.Companies = append(c.Companies, parts[i])
 		}
-		if intact || slices.Contains(earlier.Roots, n) { // a damaged part may have the only copies of its other chunks
+		// A damaged part stays if the label had it before, because it may have the only copies of its undamaged chunks.
+		if intact || slices.Contains(earlier.Roots, n) {
 			roots = append(roots, n)
 		}
 	}
 
+	// Protect the label from garbage collection before writing it, because the directory does not list the snapshot yet.
 	if err := s.markPending(ctx, st, c.ID); err != nil {
 		return c, errors.Join(err, d.Abort())
 	}
@@ -183,9 +189,10 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 		return c, errors.Join(err, d.Abort())
 	}
 
-	s.noteStored(st, c.ID, parts, names, roots)
-	s.triggerReconcile() // schedules its removal, in case it is never listed
+	s.noteStored(st, c.ID, parts, names, roots) // for the node's report of missing copies
+	s.triggerReconcile()                        // schedules its removal, in case it is never listed
 	if q.Token != 0 {
+		// The snapshot's label now keeps the chunks, so the cuts' labels can go. removeLateCuts handles those not yet written.
 		s.noteManifest(q.Token, c.ID, parts)
 		for _, company := range parts {
 			if _, err := st.Remove(cutID{company, q.Token}.label()); err != nil {
@@ -218,14 +225,17 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 
 		answer := m.Answer(message.Done, "") // its Value counts the chunks
 		begin := time.Now()
-		// Most chunks are pages. Garbage is expensive here, because the cost of each collection grows with the heap.
+		// Allocate the reply once, assuming that the chunks are pages with a small header. Growing it would create garbage, and
+		// each of Go's collections costs more as the node's data grows.
 		answer.Data = make([]byte, 0, min(len(names)*(message.PageSize+16), message.MaxData))
 		for p, err := range st.Chunks(names) {
 			if err != nil {
+				// It may be a manifest, or be in a store that was set aside.
 				if other, found := s.findElsewhere(st, names[answer.Value]); found { // Value is the index of this chunk
 					p, err = other, nil
 				}
 			}
+			// Only the failure of the first chunk is an error. A later one ends the reply, and the caller asks again from there.
 			if err != nil && answer.Value == 0 {
 				return nil, err
 			}
@@ -235,6 +245,7 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 
 			answer.Data = image.AppendPiece(answer.Data, p)
 			answer.Value++
+			// The threshold FetchChunks, if it is set, also limits the number of chunks in a reply.
 			if time.Since(begin) > fetchBudget || answer.Value == uint64(s.cfg.Thresholds.FetchChunks) {
 				break
 			}

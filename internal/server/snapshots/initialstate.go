@@ -15,7 +15,8 @@ import (
 
 // A restored company starts a new Raft log from an initial state, which is the company's image in the snapshot. Each founder
 // (one of the company's first replicas) needs that image in its local store before it can start. The label "seat COMPANY
-// REPLICA" keeps the image until a Raft snapshot contains all of it. The label's value is the company's receipt tree.
+// REPLICA" keeps the image until a Raft snapshot contains all of it. The label has one root, which is the image. Its value is the
+// company's receipt tree (the state of the Merkle tree that proves its receipts), which the replica needs too.
 
 const initialStatePrefix = "seat "
 
@@ -25,7 +26,7 @@ func initialStateLabel(id message.CompanyID, replica uint64) string {
 
 // InitialStates lists the local replicas that need an initial state, as of one instant.
 type InitialStates struct {
-	Pending []InitialState // replicas that this node is to found and has not started
+	Pending []InitialState // replicas of which this node is the founder, and which it has not started yet
 	InUse   []InitialState // replicas whose log still begins with their initial state
 }
 
@@ -47,7 +48,7 @@ func (s *Service) RetainInitialState(c *message.Company, replica uint64) (stored
 	}
 
 	var name image.Name
-	if err := name.UnmarshalText([]byte(c.Image)); err != nil {
+	if err := name.UnmarshalText([]byte(c.Image)); err != nil { // c.Image is the hash of the image's root chunk
 		return false, err
 	}
 	d := st.Draft()
@@ -55,7 +56,7 @@ func (s *Service) RetainInitialState(c *message.Company, replica uint64) (stored
 	if stored && err == nil {
 		return true, d.Commit(initialStateLabel(c.ID, replica), []byte(c.Tree), name)
 	}
-	s.triggerReconcile()
+	s.triggerReconcile() // reconcileInitialStates fetches the image
 	return false, errors.Join(err, d.Abort())
 }
 
@@ -74,7 +75,7 @@ func (s *Service) ReleaseInitialState(id message.CompanyID, replica uint64) erro
 // AttachInitialState makes a replica start from its retained initial state. It does nothing if there is none. An error is
 // reported when the replica reads the initial state.
 func (s *Service) AttachInitialState(assignment *owner.Assignment) {
-	if s.neverUsed() {
+	if s.neverUsed() { // this node has no store
 		return
 	}
 	st, err := s.openStore()
@@ -98,7 +99,7 @@ func (s *Service) AttachInitialState(assignment *owner.Assignment) {
 	assignment.Tree = string(l.Value)
 	assignment.OpenInitialState = func() (io.ReadCloser, error) {
 		if err != nil {
-			return nil, err
+			return nil, err // the error of the label's lookup above
 		}
 		src := fallbackSource{s, st}
 		got, err := src.Get(l.Roots)
@@ -124,7 +125,7 @@ type fallbackSource struct {
 
 func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
 	got, err := x.local.Get(names)
-	if err == nil || x.service.host.Heap() == nil {
+	if err == nil || x.service.host.Heap() == nil { // without the node's client, no other node can be asked
 		return got, err
 	}
 	host := x.service.host
@@ -167,7 +168,7 @@ func initialStateInUse(inUse []InitialState, label string) bool {
 	return false
 }
 
-// initialStatePending reports whether label is the initial state of a company that this node is about to found.
+// initialStatePending reports whether label is the initial state of a pending replica, of which the node me is the founder.
 func initialStatePending(d *message.Directory, pending []InitialState, me message.NodeID, label string) bool {
 	for _, state := range pending {
 		c := d.Company(state.Company)

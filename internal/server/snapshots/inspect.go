@@ -34,10 +34,11 @@ func Inspect(ctx context.Context, dir string) (all []StoreReport) {
 	for _, d := range findStores(dir) {
 		report := StoreReport{Dir: d}
 		if err := report.inspect(ctx); err != nil {
-			report.Err, _, _ = strings.Cut(err.Error(), "\n")
+			report.Err, _, _ = strings.Cut(err.Error(), "\n") // the first line
 			report.Broken = message.CodeOf(err) == message.Corrupt
 		}
-		if chunkstore.InUse(d) { // also if the node started during the inspection
+		// The findings are unreliable if a node is changing the files. Check last, because it may have started in the meantime.
+		if chunkstore.InUse(d) {
 			report = StoreReport{Dir: d, Bytes: report.Bytes, Busy: true}
 		}
 		all = append(all, report)
@@ -45,8 +46,8 @@ func Inspect(ctx context.Context, dir string) (all []StoreReport) {
 	return all
 }
 
-// findStores finds the snapshot stores in the data directory of a cluster, or of a node that joined one. It includes
-// those that it is not allowed to look for, so that opening them reports the reason.
+// findStores finds the snapshot stores in dir, which is the data directory of one node, or of a cluster with a subdirectory for
+// each node. It includes a path that it has no permission to examine, so that opening the store reports the reason.
 func findStores(dir string) (found []string) {
 	homes := []string{dir}
 	entries, _ := os.ReadDir(dir)
@@ -78,7 +79,7 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 	}
 
 	if chunkstore.InUse(report.Dir) {
-		return nil
+		return nil // Inspect reports the store as busy
 	}
 	s, err := chunkstore.Open(chunkstore.Config{Dir: report.Dir, ReadOnly: true})
 	if err != nil {
@@ -96,12 +97,13 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 	report.Snapshots = len(labels)
 
 	for _, l := range labels {
+		// Check reads the label's chunks, and calls the function for each damaged one.
 		_, err := s.Check(ctx, l.Name, func(image.Name) error {
 			report.Damaged++
 			return nil
 		})
 		if ctx.Err() != nil {
-			return nil
+			return nil // time is up; report.Read says how far the inspection got
 		}
 		if err != nil {
 			return err

@@ -20,7 +20,8 @@ const (
 )
 
 // measurement computes, in the background, how much space removing each snapshot would free. That takes time in proportion to the
-// result, so listings share one measurement for as long as the store does not change. Service.mu guards the fields.
+// result, so listings of the snapshots (`snap ls`) share one measurement for as long as the store does not change. Service.mu guards
+// the fields.
 type measurement struct {
 	store    *chunkstore.Store
 	version  uint64 // the store's Version when the measurement began
@@ -33,8 +34,8 @@ type measurement struct {
 
 // snapshotSizes are the fields Alone and ValueSizes of a message.Copy.
 type snapshotSizes struct {
-	alone  uint64
-	values map[message.CompanyID]uint64
+	alone  uint64                       // the bytes that removing the snapshot would free on this node
+	values map[message.CompanyID]uint64 // by part, the bytes of its keys, values, documents or registers
 }
 
 // measuredSizes returns the sizes of the snapshots, by label. It omits the snapshots that have not been measured
@@ -67,6 +68,7 @@ func (s *Service) measureInAdvance(st *chunkstore.Store) time.Duration {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// If the latest measurement is out of date, wait until it and the pause after it have ended.
 	if m := s.measured; m != nil && m.version != st.Version() {
 		if m.pauseEnd.IsZero() { // it is still running; if every change restarted it, the node could measure all the time
 			return reconcileRetry
@@ -106,7 +108,7 @@ func (s *Service) measure(st *chunkstore.Store) *measurement {
 
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if ctx.Err() == nil {
+		if ctx.Err() == nil { // otherwise a newer measurement has replaced m, or the node is stopping
 			m.err = err
 			m.pauseEnd = time.Now().Add(measurePauseFactor * time.Since(begin))
 		}
@@ -116,7 +118,7 @@ func (s *Service) measure(st *chunkstore.Store) *measurement {
 
 // measureLabels adds the sizes of each snapshot to m as soon as they are known.
 func (s *Service) measureLabels(ctx context.Context, st *chunkstore.Store, m *measurement) error {
-	labels, err := st.Labels()
+	labels, err := st.Labels() // the error is returned last, after the labels that could be read have been measured
 	// Ignore the references from cuts. After a restart, the replay of the log may write the cuts of a listed snapshot again.
 	// Until those expire, they share all of its chunks, so removing the snapshot would seem to free nothing.
 	cuts := keepWithPrefix(slices.Clone(labels), cutPrefix)

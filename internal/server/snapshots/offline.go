@@ -19,8 +19,8 @@ import (
 // Offline reads snapshots from the data directories of stopped nodes. It implements [image.Source].
 type Offline struct {
 	stores    []*chunkstore.Store
-	records   map[image.Name]message.SnapshotRecord
-	manifests map[image.Name][]byte // encoded
+	records   map[image.Name]message.SnapshotRecord // the decoded manifests, by snapshot ID
+	manifests map[image.Name][]byte                 // the same manifests, encoded
 }
 
 // OpenOffline opens the snapshot stores in dirs, read-only. Each of dirs is the data directory of a cluster, or of a
@@ -34,7 +34,7 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 		}
 		for _, store := range findStores(dir) {
 			found = append(found, store)
-			found = append(found, findSetAside(filepath.Dir(store))...)
+			found = append(found, findSetAside(filepath.Dir(store))...) // the node's earlier, corrupt stores may still have chunks
 		}
 	}
 
@@ -70,7 +70,7 @@ func (o *Offline) open(dir string) error {
 	}
 
 	o.stores = append(o.stores, s)
-	labels, err := s.Labels()
+	labels, err := s.Labels() // the error is returned last, so that the labels that could be read are used
 	for _, l := range labels {
 		if !strings.HasPrefix(l.Name, snapshotPrefix) {
 			continue
@@ -150,7 +150,7 @@ func (o *Offline) Get(names []image.Name) ([]image.Piece, error) {
 
 // readChunk tries each store in turn. If all fail, it prefers an error that says more than that the chunk is missing.
 func (o *Offline) readChunk(n image.Name) (image.Piece, error) {
-	if body, ok := o.manifests[n]; ok {
+	if body, ok := o.manifests[n]; ok { // a store keeps a manifest in a label, and not among its chunks
 		return manifestChunk(body), nil
 	}
 

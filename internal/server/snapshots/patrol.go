@@ -22,7 +22,8 @@ const (
 	suspectScrubDelay = 5 * time.Second
 )
 
-// patrol is the state of the periodic search for damage (SNAPSHOTS9). It has no timers: the node's tick drives it.
+// patrol is the state of the periodic search for damage (SNAPSHOTS9). It has no timers: the node's tick drives it. There are two
+// searches: a check only looks for files that were changed or deleted, and a scrub reads every chunk.
 type patrol struct {
 	mu        sync.Mutex // guards what follows
 	checking  bool
@@ -33,7 +34,8 @@ type patrol struct {
 	scrubTook  time.Duration
 }
 
-// runPatrol starts the checks that are due. The store reports what they find through its OnDamage.
+// runPatrol starts the check and the scrub if they are due. When either finds damage, the store triggers a reconciliation, which
+// repairs it.
 func (s *Service) runPatrol() {
 	st := s.storeIfOpen()
 	if st == nil {
@@ -48,7 +50,7 @@ func (s *Service) runPatrol() {
 	}
 
 	if !p.checking && time.Since(p.checkedAt) >= fileCheckInterval {
-		p.checking = s.host.Go(func() { s.checkFiles(st) })
+		p.checking = s.host.Go(func() { s.checkFiles(st) }) // false if the node is stopping
 	}
 
 	minPause := scrubInterval
@@ -90,7 +92,7 @@ func (s *Service) scrubStore(st *chunkstore.Store) {
 	took := time.Since(begin)
 	if err != nil && ctx.Err() == nil {
 		s.host.Log().Warn("scrubbing the snapshots failed", "error", err)
-		took = max(took, scrubInterval/scrubPauseFactor) // so that it is not repeated at once
+		took = max(took, scrubInterval/scrubPauseFactor) // makes the next pause at least scrubInterval, even with suspect files
 	}
 
 	p := &s.patrol
@@ -101,7 +103,8 @@ func (s *Service) scrubStore(st *chunkstore.Store) {
 	p.scrubTook = took
 }
 
-// scrubPace returns a function that limits reads to scrubRate. It wakes up once a second, together with the node's other timers.
+// scrubPace returns the function that the store calls before each read of a scrub. After every scrubRate bytes, the function sleeps
+// until the next full second. That limits the rate, and lets it wake up together with the node's other timers.
 func scrubPace(ctx context.Context) func(bytes uint64) error {
 	var spent uint64
 	return func(bytes uint64) error {

@@ -12,27 +12,29 @@ import (
 )
 
 const (
-	// A repair from the heap is expensive, because it hashes the whole heap. If it fails, it is still repeated, because a
-	// replica may not have been loaded yet. The pause between attempts grows by the factor heapRepairBackoff.
+	// A repair from the heap rebuilds damaged chunks from the data of this node's replicas. It is expensive, because it hashes all
+	// of that data. If it fails, it is still repeated, because a replica may not have been loaded yet. The pause between attempts
+	// grows by the factor heapRepairBackoff.
 	heapRepairBackoff  = 8
 	maxHeapRepairPause = 24 * time.Hour
 )
 
-// repairState is what reconcile remembers about damage to the store. Only run uses it.
+// repairState is what reconcile remembers about damage to the store. Only the service's goroutine (run) uses it.
 type repairState struct {
 	store  *chunkstore.Store
-	losses uint64 // the store's count of discoveries of damage, at the last audit
+	losses uint64 // the store's count of discoveries of damage (Store.Losses), when findDamage last examined the images
 
 	heapPause   time.Duration // after the last repair from the heap
 	heapRetryAt time.Time
 }
 
-// findDamage checks the store's files. If the store has discovered damage, it finds all the trees that lead to it.
+// findDamage checks the store's files. If the store has discovered damage since the last call, findDamage determines which images
+// have a damaged chunk. Store.Broken then reports their roots, and repair relies on that.
 func (s *Service) findDamage(st *chunkstore.Store) error {
 	if err := st.CheckFiles(); err != nil {
 		return err
 	}
-	if s.repairs.store != st {
+	if s.repairs.store != st { // this is the first call, or the store has been replaced
 		s.repairs = repairState{store: st}
 	}
 	losses := st.Losses()
@@ -44,7 +46,7 @@ func (s *Service) findDamage(st *chunkstore.Store) error {
 	if err := s.auditAll(st); err != nil {
 		return err
 	}
-	s.repairs = repairState{store: st, losses: losses}
+	s.repairs = repairState{store: st, losses: losses} // also ends the pause, so new damage is repaired from the heap at once
 	return nil
 }
 
@@ -63,7 +65,7 @@ func (s *Service) repair(st *chunkstore.Store, d *message.Directory) (failures m
 	failures = s.repairFromPeers(st, d)
 	newDamage := st.Losses() != s.repairs.losses
 	due := newDamage || !time.Now().Before(s.repairs.heapRetryAt)
-	if len(failures) == 0 || !due || !s.cfg.Open() {
+	if len(failures) == 0 || !due || !s.cfg.Open() { // not Open: the node is still loading its replicas
 		return failures
 	}
 
@@ -78,7 +80,7 @@ func (s *Service) repair(st *chunkstore.Store, d *message.Directory) (failures m
 
 // repairFromPeers fetches the damaged chunks under each broken root from other nodes. Its result is that of repair.
 func (s *Service) repairFromPeers(st *chunkstore.Store, d *message.Directory) (failures map[image.Name]error) {
-	labels, _ := st.Labels() // garbage collection has reported an error
+	labels, _ := st.Labels() // garbage collection reads the labels just before this, and reports any error
 	var broken []image.Name
 	for _, l := range labels {
 		for _, root := range l.Roots {
@@ -115,9 +117,10 @@ func (s *Service) repairFromHeap(st *chunkstore.Store) error {
 	var failed error
 	for _, r := range s.host.Replicas() {
 		state := r.Capture()
-		if state == nil {
+		if state == nil { // the directory's replica, which has no image
 			continue
 		}
+		// Split the state into chunks, as for a cut. The Repairer keeps only those of which the store has a damaged copy.
 		_, _, err := state.WriteChunks(st.Repairer(s.host.Context()), new(company.ChunkCache))
 		state.End()
 		failed = errors.Join(failed, err)

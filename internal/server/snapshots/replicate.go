@@ -21,22 +21,25 @@ var errNoSource = errors.New("no reachable node has an intact copy; bring back a
 
 // replicate fetches what this node lacks of the snapshots, the newest first. It reports whether it has everything.
 func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complete bool) {
-	unrepaired := s.repair(st, d)
+	unrepaired := s.repair(st, d) // by root chunk, why a damaged part could not be repaired
 	complete = len(unrepaired) == 0
+	// Counting the copies of the snapshots asks every node, so do it at most once, and only if a fetch finds no source.
 	keptInCluster := sync.OnceValues(func() ([]client.KeptSnapshot, error) {
 		return s.host.Heap().KeptSnapshots(s.host.Context())
 	})
 
 	for _, x := range slices.Backward(d.Snapshots) {
-		// A queued cut may be the missing part, and writing it is much cheaper than fetching it.
+		// Stop if cuts are queued, so that this goroutine can write them. Such a cut may be the missing part, and writing it is
+		// much cheaper than fetching it.
 		if s.host.Context().Err() != nil || len(s.queue) > 0 {
 			return false
 		}
 		err := s.fetchOwned(st, d, x.ID, unrepaired)
 		if err == nil {
-			err = s.removeLateCuts(st, x.ID)
+			err = s.removeLateCuts(st, x.ID) // the snapshot's label now has their chunks
 		}
 
+		// Record the outcome for the node's status, in words that a user can act on.
 		lost := false
 		switch message.CodeOf(err) {
 		case message.OutOfMemory:
@@ -53,12 +56,12 @@ func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complet
 }
 
 // owns reports whether this node should store a company's part of each snapshot. The registers count as the directory's part. An
-// owner that is still a learner counts too, so that it has begun to fetch its copies by the time it votes.
+// owner that is still a Raft learner counts too, so that it has begun to fetch its copies by the time it votes.
 func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
 	if c := d.Company(id); c != nil {
 		return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() })
 	}
-	// The snapshot has a company that this cluster lacks.
+	// The snapshot has a company that this cluster lacks. Its part has no owners, so package ring chooses the nodes that store it.
 	return ring.StoresForeignPart(d, id, s.host.ID())
 }
 
@@ -75,6 +78,7 @@ func (s *Service) fetchOwned(
 		return err
 	}
 
+	// The label's value is the manifest, and its roots are the parts that are stored here. l has its name even if it is not found.
 	ctx := s.host.Context()
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil {
@@ -97,7 +101,7 @@ func (s *Service) fetchOwned(
 		if !s.owns(d, parts[i]) {
 			continue
 		}
-		if slices.Contains(l.Roots, n) {
+		if slices.Contains(l.Roots, n) { // already stored
 			failed = cmp.Or(failed, unrepaired[n])
 			continue
 		}
@@ -116,7 +120,7 @@ func (s *Service) fetchOwned(
 		l.Roots = roots
 	}
 
-	s.noteStored(st, id, parts, names, l.Roots)
+	s.noteStored(st, id, parts, names, l.Roots)       // for the node's report of missing copies
 	if failed == nil && !found && len(l.Roots) == 0 { // this node owns no part, so it stores only the manifest
 		return st.Draft().Commit(l.Name, l.Value)
 	}
@@ -128,7 +132,8 @@ func (s *Service) fetchOwned(
 const noPreferredCompany message.CompanyID = 0
 
 // peerSource reads chunks from the other nodes, beginning with the owners of company id. Each read fails soon if no node
-// answers, so a transfer needs no timeout of its own. If this node has set a store aside, it finally asks itself.
+// answers, so a transfer needs no timeout of its own. If this node has set a corrupt store aside, the source asks this node last,
+// because its FETCH handler also reads from that store.
 func (s *Service) peerSource(ctx context.Context, d *message.Directory, id message.CompanyID) image.Source {
 	nodes := service.Peers(d, s.host.ID(), id)
 	if len(s.damagedStores()) > 0 {

@@ -27,8 +27,8 @@ func (a *attempts) ready() bool { return !a.running && !time.Now().Before(a.retr
 // reset forgets earlier failures.
 func (a *attempts) reset() { *a = attempts{running: a.running} }
 
-// fail records a failed attempt. Retries are counted, but logged only once in each interval of the schedule. The caller holds
-// s.plan.mu.
+// fail records a failed attempt, and allows the next one after pause. It counts every failure for the metrics. It logs the first,
+// and then one for each interval of the schedule. The caller holds s.plan.mu.
 func (s *Service) fail(a *attempts, action string, err error, pause time.Duration) {
 	now := time.Now()
 	interval := max(minLogInterval, time.Duration(s.plan.schedule.EveryMS)*time.Millisecond)
@@ -43,7 +43,8 @@ func (s *Service) fail(a *attempts, action string, err error, pause time.Duratio
 	s.plan.failures++
 }
 
-// logSnapshots logs the snapshots that are new in d. Only the directory's leader does, so that each has one line in the cluster.
+// logSnapshots logs the snapshots that d has added since the previous call. leads says that this node is the directory's leader.
+// Only that node logs them, so that each has one line in the cluster.
 func (s *Service) logSnapshots(d *message.Directory, leads bool) {
 	before := s.logged
 	s.logged = d
@@ -71,6 +72,7 @@ func (s *Service) Backup() *message.BackupStatus {
 		return nil
 	}
 
+	// The last success is the newest snapshot, or the newest backup file if the schedule names a directory for files (To).
 	b := &message.BackupStatus{Error: cmp.Or(p.take.err, p.backup.err)}
 	if p.schedule.To == "" {
 		b.LastMS = p.newest.TakenMS
@@ -81,13 +83,15 @@ func (s *Service) Backup() *message.BackupStatus {
 	return b
 }
 
+// counters returns the number of failed attempts to take a scheduled snapshot or to write its file.
 func (s *Service) counters() []message.Counter {
 	s.plan.mu.Lock()
 	defer s.plan.mu.Unlock()
 	return []message.Counter{{Name: "backup_failures", Value: s.plan.failures}}
 }
 
-// gauges omits the time of the last success if there is no schedule, so that an alert on its age does not fire.
+// gauges returns the schedule's metrics. It omits the time of the last success if there is no schedule, so that an alert on its
+// age does not fire.
 func (s *Service) gauges() []message.Counter {
 	s.plan.mu.Lock()
 	schedule := s.plan.schedule

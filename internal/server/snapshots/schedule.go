@@ -12,6 +12,10 @@ import (
 	"dmalloc/message"
 )
 
+// The directory may have a schedule: take a snapshot every EveryMS, keep the newest Keep of them, and optionally save each as a
+// file (a backup) in the directory To. The directory's leader takes the snapshots, and every node writes the backups. The node's
+// tick drives all of this through runSchedule, which also finishes a restore whose client has died.
+
 const (
 	scheduledStepTimeout = time.Minute      // for each request of a scheduled snapshot or backup
 	scheduledRetry       = 10 * time.Second // after a failed snapshot
@@ -30,14 +34,14 @@ type plan struct {
 	timer    scheduleTimer
 	dueSince time.Time // zero while no snapshot is due
 
-	take     attempts     // of scheduled snapshots
-	backup   attempts     // of backups
+	take     attempts     // to take a scheduled snapshot
+	backup   attempts     // to write a backup
 	failures uint64       // the number of failed attempts of both
 	written  backupTarget // the last backup that succeeded
 	file     backupFile   // the newest file in schedule.To
 	restore  attempts     // of finishRestore
 
-	finishedFence uint64    // the Directory.Fence for which finishRestore has last succeeded
+	finishedFence uint64    // identifies the restore (Directory.Fence) for which finishRestore has last succeeded
 	verifyAt      time.Time // verifyBeforeRetention does nothing before this time
 }
 
@@ -57,7 +61,7 @@ func (p *plan) follow(d *message.Directory) {
 		p.backup.reset()
 	}
 
-	var newest message.Snapshot
+	var newest message.Snapshot // the list is ordered from oldest to newest
 	for _, x := range d.Snapshots {
 		if x.Scheduled {
 			newest = x
@@ -66,7 +70,7 @@ func (p *plan) follow(d *message.Directory) {
 	if newest != p.newest {
 		p.newest = newest
 		p.dueSince = time.Time{}
-		p.backup.retryAt = time.Time{}
+		p.backup.retryAt = time.Time{} // back up the new snapshot at once
 		p.take.reset()
 	}
 }
@@ -74,7 +78,7 @@ func (p *plan) follow(d *message.Directory) {
 // runSchedule starts the scheduled work that is due. Every node tracks the schedule, because it may be the next leader of the
 // directory.
 func (s *Service) runSchedule() {
-	if !s.cfg.Admitted() { // the directory may not show the last snapshot yet
+	if !s.cfg.Admitted() { // the node has just started, so its directory may not show the last snapshot yet
 		return
 	}
 
@@ -92,10 +96,11 @@ func (s *Service) runSchedule() {
 	s.startBackup()
 
 	// A restore writes the snapshot's registers last. If its client dies before that, the directory's leader writes them
-	// instead. The directory records such a restore in Restoring. Older formats lack that field, so the leader checks once after
-	// each restore, which changes the Fence. Signed registers are excluded; see directory.FinishesRestores.
-	mayHaveNote := d.Format() < message.RestoringFormat && s.plan.finishedFence != d.Fence()
-	mayBeUnfinished := d.Restoring != nil || mayHaveNote
+	// instead. The directory records such a restore in Restoring. Older data formats lack that field and keep a note in a
+	// register, so there the leader looks once after each restore, which it detects by a change of the Fence. Signed registers
+	// are excluded, because a second writer could overwrite newer values.
+	oldFormatUnchecked := d.Format() < message.RestoringFormat && s.plan.finishedFence != d.Fence()
+	mayBeUnfinished := d.Restoring != nil || oldFormatUnchecked
 	if leads && mayBeUnfinished && !d.Settings.Signed && s.plan.restore.ready() {
 		s.plan.restore.running = s.host.Go(func() { s.finishRestore(d) })
 	}
@@ -127,7 +132,7 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 	p := &s.plan
 	uptime := time.Since(s.cfg.Started)
 	schedule := p.schedule
-	p.timer.observe(d.Snapshots, uptime, s.cfg.Now())
+	p.timer.observe(d.Snapshots, uptime, s.cfg.Now()) // tells the timer about any new scheduled snapshot
 	if schedule.EveryMS == 0 || !p.timer.due(schedule, uptime) {
 		p.dueSince = time.Time{}
 		return
@@ -140,7 +145,7 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 		return
 	}
 	if leads {
-		started := p.timer.start(schedule, uptime)
+		started := p.timer.start(schedule, uptime) // the next interval counts from now
 		if !started {
 			return
 		}
@@ -154,7 +159,7 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 // lead only checks that the directory has a majority.
 func (s *Service) runScheduledSnapshot(schedule message.Schedule, leads bool) {
 	ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
-	_, err := s.decided(ctx)
+	_, err := s.decided(ctx) // fails soon if the directory has no majority
 	if err != nil {
 		err = fmt.Errorf("take snapshot: %w", err)
 	} else if leads {
@@ -222,7 +227,7 @@ type scheduleTimer struct {
 	observed bool
 	known    []string      // IDs of the scheduled snapshots at the last observation
 	last     time.Duration // uptime at which the newest was taken; negative if that was before the start
-	began    time.Duration // uptime at which this node began to take one; 0 if it has not since the last observation
+	began    time.Duration // uptime at which this node began to take one; set by start, and 0 again after observe has used it
 }
 
 // observe updates the timer from the directory's list of snapshots.
@@ -243,7 +248,7 @@ func (t *scheduleTimer) observe(all []message.Snapshot, uptime time.Duration, wa
 		t.last = uptime - max(wall.Sub(time.UnixMilli(newest.TakenMS)), 0)
 	case t.began != 0: // this node took it; count from its start, so that its duration does not add to the interval
 		t.last = t.began
-	default:
+	default: // another node has just taken it
 		t.last = uptime
 	}
 	t.observed = true

@@ -26,39 +26,39 @@ import (
 type Service struct {
 	host  service.Host
 	cfg   Config
-	queue chan pendingCut
-	wake  chan struct{} // signals a change of the snapshot list or of the owners; capacity 1
+	queue chan pendingCut // the cuts that run has yet to write
+	wake  chan struct{}   // asks run to reconcile; capacity 1
 
-	storeMu         sync.Mutex // guards the next three fields; not mu, because opening a store after a crash takes long
-	opened          *chunkstore.Store
+	storeMu         sync.Mutex          // guards the next three fields; not mu, because opening a store after a crash takes long
+	opened          *chunkstore.Store   // nil until first use
 	damaged         []*chunkstore.Store // those that have been set aside
 	searchedDamaged bool                // openSetAside has run
 
 	work atomic.Uint64 // the store's progress counter; read without storeMu, which is held while the store opens
 
-	mu      sync.Mutex // guards what follows
-	results map[cutID]*cutResult
+	mu      sync.Mutex            // guards what follows
+	results map[cutID]*cutResult  // the outcomes of recent cuts, and the requests that wait for them
 	recent  map[string]protection // the labels that garbage collection must spare
 	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
 	// protectLabel uses a label's Once first decides whether it is deleted.
 	removals      map[string]*sync.Once
 	awaited       map[uint64]time.Time      // by token: when a client last said that it waits for the snapshot
-	stored        map[uint64]storedManifest // by token
-	measured      *measurement              // the latest; nil before the first
-	copies        map[string]*localCopy     // by snapshot ID
+	stored        map[uint64]storedManifest // by token: the manifests that clients have recently stored
+	measured      *measurement              // the latest measurement of the snapshots' sizes; nil before the first
+	copies        map[string]*localCopy     // by snapshot ID: what this node has of it
 	current       bool                      // copies has every snapshot from before this node's start, so any other is new
 	verifications map[string]*verification  // by snapshot ID, or message.AllSnapshots
 	seen          message.Directory         // the fields of the latest directory that reconcile may depend on
 
-	values valueSizes
+	values valueSizes // measures the tables, documents and registers in snapshots
 
 	resumeMu sync.Mutex // taken before mu
 	resumed  bool       // resumeProtection has succeeded
 
 	previous map[message.CompanyID]*company.ChunkCache // each company's last cut, to skip unchanged chunks; used only by run
-	uploads  uploadTable
-	plan     plan
-	patrol   patrol
+	uploads  uploadTable                               // the snapshots that clients are loading from files
+	plan     plan                                      // the state of scheduled snapshots and backups
+	patrol   patrol                                    // the state of the periodic search for damage
 	repairs  repairState
 	logged   *message.Directory // whose snapshots have been logged; used only by runSchedule
 }
@@ -76,7 +76,7 @@ type Config struct {
 
 	// Open reports whether the node has finished opening its replicas. Until then, entries are being replayed.
 	Open func() bool
-	// Admitted reports whether the node has seen a directory that knows of its current start.
+	// Admitted reports whether the node has seen a directory that records its current start. Any earlier one may be out of date.
 	Admitted func() bool
 	// Started is when the node started. The schedule measures its intervals from there.
 	Started time.Time
@@ -153,7 +153,7 @@ func (s *Service) openStoreLocked() (*chunkstore.Store, error) {
 		return s.opened, nil
 	}
 
-	s.openSetAside()
+	s.openSetAside() // the corrupt stores of earlier runs, which may still have readable chunks
 	st, err := chunkstore.Open(chunkstore.Config{
 		Dir:           filepath.Join(s.host.Dir(), storeDir),
 		ReservedBytes: s.cfg.Reserve,
@@ -198,6 +198,8 @@ func (s *Service) close() error {
 func (s *Service) run() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
+	// Only the timer starts a reconciliation. A wake-up sets the timer, and further wake-ups are ignored until it has fired.
 	wake := s.wake
 	for {
 		select {
@@ -213,7 +215,7 @@ func (s *Service) run() {
 			}
 		case c := <-s.queue:
 			kept, err := s.writeCut(c)
-			c.End()
+			c.End() // releases the captured state
 			if err != nil {
 				s.host.Log().Warn("writing a company's snapshot failed", "company", c.company, "error", err)
 			}

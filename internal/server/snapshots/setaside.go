@@ -37,7 +37,8 @@ func (s *Service) writableStore() (*chunkstore.Store, error) {
 	return s.openStore()
 }
 
-// setAside renames a corrupt store, unless it has been replaced already. st is nil if the store could not be opened.
+// setAside renames a corrupt store and opens an empty one, unless another caller has done so already. st is nil if the store could
+// not be opened.
 func (s *Service) setAside(st *chunkstore.Store, why error) error {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
@@ -51,7 +52,7 @@ func (s *Service) setAside(st *chunkstore.Store, why error) error {
 	if st == nil {
 		err = powerfs.Rename(filepath.Join(s.host.Dir(), storeDir), dir)
 	} else {
-		err = st.Retire(dir)
+		err = st.Retire(dir) // renames the directory, and leaves st open for reading
 	}
 	if err != nil {
 		return fmt.Errorf("node %s cannot set its damaged snapshots aside; check its disk and restart it: %w", s.host.ID(), err)
@@ -65,7 +66,8 @@ func (s *Service) setAside(st *chunkstore.Store, why error) error {
 	}
 	s.triggerReconcile()
 
-	// Open the new store at once, so that a caller that has also failed to open the old one does not move the new one.
+	// Open the new store before releasing storeMu. Otherwise a second caller with a nil st would find s.opened == st, and set
+	// the new store aside.
 	_, err = s.openStoreLocked()
 	return err
 }
@@ -81,7 +83,7 @@ func findSetAside(nodeDir string) (found []string) {
 	return found
 }
 
-// openSetAside opens the stores that are on the disk when the node first uses snapshots. It skips those that are too damaged.
+// openSetAside opens, once, the stores that were set aside before this process started. It skips those that are too damaged.
 // The caller holds s.storeMu.
 func (s *Service) openSetAside() {
 	if s.searchedDamaged {
@@ -129,7 +131,8 @@ func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Pi
 	return image.Piece{}, false
 }
 
-// rescue adds a part to a draft if a store that has been set aside has all of it. That store may have received the cut.
+// rescue adds a part to a draft if a store that has been set aside has all of it. That happens if the node wrote the cut, and then
+// set the store aside before the snapshot's manifest arrived.
 func (s *Service) rescue(d *chunkstore.Draft, root image.Name) {
 	for _, old := range s.damagedStores() {
 		if err := image.Copy(d, old, root); err == nil {

@@ -35,8 +35,9 @@ const (
 	uploadIdleTimeout = 2 * time.Minute
 )
 
-// handleUpload serves a STORE of chunks. The request counts the chunks sent before, so a duplicate message is harmless, and
-// a node that has lost the earlier chunks refuses the message. A message without chunks is a keep-alive.
+// handleUpload serves a STORE that carries chunks, or that discards an upload. The request counts the chunks sent before (q.Sent),
+// so a duplicate message is harmless, and a node that has lost the earlier chunks refuses the message. A message without chunks
+// is a keep-alive: openUpload restarts the idle timer.
 func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 	s.host.Slow(m, reply, untilDone, func(ctx context.Context) (*message.Message, error) {
 		q := m.StoreRequest()
@@ -58,7 +59,7 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 
 		added, err := s.appendChunks(ctx, u, q.Sent, pieces)
 		if err != nil {
-			s.triggerReconcile() // checks the files
+			s.triggerReconcile() // damaged files may be the cause, and reconcile checks them
 			return nil, errors.Join(err, s.closeUpload(q.Token))
 		}
 		answer := m.Answer(message.Done, "")
@@ -71,7 +72,7 @@ func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 func (s *Service) openUpload(token uint64, begin bool) (*upload, error) {
 	open := s.openStore
 	if begin {
-		open = s.writableStore
+		open = s.writableStore // also checks the store, and replaces it if it is corrupt
 	}
 	st, err := open()
 	if err != nil {
@@ -116,7 +117,7 @@ func (s *Service) appendChunks(
 ) (added uint64, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.draft == nil {
+	if u.draft == nil { // closeUpload has run in the meantime
 		return 0, message.Errorf(message.Canceled, "the snapshot upload was canceled")
 	}
 	if before+uint64(len(pieces)) <= u.received { // a duplicate message
@@ -128,11 +129,13 @@ func (s *Service) appendChunks(
 
 	others := s.peerSource(ctx, s.host.Directory(), noPreferredCompany)
 	for _, p := range pieces {
-		names, err := p.Names()
+		names, err := p.Names() // the chunk's children
 		if err != nil {
 			return 0, err
 		}
-		for _, n := range names { // an incremental file omits chunks that another snapshot has
+		// The children must be stored first. Copy does nothing for those that are, and fetches the others from other nodes: an
+		// incremental file omits the chunks that another snapshot has.
+		for _, n := range names {
 			if err := image.Copy(u.draft, others, n); err != nil {
 				return 0, err
 			}

@@ -40,12 +40,12 @@ func (v *verification) reusable(d *message.Directory) bool {
 	return running || (v.fence == d.Fence() && time.Since(v.used) < v.lasts)
 }
 
-// awaitVerification reports whether the store's verdicts on a snapshot, or on message.AllSnapshots, come from a recent read. If
-// not, that read continues in the background.
+// awaitVerification reports whether the chunks of a snapshot, or of message.AllSnapshots, have been read recently, so that the
+// store knows which parts are intact. If not, it starts reading them and waits briefly. The reading continues in the background.
 func (s *Service) awaitVerification(st *chunkstore.Store, id string) (bool, error) {
 	v := s.verification(st, id)
 	if v == nil {
-		return true, nil
+		return true, nil // the snapshot is unknown here, so there is nothing to read
 	}
 	select {
 	case <-v.done:
@@ -77,7 +77,8 @@ func (s *Service) verification(st *chunkstore.Store, id string) *verification {
 		return nil
 	}
 
-	if c := s.copies[id]; c != nil && c.fetch.Lost { // the client may have just loaded it on another node
+	// If the last fetch found no copy anywhere, try again, because the client may have just loaded the snapshot on another node.
+	if c := s.copies[id]; c != nil && c.fetch.Lost {
 		s.triggerReconcile()
 	}
 
@@ -105,7 +106,7 @@ func (s *Service) verify(st *chunkstore.Store, id string) error {
 	if err := st.VerifyIndex(); err != nil {
 		return err
 	}
-	st.Distrust()
+	st.Distrust() // makes every chunk suspect, so that the audit below, which reads only suspect chunks, reads all that it visits
 
 	if id == message.AllSnapshots {
 		return s.auditAll(st)

@@ -34,6 +34,7 @@ func (s *Store) compact() error {
 	}
 	defer s.compactMu.Unlock()
 
+	// Each iteration is a round. Stop when a round deletes no pack, because the next one would pick the same packs again.
 	for {
 		victims, err := s.pickPacks()
 		if err != nil || len(victims) == 0 {
@@ -50,8 +51,8 @@ func (s *Store) compact() error {
 	}
 }
 
-// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any pack. It deletes each one as soon
-// as it is empty, because on a full disk the copies take space that is reserved for the Raft log.
+// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any pack. Both slices are sorted by pack.
+// It deletes each pack as soon as it is empty, because on a full disk the copies take space that is reserved for the Raft log.
 func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err error) {
 	for batch := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
 		if err := s.moveChunks(batch); err != nil {
@@ -84,7 +85,7 @@ func (s *Store) pickPacks() ([]uint64, error) {
 	if err := s.packs.sealIfActive(all); err != nil {
 		return nil, fmt.Errorf("reclaim snapshot space: %w", err)
 	}
-	return all, s.commitBatch()
+	return all, s.commitBatch() // so that liveChunks, which reads only Pebble, sees every entry
 }
 
 // liveChunks returns the chunks in the given packs, sorted by pack and offset.
@@ -92,7 +93,7 @@ func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
 	err = s.scan(keyEntry, func(key, value []byte) error {
 		e, ok := decodeEntry(value)
 		if !ok || len(key) != len(image.Name{}) {
-			return nil
+			return nil // skip a damaged entry
 		}
 		if _, in := slices.BinarySearch(packs, e.pack); in {
 			all = append(all, liveChunk{e, image.Name(key)})
@@ -122,7 +123,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 		}
 		raw, err := s.packs.read(e.location)
 		if err != nil {
-			s.integrity.noteDamagedBody(e.location)
+			s.integrity.noteDamagedBody(e.location) // the chunk stays, and so does its pack
 			continue
 		}
 
@@ -131,7 +132,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}
 		s.relocate(c.name, e, at)
-		s.work.Add(e.size)
+		s.work.Add(e.size) // shows progress to waiting clients
 	}
 	return s.commitIfLarge()
 }
@@ -168,7 +169,8 @@ func (s *Store) deletePacks(all []uint64) error {
 	}
 
 	for _, number := range all {
-		s.integrity.trust(number, math.MaxUint64) // the pack is empty, so this overrides every doubt
+		// Forget that the pack was suspect. MaxUint64 makes that unconditional, however recently it became suspect.
+		s.integrity.trust(number, math.MaxUint64)
 		if err := s.packs.remove(number); err != nil {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}

@@ -9,6 +9,8 @@
 // Terms:
 //
 //   - A label is a named set of root chunks. A draft is a set of chunks that is being added, and has no label yet.
+//   - Chunks form trees. A chunk of kind image.Bytes is a leaf, and the others contain the names of their children.
+//   - A batch is the changes to the index that are still in memory. Committing it hands them to Pebble, but is not yet durable.
 //   - A pack is an append-only file of chunk bodies. The active pack receives new bodies. A chunk is live while something refers
 //     to it, and a pack is sparse if more than a quarter of it is not live.
 //   - The index is the Pebble database with the entry of each chunk. A table is one of Pebble's files (an SSTable).

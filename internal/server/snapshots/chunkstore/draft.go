@@ -7,6 +7,11 @@ import (
 	"dmalloc/message"
 )
 
+// A chunk's entry counts all references to it in entry.count. Some of them are temporary, which means that Open releases them
+// after a crash. Store.tempRefs counts those for the whole store, and Draft.refs counts the ones that belong to one draft. When a
+// parent or a label takes a draft's reference over, the reference becomes permanent, and entry.count does not change. The maps
+// dirtyEntries and dirtyTempRefs hold the changes that the next batch writes to Pebble.
+
 // Draft is a set of chunks that is being added to the store. Until it ends, it holds temporary references that protect them from
 // deletion. It implements image.Sink, and is not safe for concurrent use.
 type Draft struct {
@@ -63,7 +68,7 @@ func (d *Draft) Have(n image.Name) (bool, error) {
 	return d.s.isIntact(d.s.cfg.Context, n)
 }
 
-// retain reports whether the index lists a chunk, and if so retains it.
+// retain reports whether the index lists a chunk. If so, it gives the draft a reference to the chunk, unless the draft has one.
 func (d *Draft) retain(n image.Name) (bool, error) {
 	d.s.mu.Lock()
 	defer d.s.mu.Unlock()
@@ -71,13 +76,13 @@ func (d *Draft) retain(n image.Name) (bool, error) {
 	if found && d.refs[n] == 0 {
 		d.addRef(n, e)
 	}
-	d.s.work.Add(e.size)
+	d.s.work.Add(e.size) // shows progress to waiting clients
 	return found, err
 }
 
 // Put adds a chunk, or replaces a damaged copy of it. The chunks that it refers to must already be in the store, and intact.
 func (d *Draft) Put(n image.Name, p image.Piece) error {
-	names, err := p.Names()
+	names, err := p.Names() // the chunk's children
 	if err != nil {
 		return err
 	}
@@ -93,11 +98,11 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	if err != nil {
 		return err
 	}
-	s.integrity.forgetBroken(n)
+	s.integrity.forgetBroken(n) // its children are intact, and its own body is about to be
 	if found {
 		if d.refs[n] == 0 {
 			d.addRef(n, e)
-			e.count++ // addRef has updated only the stored entry, and a rewrite stores this copy
+			e.count++ // addRef has counted the reference in its own copy of e, and rewriteIfDamaged may store this copy
 		}
 		return s.rewriteIfDamaged(n, e, p)
 	}
@@ -162,6 +167,7 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 	if err != nil {
 		return err
 	}
+	// The label refers to each of its roots.
 	for _, n := range roots {
 		e, found, err := s.entry(n)
 		if err != nil {
@@ -177,9 +183,9 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 	}
 
 	s.setKey(key(keyLabel, []byte(label)), encodeLabel(value, roots))
-	s.addTempRefs(old.Roots)
+	s.addTempRefs(old.Roots) // if the process crashes before the release below, Open releases them
 	if len(roots) > 0 {
-		defer s.version.Add(1)
+		defer s.version.Add(1) // the space that each label holds alone may have changed; see Store.Version
 	}
 	if err := write(); err != nil {
 		return err
@@ -191,7 +197,8 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 	return err
 }
 
-// takeAllRefs removes and returns the draft's remaining references. A name appears once for each reference.
+// takeAllRefs removes and returns the draft's remaining references. A name appears once for each reference. Unlike takeRef, it
+// leaves them temporary in the store, so the caller must pass them to Store.release.
 func (d *Draft) takeAllRefs() (all []image.Name) {
 	for n, count := range d.refs {
 		for range count {

@@ -51,6 +51,7 @@ func (s *Store) checkDirectory() error {
 		return err
 	}
 
+	// Compare each pack's file with the stamp that it had when this process last opened or wrote it.
 	for number, x := range s.packs.all {
 		info, err := s.cfg.Files.Stat(s.packs.path(number))
 		deleted := errors.Is(err, fs.ErrNotExist)
@@ -62,7 +63,7 @@ func (s *Store) checkDirectory() error {
 		}
 
 		err = s.adoptChangedFile(number, deleted)
-		s.integrity.noteChangedFile(number)
+		s.integrity.noteChangedFile(number) // makes the pack suspect, even after an error
 		if err != nil {
 			return fmt.Errorf("check the snapshot files: %w", err)
 		}
@@ -92,6 +93,7 @@ func (s *Store) CheckIndex() error {
 // adoptChangedFile handles a pack whose file another program has changed or deleted. It opens the file again by its path, so
 // that the store sees what a restart would find. It first tries to restore a deleted file. s.mu is held.
 func (s *Store) adoptChangedFile(number uint64, deleted bool) error {
+	// Stop appending to the pack, because its handle is about to be replaced.
 	if err := s.packs.sealIfActive([]uint64{number}); err != nil {
 		return err
 	}
@@ -103,7 +105,8 @@ func (s *Store) adoptChangedFile(number uint64, deleted bool) error {
 
 // checkIndexFiles returns an error if the index is corrupt, or lacks a file. s.mu is held.
 func (s *Store) checkIndexFiles() error {
-	// Pebble deletes tables at any time, so only those that are in use before and after the listing must be in it.
+	// Pebble deletes tables at any time. A table therefore counts as missing only if Pebble uses it both before and after the
+	// directory is listed.
 	before := s.tableFiles()
 	names, err := s.cfg.Files.List(s.cfg.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -116,7 +119,7 @@ func (s *Store) checkIndexFiles() error {
 		deleted = message.Errorf(message.Unavailable, "the index of the snapshots in %s has been deleted; "+
 			"if a snapshot has 0 copies, try `snap save ID FILE` first; then restart the node", s.cfg.Dir)
 	}
-	s.integrity.setDeletedIndex(deleted)
+	s.integrity.setDeletedIndex(deleted) // nil clears an earlier finding, because the files may have come back
 	if deleted != nil {
 		return deleted
 	}
@@ -127,7 +130,7 @@ func (s *Store) checkIndexFiles() error {
 			return s.integrity.noteIndexError(err)
 		}
 	}
-	return s.integrity.indexError()
+	return s.integrity.indexError() // corruption that an earlier read has found
 }
 
 // tableFiles returns the names of the files that hold the index.
@@ -141,7 +144,8 @@ func (s *Store) tableFiles() (names []string) {
 	return names
 }
 
-// hasManifest reports whether the files include Pebble's list of tables, and the marker that says which list is current.
+// hasManifest reports whether the files include Pebble's current list of tables. That list is a file MANIFEST-N, and a marker file
+// whose name ends in .MANIFEST-N says which N is current.
 func hasManifest(names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool {
 		_, manifest, found := strings.Cut(name, ".MANIFEST-")

@@ -15,7 +15,7 @@ var defaultFS vfs.FS = privateFS{trackedFS{vfs.Default}}
 // trackedFS reports all changes to package powerfs, so that a simulated power failure can undo those that were not synced.
 type trackedFS struct{ vfs.FS }
 
-// track opens a file with open, and wraps it if powerfs tracks its path.
+// track opens a file with open, and wraps it if powerfs tracks its path. flag has the os.O_* flags that describe what open does.
 func track(path string, flag int, open func() (vfs.File, error)) (vfs.File, error) {
 	f, tracker, err := powerfs.Track(path, flag, open)
 	if tracker == nil {
@@ -90,14 +90,16 @@ func (f trackedFile) WriteAt(p []byte, at int64) (n int, err error) {
 func (f trackedFile) Sync() error     { return f.tracker.Sync(f.File.Sync) }
 func (f trackedFile) SyncData() error { return f.tracker.Sync(f.File.SyncData) }
 
-// SyncTo usually only starts the write-back. Where it falls back to a full sync, Pebble relies on that.
+// SyncTo usually only starts the write-back, which makes nothing durable. If it falls back to a full sync, it returns true. Pebble
+// then relies on the data being durable, so the tracker must count that sync too.
 func (f trackedFile) SyncTo(length int64) (fullSync bool, err error) {
-	if !platform.Native && f.tracker.Temporary() { // a temporary file on macOS, where Pebble would make a slow F_FULLFSYNC
+	// On macOS (not Native), SyncTo would make a slow F_FULLFSYNC. For a temporary file, use the tracker's Sync instead.
+	if !platform.Native && f.tracker.Temporary() {
 		return true, f.Sync()
 	}
 	fullSync, err = f.File.SyncTo(length)
 	if fullSync {
-		err = f.tracker.Sync(func() error { return err })
+		err = f.tracker.Sync(func() error { return err }) // the sync has already happened, so this only reports its result
 	}
 	return fullSync, err
 }

@@ -48,8 +48,9 @@ func (f *nameFilter) mayContain(n image.Name) bool {
 	return *word&mask == mask
 }
 
-// noteMiss records a lookup that the filter could have saved. Once such lookups have cost as much as a scan of the index, it builds a
-// new filter. That covers a store that has just been opened, has outgrown its filter, or has deleted many chunks. s.mu is held.
+// noteMiss records a miss: a lookup in Pebble that found nothing, and that a better filter would have saved. Once the misses have
+// cost as much as a scan of the index, it builds a new filter. That covers a store that has just been opened, has outgrown its
+// filter, or has deleted many chunks. s.mu is held.
 func (s *Store) noteMiss() {
 	s.filter.misses++
 	if s.filter.misses%missesPerReview != 0 {
@@ -60,14 +61,14 @@ func (s *Store) noteMiss() {
 		return
 	}
 
-	s.filter = nameFilter{words: make([]uint64, min(entries/2, maxFilterWords))}
+	s.filter = nameFilter{words: make([]uint64, min(entries/2, maxFilterWords))} // 32 bits for each entry
 	err := s.scan(keyEntry, func(key, _ []byte) error {
 		if len(key) == len(image.Name{}) {
 			s.filter.add(image.Name(key))
 		}
 		return nil
 	})
-	if err != nil { // a lookup of a damaged entry will report it
+	if err != nil { // an incomplete filter would hide chunks, so use none; a lookup of the damaged entry will report the error
 		s.filter.words = nil
 	}
 }

@@ -20,8 +20,9 @@ type integrity struct {
 	doubts  uint64                     // the number of the latest doubt
 	suspect map[uint64]uint64          // packs whose chunks must be read before use, each with the doubt that made it suspect
 	damaged map[uint64]map[uint64]bool // by pack, the offsets of the bodies that a read has found damaged
-	losses  uint64                     // counts the discoveries of damage
+	losses  uint64                     // counts the discoveries of damage; the service audits the store when it grows
 
+	// A verdict is the knowledge that a tree is intact or broken. These maps hold the verdicts, by the tree's root.
 	// A chunk does not know its parents, so only a walk from the roots shows which trees a damaged chunk breaks.
 	intact map[image.Name]bool // trees that were complete after the latest doubt; empty while no pack is suspect
 	broken map[image.Name]bool // trees that were incomplete at their last walk
@@ -50,6 +51,7 @@ func (k *integrity) doubt(packs ...uint64) {
 	k.doubtLocked(packs...)
 }
 
+// doubtLocked is doubt for a caller that holds k.mu. It discards all "intact" verdicts, because any tree may use these packs.
 func (k *integrity) doubtLocked(packs ...uint64) {
 	k.doubts++
 	for _, number := range packs {
@@ -78,7 +80,7 @@ func (k *integrity) trust(pack, since uint64) {
 	delete(k.suspect, pack)
 	delete(k.damaged, pack)
 	if len(k.suspect) == 0 {
-		k.intact = map[image.Name]bool{}
+		k.intact = map[image.Name]bool{} // without a suspect pack, every tree that is not broken counts as intact
 	}
 }
 
@@ -98,7 +100,8 @@ func (k *integrity) noteChangedFile(pack uint64) {
 	k.noteLoss()
 }
 
-// noteDamagedBody records a failed read. Only the first one counts, because other nodes keep asking for a chunk that they lack.
+// noteDamagedBody records a failed read of a body. It ignores further failures of the same body, which are common because other
+// nodes keep asking for a chunk that they lack.
 func (k *integrity) noteDamagedBody(at location) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -133,7 +136,8 @@ func (k *integrity) noteIndexError(err error) error {
 	return err
 }
 
-// setDeletedIndex records the result of looking for the files of the index.
+// setDeletedIndex records the result of looking for the files of the index: an error if they are missing, or nil. A change in
+// either direction is announced like damage, so that the service examines the store again.
 func (k *integrity) setDeletedIndex(err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -151,7 +155,8 @@ func (k *integrity) indexError() error {
 	return cmp.Or(k.deletedIndex, k.corruptIndex)
 }
 
-// verdict reports whether a stored chunk and its descendants are known to be intact, or known not to be.
+// verdict reports whether a stored chunk and its descendants are known to be intact, or known not to be. If both results are false,
+// only a walk can tell.
 func (k *integrity) verdict(n image.Name) (intact, broken bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -223,5 +228,6 @@ func (s *Store) NeedsScrub() bool {
 	k := s.integrity
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	// s.scrubbed is the latest doubt that a complete scrub has covered. Without a later doubt, a pack that is still suspect is damaged.
 	return k.doubts != s.scrubbed.Load() && len(k.suspect) > 0
 }

@@ -90,14 +90,14 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 
 	// If a large store has only this label, deleting everything is much faster than following the references.
 	if len(l.Roots) > 0 && s.packs.bytes() > batchBytes {
-		committed := s.commitBatch() == nil
+		committed := s.commitBatch() == nil // removeLast needs all changes to be in Pebble
 		if committed && s.retainsAll(name) {
 			return s.removeLast(name)
 		}
 	}
 
 	s.deleteKey(key(keyLabel, []byte(name)))
-	s.addTempRefs(l.Roots)
+	s.addTempRefs(l.Roots) // the label's references become temporary, so that Open releases them after a crash
 	return s.release(l.Roots)
 }
 
@@ -108,11 +108,11 @@ func (s *Store) removeLast(name string) (freed uint64, err error) {
 		return 0, err
 	}
 
-	defer s.version.Add(1)
+	defer s.version.Add(1) // results of ExclusiveBytes are now out of date
 	s.deleteKey(key(keyLabel, []byte(name)))
 	s.recordErr(batchOf(s.batch).DeleteRange([]byte{keyEntry}, []byte{keyEntry + 1}, nil)) // all entries
 	for _, x := range s.packs.all {
-		x.live = 0
+		x.live = 0 // compaction then deletes the pack
 	}
 	s.filter = nameFilter{}
 	s.integrity.forgetChunks()
@@ -128,7 +128,8 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 		defer s.version.Add(1)
 	}
 
-	limit := 2 * maxBatchEntries
+	// names serves as a stack of the references that are still to be dropped.
+	limit := 2 * maxBatchEntries // changed entries at which a batch is committed
 	for len(names) > 0 {
 		n := names[len(names)-1]
 		names = names[:len(names)-1]
@@ -146,13 +147,14 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 			continue
 		}
 
+		// That was the last reference. Delete the chunk, and release its children next.
 		children, err := s.children(n, e)
 		if err != nil {
 			return freed, err
 		}
 		s.dirtyEntries[n] = entry{} // a count of 0 marks the entry as deleted
 		s.integrity.forgetChunk(n)
-		s.packs.updateLive(e.location, false)
+		s.packs.updateLive(e.location, false) // its body is now garbage
 		s.addTempRefs(children)
 		names = append(names, children...)
 		freed += e.size
@@ -160,7 +162,7 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 
 		if len(s.dirtyEntries) >= limit {
 			err := s.commitBatch()
-			if s.writeErr != nil {
+			if s.writeErr != nil { // Pebble has failed, which is permanent
 				return freed, err
 			}
 			if err != nil { // pending bodies do not fit on the disk; deleting more may free space
@@ -210,7 +212,7 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 		return s.totalBytes(ctx)
 	}
 
-	ignored := map[image.Name]uint64{}
+	ignored := map[image.Name]uint64{} // by chunk, the number of references from the labels in expiring
 	for _, other := range expiring {
 		for _, n := range other.Roots {
 			ignored[n]++
@@ -233,13 +235,13 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 			continue
 		}
 		sum += e.size
-		if e.kind == image.Bytes {
+		if e.kind == image.Bytes { // a leaf
 			continue
 		}
 
 		p, _, err := s.getChunkWith(&index, n)
 		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
-			continue
+			continue // its children are unknown
 		}
 		if err != nil {
 			return 0, err
@@ -253,7 +255,7 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string, expiring ...Lab
 	return sum, ctx.Err()
 }
 
-// retainsAll reports whether no draft and no other label refers to any chunk. s.mu is held.
+// retainsAll reports whether the named label alone keeps all chunks: no draft and no other label refers to any. s.mu is held.
 func (s *Store) retainsAll(name string) bool {
 	if len(s.tempRefs) != 0 {
 		return false
@@ -285,6 +287,7 @@ func (s *Store) Clear() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// Discard the pending changes, and start a batch that deletes everything. deletePacks commits it.
 	s.recordErr(batchOf(s.batch).Close())
 	s.batch = newBatch(s.db)
 	clear(s.dirtyEntries)

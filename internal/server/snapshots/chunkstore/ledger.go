@@ -17,6 +17,9 @@ import (
 // Ledger permanently stores the data that proves receipts: the leaves of each company's Merkle tree, and the hashes that lead
 // from them to a root.
 //
+// A company's replica keeps only the right edge of its tree: the few hashes that suffice to append a leaf and to compute the root.
+// A replica that catches up by a state transfer (a Raft snapshot) therefore receives that edge, but not the leaves that it skipped.
+//
 //	LEDGER1  Leaves are durable when Sync returns. Until then they are in the Raft log, and a restart puts them again.
 //	LEDGER2  If a state transfer from another owner skips leaves, a Gap records them until they have been fetched.
 //
@@ -113,6 +116,8 @@ func (l *Ledger) Sync() error {
 	default:
 	}
 
+	// There is no write-ahead log, so only a flush makes writes durable. Pebble retries a failed flush without end, and reports
+	// the error only to the background listener.
 	done, err := dbOf(l.db).AsyncFlush()
 	if err != nil {
 		return fmt.Errorf("write receipts: %w", err)
@@ -128,7 +133,7 @@ func (l *Ledger) Sync() error {
 // Adopt stores the right edge of a tree that arrived in a state transfer, and records the missing leaves as a Gap.
 func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
 	size := edge.Size()
-	have, err := l.Size(t, size)
+	have, err := l.Size(t, size) // the first leaf that is missing
 	if err != nil || have == size {
 		return err
 	}
@@ -137,7 +142,7 @@ func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
 	edge.Stored(func(at int64, h translog.Hash) {
 		err = errors.Join(err, b.Set(t.key(keyEdgeHash, at), h[:], nil))
 	})
-	root := edge.Checkpoint(translog.Origin{}).Root
+	root := edge.Checkpoint(translog.Origin{}).Root // the root does not depend on the origin
 	gap := binary.BigEndian.AppendUint64(nil, uint64(size))
 	gap = append(gap, root[:]...)
 	err = errors.Join(err, b.Set(t.key(keyGap, have), gap, nil))
@@ -188,6 +193,7 @@ func (l *Ledger) Gaps() (out []Gap, err error) {
 // Fill stores the missing leaves of a gap, and removes the gap if they produce the expected root. It calls next repeatedly for
 // the texts of some consecutive leaves, starting at from.
 func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
+	// Start from the edge of the tree before the gap, and append the leaves to it. That yields their hashes, and finally the root.
 	edge, err := translog.EdgeOf(g.From, l.Hashes(g.Tree))
 	if err != nil {
 		return err
@@ -266,7 +272,7 @@ type Hashes struct {
 	t Tree
 }
 
-// ReadHashes returns the hashes with the given storage indexes.
+// ReadHashes returns the hashes with the given storage indexes, which are package tlog's numbers for the nodes of a tree.
 func (h Hashes) ReadHashes(at []int64) ([]translog.Hash, error) {
 	all := make([]translog.Hash, len(at))
 	for i, n := range at {

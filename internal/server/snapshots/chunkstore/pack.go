@@ -48,7 +48,7 @@ type pack struct {
 	stamp      fileStamp // of the file, as this process found or left it
 	size       uint64    // includes packs.buf, for the active pack
 	live       uint64    // bytes of referenced chunks
-	storedLive uint64    // the value of live in Pebble
+	storedLive uint64    // the value of live that was last written to Pebble
 }
 
 // location is the position of a body in a pack. The body is compressed if length is less than the chunk's size.
@@ -58,8 +58,8 @@ func (p *packs) path(number uint64) string {
 	return p.files.PathJoin(p.dir, fmt.Sprintf("%s%06d%s", packPrefix, number, packSuffix))
 }
 
-// open opens the packs that Pebble knows. The others are leftovers of a crash, which it removes unless readOnly is set. live
-// has the live bytes of each known pack.
+// open opens the packs that the index lists, which are the keys of live. Its values are their live bytes. Any other pack in the
+// directory is the leftover of a crash, and open removes it unless readOnly is set.
 func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 	p.all = map[uint64]*pack{}
 	names, err := p.files.List(p.dir)
@@ -85,7 +85,7 @@ func (p *packs) open(live map[uint64]uint64, readOnly bool) error {
 			continue
 		}
 		p.all[number] = &pack{live: bytes, storedLive: bytes}
-		if err := p.reopen(number); err != nil {
+		if err := p.reopen(number); err != nil { // sets the pack's file, stamp and size
 			return err
 		}
 	}
@@ -184,7 +184,7 @@ func (p *packs) append(n image.Name, e entry, body []byte) (l location, err erro
 	defer p.mu.Unlock()
 	begin := len(p.buf)
 	e.length = uint64(len(body))
-	if e.length >= minHeadedBytes { // see sequential.go
+	if e.length >= minHeadedBytes { // a header lets a sequential reader find the body without the index (sequential.go)
 		p.buf = appendHeader(p.buf, n, e)
 	}
 	p.buf = append(p.buf, body...)
@@ -202,8 +202,8 @@ func (p *packs) writeBuffer() error {
 		return p.syncErr
 	}
 
-	// Update the stamp after the write only if it was current before. Otherwise this write would hide a change by another
-	// program.
+	// The stamp (size, modification time and inode) is how CheckFiles detects changes by other programs. Update it after the
+	// write only if it was current before. Otherwise this write would hide such a change.
 	untouched := stampOf(p.active.file.Stat()) == p.active.stamp
 	offset := int64(p.active.size) - int64(len(p.buf))
 	_, err := p.active.file.WriteAt(p.buf, offset)
@@ -332,7 +332,7 @@ func (p *packs) body(l location, size uint64) ([]byte, error) {
 
 // decompress returns the body of size bytes that is stored as b. ok is false if b is damaged.
 func decompress(b []byte, size uint64) (body []byte, ok bool) {
-	if uint64(len(b)) == size {
+	if uint64(len(b)) == size { // stored uncompressed
 		return b, true
 	}
 	if n, err := snappy.DecodedLen(b); err != nil || uint64(n) != size || size > image.MaxBody {
@@ -348,11 +348,11 @@ func decompress(b []byte, size uint64) (body []byte, ok bool) {
 func (p *packs) compactionCandidates(limit uint64) (all []uint64, reclaimable uint64) {
 	var sparse []uint64
 	for number, x := range p.all {
-		dead := x.size - min(x.size, x.live)
+		dead := x.size - min(x.size, x.live) // a truncated file can be shorter than its live bytes
 		if x.live == 0 {
 			all = append(all, number)
 			reclaimable += dead
-		} else if dead > x.size/garbageDivisor {
+		} else if dead > x.size/garbageDivisor { // more than a quarter
 			sparse = append(sparse, number)
 			reclaimable += dead
 		}

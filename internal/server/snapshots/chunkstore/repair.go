@@ -25,12 +25,12 @@ func (s *Store) Repair(n image.Name, p image.Piece) error {
 	return s.rewriteIfDamaged(n, e, p)
 }
 
-// rewriteIfDamaged reads a stored chunk if it is suspect, and replaces it with p if that fails. s.mu is held.
+// rewriteIfDamaged replaces a stored chunk with p, if the chunk is suspect and cannot be read. s.mu is held.
 func (s *Store) rewriteIfDamaged(n image.Name, e entry, p image.Piece) error {
 	if !s.isDamaged(n, e) {
 		return nil
 	}
-	if s.packs.bufferFull() {
+	if s.packs.bufferFull() { // the next add writes to the disk
 		if err := s.checkFreeSpace(); err != nil {
 			return err
 		}
@@ -41,7 +41,7 @@ func (s *Store) rewriteIfDamaged(n image.Name, e entry, p image.Piece) error {
 		return fmt.Errorf("repair a snapshot: %w", err)
 	}
 	s.relocate(n, e, at)
-	s.unsyncedRepairs = true
+	s.unsyncedRepairs = true // tells Sync that it has work
 	return s.commitIfLarge()
 }
 
@@ -50,7 +50,7 @@ func (s *Store) isDamaged(n image.Name, e entry) bool {
 	if !s.integrity.isSuspect(e.pack) {
 		return false
 	}
-	_, err := s.readCurrent(n, e, s.entry)
+	_, err := s.readCurrent(n, e, s.entry) // after a failure, it uses s.entry to check whether the chunk has moved
 	return err != nil
 }
 
@@ -61,12 +61,13 @@ func (s *Store) Sync() error {
 	if !s.unsyncedRepairs {
 		return nil
 	}
-	s.version.Add(1)
+	s.version.Add(1) // ExclusiveBytes can now reach the children of the repaired chunks; see Store.Version
 	return s.commitAndSync()
 }
 
 // RepairTree durably replaces the damaged chunks under a root with copies from src. It stops at the first that src lacks.
 func (s *Store) RepairTree(ctx context.Context, root image.Name, src image.Source) error {
+	// The walk visits the tree, and calls w.repair with the damaged chunks that it finds.
 	w := walk{s: s, ctx: ctx}
 	w.repair = func(names []image.Name) error {
 		copies, err := src.Get(names)
@@ -97,6 +98,7 @@ type repairer struct {
 	ctx context.Context //nolint:containedctx // image.Sink takes no context
 }
 
+// Have lets the writer of a tree skip a subtree that needs no repair.
 func (r repairer) Have(n image.Name) (bool, error) { return r.s.Intact(r.ctx, n) }
 
 func (r repairer) Put(n image.Name, p image.Piece) error {

@@ -20,13 +20,15 @@ func (s *Store) Retire(dir string) error {
 		return err
 	}
 
-	s.background.retired.Store(true)
+	s.background.retired.Store(true) // the listener now slows down Pebble's retries of failed compactions
+	// Every later commit fails with writeErr.
 	s.writeErr = message.Errorf(message.Unavailable, "the node has just replaced its damaged snapshot store; try again")
 	return nil
 }
 
-// movableFS lets an open store follow its directory to a new name. Pebble has no such feature, and cannot be closed while it is
-// being read. Without it, Pebble's background work would change the files of the store that has taken over the old name.
+// movableFS lets an open store follow its directory to a new name. Pebble cannot move a database, and cannot be closed and reopened
+// while it is being read. So Pebble keeps using the old paths, and movableFS translates them. Otherwise Pebble's background work
+// would change the files of the store that has taken over the old name.
 type movableFS struct {
 	vfs.FS
 	nominal string // the directory by which the store knows its files
@@ -37,7 +39,7 @@ type movableFS struct {
 }
 
 func newMovableFS(files vfs.FS, dir string) *movableFS {
-	home := files.PathJoin(dir)
+	home := files.PathJoin(dir) // cleans the path, so that it is a prefix of the paths that Pebble builds
 	return &movableFS{FS: files, nominal: home, actual: home}
 }
 
@@ -50,7 +52,8 @@ func (m *movableFS) move(to string) error {
 	}
 
 	m.actual = to
-	_ = m.lock.Close() // Pebble knows the lock by its old path; if it remains, opening the new store reports that
+	// The new store needs the lock at the old path. If it cannot be released, opening that store reports the error.
+	_ = m.lock.Close()
 	return nil
 }
 

@@ -17,7 +17,7 @@ func (s *Store) Scrub(pace func(bytes uint64) error) error {
 		return err
 	}
 
-	since := s.integrity.now()
+	since := s.integrity.now() // a pack that becomes suspect after this moment stays suspect, whatever the scrub reads
 	all := s.packs.numbers()
 	s.mu.Lock()
 	err := s.commitBatch() // liveChunks sees only what is in Pebble
@@ -26,14 +26,15 @@ func (s *Store) Scrub(pace func(bytes uint64) error) error {
 		return err
 	}
 
-	// Each round scans the whole index, so limit the number of rounds, as compaction does.
+	// Scrub the packs in rounds. Each round scans the whole index, so it takes at least roundBytes of packs, or a fixed fraction
+	// of them, as a compaction does.
 	perRound := max(int(roundBytes/s.cfg.PackSize), len(all)/roundDivisor, 1)
 	for packs := range slices.Chunk(all, perRound) {
 		if err := s.scrubPacks(packs, since, pace); err != nil {
 			return err
 		}
 	}
-	s.scrubbed.Store(since)
+	s.scrubbed.Store(since) // tells NeedsScrub how much this scrub has covered
 	return nil
 }
 
@@ -49,7 +50,7 @@ func (s *Store) scrubPacks(packs []uint64, since uint64, pace func(bytes uint64)
 		if err := pace(c.length); err != nil {
 			return err
 		}
-		_, err := s.readCurrent(c.name, c.entry, s.lockedEntry)
+		_, err := s.readCurrent(c.name, c.entry, s.lockedEntry)   // also records any damage
 		if err != nil && message.CodeOf(err) != message.Missing { // Missing: it has been deleted meanwhile
 			damaged[c.pack] = true
 		}

@@ -52,7 +52,8 @@ func (r *sequentialReader) seekPast(l location) {
 	r.hits = 0
 }
 
-// next returns the chunk at the reader's position if it is n. wanted is how many chunks the caller may ask for, including this one.
+// next returns the chunk at the reader's position if it is n, and advances past it. If ok is false, the caller must look the chunk
+// up in the index. wanted is how many chunks the caller may ask for, including this one.
 func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok bool) {
 	if !r.fill(headerBytes, 0) || [4]byte(r.ahead) != [4]byte(n[:]) { // a header starts with the first 4 bytes of the name
 		return p, false
@@ -64,7 +65,7 @@ func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok boo
 	}
 
 	// Read further ahead with each hit. The following chunks are assumed to be as long as this one, but at most a page.
-	end := headerBytes + length
+	end := headerBytes + length // of this chunk, in r.ahead
 	following := uint64(min(wanted, 2*r.hits+2, maxReadAhead) - 1)
 	extra := following * min(end, headerBytes+message.PageSize)
 	if !r.fill(end, extra) {
@@ -84,7 +85,7 @@ func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok boo
 	return p, true
 }
 
-// fill reports whether ahead has n bytes. If it has to read them, it reads up to extra more.
+// fill makes r.ahead at least n bytes long, and reports whether it could. If it has to read, it reads up to extra more bytes.
 func (r *sequentialReader) fill(n, extra uint64) bool {
 	if uint64(len(r.ahead)) < n {
 		r.ahead = r.packs.readUpTo(location{r.pack, r.offset, n + extra}, r.scratch)
@@ -103,7 +104,7 @@ func (p *packs) readUpTo(l location, b []byte) []byte {
 	}
 	written := x.size
 	if x == p.active {
-		written -= uint64(len(p.buf))
+		written -= uint64(len(p.buf)) // the tail of the active pack is still in the write buffer
 	}
 	if l.offset >= written {
 		return nil

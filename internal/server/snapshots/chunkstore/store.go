@@ -34,7 +34,7 @@ const (
 	minCacheBytes = 16 << 20 // Pebble subtracts the memtables from it
 	maxCacheBytes = 96 << 20 // half of message.Overhead
 	cacheDivisor  = 1024     // of Config.HeapBytes; filters and index blocks take about 3 bytes for each page
-	blockBytes    = 512
+	blockBytes    = 512      // of a data block in Pebble's tables
 )
 
 // The prefixes of the keys in Pebble. The package comment describes their values.
@@ -81,20 +81,20 @@ type Store struct {
 	files *movableFS // also in cfg.Files
 
 	packs      packs
-	tables     tableStamps
-	integrity  *integrity
-	background background
-	compactMu  sync.Mutex // held by compact and Clear
+	tables     tableStamps // detects changes to Pebble's files
+	integrity  *integrity  // which packs are suspect, and which trees are intact
+	background background  // receives the errors of Pebble's background work
+	compactMu  sync.Mutex  // held by compact and Clear
 
 	work      *atomic.Uint64 // see Config.Work
 	version   atomic.Uint64  // see Version
-	scrubbed  atomic.Uint64  // integrity.doubts at the start of the last complete Scrub
+	scrubbed  atomic.Uint64  // integrity.doubts at the start of the last complete Scrub; see NeedsScrub
 	indexRead atomic.Bool    // CheckIndex has succeeded
 
 	mu             sync.Mutex // guards the fields below, and serializes writes to packs
 	batch          writeBatch
-	index          indexReader           // sees all committed batches
-	filter         nameFilter            // likewise
+	index          indexReader           // looks up the entries of all committed batches
+	filter         nameFilter            // a Bloom filter of those entries, which saves the lookups of new chunks
 	dirtyEntries   map[image.Name]entry  // entries not yet written to Pebble; a count of 0 means deleted
 	tempRefs       map[image.Name]uint64 // number of temporary references to each chunk
 	dirtyTempRefs  map[image.Name]bool   // chunks whose tempRefs count is not yet written to Pebble
@@ -147,9 +147,9 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.ReadOnly {
 		cfg.Files = unlockedFS{cfg.Files}
 	}
-	files := newMovableFS(cfg.Files, cfg.Dir)
+	files := newMovableFS(cfg.Files, cfg.Dir) // lets Retire rename the directory while the store is open
 	cfg.Files = files
-	cfg.Dir = files.nominal
+	cfg.Dir = files.nominal // the cleaned path
 	cfg.PackSize = cmp.Or(cfg.PackSize, packBytes)
 	cfg.MinReclaim = cmp.Or(cfg.MinReclaim, minReclaimBytes)
 
@@ -182,7 +182,7 @@ func Open(cfg Config) (*Store, error) {
 		o.Levels[i].IndexBlockSize = 4 << 10
 	}
 	db, err := pebble.Open(cfg.Dir, o)
-	if err != nil && isDamagedDatabase(err) && !cfg.ReadOnly {
+	if err != nil && isDamagedDatabase(err) && !cfg.ReadOnly { // the code Corrupt makes the node replace the store
 		return nil, message.Errorf(message.Corrupt, "the snapshots in %s are damaged: %s", cfg.Dir, describeDamage(err))
 	}
 	if err != nil {
@@ -191,7 +191,7 @@ func Open(cfg Config) (*Store, error) {
 
 	s.db = database{db}
 	s.batch = newBatch(s.db)
-	s.stampTables()
+	s.stampTables() // so that CheckFiles can notice later changes to them
 	if err := s.recover(); err != nil {
 		s.background.stop()
 		s.index.close()
@@ -306,7 +306,7 @@ func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.cfg.ReadOnly {
-		// Remove does not wait for the disk. If this fails, the node removes the labels again at its next start.
+		// Make the removals of labels durable, because Remove does not. If this fails, the node removes them again at its next start.
 		_ = s.commitAndSync()
 	}
 	s.background.stop()
@@ -369,7 +369,7 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 	}
 	e, found, err = s.index.entry(s.db, n)
 	if !found && err == nil {
-		s.noteMiss()
+		s.noteMiss() // many misses make the store build a new filter
 	}
 	return e, found, s.integrity.noteIndexError(err)
 }
@@ -521,7 +521,7 @@ func (s *Store) syncBodies() error {
 // commitBatch writes all pending changes to Pebble in one atomic batch, which is not yet durable. If the bodies do not fit on the
 // disk, the changes remain pending. s.mu is held.
 func (s *Store) commitBatch() error {
-	s.index.close()
+	s.index.close() // its iterator would not see this batch; the next lookup opens a new one
 	if s.writeErr != nil {
 		return s.writeErr
 	}
@@ -598,6 +598,8 @@ func (s *Store) commitAndSync() error {
 	default:
 	}
 
+	// There is no write-ahead log, so only a flush makes the batch durable. Pebble retries a failed flush without end, and reports
+	// the error only to the background listener.
 	done, err := dbOf(s.db).AsyncFlush()
 	if err != nil {
 		s.recordErr(err)

@@ -20,7 +20,8 @@ import (
 // therefore reads the files of Pebble's tables itself. If it finds damage early, the cache can still locate the chunks, so that
 // they can be copied to a new store.
 
-// tableStamps has, by file name, the stamp that each table had at Open or at its last verification. Pebble never changes a table.
+// tableStamps has, by file name, the stamp (size, modification time and inode) that each table had at Open or at its last
+// verification. Pebble never changes a table, so a different stamp means that another program has.
 type tableStamps struct {
 	mu     sync.Mutex
 	byName map[string]fileStamp
@@ -77,7 +78,8 @@ func (s *Store) stampOfTable(name string) fileStamp {
 	return stampOf(s.cfg.Files.Stat(s.cfg.Files.PathJoin(s.cfg.Dir, name)))
 }
 
-// countWork is the pace function of a verification that runs at full speed. It only reports progress.
+// countWork is the pace function for verifyTables that never waits. It only reports progress, and ends the verification if the
+// store's context has ended.
 func (s *Store) countWork(bytes uint64) error {
 	s.work.Add(bytes)
 	return s.cfg.Context.Err()
@@ -113,7 +115,7 @@ func (s *Store) verifyTable(name string) error {
 		return nil
 	}
 	err = message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: file %s: %s", name, describeDamage(damage))
-	return s.integrity.noteIndexError(err)
+	return s.integrity.noteIndexError(err) // marks the whole index as corrupt, and returns err
 }
 
 // verifyChecksums reads all blocks of a table with a reader that has no cache. It closes f.

@@ -12,8 +12,8 @@ import (
 // walkBatch is the number of children that a walk looks up, and repairs, together.
 const walkBatch = 32
 
-// walk finds out whether trees of chunks can be read, and records its verdicts in the store's integrity. It skips what is known
-// to be intact, so its cost depends on how much is suspect.
+// walk finds out whether trees of chunks can be read. It records its verdicts (intact or broken) in the store's integrity. It skips
+// what is known to be intact, so its cost depends on how much is suspect.
 type walk struct {
 	s   *Store
 	ctx context.Context //nolint:containedctx // a walk lives for one call
@@ -21,7 +21,7 @@ type walk struct {
 	reread bool                     // read every chunk, whatever is known about it
 	repair func([]image.Name) error // is called with damaged chunks, and may repair them; nil to only look
 
-	seen map[image.Name]bool // verdicts of this walk, on trees and on damaged chunks
+	seen map[image.Name]bool // verdicts of this walk, on trees and on damaged chunks; true means intact
 	read uint64              // the number of chunks that it has inspected
 }
 
@@ -46,7 +46,7 @@ func (w *walk) visit(names []image.Name, areRoots bool) (bool, error) {
 	allIntact := true
 	var bytes uint64
 	for batch := range slices.Chunk(names, walkBatch) {
-		since := w.s.integrity.now()
+		since := w.s.integrity.now() // if a pack becomes suspect after this moment, record does not remember "intact"
 		unknown, anyBroken := w.skipKnown(batch)
 		chunks, err := w.inspectAndRepair(unknown)
 		if err != nil {
@@ -55,7 +55,7 @@ func (w *walk) visit(names []image.Name, areRoots bool) (bool, error) {
 		allIntact = allIntact && !anyBroken
 
 		for _, c := range chunks {
-			intact := c.readable
+			intact := c.readable // only a readable chunk has children, and then they decide
 			if len(c.children) > 0 {
 				if intact, err = w.visit(c.children, false); err != nil {
 					return false, err
@@ -95,7 +95,7 @@ func (w *walk) skipKnown(names []image.Name) (unknown []image.Name, anyBroken bo
 
 // record remembers a verdict on a chunk, both for this walk and in the store. It omits intact leaves, which would take too much
 // memory and are cheap to check again. The store remembers a damaged leaf only if it is a root, because Store.Broken is asked
-// about roots.
+// about roots. When such a root is intact again, record removes that verdict.
 func (w *walk) record(c inspected, intact, isRoot bool, since uint64) {
 	stored := c.entry.count > 0
 	isTree := c.entry.kind != image.Bytes
@@ -156,11 +156,11 @@ func (w *walk) inspect(names []image.Name) ([]inspected, error) {
 
 		p, err := w.s.readCurrent(n, e, w.s.lockedEntry)
 		switch message.CodeOf(err) {
-		case message.Done:
+		case message.Done: // err is nil
 			chunks[i].children, err = p.Names()
 		case message.Corrupt, message.Missing:
 			chunks[i].readable = false
-			err = w.s.integrity.indexError()
+			err = w.s.integrity.indexError() // a damaged chunk is a verdict, and only a damaged index is an error
 		}
 		if err != nil {
 			return nil, err

@@ -22,6 +22,7 @@ func (s *Store) compactLoop() {
 				break
 			}
 			if err := s.compactSegment(victim); err != nil {
+				// Try again after the writer's next work. markDamaged or the writer has already logged a serious error.
 				s.opts.Log.Debug("compact registers", "file", victim.path, "error", err)
 				break
 			}
@@ -37,13 +38,14 @@ func (s *Store) pickVictim() *segment {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 
+	// The newest segment is never a victim, because the writer still appends to it.
 	newest := uint32(0)
 	for number := range x.segments {
 		newest = max(newest, number)
 	}
 
 	var best *segment
-	var size, live int64
+	var size, live int64 // totals of the candidates; a segment's End is its size
 	for number, seg := range x.segments {
 		if number == newest || seg.damaged {
 			continue
@@ -80,6 +82,7 @@ func liveFraction(seg *segment) float64 { return float64(seg.live) / float64(seg
 // compactSegment rewrites a segment's live records and then removes the segment (DISK5). It works in small steps, so that puts
 // can proceed in between.
 func (s *Store) compactSegment(victim *segment) error {
+	// In each step, read some live records on this goroutine, and then have the writer append them.
 	remaining := s.index.segmentEntries(victim.number)
 	for len(remaining) > 0 {
 		var step []liveRecord
@@ -104,6 +107,7 @@ func (s *Store) compactSegment(victim *segment) error {
 		}
 	}
 
+	// Only the writer may remove the file, because that changes the manifest. A rejectedError does not fail the store.
 	return s.runInWriter(func() error {
 		if s.hasLiveRecords(victim) || victim == s.current {
 			return &rejectedError{errors.New("the segment is still in use")}
@@ -145,12 +149,12 @@ type liveRecord struct {
 func (s *Store) rewriteRecords(step []liveRecord) error {
 	s.beginGroup()
 	for _, r := range step {
-		if s.isLive(r.from) {
+		if s.isLive(r.from) { // a put may have replaced the record since the compactor read it
 			s.addRecord(r.from.id, r.from.tag, r.value)
 		}
 	}
 
-	n := len(s.entries)
+	n := len(s.entries) // the records that addRecord has added
 	if n == 0 {
 		return nil
 	}

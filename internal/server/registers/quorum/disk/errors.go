@@ -59,7 +59,7 @@ func openError(code message.Code, err error, format string, args ...any) error {
 // isDiskFull reports whether a write failed only because the disk is full, or a quota or file size limit was reached.
 func isDiskFull(err error) bool {
 	if errors.As(err, new(syncError)) {
-		return false
+		return false // after a failed sync, the contents of the file are unknown, whatever the cause (DISK6)
 	}
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
 }

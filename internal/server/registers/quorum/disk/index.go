@@ -31,7 +31,7 @@ type index struct {
 	mu       sync.RWMutex
 	tree     ordered.Tree[entry]
 	segments map[uint32]*segment
-	digests  []uint64 // by shard, the sum of hashes of (register, tag)
+	digests  []uint64 // by shard, the sum of its registers' hashes; replicas compare these sums to detect differences
 	counts   []int    // of registers, by shard
 	live     int64    // total size of the live records
 }
@@ -105,6 +105,7 @@ func (x *index) subtract(e entry, shard int) {
 	x.addLiveBytes(e, -recordSize(int(e.size)))
 }
 
+// addLiveBytes adjusts the live bytes of the store and of e's segment, by which the compactor chooses its work. x.mu is held.
 func (x *index) addLiveBytes(e entry, bytes int64) {
 	x.live += bytes
 	x.segments[e.number].live += bytes

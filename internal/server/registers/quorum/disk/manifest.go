@@ -29,7 +29,8 @@ type manifest struct {
 	// may have grown since the manifest was written. The others must end exactly at their seals.
 	Segments []segmentInfo `json:"segments"`
 
-	// Forgotten maps a shard to a segment number. The shard's records in all earlier segments are deleted.
+	// Forgotten records the effect of DeleteShards. It maps a shard to a segment number: the shard's records in all earlier
+	// segments count as deleted, although they are still in the files.
 	Forgotten map[int]uint32 `json:"forgotten,omitempty"`
 
 	Kept map[string][]byte `json:"kept,omitempty"` // named blobs
@@ -111,6 +112,7 @@ func saveManifest(files fileSystem, dir string, m manifest) error {
 		return err
 	}
 
+	// Replace writes and syncs the temporary file, renames it, and syncs the directory.
 	path := filepath.Join(dir, manifestName)
 	out := manifestFile{Writer: io.NewOffsetWriter(f, 0), f: f}
 	options := atomicfile.Options{
@@ -121,7 +123,7 @@ func saveManifest(files fileSystem, dir string, m manifest) error {
 	return atomicfile.Replace(path, temporary, out, options, atomicfile.Bytes(b))
 }
 
-// manifestFile is a new manifest. A failure to close it counts as a failed sync.
+// manifestFile is the temporary file, in the form that atomicfile.Replace needs. It marks the errors of Sync and Close as syncErrors.
 type manifestFile struct {
 	io.Writer
 	f file

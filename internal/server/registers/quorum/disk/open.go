@@ -20,7 +20,7 @@ func open(files fileSystem, dir string, id Identity, o Options) (*Store, error) 
 		return nil, err
 	}
 	if o.Disk != nil {
-		files = faultFS{files, o.Disk}
+		files = faultFS{files, o.Disk} // for injected disk faults
 	}
 	if len(id.Cluster) > maxClusterName {
 		return nil, message.Errorf(message.InvalidArgument,
@@ -79,7 +79,8 @@ func (s *Store) load() error {
 		return err
 	}
 
-	var prev seal
+	// Read the segments from oldest to newest, so that s.current ends up as the newest.
+	var prev seal // the end of the previous listed segment
 	for i, known := range s.manifest.Segments {
 		newest := i == len(s.manifest.Segments)-1
 		seg, err := s.readSegment(known, !newest)
@@ -88,6 +89,7 @@ func (s *Store) load() error {
 		}
 
 		// Compaction leaves gaps in the numbers, so only adjacent segments can be checked against each other (DISK4).
+		// A segment's header has, in seg.prev, the last checksum of its predecessor.
 		adjacent := i > 0 && s.manifest.Segments[i-1].Number == seg.number-1
 		if adjacent && seg.prev != prev.Sum {
 			return damagef(seg.path, 0, "the segment does not follow %s", segmentName(seg.number-1))
@@ -141,7 +143,7 @@ func (s *Store) initEmpty(names []string) error {
 
 // createFirstFiles creates the first segment, and a manifest that lists it.
 func (s *Store) createFirstFiles() error {
-	seg, err := s.createSegment(firstSegment, 0)
+	seg, err := s.createSegment(firstSegment, 0) // 0: there is no previous segment with a checksum
 	if err != nil {
 		return err
 	}
@@ -176,7 +178,7 @@ func (s *Store) readManifest() (manifest, error) {
 	}
 
 	b := make([]byte, size)
-	if _, err := f.ReadAt(b, 0); err != nil && size > 0 {
+	if _, err := f.ReadAt(b, 0); err != nil && size > 0 { // parseManifest reports an empty file
 		return manifest{}, readError(path, 0, err)
 	}
 
@@ -207,6 +209,7 @@ func (s *Store) leftovers(names []string) (paths []string, err error) {
 		}
 
 		path := filepath.Join(s.dir, name)
+		// A crash during rotate can leave one unused segment directly after the newest. An older number was emptied by compaction.
 		if number > newest {
 			begun, err := s.hasGroups(number)
 			if err != nil {
@@ -238,12 +241,13 @@ func (s *Store) hasGroups(number uint32) (bool, error) {
 	}
 
 	// Three things show that the segment was used: a group or mark at its start, damage there, or a group header further on.
+	// scanGroup shows the first in seg.Seq or seg.marked. Its first result, a possible torn write, proves nothing by itself.
 	_, err = seg.scanGroup(w, func(scannedRecord) {})
 	var damage *DamageError
 	if err != nil && !errors.As(err, &damage) {
 		return false, readError(seg.path, seg.End, err)
 	}
-	later, err := seg.findLaterGroup(w)
+	later, err := seg.findLaterGroup(w) // an offset, or -1
 	if err != nil {
 		return false, readError(seg.path, seg.End, err)
 	}
@@ -341,7 +345,7 @@ func (s *Store) finishRecovery(leftover []string) error {
 	size, sizeErr := seg.file.Size()
 	err = errors.Join(err, sizeErr)
 	if err == nil && size > seg.End {
-		// A mark or a torn write follows the last group. unmark truncates either.
+		// A mark or a torn write follows the last group. unmark truncates either, but only if marked is set.
 		seg.marked = true
 		err = seg.unmark()
 	}
@@ -349,7 +353,7 @@ func (s *Store) finishRecovery(leftover []string) error {
 		return openError(message.Unavailable, err,
 			"cannot truncate the torn write at the end of %s; make the files writable and restart the node", seg.path)
 	}
-	seg.marked = false
+	seg.marked = false // the writer appends a new mark when it starts
 
 	m := s.manifest.clone()
 	m.setNewestSeal(seg.seal)

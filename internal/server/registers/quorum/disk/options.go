@@ -63,7 +63,7 @@ type Options struct {
 
 	// BatchReplies, if not nil, runs a function that calls many done callbacks, so that their replies can be sent in one batch.
 	BatchReplies func(func())
-	Stalls       *stall.Watch // detects process stalls for PutSince; may be nil
+	Stalls       *stall.Watch // tells PutSince whether the process has been paused; may be nil
 
 	MinDead int64 // the least garbage, in bytes, that is worth a compaction; 0 means minDeadBytes
 }

@@ -15,7 +15,7 @@ type op struct {
 	tag   message.Tag
 	value []byte
 	shard int
-	since stall.Moment // when the request arrived, or noStallCheck
+	since stall.Moment // when the put's request arrived, or noStallCheck; the put fails if the process has been paused since
 
 	exclusive func() error // set for anything but a put; the writer calls it between two groups
 

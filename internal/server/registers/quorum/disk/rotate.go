@@ -11,7 +11,8 @@ import (
 )
 
 // This file has the operations that replace the manifest: starting and removing segments, saving blobs, and deleting shards.
-// They run in the writer, or in Open before the writer starts.
+// They run in the writer, or in Open before the writer starts. Each edits a clone of the manifest, so a failure leaves s.manifest
+// unchanged. Each also records where the newest segment now ends (setNewestSeal), so that Open can detect a truncated file.
 
 // unmark durably truncates the mark (the empty group header after the last group), so that the file ends where its seal says.
 func (s *segment) unmark() error {
@@ -105,7 +106,7 @@ func (s *Store) installManifest(m manifest) error {
 	return nil
 }
 
-// saveBlob implements PutBlob in the writer. Blobs are stored in the manifest, because they are few and rarely written.
+// saveBlob implements PutBlob in the writer. Blobs are stored in the manifest's map Kept, because they are few and rarely written.
 func (s *Store) saveBlob(name string, blob []byte) error {
 	// Skip an unchanged blob. Otherwise, on a slow disk, retries would queue up faster than they are written.
 	old, exists := s.manifest.Kept[name]
@@ -121,7 +122,7 @@ func (s *Store) saveBlob(name string, blob []byte) error {
 	if len(m.Kept) > maxBlobs {
 		err := message.Errorf(message.InvalidArgument,
 			"the limit of %d named blobs is reached, so %s cannot be added; replace an existing one", maxBlobs, message.Quote(name))
-		return &rejectedError{err}
+		return &rejectedError{err} // nothing was written, so the store does not fail
 	}
 
 	m.setNewestSeal(s.current.seal)
@@ -151,7 +152,7 @@ func (s *Store) forget(gone []bool) (int, error) {
 	for shard := range gone {
 		gone[shard] = gone[shard] && s.index.counts[shard] > 0 // an empty shard has nothing to delete
 		if gone[shard] {
-			m.Forgotten[shard] = s.current.number + 1
+			m.Forgotten[shard] = s.current.number + 1 // the segment that rotate is about to start
 			anyGone = true
 		}
 	}
@@ -175,6 +176,7 @@ func (s *Store) removeSegment(victim *segment) error {
 		}
 	}
 	m.setNewestSeal(s.current.seal)
+	// Drop the shard deletions that are no longer needed. Each applies to the segments with a number below before.
 	for shard, before := range m.Forgotten {
 		if before <= m.Segments[0].Number {
 			delete(m.Forgotten, shard) // no remaining segment is old enough for it to apply

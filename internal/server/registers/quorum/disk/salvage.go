@@ -16,7 +16,7 @@ type Remains struct {
 	store  *Store
 }
 
-// readOnlyFS opens files read-only. Remains calls only its Open and List.
+// readOnlyFS opens files read-only. It inherits methods that write, but Remains calls only Open and List.
 type readOnlyFS struct{ osFS }
 
 func (readOnlyFS) Open(path string) (file, error) {
@@ -30,6 +30,7 @@ func OpenRemains(dir string, id Identity, o Options) (*Remains, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Build a Store only for its index and its methods that read. It takes no lock, and has no writer or compactor.
 	s := &Store{
 		dir:    dir,
 		id:     id,
@@ -50,7 +51,7 @@ func OpenRemains(dir string, id Identity, o Options) (*Remains, error) {
 	names, _ := s.fs.List(dir) // readManifest reports a directory that cannot be read
 	s.manifest, r.Damage = s.readManifest()
 	if r.Damage == nil {
-		_, r.Damage = s.leftovers(names)
+		_, r.Damage = s.leftovers(names) // fails if a segment that the manifest does not list shows that the manifest is outdated
 	}
 
 	// If the manifest is damaged or outdated, read every segment in the directory instead.
@@ -64,18 +65,19 @@ func OpenRemains(dir string, id Identity, o Options) (*Remains, error) {
 		}
 	}
 
+	// readSegment indexes the records before any damage, so keep the first error and continue with the next segment.
 	for i, known := range segments {
 		sealed := i < len(segments)-1
 		_, err := s.readSegment(known, sealed)
 		r.Damage = cmp.Or(r.Damage, err)
 	}
-	s.publishBlobs()
+	s.publishBlobs() // for Blob
 	return r, nil
 }
 
 // List returns up to limit registers in order, starting at from.
 func (r *Remains) List(from message.RegisterID, limit int) []Entry {
-	return r.store.List(from, limit, nil)
+	return r.store.List(from, limit, nil) // nil: of all shards
 }
 
 // Value returns the value of a register that List has returned.

@@ -57,7 +57,9 @@ type scannedRecord struct {
 // end. known is the end that the manifest records. The segment must reach known, and must end there if exact is true. If the
 // segment ends in a torn write, torn describes it.
 func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedRecord)) (torn string, err error) {
-	reached := s.seal == known
+	// s.seal is the scan's position. Its fields are s.End (the offset), s.Seq (the number of groups so far) and s.Sum (the last
+	// group's checksum). scanGroup advances it, and sets s.marked when it finds a mark, after which no group may follow.
+	reached := s.seal == known // the scan has got as far as the manifest says
 	for s.End < w.size && !s.marked {
 		flaw, err := s.scanGroup(w, each)
 		switch {
@@ -70,6 +72,7 @@ func (s *segment) scan(w *scanReader, known seal, exact bool, each func(scannedR
 		reached = reached || s.seal == known
 	}
 
+	// The scan has stopped at the end of the file, or at a mark.
 	switch {
 	case !reached:
 		return "", damagef(s.path, s.End,
@@ -94,11 +97,11 @@ func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err 
 	switch {
 	case flaw != nil:
 		return flaw, nil
-	case g.seq != s.Seq+1 || g.prev != s.Sum:
+	case g.seq != s.Seq+1 || g.prev != s.Sum: // a valid header that does not continue the chain cannot come from a torn write
 		return nil, damagef(s.path, s.End, "found group %d instead of the successor of group %d", g.seq, s.Seq)
 	}
 
-	s.manifest = max(s.manifest, g.manifest)
+	s.manifest = max(s.manifest, g.manifest) // a serial number, by which Open detects an outdated manifest
 	switch {
 	case g.isMark():
 		s.marked = true
@@ -118,6 +121,7 @@ func (s *segment) scanGroup(w *scanReader, each func(scannedRecord)) (flaw, err 
 		return errGroupBody, nil
 	}
 
+	// The group is intact. Advance past it, and report its records.
 	begin := s.End + groupHeader
 	s.seal = seal{End: begin + int64(g.length), Seq: g.seq, Sum: g.sum}
 	err = g.records(body, func(r record, at int) {
@@ -138,10 +142,10 @@ func (s *segment) classifyTail(w *scanReader, flaw error, mayBeTorn bool) (strin
 	switch {
 	case err != nil:
 		return "", readError(s.path, s.End, err)
-	case flaw == nil && later < 0:
+	case flaw == nil && later < 0: // a mark, and no group after it
 		return "", nil
 	case flaw == nil:
-		flaw = errNoGroup
+		flaw = errNoGroup // a mark is in the place where a later group shows that a group should be
 	}
 
 	switch {
@@ -162,6 +166,7 @@ func (s *segment) findLaterGroup(w *scanReader) (int64, error) {
 			return -1, err
 		}
 
+		// Try each occurrence of the magic string. It may also occur inside a value, but then the header's checksum is invalid.
 		for at := 0; ; at++ {
 			next := bytes.Index(b[at:], []byte(groupMagic))
 			if next < 0 {

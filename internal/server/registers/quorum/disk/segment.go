@@ -27,13 +27,13 @@ type segment struct {
 	number uint32
 	file   file
 	path   string
-	nonce  uint64
+	nonce  uint64 // a random number that is part of each group's checksum, so that no value can pass for a group header
 	prev   uint32 // the last checksum of the previous segment
 	start  int64  // offset of the first group
 
 	seal            // the extent of the synced groups
 	marked   bool   // a mark follows the last group
-	manifest uint64 // the highest manifest serial number found by the scan or written in a mark
+	manifest uint64 // the highest manifest serial number found by Open's scan or written in a mark
 	damaged  bool   // the compactor found an unreadable record
 
 	live int64 // bytes of live records; guarded by the index's lock
@@ -80,7 +80,8 @@ func (s *segment) header(id Identity) []byte {
 	return b
 }
 
-// parseHeader decodes the header at the start of b. It returns what is wrong with it, or "" on success.
+// parseHeader decodes the header at the start of b, and checks it against s.number and id. It sets s.nonce, s.prev, s.start and
+// s.seal. It returns what is wrong with the header, or "" on success.
 func (s *segment) parseHeader(b []byte, id Identity) string {
 	le := binary.LittleEndian
 	if len(b) < segmentFixed || string(b[:8]) != segmentMagic {

@@ -19,7 +19,7 @@ type Store struct {
 	id     Identity
 	opts   Options
 	fs     fileSystem
-	unlock func() error
+	unlock func() error // releases the lock on dir
 
 	index         *index
 	cache         valueCache
@@ -27,9 +27,9 @@ type Store struct {
 	wakeCompactor chan struct{} // signals that the compactor may have work
 	stop          chan struct{} // closed to stop the compactor
 
-	tasks       sync.WaitGroup
+	tasks       sync.WaitGroup        // the writer and the compactor
 	terminalErr atomic.Pointer[error] // set once the store has failed or is closed
-	failed      chan error
+	failed      chan error            // see Failed
 	closeOnce   sync.Once
 	closeErr    error // the result of the first Close
 
@@ -112,7 +112,7 @@ func (s *Store) Get(r message.RegisterID, maxSize int) (Record, bool, error) {
 
 		value, err := segment.read(e)
 		if errors.Is(err, os.ErrClosed) {
-			continue // compaction has moved the record and closed the segment
+			continue // compaction has moved the record and closed the segment, so look the register up again
 		}
 		if err != nil {
 			return Record{}, false, readError(segment.path, int64(e.offset), err)
@@ -175,6 +175,7 @@ func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) 
 
 	blob = append([]byte{}, blob...)
 	save := func() error {
+		// forget deletes the shards that are set in gone. For a plain PutBlob, none is set, and it does nothing.
 		gone := slices.Repeat([]bool{reset}, s.opts.Shards) // all shards or none
 		if _, err := s.forget(gone); err != nil {
 			return err
@@ -182,6 +183,7 @@ func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) 
 		return s.saveBlob(name, blob)
 	}
 	const urgent = false // a blob is subject to the queue's size limit
+	// The op has the blob as its value only so that the blob's size counts toward the queue's limit.
 	if err := s.queue.add(op{value: blob, exclusive: save, done: done}, urgent); err != nil {
 		done(err)
 	}
@@ -190,8 +192,9 @@ func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) 
 // Blob returns the durable blob with the given name, or nil if there is none. The caller must not modify it.
 func (s *Store) Blob(name string) []byte { return (*s.blobs.Load())[name] }
 
-// DeleteShards deletes whole shards, after all earlier puts are durable. At that point the writer calls keep, and deletes the registers
-// of every shard that the resulting predicate rejects. DeleteShards waits for the deletion and returns the number of deleted registers.
+// DeleteShards deletes whole shards, after all earlier puts are durable. At that point the writer calls keep, which returns a
+// predicate, and deletes the registers of every shard that the predicate rejects. The caller thus chooses the shards at the moment
+// of the deletion, and not when it is queued. DeleteShards waits for the deletion and returns the number of deleted registers.
 // A later put creates a register again.
 func (s *Store) DeleteShards(keep func() func(shard int) bool) (dropped int, err error) {
 	err = s.runInWriter(func() (err error) {
@@ -262,6 +265,7 @@ func (s *Store) Close() error {
 		close(s.stop)
 		s.tasks.Wait()
 
+		// Set terminalErr only now, because the writer would have refused the queued writes. An earlier failure stays.
 		why := closedError(s.dir)
 		s.terminalErr.CompareAndSwap(nil, &why)
 		s.closeErr = s.closeFiles()

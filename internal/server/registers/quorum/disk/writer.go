@@ -16,7 +16,7 @@ import (
 // writeLoop is the writer's goroutine. It runs until the queue is closed and empty.
 func (s *Store) writeLoop() {
 	defer s.tasks.Done()
-	s.writeMark()
+	s.writeMark() // Open has removed the previous mark
 	for {
 		s.taken = s.queue.take(s.taken)
 		if len(s.taken) == 0 {
@@ -39,7 +39,8 @@ func (s *Store) writeLoop() {
 	}
 }
 
-// batchLen returns the number of leading ops that form the next batch: one exclusive op, or as many puts as fit in a group.
+// batchLen returns the number of leading ops that form the next batch: as many puts as fit in a group, or one exclusive op (a
+// function that must run alone, such as a step of a compaction).
 func batchLen(ops []op) int {
 	if ops[0].exclusive != nil {
 		return 1
@@ -68,7 +69,7 @@ func (s *Store) runBatch(ops []op) {
 	default:
 		ops = s.rejectStalled(ops)
 		if len(ops) > 0 {
-			s.putAll(ops)
+			s.putAll(ops) // calls the callbacks itself
 		}
 		return
 	}
@@ -155,7 +156,7 @@ func (s *Store) putAll(ops []op) {
 	})
 }
 
-// chooseWinners sets s.winners to the puts of the batch that must be written.
+// chooseWinners sets s.winners, which maps each register that must be written to the index in ops of the put to write.
 func (s *Store) chooseWinners(ops []op) {
 	if len(s.winners) > 1024 {
 		s.winners = nil // clearing a map takes time proportional to its peak size
@@ -205,8 +206,8 @@ func (s *Store) addRecord(r message.RegisterID, t message.Tag, value []byte) {
 	s.buf = appendRecord(s.buf, r, t, value)
 }
 
-// segmentLimit returns the size at which the newest segment is sealed. It scales with the live bytes, because garbage is
-// reclaimed only from sealed segments.
+// segmentLimit returns the size at which the newest segment is sealed. Garbage is reclaimed only from sealed segments, so a store
+// with little live data gets small segments. Otherwise its files could be mostly garbage.
 func (s *Store) segmentLimit() int64 {
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
@@ -216,7 +217,7 @@ func (s *Store) segmentLimit() int64 {
 
 // commitGroup makes the group in the buffer durable and then visible (DISK1).
 func (s *Store) commitGroup() error {
-	// An empty segment accepts a group of any size.
+	// Start a new segment if the group does not fit. An empty segment accepts a group of any size.
 	hasGroups := s.current.Seq > 0
 	newEnd := s.current.End + int64(len(s.buf))
 	if hasGroups && newEnd > s.segmentLimit() {
@@ -243,10 +244,11 @@ func (s *Store) commitGroup() error {
 	}
 	if !plantedUnsynced { // always true, except in a test of a planted bug
 		if err := seg.file.Sync(); err != nil {
-			return asSyncError(err)
+			return asSyncError(err) // makes handleWriteError fail the store, even if the cause is a full disk
 		}
 	}
 
+	// Update the statistics.
 	s.syncs.Add(1)
 	s.opts.Synced(time.Since(begun), len(s.entries))
 	wasFull := s.full.Swap(false)
@@ -257,13 +259,13 @@ func (s *Store) commitGroup() error {
 	return nil
 }
 
-// undoWrite truncates a partial write if why means that the disk is full. It syncs the truncation, because the segment may be
-// sealed next, and a sealed segment must have no trailing data.
+// undoWrite handles a write that has failed with the error why, and returns the error to report. If the disk is full, it truncates
+// the partial write. It syncs the truncation, because the segment may be sealed next, and a sealed segment must have no trailing data.
 func (s *Store) undoWrite(seg *segment, why error) error {
 	if !isDiskFull(why) {
 		return why
 	}
-	seg.marked = false
+	seg.marked = false // the truncation also removes the mark
 	err := seg.file.Truncate(seg.End)
 	if err == nil {
 		err = seg.file.Sync()
@@ -281,7 +283,7 @@ func (s *Store) publish(seg *segment, g group) {
 
 	begin := uint32(seg.End)
 	seg.seal = seal{End: seg.End + groupHeader + int64(g.length), Seq: g.seq, Sum: g.sum}
-	seg.marked = false
+	seg.marked = false // the group has overwritten the mark
 
 	for _, e := range s.entries {
 		e.number = seg.number
@@ -301,6 +303,7 @@ func (s *Store) writeMark() {
 	if s.terminalErr.Load() != nil {
 		return
 	}
+	// A mark records the manifest's serial number, so that Open can detect an outdated manifest. A new manifest needs a new mark.
 	upToDate := seg.marked && seg.manifest == s.manifest.Serial
 	if upToDate || s.full.Load() || !s.queue.idle() {
 		return
@@ -313,7 +316,7 @@ func (s *Store) writeMark() {
 	if err != nil {
 		err = s.undoWrite(seg, err)
 		if !isDiskFull(err) {
-			_ = s.fail("write a mark", err)
+			_ = s.fail("write a mark", err) // no caller waits for a mark; later requests get the error
 		}
 		return
 	}
