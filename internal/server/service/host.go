@@ -43,8 +43,8 @@ type Host interface {
 	Redirect(m *message.Message, reply Reply)
 	// Route returns the local replica that may serve m. If there is none, it replies to m and returns nil.
 	Route(m *message.Message, reply Reply) *owner.Replica
-	// Admit is Route for a request that will be appended to the Raft log. It also refuses invalid arguments, and what the cluster's
-	// format does not allow.
+	// Admit is Route for a request that will be appended to the Raft log. It also refuses invalid arguments, and what the
+	// cluster's format does not allow.
 	Admit(m *message.Message, reply Reply) *owner.Replica
 	// Submit serves m as if no service had a handler for it: it proposes m to its company or the directory, or reads.
 	Submit(m *message.Message, reply Reply)

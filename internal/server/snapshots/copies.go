@@ -44,8 +44,8 @@ func (c *localCopy) damaged() bool {
 func (s *Service) localCopy(id string) *localCopy {
 	if s.copies[id] == nil {
 		s.copies[id] = new(localCopy)
-		// s.current is false from the node's start until trackList has recorded the snapshots that already existed. Only a snapshot
-		// that appears after that is new, and gets a grace period.
+		// s.current is false from the node's start until trackList has recorded the snapshots that already existed. Only a
+		// snapshot that appears after that is new, and gets a grace period.
 		if s.current {
 			s.copies[id].due = time.Now().Add(copyGrace)
 		}

@@ -117,7 +117,7 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 			Added:       d.Added(),
 			Tree:        c.ReceiptTree(),
 		}
-		s.protectLabel(c.label(), never)                          // never: no directory lists a cut, so only cutTTL ends its protection
+		s.protectLabel(c.label(), never)                          // no directory lists a cut, so only cutTTL ends its protection
 		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // STORE syncs it
 	}
 	if err != nil {
@@ -263,8 +263,8 @@ func (s *Service) renewLabel(label string) {
 	}
 }
 
-// keepAlive notes that a client still waits for other parts of a snapshot. It restarts cutTTL for the cuts with the token, and for
-// the labels of the snapshot with the given ID, so that the parts that are stored here stay (SNAPSHOTS6).
+// keepAlive notes that a client still waits for other parts of a snapshot. It restarts cutTTL for the cuts with the token, and
+// for the labels of the snapshot with the given ID, so that the parts that are stored here stay (SNAPSHOTS6).
 func (s *Service) keepAlive(token uint64, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 )
 
 // Garbage collection deletes the labels whose snapshots the directory does not list. But a client stores a snapshot first, and
-// lists it afterward. Each label that this node writes is therefore protected for a while, by an entry in s.recent. A snapshot has
+// lists it afterward. The labels of new cuts and snapshots are therefore protected for a while, in s.recent. A snapshot has
 // two labels: "snap ID" holds its chunks, and the empty "pending ID" lets the node restore the protection after a restart.
 
 const (

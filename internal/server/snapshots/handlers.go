@@ -134,8 +134,9 @@ func (s *Service) handleStore(m *message.Message, reply service.Reply) {
 	})
 }
 
-// commitSnapshot stores a snapshot's manifest, which is body. It durably puts the manifest, and those of its parts that are stored
-// here, under the snapshot's label. It then releases the cuts or the upload that q.Token identifies. The result lists the parts.
+// commitSnapshot stores a snapshot's manifest, which is body. It durably puts the manifest, and those of its parts that are
+// stored here, under the snapshot's label. It then releases the cuts or the upload that q.Token identifies. The result lists the
+// parts.
 func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.StoreRequest) (c message.Copy, err error) {
 	manifest := manifestChunk(body)
 	parts, names, err := manifestParts(body)

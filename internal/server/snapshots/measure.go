@@ -20,8 +20,8 @@ const (
 )
 
 // measurement computes, in the background, how much space removing each snapshot would free. That takes time in proportion to the
-// result, so listings of the snapshots (`snap ls`) share one measurement for as long as the store does not change. Service.mu guards
-// the fields.
+// result, so listings of the snapshots (`snap ls`) share one measurement for as long as the store does not change. Service.mu
+// guards the fields.
 type measurement struct {
 	store    *chunkstore.Store
 	version  uint64 // the store's Version when the measurement began

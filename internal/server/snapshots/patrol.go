@@ -103,8 +103,8 @@ func (s *Service) scrubStore(st *chunkstore.Store) {
 	p.scrubTook = took
 }
 
-// scrubPace returns the function that the store calls before each read of a scrub. After every scrubRate bytes, the function sleeps
-// until the next full second. That limits the rate, and lets it wake up together with the node's other timers.
+// scrubPace returns the function that the store calls before each read of a scrub. After every scrubRate bytes, the function
+// sleeps until the next full second. That limits the rate, and lets it wake up together with the node's other timers.
 func scrubPace(ctx context.Context) func(bytes uint64) error {
 	var spent uint64
 	return func(bytes uint64) error {

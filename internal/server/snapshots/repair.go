@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// A repair from the heap rebuilds damaged chunks from the data of this node's replicas. It is expensive, because it hashes all
-	// of that data. If it fails, it is still repeated, because a replica may not have been loaded yet. The pause between attempts
-	// grows by the factor heapRepairBackoff.
+	// A repair from the heap rebuilds damaged chunks from the data of this node's replicas. It is expensive, because it hashes
+	// all of that data. If it fails, it is still repeated, because a replica may not have been loaded yet. The pause between
+	// attempts grows by the factor heapRepairBackoff.
 	heapRepairBackoff  = 8
 	maxHeapRepairPause = 24 * time.Hour
 )

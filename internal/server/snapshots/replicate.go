@@ -61,7 +61,8 @@ func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
 	if c := d.Company(id); c != nil {
 		return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() })
 	}
-	// The snapshot has a company that this cluster lacks. Its part has no owners, so package ring chooses the nodes that store it.
+	// The snapshot has a company that this cluster lacks. Its part has no owners, so package ring chooses the nodes that store
+	// it.
 	return ring.StoresForeignPart(d, id, s.host.ID())
 }
 
@@ -78,7 +79,8 @@ func (s *Service) fetchOwned(
 		return err
 	}
 
-	// The label's value is the manifest, and its roots are the parts that are stored here. l has its name even if it is not found.
+	// The label's value is the manifest, and its roots are the parts that are stored here. l has its name even if it is not
+	// found.
 	ctx := s.host.Context()
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil {

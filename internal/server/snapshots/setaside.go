@@ -37,8 +37,8 @@ func (s *Service) writableStore() (*chunkstore.Store, error) {
 	return s.openStore()
 }
 
-// setAside renames a corrupt store and opens an empty one, unless another caller has done so already. st is nil if the store could
-// not be opened.
+// setAside renames a corrupt store and opens an empty one, unless another caller has done so already. st is nil if the store
+// could not be opened.
 func (s *Service) setAside(st *chunkstore.Store, why error) error {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
@@ -131,8 +131,8 @@ func (s *Service) findElsewhere(st *chunkstore.Store, name image.Name) (image.Pi
 	return image.Piece{}, false
 }
 
-// rescue adds a part to a draft if a store that has been set aside has all of it. That happens if the node wrote the cut, and then
-// set the store aside before the snapshot's manifest arrived.
+// rescue adds a part to a draft if a store that has been set aside has all of it. That happens if the node wrote the cut, and
+// then set the store aside before the snapshot's manifest arrived.
 func (s *Service) rescue(d *chunkstore.Draft, root image.Name) {
 	for _, old := range s.damagedStores() {
 		if err := image.Copy(d, old, root); err == nil {

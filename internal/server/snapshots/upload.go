@@ -35,9 +35,9 @@ const (
 	uploadIdleTimeout = 2 * time.Minute
 )
 
-// handleUpload serves a STORE that carries chunks, or that discards an upload. The request counts the chunks sent before (q.Sent),
-// so a duplicate message is harmless, and a node that has lost the earlier chunks refuses the message. A message without chunks
-// is a keep-alive: openUpload restarts the idle timer.
+// handleUpload serves a STORE that carries chunks, or that discards an upload. The request counts the chunks sent before
+// (q.Sent), so a duplicate message is harmless, and a node that has lost the earlier chunks refuses the message. A message
+// without chunks is a keep-alive: openUpload restarts the idle timer.
 func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 	s.host.Slow(m, reply, untilDone, func(ctx context.Context) (*message.Message, error) {
 		q := m.StoreRequest()

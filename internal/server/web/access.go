@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// access returns the role that the route needs.
+// access returns the role that the route needs. A route that needs a token but names no role needs admin (WEB13).
 func (rt *Route) access() message.Access {
 	if !rt.needsToken() {
 		return message.ReadOnly
@@ -20,7 +20,7 @@ func (c *Call) authorize() error {
 	if err := c.credential.checkRoute(c.Route, c.Vars); err != nil {
 		return err
 	}
-	if need := c.Route.access(); need > message.ReadOnly {
+	if need := c.Route.access(); need > message.ReadOnly { // every caller has at least the role read-only
 		return c.RequireRole(need, c.Route.label())
 	}
 	return nil

@@ -20,8 +20,10 @@ const (
 // ErrStopping refuses a request during shutdown.
 var ErrStopping = message.Errorf(message.Unavailable, "this node is shutting down; try another node")
 
-// enter admits a request within the limit on open requests. The call must leave afterwards, even if it was refused.
+// enter admits a request: it keeps the request's connection from being evicted, and takes a slot in the pool of open requests.
+// The call must leave afterwards, even if it was refused.
 func (c *Call) enter() error {
+	// Fill in what the pools need to know of the request: who sends it, and how to interrupt it.
 	r := &c.request
 	r.conn = connectionIn(c.R.Context())
 	r.control = c.W.control
@@ -30,7 +32,7 @@ func (c *Call) enter() error {
 		r.caller.address = r.conn.address
 	}
 	c.W.request = r
-	c.R = c.R.WithContext(caller.With(c.R.Context(), (*httpCaller)(c)))
+	c.R = c.R.WithContext(caller.With(c.R.Context(), (*httpCaller)(c))) // lets the node's client find out who it works for
 
 	tokensConfigured := len(*c.s.tokens.Load()) > 0
 	if tokensConfigured && !c.Route.needsToken() { // an unauthenticated caller must not hold any resource
@@ -40,10 +42,12 @@ func (c *Call) enter() error {
 	if !r.conn.protect(c.credential) {
 		return message.Errorf(message.Unavailable, "the connection was closed before the request started; nothing was changed")
 	}
-	if c.Route.Unlimited { // no pool limits these requests, so a slow reader must not be able to keep the connection from eviction
+	// No pool limits the requests of an Unlimited route. Their protection therefore ends when the header is sent, or slow readers
+	// could hold all connections.
+	if c.Route.Unlimited {
 		c.W.unprotectEarly = true
 	}
-	c.W.protected = r.conn
+	c.W.protected = r.conn // the response ends the protection
 
 	// A stream counts as an open request only while its body arrives.
 	streamWithoutBody := c.Route.Streams && c.R.ContentLength == 0
@@ -52,7 +56,7 @@ func (c *Call) enter() error {
 	}
 
 	c.slot = c.s.open.newShare(r)
-	if c.slot.tryGrow(1) || c.slot.displace() {
+	if c.slot.tryGrow(1) || c.slot.displace() { // take a free slot, or that of a stalled request
 		return nil
 	}
 	return message.Errorf(message.Busy,
@@ -65,12 +69,12 @@ func (c *Call) leave() {
 	c.request.admitting.Do(func() {}) // disables AdmitWaiter: work that outlives the request must not take a slot
 	if c.streaming {
 		c.request.conn.addStreams(-1)
-		c.unwatch()
+		c.unwatch() // stops watching for the revocation of the token
 	}
 	c.memory.release()
 	c.slot.release()
 	c.W.unprotect()
-	c.W.request = nil // the refusal of an evicted request can still be sent
+	c.W.request = nil // otherwise writes would fail for an evicted request, whose refusal has yet to be sent
 }
 
 // BecomeStream moves the request from the open requests to its route's pool of streams, until it ends. It reports false if that is full.
@@ -94,7 +98,7 @@ func (c *Call) moveTo(p *pool) bool {
 	conn.addStreams(1)
 
 	// A stream must not outlive its token (AUTH4), so revoking the token closes the connection.
-	c.unwatch = func() bool { return true }
+	c.unwatch = func() bool { return true } // the default, if there is nothing to watch
 	if valid := c.credential.valid; conn != nil && valid != nil {
 		c.unwatch = context.AfterFunc(valid, func() { _ = conn.Close() })
 	}
@@ -103,7 +107,7 @@ func (c *Call) moveTo(p *pool) bool {
 
 // BeginStream admits a watch or a long poll.
 func (c *Call) BeginStream() error {
-	if c.s.streams.ctx.Err() != nil {
+	if c.s.streams.ctx.Err() != nil { // the server is shutting down
 		return ErrStopping
 	}
 	if !c.BecomeStream() {
@@ -114,7 +118,8 @@ func (c *Call) BeginStream() error {
 	return nil
 }
 
-// pagerCallHeader marks a request that a pager's handler makes. Its value is the handle of the handler's call.
+// pagerCallHeader marks a request that a custom pager makes while it handles a call from the cluster. Its value is the handle
+// that identifies that call.
 const pagerCallHeader = "Pager-Call"
 
 // maxHandle is more than the length of any handle.
@@ -124,10 +129,12 @@ const maxHandle = 64
 // for.
 type httpCaller Call
 
+// Account returns the name of the request's token, or "" if it has none.
 func (c *httpCaller) Account() string { return cmp.Or(c.credential, anonymous).name }
 
-// Identity returns the sender as a message.Caller. It follows from the request's token and certificate. If the node uses neither
-// tokens nor TLS, it follows from the Unix user at the other end of the connection.
+// Identity returns the sender as a message.Caller, which says whether it is an administrator. That follows from the request's
+// token and certificate. If the node uses neither tokens nor TLS, it follows from the Unix user at the other end of the
+// connection.
 func (c *httpCaller) Identity() uint64 {
 	hasCredentials := c.R.TLS != nil || len(*c.s.tokens.Load()) > 0
 	if !hasCredentials {
@@ -143,6 +150,7 @@ func (c *httpCaller) Identity() uint64 {
 	return uint64(message.AnyCaller)
 }
 
+// PagerCall returns the handle in pagerCallHeader, or "" for an ordinary request.
 func (c *httpCaller) PagerCall() string {
 	handle := c.R.Header.Get(pagerCallHeader)
 	return handle[:min(len(handle), maxHandle)]
@@ -153,6 +161,8 @@ func (c *httpCaller) PagerCall() string {
 //
 // A request that the pager's handler itself makes goes to the pool of streams instead, because the pool of waiters could be full
 // of requests that wait for this very handler.
+//
+// Only the first call has an effect. The first result says that the HTTP server limits this waiter, and is always true.
 func (c *httpCaller) AdmitWaiter() (bool, error) {
 	c.request.admitting.Do(func() {
 		p := c.s.waiters

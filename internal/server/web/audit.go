@@ -13,7 +13,7 @@ import (
 )
 
 // logRequest logs a request that was refused, administrative or destructive. It leaves out the query, where a caller may have put
-// a token by mistake. rt and who may be nil.
+// a token by mistake. The route rt and the token who may be nil.
 func (s *Server) logRequest(r *http.Request, rt *Route, who *credential, status int, err error) {
 	refused := err != nil && (status == http.StatusUnauthorized || status == http.StatusForbidden)
 	audited := rt != nil && (rt.access() == message.Admin || rt.Destructive)
@@ -21,6 +21,7 @@ func (s *Server) logRequest(r *http.Request, rt *Route, who *credential, status 
 		return
 	}
 
+	// Identify the caller by the names of its certificate and its token, as far as it has them.
 	names := []string{auth.CertificateName(r.TLS), cmp.Or(who, anonymous).name}
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
 	entry := audit.Request{

@@ -12,7 +12,7 @@ const growth = 4
 
 // TryReserve is Reserve without waiting.
 func (c *Call) TryReserve(n int) bool {
-	if n <= ProgressBytes { // small buffers are not charged
+	if n <= ProgressBytes { // buffers of up to 64 KiB are not charged
 		return true
 	}
 	if c.memory == nil {
@@ -28,7 +28,7 @@ func (c *Call) Reserve(n int) error {
 		return nil
 	}
 
-	ctx, cancel := c.context(c.Timeout, 0)
+	ctx, cancel := c.context(c.Timeout, 0) // 0: no limit for each step
 	defer cancel()
 	err := c.memory.grow(ctx, int64(n))
 	if err == nil || errors.Is(err, errEvicted) {
@@ -67,7 +67,7 @@ func (c *Call) Receive(body *Upload, buffer []byte, n int) ([]byte, error) {
 			if err := c.Reserve(size); err != nil {
 				return nil, err
 			}
-			if size > ProgressBytes { // time in the queue does not count against the sender
+			if size > ProgressBytes { // Reserve may have waited, so restart the sender's deadline
 				body.Resume()
 			}
 			b = append(make([]byte, 0, size), b...)
@@ -109,7 +109,7 @@ func (c *Call) ReceiveAll(body *Upload, n int64) ([]byte, error) {
 		return b, err
 	}
 
-	if !body.ended { // the Upload must see the end of the body to clear its deadline
+	if !body.ended { // read once more: only io.EOF makes the Upload clear its read deadline
 		if _, err := io.Copy(io.Discard, body); err != nil {
 			return nil, BodyError(err)
 		}

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// healthCheck is the response of /healthz and /readyz. Only /readyz sets Status and UnderReplicated. They mean that all data is
-// available, but that the cluster tolerates fewer failures than usual.
+// healthCheck is the response of /healthz and /readyz. Only /readyz sets Status and UnderReplicated, and only if the cluster
+// tolerates fewer failures than usual although all data is available.
 type healthCheck struct {
 	OK              bool              `json:"ok"`
 	Node            message.NodeID    `json:"node"`
@@ -125,11 +125,11 @@ func listRoutes(_ context.Context, c *Call, _ Heap) (index, error) {
 // getMetrics collects all samples before any is sent, so that the response is either complete or an error.
 func getMetrics(_ context.Context, c *Call, _ Heap) ([]byte, error) {
 	var b bytes.Buffer
-	c.s.stats.set.WritePrometheus(&b)
+	c.s.stats.set.WritePrometheus(&b) // the HTTP server's own metrics; those of the node follow
 	if c.s.cfg.Metrics != nil {
 		c.s.cfg.Metrics(&b)
 	}
-	return exposition.Families(b.Bytes()), nil
+	return exposition.Families(b.Bytes()), nil // groups the samples, and adds their help and types
 }
 
 func healthz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {

@@ -31,13 +31,13 @@ type Call struct {
 	Vars       []string    // the values of the path's placeholders, in order
 	credential *credential // the request's token
 	Query      url.Values
-	Timeout    time.Duration
-	sums       []checksum // the body must match these
-	keyed      Heap       // the first heap that was bound to the Idempotency-Key, for lookups; nil without a key
+	Timeout    time.Duration // from ?timeout=, or the route's default
+	sums       []checksum    // from the digest headers; the body must match them
+	keyed      Heap          // the first heap that was bound to the Idempotency-Key, for lookups; nil without a key
 	began      time.Time
 	Undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
 
-	request   request
+	request   request     // what the pools know of this call
 	slot      *share      // its slot in the pool of open requests or of streams; nil if the route does not count
 	memory    *share      // nil until it needs a large buffer
 	streaming bool        // the request counts as a stream
@@ -51,7 +51,7 @@ func (c *Call) parseQuery() (err error) {
 		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.R.URL.RawQuery), err)
 	}
 
-	for name, err := range rt.Rejects {
+	for name, err := range rt.Rejects { // parameters for which the route has a more helpful error
 		if c.Query.Has(name) {
 			return err
 		}
@@ -72,7 +72,7 @@ func (c *Call) parseQuery() (err error) {
 
 // setTimeout sets c.Timeout from ?timeout=, or else to the route's default.
 func (c *Call) setTimeout() (err error) {
-	c.Timeout = wait.Extend(c.R.Context(), DefaultTimeout)
+	c.Timeout = wait.Extend(c.R.Context(), DefaultTimeout) // longer in a cluster that is known to be slow
 	if c.Route.Timeout > 0 {
 		c.Timeout = c.Route.Timeout
 	}
@@ -106,11 +106,12 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 // separately, by Limits.Stall.
 func (c *Call) Context() (context.Context, context.CancelFunc) {
 	rt := c.Route
-	if rt.Long {
+	if rt.Long { // its work grows with the data
 		return c.LongContext()
 	}
 
-	// A long default timeout allows time for work, not for an outage, so each step gets a shorter limit.
+	// A long default timeout allows time for work, not for an outage, so each step (one request to the cluster) gets a shorter
+	// limit. That does not apply to a stream of events, or to a timeout that the caller has chosen.
 	hasLongDefault := rt.Timeout > MaxTimeout && rt.Events == nil
 	if hasLongDefault && c.Query.Get("timeout") == "" {
 		return c.context(c.Timeout, wait.Extend(c.R.Context(), stepTimeout))
@@ -120,7 +121,7 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 
 // LongContext is Context for work that grows with the data. The request's timeout applies to each step.
 func (c *Call) LongContext() (context.Context, context.CancelFunc) {
-	return c.context(FileTimeout, c.Timeout)
+	return c.context(FileTimeout, c.Timeout) // FileTimeout is 24 hours
 }
 
 // context returns a context that ends after total. If step is positive, it also limits each step of the work.
@@ -136,7 +137,8 @@ func (c *Call) context(total, step time.Duration) (context.Context, context.Canc
 // between them, so that the request does not mix the states before and after the restore.
 func (c *Call) Multistep() { c.R = c.R.WithContext(multistep.Begin(c.R.Context())) }
 
-// Number returns the value of an integer parameter of the query, which must be from least to most. The default is absent.
+// Number returns the value of an integer parameter of the query, which must be from least to most. If the parameter is missing,
+// it returns the argument absent.
 func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {
 	v := c.Query.Get(name)
 	if v == "" {
@@ -188,7 +190,8 @@ func (c *Call) readBody() ([]byte, error) {
 	return c.ReceiveAll(c.Upload(), c.Route.bodyLimit(c.s.cfg.Limits))
 }
 
-// WriteJSON sends v as the whole response. If v is an incomplete listing, it returns an error that carries v instead.
+// WriteJSON sends v as the whole response. If the request is a listing that could not reach some companies, it sends nothing. It
+// then returns an error that carries v, and the server responds with both.
 func (c *Call) WriteJSON(status int, v any) error {
 	if l := listing.From(c.R.Context()); l.Err() != nil {
 		return incompleteError{l.Err(), l.Gaps().Missing, v}
@@ -247,18 +250,19 @@ func (c *Call) ResolveAddress(word string) (message.Addr, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
 	named, lookupErr := c.Lookups().Named(ctx, word)
-	if message.CodeOf(lookupErr) == message.NotAllocated {
+	if message.CodeOf(lookupErr) == message.NotAllocated { // the word is neither an address nor a known name, so report both
 		return 0, message.Errorf(message.CodeOf(err), "%v; no allocation has this name either; GET /v1/names lists the names", err)
 	}
 	if lookupErr != nil {
 		return 0, lookupErr
 	}
-	// If this lookup found the address of a name that the request resolved earlier, that allocation is gone, and the request
-	// fails.
+	// The request's context remembers its lookups. If an earlier one found another allocation at this address, that allocation
+	// has been freed since. Displaced then returns an error, so that the request does not use the wrong memory.
 	return named, byname.From(ctx).Displaced()
 }
 
-// NameOffset returns the address of NAME+offset, given the address that ResolveAddress returned for the name.
+// NameOffset returns the address of NAME+offset, given the address that ResolveAddress returned for the name. It refuses an
+// offset beyond the end of that allocation.
 func (c *Call) NameOffset(named message.Addr, offset uint64) (message.Addr, error) {
 	if err := byname.From(c.R.Context()).CheckOffset(named, offset); err != nil {
 		return 0, err

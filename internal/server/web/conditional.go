@@ -19,7 +19,7 @@ type Resource struct {
 	Kind      string   // the noun that error messages use for it
 	Version   uint64   // client.NoVersion if it does not exist
 	Tags      []string // its ETag, and then other tags that identify it; empty if it does not exist
-	Ambiguous string   // a tag that looks like one of them, but does not identify the content
+	Ambiguous string   // a document's bare hash, if that does not identify its content; it only improves an error message
 }
 
 // ImpossibleVersion is a version that no value or document has. A change that requires it is always refused.
@@ -42,10 +42,13 @@ func (c *Call) ReadAllowed(r Resource) (bool, error) {
 
 // ConditionalChange is a change of a value or a document.
 type ConditionalChange struct {
-	Kind  string                   // as in Resource
-	Read  func() (Resource, error) // fails with Missing if the resource does not exist
-	Apply func(when uint64) error  // makes the change if the current version equals when, as in client.Heap.TablePut
-	// VersionOf returns the only version that can have a tag. It is nil if finding that version requires a read.
+	Kind string                   // as in Resource
+	Read func() (Resource, error) // fails with Missing if the resource does not exist
+	// Apply makes the change if the current version equals when. when may also be client.AnyVersion, client.NoVersion (the
+	// resource must not exist) or client.ExistingVersion (it must exist). Apply fails with Conflict if the version is wrong.
+	Apply func(when uint64) error
+	// VersionOf returns the only version that can have a tag, or ImpossibleVersion. It is nil if finding that version requires a
+	// read.
 	VersionOf func(tag string) uint64
 }
 
@@ -149,5 +152,5 @@ func (c *Call) mayTryAgain(ctx context.Context, p preconditions) bool {
 		return false
 	}
 	const forRegister = false
-	return c.keyed == nil || c.s.cfg.Heap.CanRemember(ctx, forRegister) == nil
+	return c.keyed == nil || c.s.cfg.Heap.CanRemember(ctx, forRegister) == nil // c.keyed is nil without an Idempotency-Key
 }

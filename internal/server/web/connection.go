@@ -19,9 +19,9 @@ import (
 type connection struct {
 	net.Conn
 	listener *limitListener
-	address  netip.Addr
-	unwatch  func() // ends the watch for a dead peer
-	begun    bool   // Read has returned data
+	address  netip.Addr // the peer's network; see networkOf
+	unwatch  func()     // ends the watch for a dead peer
+	begun    bool       // Read has returned data
 
 	identifying sync.Once
 	user        message.Caller // see localCaller
@@ -30,8 +30,8 @@ type connection struct {
 	token       *credential // of its last admitted request; nil if it has had none
 	since       time.Time   // when it was accepted, or when its last admitted request ended
 	protections int         // requests in progress that keep it open
-	streams     int
-	idle        bool // net/http has sent every response, and waits for another request
+	streams     int         // streams that it carries; while there are any, it does not count towards the listener's limit
+	idle        bool        // net/http has sent every response, and waits for another request
 	closed      bool
 }
 
@@ -81,7 +81,7 @@ func (c *connection) Read(p []byte) (int, error) {
 	if !c.begun && n > 0 {
 		c.begun = true
 		if transport.LooksLikeHello(p[:n]) {
-			transport.RefuseHello(c.Conn, c.listener.messages)
+			transport.RefuseHello(c.Conn, c.listener.messages) // tells the client the right port
 			return 0, io.EOF
 		}
 	}
@@ -89,7 +89,7 @@ func (c *connection) Read(p []byte) (int, error) {
 }
 
 func (c *connection) Close() error {
-	c.listener.update(c, func() { c.closed = true })
+	c.listener.update(c, func() { c.closed = true }) // runs the function under c.mu, and stops counting the connection
 	c.unwatch()
 	return c.Conn.Close()
 }
@@ -107,6 +107,8 @@ func (c *connection) state(now time.Time) (who identity, since time.Time, evicta
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// A connection without a request in progress may be closed at once if it has served an admitted request and is idle. Any
+	// other gets connectionGrace, to finish a handshake, a header or the end of a response.
 	betweenRequests := c.idle && c.token != nil
 	pastGrace := now.Sub(c.since) >= connectionGrace
 	evictable = c.protections == 0 && (betweenRequests || pastGrace)

@@ -39,9 +39,9 @@ func (d *Decoder) Invalidf(format string, args ...any) {
 	d.Check(message.Errorf(message.InvalidArgument, format, args...))
 }
 
-// BindKey binds the Idempotency-Key to these arguments instead of the whole input. Call it before Resolve, so that a retry gets the
-// address that the name had in the first attempt. The arguments of a released route must not change: a retry may reach a node of
-// another version.
+// BindKey chooses the arguments that identify a keyed request. Without a call, Handle uses the whole decoded input. Call it
+// before Resolve, so that a retry gets the address that the name had in the first attempt. The arguments of a route must not
+// change once it is in a release, because a retry may reach a node of another version.
 func (d *Decoder) BindKey(arguments ...any) {
 	d.bound = true
 	if d.Valid() {
@@ -57,7 +57,8 @@ func (d *Decoder) Resolve(word string) (a message.Addr) {
 	return a
 }
 
-// QueryNumber returns the value of an integer parameter of the query, which must be from least to most. The default is absent.
+// QueryNumber returns the value of an integer parameter of the query, which must be from least to most. If the parameter is
+// missing, it returns the argument absent.
 func (d *Decoder) QueryNumber(name string, absent, least, most uint64) uint64 {
 	n, err := d.Number(name, absent, least, most)
 	d.Check(err)
@@ -77,7 +78,7 @@ func NoBody(d *Decoder) None {
 	if d.Valid() {
 		b, err := d.ReadText()
 		if d.Check(err) && len(bytes.TrimSpace(b)) > 0 {
-			_, d.err = input.ParseMembers(b, nil)
+			_, d.err = input.ParseMembers(b, nil) // with no fields, it accepts only {}
 		}
 	}
 	return None{}
@@ -104,7 +105,8 @@ func (d *Decoder) Fields() input.Members {
 // Has reports whether the body has a field.
 func (d *Decoder) Has(name string) bool { return d.Fields()[name] != nil }
 
-// DecodeField returns the result of read for one of the route's fields.
+// DecodeField returns the result of read for one of the route's fields, or the zero value if the body lacks it. name must be in
+// the route's Body.
 func DecodeField[T any](d *Decoder, name string, read func(*input.Field, input.Members) (T, error)) (v T) {
 	i := slices.IndexFunc(d.Route.Body, func(f input.Field) bool { return f.Name == name })
 	f := &d.Route.Body[i]

@@ -19,7 +19,7 @@ type checksum struct {
 	want   []byte
 }
 
-// digests are the headers with checksums of a body: RFC 9530, and two that it replaces.
+// digests are the headers with checksums of a body: two from RFC 9530, and the two older ones that it replaces.
 var digests = []string{"Content-Digest", "Repr-Digest", "Digest", "Content-Md5"}
 
 var hashes = map[string]func() hash.Hash{"sha-256": sha256.New, "sha-512": sha512.New, "md5": md5.New}
@@ -38,7 +38,7 @@ func (c *Call) checksums() (all []checksum, err error) {
 				name)
 		}
 		if name == "Content-Md5" {
-			value = "md5=" + value
+			value = "md5=" + value // the other headers are lists of ALGORITHM=BASE64
 		}
 
 		before := len(all)

@@ -21,8 +21,8 @@ func connectionIn(ctx context.Context) *connection {
 	return c
 }
 
-// withCallerCheck lets work under ctx check whether the caller has given up and closed its connection. net/http detects that too, but
-// too late when this process resumes after a pause.
+// withCallerCheck lets work under ctx ask the kernel whether the caller has given up and closed its connection, and call cancel
+// if so. net/http detects that too, but only later. When this process resumes after a pause, the work could run first.
 func withCallerCheck(ctx context.Context, cancel context.CancelFunc) context.Context {
 	if c := connectionIn(ctx); c != nil {
 		if tcp, ok := c.Conn.(*net.TCPConn); ok {

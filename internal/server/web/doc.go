@@ -50,6 +50,8 @@
 //     holds. A pool can evict (abort) a stalled request to give its share to another.
 //   - A tag is an HTTP entity tag (ETag). Preconditions are the headers If-Match and If-None-Match.
 //   - A listing is a read that returns what it can reach while some companies are unavailable.
+//   - A custom pager is a user's program that supplies or validates documents. A request for such a document waits for it.
+//   - A Call is the state of one request. Its fields W and R are the response and the request, and s is the Server.
 //   - A page is a web page in a browser, or one part of a long list.
 //
 // Next: routes.go and handler.go, then package locks as an example of a feature.

@@ -7,16 +7,17 @@ import (
 	"dmalloc/message"
 )
 
-// Feature is what a package contributes to the server. Schema names become type names in generated clients, so they must not
-// change. TestSchemasAreNamed says which ones a new route has to add.
+// Feature is what a package contributes to the server: its routes, and what the OpenAPI description (GET /openapi.json) needs to
+// describe them. That description has a named JSON schema for each type in a request or response. The names become type names in
+// generated clients, so they must not change. TestSchemasAreNamed says which ones a new route has to add.
 type Feature struct {
 	Routes     []Route
 	PathParams map[string]PathParam // by placeholder; {addr}, {id} and {name} have defaults
 
-	// These three are merged over all features, so one feature names a type that several return.
-	TypeNames  map[string]string // the schema names of the Go types in responses, as %T prints them
-	Schemas    map[string]object // by name: those that cannot be derived, because of a custom encoder or parser
-	Properties map[string]object // overrides by SCHEMA.PROPERTY; every property that holds raw JSON needs one
+	// The server merges each of these maps over all features. If several features return a type, only one of them lists it.
+	TypeNames  map[string]string // maps a Go type in a response, as %T prints it, to the name of its schema
+	Schemas    map[string]object // by name, the schemas that cannot be derived, because the type has a custom encoder or parser
+	Properties map[string]object // by SCHEMA.PROPERTY, replacements for derived schemas; a property that holds raw JSON needs one
 
 	NeverDropped []string                  // path prefixes that are exempt from the fault `drop replies`
 	Gauges       map[string]func() float64 // by metric name
@@ -27,9 +28,11 @@ type Feature struct {
 // results of Idempotent must implement too; features.Heap combines them. Errors carry a message.Code, which determines the status.
 // Every method returns soon after its context ends.
 type Heap interface {
-	// InDoubt returns the sequence number of the last allocation, add or compare-and-swap with an unknown outcome, or 0.
+	// InDoubt returns the sequence number of the last allocation, add or compare-and-swap with an unknown outcome, or 0. If it
+	// changes during a failed request, the server warns the caller that a retry could apply the request twice.
 	InDoubt() uint64
 	Named(ctx context.Context, name string) (message.Addr, error) // NotAllocated if no allocation has the name
+	// Directory returns the cluster's metadata. The server takes the nodes' HTTP addresses from it.
 	Directory(ctx context.Context) (*message.Directory, error)
 	// Idempotent returns a view of the heap that sends its next request as the first request of the client id. The cluster applies that
 	// request only once, however often it is retried.
@@ -37,7 +40,8 @@ type Heap interface {
 	// CanRemember fails if the cluster cannot deduplicate keyed changes of the directory or, if register is set, keyed writes of
 	// registers. That is the case with an old data format, and with signed registers.
 	CanRemember(ctx context.Context, register bool) error
-	// Pin calls lookUp. On a heap from Idempotent it returns the first result that any retry had under the label.
+	// Pin returns the result of lookUp. On a heap from Idempotent, the cluster stores the first result, and every retry gets that
+	// one. label tells the lookups of one request apart.
 	Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error)
 }
 

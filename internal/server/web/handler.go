@@ -29,11 +29,12 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 	h.serve = func(c *Call) error {
 		d := &Decoder{Call: c, backend: c.s.cfg.Heap}
 		in := decode(d)
-		// On a route with its own body limit, the input may still refer to the body, whose memory must stay reserved; see
-		// Decoder.
+		// Release the body's memory. A route with its own body limit (MaxBody) is an exception: its bodies are large, so its
+		// input may refer to the body instead of copying it.
 		if c.Route.MaxBody == 0 {
 			c.ReleaseMemory()
 		}
+		// Bind the Idempotency-Key, unless decode has. That replaces d.backend with a heap that recognizes retries.
 		if c.Route.Keyed && !d.bound {
 			if _, empty := any(in).(None); empty {
 				d.BindKey()
@@ -80,7 +81,7 @@ func HandleRaw(serve func(*Call) error) Handler { return Handler{serve: serve} }
 
 // respond sends the output of a typed handler.
 func (c *Call) respond(out any) error {
-	if c.W.Status != 0 { // ReadAllowed has sent 304
+	if c.W.Status != 0 { // the handler has already responded, with the 304 of ReadAllowed
 		return nil
 	}
 	// A write to a caller that has left may still succeed. So check for that first, if the handler has something to undo.

@@ -47,7 +47,7 @@ func (c *Call) checkHeaders() error {
 			"%s applies only to reads; nothing was changed; to write a range, use PUT /v1/memory/{addr} with Content-Range, such as bytes 20-99/100",
 			FormatHeader("Range", v))
 	}
-	if v := h.Get("Content-Range"); v != "" && !c.Route.Ranged {
+	if v := h.Get("Content-Range"); v != "" && !c.Route.Ranged { // only a Ranged route accepts a part of its resource
 		return message.Errorf(message.InvalidArgument,
 			"%s does not accept a partial body (%s); nothing was changed", where, FormatHeader("Content-Range", v))
 	}
@@ -74,6 +74,8 @@ func (c *Call) checkConditions() error {
 			continue
 		}
 
+		// A versioned route, whose resource has an ETag, accepts If-Match and If-None-Match. It also accepts a condition on a
+		// date that one of those supersedes. Everything else is refused.
 		why := "only table values and documents have versions, and this resource has no ETag or modification date; nothing was changed; " +
 			"omit the header, or use POST /v1/memory/{addr}/cas to compare and swap 8 bytes"
 		if c.Route.Versioned {
@@ -85,7 +87,7 @@ func (c *Call) checkConditions() error {
 		}
 		return preconditionFailed("cannot evaluate the condition " + FormatHeader(name, strings.Join(h[name], ", ")) + ": " + why)
 	}
-	return parsePreconditions(h).checkForChange()
+	return parsePreconditions(h).checkForChange() // checks the syntax of the accepted headers
 }
 
 // checkReadHeaders refuses a read with a condition or a body that the route would ignore.
@@ -102,7 +104,8 @@ func (c *Call) checkReadHeaders() error {
 	return nil
 }
 
-// checkBodyHeaders refuses an encoded or multipart body, whose wrapping the heap would store as data.
+// checkBodyHeaders refuses an encoded or multipart body, whose wrapping the heap would store as data, and trailers. It also sets
+// c.sums from the digest headers, so that the body is verified when it is read.
 func (c *Call) checkBodyHeaders() error {
 	for _, v := range c.R.Header.Values("Content-Encoding") {
 		if v = strings.TrimSpace(v); v != "" && !strings.EqualFold(v, "identity") {

@@ -12,8 +12,8 @@ import (
 // most six connections. The message protocol is accepted only to tell its clients the right port.
 var protocols = []string{"h2", transport.Protocol, "http/1.1"}
 
-// withProtocols adds protocols to a TLS configuration. It reuses its copy for as long as GetConfigForClient returns the same
-// configuration, so that clients can resume their sessions.
+// withProtocols returns a copy of a TLS configuration that offers protocols. If c chooses a configuration for each client, that
+// one must be copied too. The copy is reused for as long as the choice stays the same, so that clients can resume their sessions.
 func withProtocols(c *tls.Config) *tls.Config {
 	offer := func(c *tls.Config) *tls.Config {
 		c = c.Clone()

@@ -65,9 +65,9 @@ func (c *Call) IdempotencyKey() (string, error) {
 	return keys[0], nil
 }
 
-// attempt tells the cluster who sends a keyed request, and how long ago its first attempt was, if the header Idempotency-Age
-// says so. The cluster uses both when it has to forget old keys; see client.Attempt. The caller is an IP address together with a
-// token.
+// attempt returns what the cluster needs to know about a keyed request when it has to forget old keys. One part is the caller, an
+// IP address together with a token, so that a busy caller does not make it forget the keys of others. The other is the time since
+// the first attempt, if the header Idempotency-Age gives it, so that it can refuse a retry whose result it may have forgotten.
 func (c *Call) attempt() (client.Attempt, error) {
 	host, _, _ := net.SplitHostPort(c.R.RemoteAddr)
 	a := client.Attempt{Caller: host + " " + string(c.credential.digest)}
@@ -95,13 +95,13 @@ func (c *Call) attempt() (client.Attempt, error) {
 // keyedHeap returns the heap that the request's changes go to. With an Idempotency-Key, its client id is a hash of the key, the
 // method, the path and the arguments, so a key that is reused for another request does not get this one's response.
 //
-// A handler calls it before it looks anything up: see Lookups.
+// A handler must call it before it looks anything up, because the first call also provides the heap that Lookups returns.
 func (c *Call) keyedHeap(arguments ...any) (Heap, error) {
 	key, err := c.IdempotencyKey()
 	if err != nil || key == "" {
 		return c.s.cfg.Heap, err
 	}
-	if c.Route.DirectoryKey {
+	if c.Route.DirectoryKey { // the directory must remember the key, which older data formats cannot do
 		if err := c.checkDirectoryKey(); err != nil {
 			return nil, err
 		}
@@ -165,10 +165,11 @@ func Pin[T any](ctx context.Context, c *Call, label string, f func() (T, error))
 	return v, err
 }
 
-// BodyPrefix returns a hash of the body's first bytes, and leaves the body to be read from its start.
+// BodyPrefix returns a hash of the body's first 64 KiB, which can identify a keyed request before its whole body has arrived. It
+// puts those bytes back, so that the handler can still read the body from its start.
 func (c *Call) BodyPrefix() ([sha256.Size]byte, error) {
 	body := c.Upload()
-	body.sums = nil // the second reader checks them
+	body.sums = nil // the handler reads these bytes again, and they must enter the checksums only once
 	prefix, err := io.ReadAll(io.LimitReader(body, ProgressBytes))
 	if err != nil {
 		return [sha256.Size]byte{}, BodyError(err)
@@ -210,7 +211,7 @@ func (c *Call) WithRetryHint(before uint64, err error) error {
 	if key, _ := c.IdempotencyKey(); key == "" {
 		inDoubt := c.s.cfg.Heap.InDoubt()
 		newlyInDoubt := inDoubt != 0 && inDoubt != before
-		check := c.Route.CheckWith
+		check := c.Route.CheckWith // the request that shows whether the change was applied; "" if a retry is harmless
 		if check == "" || !newlyInDoubt {
 			return err
 		}

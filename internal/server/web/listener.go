@@ -23,13 +23,13 @@ const (
 type limitListener struct {
 	net.Listener
 	limit    int
-	messages net.Listener  // Config.Messages
+	messages net.Listener  // the node's other port, which is named to clients that use the wrong one
 	freed    chan struct{} // signalled when a connection stops counting
 	closed   chan struct{}
 	once     sync.Once
 
-	mu      sync.Mutex // guards counted; it is taken before the mutex of a connection
-	counted map[*connection]struct{}
+	mu      sync.Mutex               // guards counted; it is taken before the mutex of a connection
+	counted map[*connection]struct{} // the connections that count towards the limit
 }
 
 func newLimitListener(l net.Listener, limit int, messages net.Listener) *limitListener {
@@ -86,7 +86,7 @@ func (l *limitListener) makeRoom() bool {
 		if c == nil {
 			return false
 		}
-		if c.evict() {
+		if c.evict() { // fails if a request has just begun on it; victim then chooses another
 			delete(l.counted, c)
 		}
 	}
@@ -136,7 +136,8 @@ func (l *limitListener) victim() *connection {
 	return best.conn
 }
 
-// update changes a connection, and counts it afterwards if it is open and carries no stream.
+// update calls change under the connection's lock. Afterwards, the connection counts towards the limit only if it is open and
+// carries no stream.
 func (l *limitListener) update(c *connection, change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

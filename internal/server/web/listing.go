@@ -13,8 +13,9 @@ func Listing(h Handler) Handler {
 	return Handler{serve: func(c *Call) error { return c.List(h.serve) }, response: h.response}
 }
 
-// List runs serve as a listing (see package listing). If that omits a company, the status is 503, and the body has the members of the
-// usual response beside the error.
+// List runs serve as a listing: its calls to the heap skip the companies that are unreachable, and record them in the context. If
+// there are any, WriteJSON returns an incompleteError. The status is then 503, and the body has both the error and the usual
+// result.
 func (c *Call) List(serve func(*Call) error) error {
 	ctx, end := listing.Begin(c.R.Context())
 	defer end()
@@ -31,7 +32,7 @@ type incompleteError struct {
 
 func (e incompleteError) Unwrap() error { return e.error }
 
-// addTo appends the members of the result to a JSON object.
+// addTo appends the missing companies and the members of the result to an encoded JSON object, which is the body of the error.
 func (e incompleteError) addTo(object []byte) json.RawMessage {
 	unclosed := object[:len(object)-1] // without its closing brace
 	missing := message.JSON(e.missing)

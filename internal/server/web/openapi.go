@@ -218,7 +218,7 @@ func errorCodes(rt *Route) map[int][]string {
 	if rt.Ranged && rt.Method == http.MethodGet {
 		add(http.StatusRequestedRangeNotSatisfiable, message.OutOfBounds.String())
 	}
-	if !rt.Unlimited {
+	if !rt.Unlimited { // probes and metrics ignore preconditions, and are exempt from the limits
 		add(http.StatusPreconditionFailed, conflict)
 	}
 	if rt.Method != http.MethodGet {

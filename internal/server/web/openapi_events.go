@@ -54,7 +54,8 @@ func (s *schemaSet) stream(rt *Route) object {
 	return object{"schema": s.define(stream.Name, data), "x-events": events}
 }
 
-// mergePatch describes a patch of the schema that target refers to. A patch replaces values other than objects entirely.
+// mergePatch returns the schema of a merge patch of the named schema that target refers to. A patch replaces any value other than
+// an object entirely, so for those it returns target itself. byID is as in MergePatchOf.
 func (s *schemaSet) mergePatch(target object, byID []string) object {
 	path, _ := target["$ref"].(string)
 	name := strings.TrimPrefix(path, jsonschema.RefPrefix)

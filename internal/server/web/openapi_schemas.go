@@ -18,11 +18,11 @@ import (
 // schemaSet derives the named schemas of the OpenAPI description from the routes: responses from their Go types, and requests
 // from their fields. Anything that it cannot name or describe gets an inline schema and an entry in problems, which fails a test.
 type schemaSet struct {
-	named      map[string]object
+	named      map[string]object       // the result: all schemas, by name
 	explicit   map[string]object       // the schemas that are written out instead of derived
 	types      map[string]reflect.Type // the Go type that each name was given to
-	typeNames  map[string]string
-	properties map[string]object
+	typeNames  map[string]string       // the features' TypeNames: the schema name of each Go type
+	properties map[string]object       // the features' Properties: replacements for derived schemas, by SCHEMA.PROPERTY
 	problems   []string
 }
 
@@ -86,7 +86,7 @@ func (s *schemaSet) ofFields(name string, fields []input.Field) object {
 	properties := object{}
 	required := []string{}
 	for _, f := range fields {
-		schema := s.override(name, f.Name, f.Kind == input.Any)
+		schema := s.override(name, f.Name, f.Kind == input.Any) // a field of kind Any holds raw JSON
 		if schema == nil {
 			schema = s.ofField(f)
 		}
@@ -102,6 +102,8 @@ func (s *schemaSet) ofFields(name string, fields []input.Field) object {
 
 // ofField describes one field of a request.
 func (s *schemaSet) ofField(f input.Field) object {
+	// A Nested field is an object, and Steps and Batch are arrays of objects; f.Of describes those. Other kinds have fixed
+	// schemas.
 	if f.Kind != input.Nested && f.Kind != input.Steps && f.Kind != input.Batch {
 		return input.Kinds[f.Kind].Schema
 	}
@@ -124,7 +126,8 @@ func (s *schemaSet) override(parent, property string, raw bool) object {
 	return s.properties[key]
 }
 
-// ofType describes how encoding/json encodes a type.
+// ofType describes how encoding/json encodes a type. If the type has a schema name, it defines that schema and returns a
+// reference.
 func (s *schemaSet) ofType(t reflect.Type) object {
 	name := s.typeNames[t.String()]
 	if name == "" {
@@ -134,7 +137,7 @@ func (s *schemaSet) ofType(t reflect.Type) object {
 		}
 		return s.derive("", t)
 	}
-	if s.explicit[name] != nil || s.types[name] == t {
+	if s.explicit[name] != nil || s.types[name] == t { // it is already defined, or being derived
 		return jsonschema.Ref(name)
 	}
 	s.types[name] = t // before derive, because a type may contain itself
@@ -199,9 +202,9 @@ func (s *schemaSet) addProperties(properties object, parent string, t reflect.Ty
 		switch {
 		case schema != nil:
 			properties[name] = schema
-		case strings.Contains(options, "string"):
+		case strings.Contains(options, "string"): // a number that is encoded as a string
 			properties[name] = jsonschema.Decimal
-		case optional && f.Type.Kind() == reflect.Pointer:
+		case optional && f.Type.Kind() == reflect.Pointer: // a nil pointer is omitted, so the value is never null
 			properties[name] = s.ofType(f.Type.Elem())
 		default:
 			properties[name] = s.ofType(f.Type)

@@ -17,7 +17,8 @@ func (s *Server) servers(r *http.Request) []object {
 	if len(s.cfg.PublicURLs) == 0 {
 		return []object{{"url": requestOrigin(r), "description": "the node that served this description"}}
 	}
-	// A proxy may rewrite Host to an address that only it can reach, so Host only selects the URL that clients use by default.
+	// List the public URLs, and not the request's Host, which a proxy may have rewritten to an address that only it can reach.
+	// Clients use the first URL by default, so put first the one that best matches Host.
 	var exact, sameName, others []object
 	for _, public := range s.cfg.PublicURLs {
 		server := object{"url": public, "description": "a public URL of the cluster"}

@@ -43,7 +43,7 @@ func (s *Server) sameSite(a *response, r *http.Request, rt *Route) error {
 			message.Quote(r.Host))
 	}
 
-	if rt.crossOrigin() {
+	if rt.crossOrigin() { // a route that pages of other allowed sites may use
 		a.Header().Add("Vary", "Origin")
 	}
 	for _, origin := range r.Header.Values("Origin") {
@@ -84,7 +84,8 @@ func (s *Server) allowsOrigin(r *http.Request, origin string) bool {
 	return slices.Contains(s.origins, origin) || slices.Contains(s.cfg.PublicURLs, origin) || s.isPeerOrigin(r, origin)
 }
 
-// isPreflight reports whether r is a CORS preflight request from an allowed origin, and returns the method to route by.
+// isPreflight reports whether r is a CORS preflight request from an allowed origin. It also returns the method to route by, which
+// for a preflight request is that of the request that it announces.
 func (s *Server) isPreflight(r *http.Request) (method string, preflight bool) {
 	wants := r.Header.Get("Access-Control-Request-Method")
 	if r.Method != http.MethodOptions || wants == "" || !s.allowsOrigin(r, r.Header.Get("Origin")) {

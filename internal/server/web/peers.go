@@ -64,7 +64,7 @@ func (s *Server) cachedDirectory(ctx context.Context) *message.Directory {
 	return s.peers.directory
 }
 
-// isPeerOrigin reports whether an Origin is that of a page of this cluster.
+// isPeerOrigin reports whether an Origin is that of a page that some node of this cluster has served.
 func (s *Server) isPeerOrigin(r *http.Request, origin string) bool {
 	u, err := url.Parse(origin)
 	if err != nil || u.Scheme != scheme(r) || r.Host == "" {
@@ -80,7 +80,7 @@ func (s *Server) isPeerOrigin(r *http.Request, origin string) bool {
 	if d == nil {
 		return false
 	}
-	return slices.ContainsFunc(d.Present(), func(n message.Node) bool {
+	return slices.ContainsFunc(d.Present(), func(n message.Node) bool { // the nodes that have not left
 		return strings.EqualFold(browserAddress(d, n, s.cfg.Node, requestHost), u.Host)
 	})
 }
@@ -105,7 +105,7 @@ func (c *Call) NodeOrigins() nodeOrigins {
 		return out
 	}
 	out.Cluster = d.Settings.Cluster
-	if len(out.Origins) > 0 {
+	if len(out.Origins) > 0 { // there are public URLs
 		return out
 	}
 
@@ -152,6 +152,7 @@ func (c *Call) checkGeneration() error {
 			header, message.Quote(given))
 	}
 
+	// The generation is d.Generations, a number that grows with every restore and recovery.
 	d := c.s.cfg.Directory(seen) // if the node's copy is older than what the client has seen, this tries to update it
 	switch {
 	case given == "current":

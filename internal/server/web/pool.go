@@ -23,17 +23,19 @@ const reserveDivisor = 4
 //
 // A request that still does not fit either fails or waits in a queue. It may also evict a holder that has been blocked for
 // longer than the grace period, for example because its sender has stopped in the middle of the body.
+//
+// A caller is a token together with an address. It is light if it holds little, which is less than half of one reserve.
 type pool struct {
 	limit int64
 	grace time.Duration // how long a holder may be blocked before it can be evicted
 
 	mu        sync.Mutex // guards the fields below, and the fields of all shares
 	used      int64
-	byToken   map[*credential]int64
-	byCaller  map[identity]int64
-	holders   []*share // in no order
-	queue     []*share // those in grow, oldest first
-	overdrawn *share   // the one holder that may exceed the limit: see overdraft
+	byToken   map[*credential]int64 // what each token holds, at all addresses
+	byCaller  map[identity]int64    // what each token holds at each address
+	holders   []*share              // in no order
+	queue     []*share              // the shares that wait in grow, oldest first
+	overdrawn *share                // the one holder that was let past the limit to break a deadlock: see overdraft
 }
 
 // share is what one request holds of a pool.
@@ -95,6 +97,7 @@ func (s *share) displace() bool {
 func (s *share) grow(ctx context.Context, size int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// Mark the request as waiting. If it is evicted meanwhile, cancel ends the wait, and unblock returns the reason.
 	if err := s.request.block(queued, time.Now(), cancel); err != nil {
 		return err
 	}
@@ -117,7 +120,7 @@ func (s *share) grow(ctx context.Context, size int64) error {
 		case <-ctx.Done():
 			p.mu.Lock()
 			p.queue = slices.DeleteFunc(p.queue, func(x *share) bool { return x == s })
-			p.dispatch()
+			p.dispatch() // this share may have held up those behind it
 			p.mu.Unlock()
 			return s.request.unblock(ctx.Err())
 		case <-tick.C:
@@ -198,7 +201,8 @@ func addOrDelete[K comparable](m map[K]int64, key K, delta int64) {
 	}
 }
 
-// dispatch serves the queue in order. Callers that may use a reserve pass the others.
+// dispatch grants the waiting shares that fit, oldest first. Only a caller that may use a reserve can overtake one that still
+// waits. The caller holds p.mu.
 func (p *pool) dispatch() {
 	grant := func(s *share) {
 		p.resize(s, s.want)
@@ -235,7 +239,7 @@ func (p *pool) overdraft() int {
 	}
 	for i, s := range p.queue {
 		if p.overdrawn == nil || p.overdrawn == s {
-			if active == 0 || active+s.want <= p.limit {
+			if active == 0 || active+s.want <= p.limit { // only this one candidate is considered
 				return i
 			}
 			break
@@ -285,7 +289,8 @@ func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 			continue
 		}
 
-		// A holder that has less than the caller is safe, unless they share a token and the caller's address holds little.
+		// A holder that has less than the caller is safe. There is an exception within one token, if the caller holds little at
+		// its own address.
 		who := s.request.caller
 		if p.compare(who, caller) < 0 {
 			lightOnSameToken := who.token == caller.token && p.light(p.byCaller[caller])

@@ -19,12 +19,12 @@ type Upload struct {
 	from    io.Reader
 	control *http.ResponseController
 	stall   time.Duration
-	sums    []checksum // of all that was read
+	sums    []checksum // the running checksums of all that was read
 	since   int        // bytes since the deadline was set
 	mark    time.Time  // when it was set
-	request *request
-	started bool // false makes the next Read set a new deadline
-	ended   bool // the body has returned io.EOF
+	request *request   // is told when the read blocks, so that a pool can evict it
+	started bool       // false makes the next Read set a new deadline
+	ended   bool       // the body has returned io.EOF
 }
 
 // Resume restarts the deadline, after the server itself has delayed reading.
@@ -113,10 +113,11 @@ func newResponse(w http.ResponseWriter, stall time.Duration) *response {
 // extend moves the write deadline. It allows twice the stall limit, because net/http drains an unread body before it responds.
 func (a *response) extend() (now time.Time) {
 	now = time.Now()
-	_ = a.control.SetWriteDeadline(now.Add(2 * a.stall))
+	_ = a.control.SetWriteDeadline(now.Add(2 * a.stall)) // a test's recorder has no deadlines
 	return now
 }
 
+// unprotect lets the listener evict the connection again. It does nothing if the protection has already ended.
 func (a *response) unprotect() {
 	a.protected.unprotect()
 	a.protected = nil
@@ -142,9 +143,10 @@ func (a *response) WriteHeader(status int) {
 
 // Write sends p in pieces of ProgressBytes, each with a new deadline.
 func (a *response) Write(p []byte) (n int, err error) {
-	a.WriteHeader(http.StatusOK)
+	a.WriteHeader(http.StatusOK) // does nothing if the header has been sent
 	for len(p) > 0 && err == nil {
 		now := a.extend()
+		// While the request waits for the reader, a pool may evict it.
 		if err = a.request.block(sending, now, nil); err != nil {
 			break
 		}
@@ -176,7 +178,7 @@ type FileReader struct {
 }
 
 func (r *FileReader) Read(p []byte) (int, error) {
-	if time.Since(r.last) > readPause {
+	if time.Since(r.last) > readPause { // the handler has been storing, so the delay is not the sender's
 		r.Resume()
 	}
 	n, err := r.Upload.Read(p)

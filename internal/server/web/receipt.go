@@ -11,10 +11,11 @@ import (
 // receiptHeader requests receipts, and carries their ids in the response.
 const receiptHeader = "Receipt"
 
-// maxReceiptBody limits a request with receipts, because each MiB has one, and the response lists them all.
+// maxReceiptBody limits the body of a request with receipts, because each MiB gets a receipt, and the response lists them all.
 const maxReceiptBody = 64 * message.MaxData
 
-// collectReceipts enables receipts if the request asks for them, and adds their ids to the response.
+// collectReceipts enables receipts, which are signed proofs of a change, if the request asks for them. It arranges for their ids
+// to be added to the response.
 func (c *Call) collectReceipts() error {
 	v := c.R.Header.Get(receiptHeader)
 	switch {
@@ -34,6 +35,7 @@ func (c *Call) collectReceipts() error {
 			message.SizeText(maxReceiptBody), message.SizeText(uint64(c.R.ContentLength)))
 	}
 
+	// Every change under ctx adds its receipt to got. The response calls begin just before it sends the header.
 	ctx, got := client.WithReceipts(c.R.Context())
 	c.R = c.R.WithContext(ctx)
 	c.W.begin = func(h http.Header) {

@@ -36,8 +36,8 @@ var errEvicted = message.Errorf(message.Busy, "this node is at its limit and abo
 // eviction never interrupts a change of the heap.
 type request struct {
 	caller  identity
-	conn    *connection // nil without a listener
-	control *http.ResponseController
+	conn    *connection              // nil without a listener
+	control *http.ResponseController // sets the deadlines with which evict interrupts a read or write
 
 	admitting sync.Once // runs the admission in AdmitWaiter, which decides whether the request may wait for a pager
 	refusal   error     // the result of that admission
@@ -49,7 +49,8 @@ type request struct {
 	evicted  bool
 }
 
-// block records that the request starts to wait. It must call unblock afterwards, unless block fails.
+// block records that the request starts to wait. since is when it last made progress, and wake ends a wait for memory. The
+// request must call unblock afterwards, unless block fails because it has been evicted. A nil request ignores both calls.
 func (r *request) block(doing activity, since time.Time, wake func()) error {
 	if r == nil {
 		return nil

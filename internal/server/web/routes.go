@@ -49,8 +49,8 @@ type Route struct {
 	Versioned  bool          // the resource has an ETag, and the route evaluates If-Match and If-None-Match
 	Timeout    time.Duration // the default for ?timeout=; 0 means 5 s
 	Long       bool          // its work grows with the data, so the timeout applies to each step instead of the whole request
-	Unlimited  bool          // it is exempt from the limit on open requests
-	Streams    bool          // it counts as an open request only while its body arrives
+	Unlimited  bool          // it is exempt from the limit on open requests, as probes and metrics are
+	Streams    bool          // it responds with a stream, and so counts as an open request only while its body arrives
 	MaxStreams int64         // a separate limit for its streams; 0 means that they share Limits.Streams
 
 	segments   []string             // of the path
@@ -71,7 +71,7 @@ func routesOf(features []Feature) (all []Route) {
 				rt.Response = rt.Handler.response
 			}
 			if rt.MaxStreams > 0 {
-				rt.streamPool = newPool(rt.MaxStreams, 0)
+				rt.streamPool = newPool(rt.MaxStreams, 0) // 0: no grace period, so the pool never evicts
 			}
 			all = append(all, rt)
 		}

@@ -10,7 +10,10 @@ import (
 	"dmalloc/message"
 )
 
-// scope determines which tokens may use a route. An unset scope fails a test, and is treated as ScopeFull.
+// scope is a route's rule for which tokens may use it. An unset scope fails a test, and is treated as ScopeFull.
+//
+// The scopes of a token are something else: strings such as documents:NS or documents:NS:read, which limit the token to editing
+// or reading the documents of the namespace NS.
 type scope uint8
 
 const (
@@ -59,7 +62,8 @@ type credential struct {
 	valid  context.Context // ends when the token is revoked; nil for anonymous
 }
 
-// anonymous is the credential of a request that needs no token.
+// anonymous is the credential of a request that needs no token. It has every role, because either the route is public, or the
+// node has no tokens.
 var anonymous = &credential{access: message.Admin}
 
 // missingScope returns the scope that the token lacks to read or edit a namespace, or "" if it has access.
@@ -87,6 +91,7 @@ func (h *credential) checkRoute(rt *Route, vars []string) error {
 	return h.checkNamespace(rt.label(), rt.pathValue("{ns}", vars), rt.Scope == ScopeEdit)
 }
 
+// checkNamespace refuses a token that may not read a namespace, or edit it if edit is set. what names the operation in the error.
 func (h *credential) checkNamespace(what, ns string, edit bool) error {
 	if need := h.missingScope(ns, edit); need != "" {
 		return h.refusal(what + " requires the scope " + message.Quote(need))
@@ -106,7 +111,7 @@ func (c *Call) RequireReadScope(ns string) error {
 	return c.credential.checkNamespace("reading "+message.Quote(ns), ns, edit)
 }
 
-// pathValue returns the value of a placeholder.
+// pathValue returns the value of a placeholder, such as {ns}. vars has the values of all of the route's placeholders, in order.
 func (rt *Route) pathValue(segment string, vars []string) string {
 	n := 0
 	for _, s := range rt.segments {
@@ -132,7 +137,7 @@ func (s *Server) authenticate(a *response, r *http.Request, rt *Route) (*credent
 	if len(headers) == 1 {
 		scheme, token, _ := strings.Cut(headers[0], " ")
 		presented := digest(strings.Trim(token, " "))
-		at := -1
+		at := -1 // the index of the matching token
 		for i := range tokens {
 			equal := subtle.ConstantTimeCompare(presented, tokens[i].digest)
 			at = subtle.ConstantTimeSelect(equal, i, at)

@@ -81,6 +81,7 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	}
 	*caller = who
 
+	// The profiler has no entry among the routes, and takes its own parameters. It needs the role admin, which is the default.
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
 		profile := &Route{
 			Method:    http.MethodGet,
@@ -99,8 +100,8 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 		return nil, noSuchRoute(a, r, allowed)
 	}
 
-	// The fence makes the request fail if a name that it has resolved is freed, or the heap is restored, before it uses the
-	// address. The budget limits the request's temporary files.
+	// WithRestoreFence makes the request fail if a name that it has resolved is freed, or the heap is restored, before it uses
+	// the address. WithBudget limits the request's temporary files.
 	ctx := spool.WithBudget(client.WithRestoreFence(r.Context()), s.cfg.Spool)
 	c := &Call{
 		s:          s,
@@ -124,7 +125,7 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if limit := rt.bodyLimit(s.cfg.Limits); r.ContentLength > limit { // Upload stops a body without a declared length
 		return rt, TooLarge(limit)
 	}
-	if err := c.collectReceipts(); err != nil {
+	if err := c.collectReceipts(); err != nil { // only if the request has the header Receipt
 		return rt, err
 	}
 	return rt, s.run(c)
@@ -151,12 +152,12 @@ func checkHeaderSize(r *http.Request) error {
 
 // run calls a handler within the server's limits (WEB3), and recovers from a panic (WEB6).
 func (s *Server) run(c *Call) (err error) {
-	if err := s.gate.enter(); err != nil {
+	if err := s.gate.enter(); err != nil { // counts the handler for Close, and fails once the server is stopping
 		return err
 	}
 	defer s.gate.leave()
-	defer c.leave()
-	if err := c.enter(); err != nil {
+	defer c.leave()                   // is needed even if enter fails
+	if err := c.enter(); err != nil { // takes a slot among the open requests
 		return err
 	}
 
@@ -170,7 +171,8 @@ func (s *Server) run(c *Call) (err error) {
 		s.cfg.Report(err, debug.Stack())
 	}()
 
-	before := s.cfg.Heap.InDoubt() // for WithRetryHint
+	// If the outcome of a change is unknown, the error gets advice on retrying. InDoubt shows whether this request caused that.
+	before := s.cfg.Heap.InDoubt()
 	err = c.Route.Handler.serve(c)
 	err = c.WithRetryHint(before, err)
 	if message.CodeOf(err) == message.Internal {
@@ -203,7 +205,7 @@ func (s *Server) fail(a *response, err error) {
 	body.Error.lockHeldDetails = lockDetailsOf(err)
 
 	var out any = body
-	if partial, ok := errors.AsType[incompleteError](err); ok {
+	if partial, ok := errors.AsType[incompleteError](err); ok { // a listing also returns what it could reach
 		out = partial.addTo(message.JSON(body))
 	}
 	_ = writeJSON(a, f.Status, out) // the client is not reading, so there is nobody to report to
@@ -215,7 +217,7 @@ func (s *Server) classify(err error) *StatusError {
 		return f
 	}
 	code := message.CodeOf(err)
-	if code == message.Internal {
+	if code == message.Internal { // also the code of any error that has none
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			code, err = message.Timeout, errors.New("the request timed out; the outcome is unknown; to retry a change safely, use an Idempotency-Key if the route accepts one")

@@ -70,6 +70,7 @@ func (s *stats) observe(rt *Route, status int, took time.Duration, cut bool) {
 		o.status = http.StatusOK // net/http sends it for a handler that wrote nothing
 	}
 
+	// The first request with an outcome creates its metrics.
 	known, ok := s.series.Load(o)
 	if !ok {
 		code := "cut"

@@ -32,7 +32,8 @@ type Stream struct {
 }
 
 // StartEvents starts a response of server-sent events. It flushes immediately, so that the client sees that it is connected. When a
-// keepalive may be due, the stream calls wake from another goroutine, or signals Alarm if wake is nil.
+// keepalive may be due, the stream calls wake from another goroutine, or signals Alarm if wake is nil. The handler must then call
+// KeepAlive, because only the handler writes to the stream.
 func (c *Call) StartEvents(wake func()) (*Stream, error) {
 	_ = c.W.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
 	c.W.Header().Set("Content-Type", EventStream)
@@ -63,7 +64,8 @@ func (s *Stream) put(p []byte) (err error) {
 		return err
 	}
 
-	if s.written.Sub(s.extended) > s.response.stall/8 { // moving the deadline for every event would be too costly; see Stream
+	// A small write bypasses the response's own Write, which would move the deadline every time.
+	if s.written.Sub(s.extended) > s.response.stall/8 {
 		s.extended = s.response.extend()
 	}
 	_, err = s.response.w.Write(p)
@@ -117,7 +119,8 @@ func (c *Call) WriteEvent(s *Stream, kind, id string, text []byte) (open bool, e
 	return err == nil, err
 }
 
-// write writes an event without flushing it. Streams share text, so a long one is not copied.
+// write writes an event without flushing it. A short text is copied, so that the event takes one write. A long one is written
+// directly, because many streams share it.
 func (s *Stream) write(kind, id string, text []byte) error {
 	b := eventBuffers.Get().(*bytes.Buffer)
 	defer eventBuffers.Put(b)

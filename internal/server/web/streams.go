@@ -9,7 +9,7 @@ import (
 
 // streams limits the number of streams, rate-limits the busy ones, and ends them when the server stops.
 type streams struct {
-	slots *pool
+	slots *pool           // one for each stream; it has no grace period, so it never evicts
 	ctx   context.Context // ends with the server
 	end   context.CancelFunc
 	gap   time.Duration // the interval between two turns; see NextTurn

@@ -38,7 +38,7 @@ func ReadTokens(path string) ([][]byte, error) {
 
 // UnscopedToken returns the first token of a file that may do everything, or "" if all have a limited role or scopes.
 func UnscopedToken(path string) (string, error) {
-	b, err := readTokenFile(path)
+	b, err := readTokenFile(path) // after an error, b has no token, and the error is returned below
 	for _, line := range splitLines(b) {
 		token, scopes, err := parseTokenLine(line)
 		unscoped := token != "" && len(scopes) == 0
@@ -107,7 +107,7 @@ func parseTokens(path string, b []byte) (tokens [][]byte, err error) {
 			return nil, message.Errorf(message.InvalidArgument, "%s:%d: more than %d tokens", path, i+1, maxTokens)
 		}
 
-		entry := append(digest(token), strings.Join(scopes, " ")...)
+		entry := append(digest(token), strings.Join(scopes, " ")...) // scopes may also be a single role
 		if earlier := seen[token]; earlier != nil && !bytes.Equal(entry, earlier) {
 			return nil, message.Errorf(message.InvalidArgument,
 				"%s:%d: this token appears on an earlier line with different scopes or a different role; keep one line, with all its scopes",
@@ -237,7 +237,9 @@ func (s *Server) SetTokens(tokens [][]byte) error {
 	if err != nil {
 		return err
 	}
-	s.grants.Replace(tokens) // this ends the context Valid of each removed token; the grants are in the order of tokens
+	// grants has a name and a context for each token, in the order of tokens. Replace ends the contexts of the removed tokens,
+	// which closes their streams.
+	s.grants.Replace(tokens)
 	for i, g := range s.grants.Grants() {
 		all[i].name = g.Name
 		all[i].valid = g.Valid

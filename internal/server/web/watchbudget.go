@@ -31,7 +31,7 @@ func newWatchBudget() *watchBudget {
 	}
 }
 
-// subscribe charges a caller for watching documents, until it calls release.
+// subscribe charges a caller for watching the documents in seen, until it calls release.
 func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(), err error) {
 	names := make([]string, len(seen))
 	own := 0 // the bytes that no other stream shares
@@ -40,6 +40,7 @@ func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(
 		own += subscriptionCost + len(s.Name) + len(s.Hash)
 	}
 
+	// A distinct document keeps its name twice: as the name, and in its key.
 	release, ok := b.documents.acquire(who, own, names, func(name string) int { return documentCost + 2*len(name) })
 	if !ok {
 		return nil, message.Errorf(message.Busy, "this node cannot watch %d more documents: its streams have used all %s of the memory for watches; "+
@@ -51,6 +52,7 @@ func (b *watchBudget) subscribe(who identity, seen []client.Seen) (release func(
 // chargeEvent charges a caller for an event that its stream may be slow to send, until it calls release. The cost is twice the
 // size of the text, because the event also retains the document from which the text was made.
 func (b *watchBudget) chargeEvent(who identity, text []byte) (release func(), ok bool) {
+	// Streams that send the same event share its text, so the address of the first byte identifies it.
 	return b.events.acquire(who, 0, []*byte{&text[0]}, func(*byte) int { return 2 * len(text) })
 }
 
@@ -81,7 +83,8 @@ func (c *sharedCosts[K]) acquire(who identity, own int, keys []K, cost func(K) i
 		}
 	}
 
-	payer := c.pool.newShare(&request{caller: who}) // it can outlive the caller's request, and must not keep that in memory
+	// The share can outlive the caller's request, and must not keep that in memory. So it gets a stand-in with the same identity.
+	payer := c.pool.newShare(&request{caller: who})
 	if !payer.tryGrow(int64(total)) {
 		return nil, false
 	}
@@ -99,6 +102,8 @@ func (c *sharedCosts[K]) acquire(who identity, own int, keys []K, cost func(K) i
 	return func() { c.release(payer, total, keys) }, true
 }
 
+// release undoes acquire. It refunds the unshared bytes to payer, and each object that has lost its last user to whoever paid for
+// it.
 func (c *sharedCosts[K]) release(payer *share, own int, keys []K) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

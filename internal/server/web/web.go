@@ -128,19 +128,19 @@ type Config struct {
 type Server struct {
 	cfg       Config
 	routes    []Route
-	names     map[string]bool
+	names     map[string]bool // the host names that requests may be for
 	tokens    atomic.Pointer[[]credential]
-	grants    auth.Guard // of the same tokens
-	origins   []string
-	gate      *gate
-	open      *pool // of requests
-	waiters   *pool // of requests that wait for a pager
-	transfers *pool // of bytes in large buffers
-	watches   *watchBudget
+	grants    auth.Guard   // ends the streams of a token when it is revoked
+	origins   []string     // Config.Origins, normalized
+	gate      *gate        // counts the running handlers, for Close
+	open      *pool        // of requests
+	waiters   *pool        // of requests that wait for a pager
+	transfers *pool        // of bytes in large buffers
+	watches   *watchBudget // limits the memory of the streams of documents
 	stats     *stats
 	features  []Feature
 	streams   *streams
-	peers     peers
+	peers     peers        // a cache of the directory, for the addresses of the other nodes
 	debug     http.Handler // nil unless Config.Debug
 	http      *http.Server
 	end       context.CancelFunc // cancels the contexts of all requests
@@ -258,14 +258,14 @@ func (s *Server) Serve() error {
 func (s *Server) Close(ctx context.Context) error {
 	s.endStreams()
 	err := s.http.Shutdown(ctx)
-	s.end()
+	s.end() // cancels the requests that are still running
 	if err != nil {
 		_ = s.http.Close() // the error to report is that requests were aborted
 	}
 	if s.cfg.Listener != nil {
 		_ = s.cfg.Listener.Close() // Serve may never have run
 	}
-	s.gate.close()
+	s.gate.close() // waits for their handlers
 	return err
 }
 

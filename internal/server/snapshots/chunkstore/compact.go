@@ -51,8 +51,9 @@ func (s *Store) compact() error {
 	}
 }
 
-// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any pack. Both slices are sorted by pack.
-// It deletes each pack as soon as it is empty, because on a full disk the copies take space that is reserved for the Raft log.
+// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any pack. Both slices are sorted by
+// pack. It deletes each pack as soon as it is empty, because on a full disk the copies take space that is reserved for the Raft
+// log.
 func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err error) {
 	for batch := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
 		if err := s.moveChunks(batch); err != nil {

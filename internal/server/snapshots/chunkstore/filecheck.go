@@ -144,8 +144,8 @@ func (s *Store) tableFiles() (names []string) {
 	return names
 }
 
-// hasManifest reports whether the files include Pebble's current list of tables. That list is a file MANIFEST-N, and a marker file
-// whose name ends in .MANIFEST-N says which N is current.
+// hasManifest reports whether the files include Pebble's current list of tables. That list is a file MANIFEST-N, and a marker
+// file whose name ends in .MANIFEST-N says which N is current.
 func hasManifest(names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool {
 		_, manifest, found := strings.Cut(name, ".MANIFEST-")

@@ -90,8 +90,8 @@ func (f trackedFile) WriteAt(p []byte, at int64) (n int, err error) {
 func (f trackedFile) Sync() error     { return f.tracker.Sync(f.File.Sync) }
 func (f trackedFile) SyncData() error { return f.tracker.Sync(f.File.SyncData) }
 
-// SyncTo usually only starts the write-back, which makes nothing durable. If it falls back to a full sync, it returns true. Pebble
-// then relies on the data being durable, so the tracker must count that sync too.
+// SyncTo usually only starts the write-back, which makes nothing durable. If it falls back to a full sync, it returns true.
+// Pebble then relies on the data being durable, so the tracker must count that sync too.
 func (f trackedFile) SyncTo(length int64) (fullSync bool, err error) {
 	// On macOS (not Native), SyncTo would make a slow F_FULLFSYNC. For a temporary file, use the tracker's Sync instead.
 	if !platform.Native && f.tracker.Temporary() {

@@ -155,8 +155,8 @@ func (k *integrity) indexError() error {
 	return cmp.Or(k.deletedIndex, k.corruptIndex)
 }
 
-// verdict reports whether a stored chunk and its descendants are known to be intact, or known not to be. If both results are false,
-// only a walk can tell.
+// verdict reports whether a stored chunk and its descendants are known to be intact, or known not to be. If both results are
+// false, only a walk can tell.
 func (k *integrity) verdict(n image.Name) (intact, broken bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -228,6 +228,7 @@ func (s *Store) NeedsScrub() bool {
 	k := s.integrity
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	// s.scrubbed is the latest doubt that a complete scrub has covered. Without a later doubt, a pack that is still suspect is damaged.
+	// s.scrubbed is the latest doubt that a complete scrub has covered. Without a later doubt, a pack that is still suspect is
+	// damaged.
 	return k.doubts != s.scrubbed.Load() && len(k.suspect) > 0
 }

@@ -17,8 +17,9 @@ import (
 // Ledger permanently stores the data that proves receipts: the leaves of each company's Merkle tree, and the hashes that lead
 // from them to a root.
 //
-// A company's replica keeps only the right edge of its tree: the few hashes that suffice to append a leaf and to compute the root.
-// A replica that catches up by a state transfer (a Raft snapshot) therefore receives that edge, but not the leaves that it skipped.
+// A company's replica keeps only the right edge of its tree: the few hashes that suffice to append a leaf and to compute the
+// root. A replica that catches up by a state transfer (a Raft snapshot) therefore receives that edge, but not the leaves that it
+// skipped.
 //
 //	LEDGER1  Leaves are durable when Sync returns. Until then they are in the Raft log, and a restart puts them again.
 //	LEDGER2  If a state transfer from another owner skips leaves, a Gap records them until they have been fetched.
@@ -193,7 +194,8 @@ func (l *Ledger) Gaps() (out []Gap, err error) {
 // Fill stores the missing leaves of a gap, and removes the gap if they produce the expected root. It calls next repeatedly for
 // the texts of some consecutive leaves, starting at from.
 func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
-	// Start from the edge of the tree before the gap, and append the leaves to it. That yields their hashes, and finally the root.
+	// Start from the edge of the tree before the gap, and append the leaves to it. That yields their hashes, and finally the
+	// root.
 	edge, err := translog.EdgeOf(g.From, l.Hashes(g.Tree))
 	if err != nil {
 		return err

@@ -38,8 +38,8 @@ func (s privateFS) Lock(path string) (io.Closer, error) {
 	return s.FS.Lock(path)
 }
 
-// MkdirAll is called whenever Pebble opens a database for writing. It uses that occasion to restrict the existing files too, which
-// an older release may have created with a wider mode.
+// MkdirAll is called whenever Pebble opens a database for writing. It uses that occasion to restrict the existing files too,
+// which an older release may have created with a wider mode.
 func (s privateFS) MkdirAll(path string, _ os.FileMode) error {
 	if err := s.FS.MkdirAll(path, privateDir); err != nil {
 		return err

@@ -26,9 +26,9 @@ func (s *Store) Retire(dir string) error {
 	return nil
 }
 
-// movableFS lets an open store follow its directory to a new name. Pebble cannot move a database, and cannot be closed and reopened
-// while it is being read. So Pebble keeps using the old paths, and movableFS translates them. Otherwise Pebble's background work
-// would change the files of the store that has taken over the old name.
+// movableFS lets an open store follow its directory to a new name. Pebble cannot move a database, and cannot be closed and
+// reopened while it is being read. So Pebble keeps using the old paths, and movableFS translates them. Otherwise Pebble's
+// background work would change the files of the store that has taken over the old name.
 type movableFS struct {
 	vfs.FS
 	nominal string // the directory by which the store knows its files

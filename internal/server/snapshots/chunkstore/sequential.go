@@ -52,8 +52,8 @@ func (r *sequentialReader) seekPast(l location) {
 	r.hits = 0
 }
 
-// next returns the chunk at the reader's position if it is n, and advances past it. If ok is false, the caller must look the chunk
-// up in the index. wanted is how many chunks the caller may ask for, including this one.
+// next returns the chunk at the reader's position if it is n, and advances past it. If ok is false, the caller must look the
+// chunk up in the index. wanted is how many chunks the caller may ask for, including this one.
 func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok bool) {
 	if !r.fill(headerBytes, 0) || [4]byte(r.ahead) != [4]byte(n[:]) { // a header starts with the first 4 bytes of the name
 		return p, false

@@ -306,7 +306,8 @@ func (s *Store) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.cfg.ReadOnly {
-		// Make the removals of labels durable, because Remove does not. If this fails, the node removes them again at its next start.
+		// Make the removals of labels durable, because Remove does not. If this fails, the node removes them again at its next
+		// start.
 		_ = s.commitAndSync()
 	}
 	s.background.stop()
@@ -598,8 +599,8 @@ func (s *Store) commitAndSync() error {
 	default:
 	}
 
-	// There is no write-ahead log, so only a flush makes the batch durable. Pebble retries a failed flush without end, and reports
-	// the error only to the background listener.
+	// There is no write-ahead log, so only a flush makes the batch durable. Pebble retries a failed flush without end, and
+	// reports the error only to the background listener.
 	done, err := dbOf(s.db).AsyncFlush()
 	if err != nil {
 		s.recordErr(err)

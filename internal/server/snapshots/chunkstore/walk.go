@@ -12,8 +12,8 @@ import (
 // walkBatch is the number of children that a walk looks up, and repairs, together.
 const walkBatch = 32
 
-// walk finds out whether trees of chunks can be read. It records its verdicts (intact or broken) in the store's integrity. It skips
-// what is known to be intact, so its cost depends on how much is suspect.
+// walk finds out whether trees of chunks can be read. It records its verdicts (intact or broken) in the store's integrity. It
+// skips what is known to be intact, so its cost depends on how much is suspect.
 type walk struct {
 	s   *Store
 	ctx context.Context //nolint:containedctx // a walk lives for one call

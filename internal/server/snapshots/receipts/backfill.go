@@ -18,7 +18,7 @@ const backfillRetry = 2 * time.Second // delay after a failed backfill
 
 // backfillLoop fetches missing leaves from other nodes until the node stops.
 func (l *Ledger) backfillLoop() {
-	timer := time.NewTimer(time.Hour)
+	timer := time.NewTimer(time.Hour) // only for retries: a failure resets it
 	defer timer.Stop()
 	for {
 		select {
@@ -34,9 +34,10 @@ func (l *Ledger) backfillLoop() {
 	}
 }
 
-// backfill makes one attempt to fetch the missing leaves of each local replica, and records the outcomes for missing.
+// backfill makes one attempt to fetch the missing leaves of each local replica. It records the outcomes in l.fetches, from which
+// the method missing reports them to the node.
 func (l *Ledger) backfill() error {
-	if l.empty() {
+	if l.empty() { // this node has no store of leaves
 		return nil
 	}
 	s, err := l.openStore()
@@ -52,7 +53,7 @@ func (l *Ledger) backfill() error {
 			lost := message.CodeOf(err) == message.Missing
 			l.fetches[r.ID] = l.fetches[r.ID].After(err, lost)
 			failed = err
-		} else if len(l.wake) == 0 { // a pending wake-up means that the company may have a new gap
+		} else if len(l.wake) == 0 { // keep the entry if a wake-up is pending, because the company may have a new gap
 			delete(l.fetches, r.ID)
 		}
 		l.fetchMu.Unlock()
@@ -82,7 +83,7 @@ func (l *Ledger) missing() (all []message.MissingCopies) {
 // of earlier generations. No gap is recorded for those, because a state transfer has only the current tree.
 func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 	gaps, err := s.Gaps()
-	head, _ := treeHead(r)
+	head, _ := treeHead(r) // the checkpoint of the replica's current tree
 	for _, g := range gaps {
 		if g.Company != r.ID {
 			continue
@@ -108,7 +109,7 @@ func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 			continue
 		}
 		g := chunkstore.Gap{Tree: treeOf(c), To: c.Size, Root: c.Root}
-		g.From, err = s.Size(g.Tree, g.To)
+		g.From, err = s.Size(g.Tree, g.To) // the first leaf after those that are stored
 		if err == nil && g.From < g.To {
 			err = l.fillGap(s, g)
 		}
@@ -116,11 +117,12 @@ func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 	return err
 }
 
-// lineage yields a checkpoint, and then the last one of each earlier generation, as far as the first leaves are stored.
+// lineage yields the checkpoint c, and then the last checkpoint of each earlier generation, newest first. It finds each of them
+// in the first leaf of the following generation, and stops at a tree whose first leaf is not stored or names no earlier tree.
 func lineage(s *chunkstore.Ledger, c translog.Checkpoint) iter.Seq[translog.Checkpoint] {
 	return func(yield func(translog.Checkpoint) bool) {
 		for yield(c) {
-			first, _ := s.Leaf(treeOf(c), 0) // the tree may be empty
+			first, _ := s.Leaf(treeOf(c), 0) // nil if the leaf is missing, which then fails to parse
 			link, err := translog.ParseAfter(first)
 			if err != nil {
 				return
@@ -134,7 +136,8 @@ func treeOf(c translog.Checkpoint) chunkstore.Tree {
 	return chunkstore.Tree{Company: c.Origin.Company, Generation: c.Origin.Generation}
 }
 
-// fillGap durably fills a gap from the first node that has the leaves. Missing means that all nodes have answered, and none has them.
+// fillGap durably fills a gap from the first node that has the leaves. The error has the code Missing only if all nodes have
+// answered, and none has them.
 func (l *Ledger) fillGap(s *chunkstore.Ledger, g chunkstore.Gap) error {
 	failed := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
 	for _, to := range service.Peers(l.host.Directory(), l.host.ID(), g.Company) {

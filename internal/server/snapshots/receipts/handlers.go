@@ -23,7 +23,7 @@ const signTimeout = time.Second
 // handleSign serves SIGN, once the local replica has applied the entry that the request names.
 func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 	r := l.host.Replica(m.Company)
-	if r == nil || m.Company == 0 {
+	if r == nil || m.Company == 0 { // the directory has no receipts
 		l.host.Redirect(m, reply)
 		return
 	}
@@ -32,6 +32,7 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 		return
 	}
 
+	// The replica is behind. Wait for it in the background, because a handler must not block.
 	l.host.Slow(m, reply, signTimeout, func(ctx context.Context) (*message.Message, error) {
 		for r.Status().Applied < m.Index {
 			select {
@@ -47,7 +48,7 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 // sign signs the current checkpoint, or the earlier one that m names (RECEIPTS1).
 func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	index := r.Status().Applied // read first, so that the tree is at least as new as the index
-	now, _ := treeHead(r)
+	now, _ := treeHead(r)       // the current checkpoint
 	q := m.TreeRequest()
 	isCurrent := q.Generation == now.Origin.Generation && q.Size == uint64(now.Size)
 	if q.Size != 0 && !isCurrent { // size 0 asks for the current checkpoint
@@ -72,12 +73,13 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	return a
 }
 
-// pastCheckpoint computes the checkpoint for the size and generation that a SIGN names.
+// pastCheckpoint computes, from the stored hashes, the checkpoint for the size and generation that a SIGN names. now is the
+// current checkpoint.
 func (l *Ledger) pastCheckpoint(now translog.Checkpoint, m *message.Message) (translog.Checkpoint, error) {
 	q := m.TreeRequest()
 	sameGeneration := now.Origin.Generation == q.Generation
 	inFuture := q.Generation > now.Origin.Generation || (sameGeneration && q.Size > uint64(now.Size))
-	if inFuture || l.empty() {
+	if inFuture || l.empty() { // empty: this node has stored no leaf
 		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, but the request is for a tree of %d in generation %d", m.Company, now.Size, now.Origin.Generation, q.Size, q.Generation)
 	}
 
@@ -90,6 +92,7 @@ func (l *Ledger) pastCheckpoint(now translog.Checkpoint, m *message.Message) (tr
 		Origin: translog.Origin{Cluster: l.cluster, Company: m.Company, Generation: q.Generation},
 		Size:   int64(q.Size),
 	}
+	// The size of an earlier generation's tree is known only from the stored leaves.
 	if !sameGeneration {
 		last, err := s.Size(tree, maxLeaves)
 		if err != nil {
@@ -103,7 +106,9 @@ func (l *Ledger) pastCheckpoint(now translog.Checkpoint, m *message.Message) (tr
 	return c, err
 }
 
-// handleProve serves PROVE: a consistency proof if OldSize is set, and otherwise an inclusion proof followed by the leaf.
+// handleProve serves PROVE. If the request has an OldSize, the reply proves that the tree of q.Size leaves extends the tree of
+// that size (a consistency proof). Otherwise it proves that leaf q.Leaf is in the tree (an inclusion proof), and the leaf
+// follows.
 func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
 	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, tree chunkstore.Tree, a *message.Message) error {
 		q := m.TreeRequest()
@@ -139,7 +144,7 @@ func appendHashes(b []byte, all []translog.Hash) []byte {
 	return b
 }
 
-// handleLeaves serves LEAVES: as many leaves of a range as fit into one message.
+// handleLeaves serves LEAVES: as many of the leaves from q.Leaf up to q.Size as fit into one message, each after its length.
 func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
 	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, tree chunkstore.Tree, a *message.Message) error {
 		q := m.TreeRequest()
@@ -162,7 +167,7 @@ func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
 // storeQuery fills in the answer a from the stored leaves and hashes of a tree.
 type storeQuery func(s *chunkstore.Ledger, tree chunkstore.Tree, a *message.Message) error
 
-// serveFromStore runs f in a query slot, because it reads the disk.
+// serveFromStore replies to m with the result of f. It runs f in the background, because f reads the disk.
 func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f storeQuery) {
 	l.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
 		if l.empty() {

@@ -33,7 +33,7 @@ type Ledger struct {
 	files *chunkstore.Ledger // nil until openStore has opened it
 
 	fetchMu sync.Mutex                          // not mu, which is held while the store opens
-	fetches map[message.CompanyID]service.Fetch // the companies that may lack leaves
+	fetches map[message.CompanyID]service.Fetch // the companies that may lack leaves, with the outcome of fetching them
 }
 
 const (
@@ -56,7 +56,7 @@ func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) 
 		wake:    make(chan struct{}, 1),
 		fetches: map[message.CompanyID]service.Fetch{},
 	}
-	wait.Signal(l.wake)
+	wait.Signal(l.wake) // the previous run may have left gaps
 	return l, nil
 }
 
@@ -164,7 +164,8 @@ func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	}
 }
 
-// Sync makes all stored leaves durable. The node must call it before it truncates a log (RECEIPTS2).
+// Sync makes all stored leaves durable. The node must call it before it truncates a company's log (RECEIPTS2). All companies
+// share one store, so the argument is not needed.
 func (l *Ledger) Sync(message.CompanyID) error {
 	if l.empty() {
 		return nil
@@ -179,8 +180,8 @@ func (l *Ledger) Sync(message.CompanyID) error {
 	return err
 }
 
-// Adopt takes over the tree of a replica whose state came from a snapshot or an initial state, and schedules the backfill of its
-// leaves.
+// Adopt is for a replica whose state came from a Raft snapshot, or from a restore or recovery. Such a state has only the right
+// edge of the tree. Adopt stores that edge, and schedules the backfill of the leaves that this node lacks.
 func (l *Ledger) Adopt(r *owner.Replica) {
 	checkpoint, edge := treeHead(r)
 	// A snapshot that was loaded from another cluster has the edge of that cluster's tree, but no node here has its leaves.

@@ -14,15 +14,15 @@ import (
 
 // surveyed is what the survey of one company has found, and what reconciling the other companies needs.
 type surveyed struct {
-	witness
-	placements map[string]placement           // by binary table ID
-	spanning   map[message.Txn]company.Extent // its parts of allocations that span companies
+	witness                                   // its evidence about the outcomes of transactions
+	placements map[string]placement           // which slots of each table it owns, by binary table ID
+	spanning   map[message.Txn]company.Extent // its parts of allocations that span companies, by the allocating transaction
 	lostNames  []message.Name                 // its names that it must give up, because another allocation has them too
 }
 
 // surveyCompanies chooses the replica of each company, and loads it for the first time (SALVAGE6).
 func (s *salvager) surveyCompanies() error {
-	// The surviving directory may be older than some companies.
+	// Find the highest company ID. The surviving directory may be older than some companies, so consider the replicas too.
 	last := message.CompanyID(len(s.directory.Companies) - 1)
 	for _, d := range s.dirs {
 		for _, r := range d.replicas {
@@ -32,6 +32,7 @@ func (s *salvager) surveyCompanies() error {
 		}
 	}
 
+	// choose calls s.survey with each candidate replica, the most advanced first, until one can be read.
 	for id := message.CompanyID(1); id <= last; id++ {
 		src, err := s.choose(id, "company "+id.String(), s.candidates(id), s.survey)
 		if err != nil {
@@ -50,13 +51,14 @@ func (s *salvager) surveyCompanies() error {
 // survey loads a company, and fills in src.surveyed.
 func (s *salvager) survey(src *source) error {
 	src.witness = newWitness()
-	c, err := s.load(src, src.observe)
+	c, err := s.load(src, src.observe) // observe sees each log entry, and notes the steps of transactions
 	if err != nil {
 		return err
 	}
 	s.learnOutcomes(src, c)
 	src.notePlacements(c, s.directory.Tables)
 
+	// An extent is the company's record of a block. Only that of an allocation that spans companies has a transaction.
 	src.spanning = map[message.Txn]company.Extent{}
 	const batchSize = 1024
 	batch := c.Extents(0, batchSize)
@@ -70,11 +72,12 @@ func (s *salvager) survey(src *source) error {
 		batch = c.Extents(last.Address+1, batchSize)
 	}
 
-	eachName(c, func(n message.Name) { s.claim(n, src) })
+	eachName(c, func(n message.Name) { s.claim(n, src) }) // detects names that two allocations have
 	return nil
 }
 
-// writeCompany loads a company again, reconciles it with the others and writes it. It adds its names to record.
+// writeCompany loads a company again, reconciles it with the others and writes its chunks to out. It returns the name of the root
+// chunk, and adds the names of the company's allocations to record, the snapshot's manifest.
 func (s *salvager) writeCompany(
 	out image.Sink,
 	src *source,
@@ -85,6 +88,7 @@ func (s *salvager) writeCompany(
 		return name, err
 	}
 
+	// Reconcile its transactions, its keys, its allocations and their names, in this order.
 	s.reportPartial(src, c)
 	if err := s.endTransactions(src, c); err != nil {
 		return name, err
@@ -107,8 +111,10 @@ func (s *salvager) writeCompany(
 
 // checkSpanning handles the allocations that span companies, in case the replica of some company has missed the allocation or
 // the free. It warns of allocations that have lost blocks. It frees this company's block of an allocation that the home company
-// does not have. It leaves allocations that were merely in progress, because the restored cluster completes them.
+// does not have; the home is the company with the list of all blocks. It leaves allocations that were merely in progress, because
+// the restored cluster completes them.
 func (s *salvager) checkSpanning(src *source, c *state) {
+	// has reports whether company id has a block of the allocation that txn made.
 	has := func(id message.CompanyID, txn message.Txn) bool {
 		return int(id) < len(s.companies) && !s.companies[id].spanning[txn].Txn.IsZero()
 	}
@@ -118,9 +124,9 @@ func (s *salvager) checkSpanning(src *source, c *state) {
 	for txn, x := range src.spanning {
 		isLost := func(b message.Block) bool { return !has(b.Company, txn) }
 		switch {
-		case x.State == message.Allocated && slices.ContainsFunc(x.Blocks, isLost):
+		case x.State == message.Allocated && slices.ContainsFunc(x.Blocks, isLost): // this company is the home
 			broken = append(broken, x.Address.String())
-		case x.State == message.Part && !has(x.HomeCompany, txn): // nothing could read or free it
+		case x.State == message.Part && !has(x.HomeCompany, txn): // a block without a home, so nothing could read or free it
 			m := message.New(message.DROP)
 			m.Txn = txn
 			if err := c.apply(m); err == nil {
@@ -141,7 +147,7 @@ func (s *salvager) checkSpanning(src *source, c *state) {
 
 // reportLeftovers warns about data that the snapshot has but cannot serve, and about data that never reached the company.
 func (s *salvager) reportLeftovers(c *state) {
-	known := map[string]bool{message.LockTable: true}
+	known := map[string]bool{message.LockTable: true} // binary table IDs; the table of locks is never listed
 	for i := range s.directory.Tables {
 		t := &s.directory.Tables[i]
 		known[prefixOf(t)] = true
@@ -161,6 +167,7 @@ func (s *salvager) reportLeftovers(c *state) {
 			c.id, plural.Count(unknown, "key"))
 	}
 
+	// Programs that map memory, and nodes with a write-back lease, may have had changes that they never sent to the company.
 	unsaved := len(c.Mappings()) > 0
 	for _, l := range c.AllLeases() {
 		unsaved = unsaved || l.WriteBack

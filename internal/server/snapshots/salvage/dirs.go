@@ -28,9 +28,9 @@ type dataDir struct {
 type identity struct {
 	Cluster     string         `json:"cluster"`
 	Node        message.NodeID `json:"node"`
-	Incarnation uint64         `json:"incarnation"`
-	Boot        uint64         `json:"boot"`
-	Journal     bool           `json:"journal"`
+	Incarnation uint64         `json:"incarnation"` // grows each time the node starts with an empty directory
+	Boot        uint64         `json:"boot"`        // grows with each start
+	Journal     bool           `json:"journal"`     // the Raft logs use a shared journal
 }
 
 // open locks and reads the given directories. Each is that of a node, or that of a launcher with nodes in it.
@@ -48,6 +48,7 @@ func (s *salvager) open(paths []string) error {
 			}
 		}
 
+		// Lock every candidate, because a launcher's directory has a lock too. Keep those that have a node's files.
 		found := false
 		for _, candidate := range candidates {
 			if err := s.lock(candidate); err != nil {
@@ -110,10 +111,11 @@ func (s *salvager) read(d *dataDir) error {
 		err = errors.New("identity.json names another cluster than the Raft logs do")
 	}
 	if err != nil {
-		d.identity = identity{Node: message.NoNode}
+		d.identity = identity{Node: message.NoNode} // makes isCurrent false
 		s.warn("%s is damaged, so its replicas do not count as intact: %v", d.path, err)
 	}
 
+	// The first cluster ID that is found becomes that of the report. An empty ID comes from a damaged file, and proves nothing.
 	clusters := []string{d.identity.Cluster}
 	for _, r := range d.replicas {
 		clusters = append(clusters, r.Cluster)
@@ -141,7 +143,8 @@ func readJSON(path string, v any) error {
 	return nil
 }
 
-// readOrigin computes the directory with which the cluster was created, because a log without a Raft snapshot starts from it.
+// readOrigin sets s.initial to the state that the cluster's directory (company 0) had at creation, because a log without a Raft
+// snapshot starts from that state. It computes the state from the first intact file with the cluster's settings.
 func (s *salvager) readOrigin() error {
 	for _, d := range s.dirs {
 		for _, name := range []string{"join.json", "cluster.json", "../cluster.json"} {
@@ -163,7 +166,8 @@ func (s *salvager) readOrigin() error {
 	return message.Errorf(message.Corrupt, "none of the directories has an intact join.json or cluster.json, which hold the settings of cluster %s; copy that file from any node into %s", s.report.Cluster, s.dirs[0].path)
 }
 
-// isCurrent reports whether d has the latest files of its node, and not a copy from before one of its starts.
+// isCurrent reports whether d has the latest files of its node, and not a copy from before one of its starts. It compares d's
+// identity with the last start that the cluster's directory has recorded for the node.
 func (s *salvager) isCurrent(d *dataDir) bool {
 	n := s.directory.Node(d.identity.Node)
 	if n == nil {

@@ -10,6 +10,9 @@ import (
 // From format 6 on, each company stores the names of its own allocations, and a restore rebuilds the directory's index of names
 // from the companies. Salvage consults the index only for two decisions: whether a pending name was granted, and which of two
 // allocations keeps a name that both have (SALVAGE5).
+//
+// Each use of a name is identified by a tag. A company first stores the name as pending, and confirms it once the directory has
+// granted it. Format 5 had no tags, so a company "adopts" such an old name, which is then pending too.
 
 func byName(a, b message.Name) int { return strings.Compare(a.Name, b.Name) }
 
@@ -51,7 +54,8 @@ func (s *salvager) decideNames(c *state) error {
 	return nil
 }
 
-// nameStep returns the TAG request for one step of a name.
+// nameStep returns the TAG request that takes one step in the life of a name: TagDecide confirms or rejects it, and TagEnd
+// removes it.
 func nameStep(c *state, step uint64, n message.Name) *message.Message {
 	m := message.New(message.TAG)
 	m.Address = n.Address
@@ -59,11 +63,12 @@ func nameStep(c *state, step uint64, n message.Name) *message.Message {
 	return m
 }
 
-// claim records a use of a name in src. Two companies have the same name if one has missed its removal.
+// claim records in s.names that an allocation of src has the name n. Two allocations have the same name if a company has missed
+// its removal. The directory then decides, and the other use goes to the lostNames of its company, for listNames to remove.
 func (s *salvager) claim(n message.Name, src *source) {
 	other, taken := s.names[n.Name]
 	if taken && !s.indexed(n) {
-		src.lostNames = append(src.lostNames, n)
+		src.lostNames = append(src.lostNames, n) // the earlier use keeps the name
 		return
 	}
 
@@ -78,7 +83,8 @@ func (s *salvager) claim(n message.Name, src *source) {
 	s.names[n.Name] = n
 }
 
-// listNames removes the names that a company has lost, and adds those that the directory lists to record.
+// listNames removes the names that a company has lost. It then adds to record, the snapshot's manifest, those of the company's
+// names that are in s.directory.Names.
 func (s *salvager) listNames(src *source, c *state, record *message.SnapshotRecord) {
 	for _, n := range src.lostNames {
 		err := c.apply(nameStep(c, message.TagEnd, n))
@@ -94,13 +100,13 @@ func (s *salvager) listNames(src *source, c *state, record *message.SnapshotReco
 		if id, _ := n.Address.Company(); id != c.id {
 			continue
 		}
-		x, _ := c.Extent(n.Address)
+		x, _ := c.Extent(n.Address) // the company's record of the allocation
 		switch {
-		case n.Tag != 0 && c.TagState(n) == message.TagLive:
+		case n.Tag != 0 && c.TagState(n) == message.TagLive: // the company has the name too, so it was counted above
 			record.Names = append(record.Names, n)
 			unlisted--
-			// A name from format 5 has no tag yet. A restore gives it one.
 		case x.State == message.Allocated && (n.Tag == 0 || c.TagState(n) == message.TagAdopting):
+			// A name from format 5 has no confirmed tag yet. A restore gives it one.
 			record.Names = append(record.Names, message.Name{Name: n.Name, Address: n.Address})
 		}
 	}

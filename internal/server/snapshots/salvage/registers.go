@@ -28,7 +28,7 @@ const (
 type registerStore struct {
 	*disk.Remains
 	dir   *dataDir
-	epoch uint64
+	epoch uint64       // of the newest configuration (the list of member nodes) that the store has
 	page  []disk.Entry // the next registers; empty at the end
 }
 
@@ -47,7 +47,7 @@ func (r *registerStore) advance() {
 	}
 }
 
-// exhausted reports whether the store has no further register of a user.
+// exhausted reports whether the store has no further register of a user. Internal registers sort after those, and are not saved.
 func (r *registerStore) exhausted() bool {
 	return len(r.page) == 0 || r.page[0].ID.Space != message.UserSpace
 }
@@ -67,6 +67,7 @@ func (s *salvager) openRegisters() (all []*registerStore, config message.Registe
 			s.warn("the registers are damaged in %s, and may lack changes there: %s", d.path, describe(remains.Damage))
 		}
 
+		// The store keeps its configuration in a named blob.
 		var stored message.Registers
 		err = json.Unmarshal(remains.Blob(quorum.ConfigBlob), &stored)
 		if err == nil && stored.Epoch > config.Epoch {
@@ -81,7 +82,8 @@ func (s *salvager) openRegisters() (all []*registerStore, config message.Registe
 	}
 
 	// Ignore the store of a node that a recovery has left out, unless the node has caught up since. Its tags may exceed those of
-	// later writes, so its outdated values would win.
+	// later writes, so its outdated values would win. Discarded has, for each such node, the epoch that its store must have
+	// reached.
 	discarded := func(r *registerStore) bool { return r.epoch < config.Discarded[r.Node] }
 	return slices.DeleteFunc(all, discarded), config, nil
 }
@@ -93,7 +95,7 @@ func (s *salvager) writeRegisters(out image.Sink) (*message.RegisterSet, error) 
 		return nil, err
 	}
 	s.reportRegisters(stores, config)
-	var trust *signed.Trust
+	var trust *signed.Trust // verifies the signatures of values
 	if s.directory.Settings.Signed {
 		trust = signed.NewTrust(s.directory, sigcache.Verify)
 	}
@@ -158,6 +160,7 @@ func readRegister(r *registerStore, id message.RegisterID, trust *signed.Trust) 
 // reportRegisters adds the state of the registers to the report, judging each shard by its surviving replicas (SALVAGE3). It is
 // enough to consider the old members during a change of members, because every write is then still on a quorum of them.
 func (s *salvager) reportRegisters(stores []*registerStore, config message.Registers) {
+	// need returns how many of a shard's replicas must be intact for them to have every acknowledged write.
 	need := registers.IntersectionSize
 	if s.directory.Settings.Signed {
 		need = signed.Quorum

@@ -54,18 +54,18 @@ func (r *Report) Worst() (worst State) {
 type salvager struct {
 	report  Report
 	dirs    []*dataDir
-	first   string // the directory from which report.Cluster is known
+	first   string // the data directory from which report.Cluster is known
 	closers []io.Closer
 
-	initial   *message.Directory // with which the cluster was created
+	initial   *message.Directory // the cluster's directory as it was at creation
 	directory *message.Directory // the newest that survives; a private copy
-	index     *owner.Directory   // its state, for the index of names
-	format    int
-	companies []*source // by ID
+	index     *owner.Directory   // the state machine of that directory, which has the index of names
+	format    int                // the newest data format that was found, or 0 if it is too old to be recorded
+	companies []*source          // by ID: the replica that was chosen, and what the survey has found in it
 
-	transactions
-	names  map[string]message.Name // the use of each name that is kept
-	tables []*table
+	transactions                         // the outcomes that any company shows
+	names        map[string]message.Name // by name, the allocation that keeps it
+	tables       []*table                // the tables whose keys have moved between companies
 }
 
 // Write writes a snapshot file with all that survives in the data directories of a stopped cluster. now is the time that the
@@ -81,6 +81,7 @@ func Write(w io.Writer, dirs []string, now time.Time) (*Report, error) {
 	if err := s.open(dirs); err != nil {
 		return nil, err
 	}
+	// These are steps 2 to 4 of the package comment. readOrigin computes s.initial, from which loadDirectory starts.
 	steps := []func() error{s.readOrigin, s.loadDirectory, s.surveyCompanies, s.settleTables}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -93,13 +94,14 @@ func Write(w io.Writer, dirs []string, now time.Time) (*Report, error) {
 
 // write writes the companies, the registers and the manifest, and completes the file.
 func (s *salvager) write(out *image.FileWriter, now time.Time) (err error) {
+	// record becomes the manifest.
 	record := message.SnapshotRecord{
 		Version: message.SnapshotVersion,
 		Cluster: s.report.Cluster,
 		TakenMS: now.UnixMilli(),
 	}
 	record.Tables = slices.DeleteFunc(slices.Clone(s.directory.Tables), s.wasBeingDropped)
-	var images []image.Name
+	var images []image.Name               // the root chunk of each company
 	for _, src := range s.companies[1:] { // company 0 is the directory
 		name, err := s.writeCompany(out, src, &record)
 		if err != nil {
@@ -121,7 +123,7 @@ func (s *salvager) write(out *image.FileWriter, now time.Time) (err error) {
 		Missing:  "salvaged; parts are missing",
 	}
 	record.Note = notes[s.report.Worst()]
-	s.report.ID, err = image.Put(out, past.Piece(record, images))
+	s.report.ID, err = image.Put(out, past.Piece(record, images)) // the manifest's hash is the snapshot's ID
 	if err == nil {
 		err = out.End()
 	}

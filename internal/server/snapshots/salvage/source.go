@@ -57,8 +57,8 @@ func (s *salvager) replicasOf(id message.CompanyID) (all []replica) {
 	return all
 }
 
-// choose calls load with the replicas of a company, the most advanced first, until it succeeds (SALVAGE2). It then reports the
-// result.
+// choose calls load with each of all, the replicas of a company, until it succeeds. It tries the most advanced first (SALVAGE2).
+// It adds the result to the report, under the given name. If no replica can be loaded, the source has the state Missing.
 func (s *salvager) choose(id message.CompanyID, name string, all []replica, load func(*source) error) (*source, error) {
 	src := &source{id: id, state: Missing}
 	part := Part{Name: name, State: Missing, Detail: noReplica}
@@ -82,7 +82,7 @@ func (s *salvager) choose(id message.CompanyID, name string, all []replica, load
 		case message.CodeOf(err) == message.Unsupported: // do not fall back to an older replica, which would lack newer writes
 			return nil, err
 		case err != nil:
-			r.Damage = err
+			r.Damage = err // r shares its Stored with all, so judge no longer counts this replica as intact
 			s.warn("%s cannot be read from %s: %s", name, r.dir.path, describe(err))
 		default:
 			src = attempt
@@ -108,6 +108,8 @@ func (s *salvager) judge(chosen replica, all []replica) (State, string) {
 		return Stale, "; it is from before a recovery"
 	}
 
+	// Count the owners whose replicas are intact. If they intersect every majority, one of them has every committed entry, and so
+	// has the chosen replica, which is the most advanced.
 	intact := 0
 	need := registers.IntersectionSize(len(c.Owners))
 	for _, o := range c.Owners {
@@ -164,10 +166,12 @@ func (s *salvager) candidates(id message.CompanyID) []replica {
 		return all
 	}
 
-	// A restore has discarded the older generations.
+	// A restore has discarded the generations before c.Restored.
 	all = slices.DeleteFunc(all, func(r replica) bool { return r.Generation < c.Restored })
 
-	// A founder may have stopped before it had a log. It then has only its initial state.
+	// A founder is one of the first replicas of a generation. It may have stopped before it had a log, and then has only its
+	// initial state: the image in a restored snapshot (c.Image), or a file from a recovery. Add it as a replica with an empty
+	// log.
 	for _, d := range s.dirs {
 		for _, f := range c.Founders {
 			if f.Node != d.identity.Node {
@@ -227,6 +231,7 @@ func (s *salvager) load(src *source, applied func(*message.Batch, *company.Appli
 	}
 	c.format = s.format
 
+	// A client that was taking a snapshot may have frozen the company's writes. Release the freeze.
 	if token, _ := c.Frozen(); token != 0 {
 		m := message.New(message.SNAP)
 		m.Value = message.SnapRelease
@@ -248,18 +253,18 @@ func (s *salvager) loadInitialState(c *state, r *replica) error {
 	switch {
 	case current && listed.Image != "": // a restore from a snapshot
 		in, err = s.openImage(listed.Image)
-	case current && listed.Founders[0].From == 0:
+	case current && listed.Founders[0].From == 0: // no image, and no replica from which it was recovered
 		return nil // the restored snapshot did not have this company
 	case current: // a recovery from a surviving replica
 		in, err = os.Open(owner.InitialStatePath(r.dir.path, c.id, listed.Founders[0].Replica))
-	default:
+	default: // the directory does not describe this generation, so try the replica's own file
 		in, err = os.Open(owner.InitialStatePath(r.dir.path, c.id, r.Replica))
 	}
 	if err != nil {
 		return fmt.Errorf("the initial state of generation %d is lost: %w", r.Generation, err)
 	}
 
-	install, err := c.Load(bufio.NewReaderSize(in, 1<<20))
+	install, err := c.Load(bufio.NewReaderSize(in, 1<<20)) // only decodes; install replaces the state
 	err = errors.Join(err, in.Close())
 	if err != nil {
 		return err
@@ -267,9 +272,9 @@ func (s *salvager) loadInitialState(c *state, r *replica) error {
 	install()
 	c.Renew(owner.FirstIndex(r.Generation)) // gives all keys new versions, as the replica did at its start
 	if current && listed.Image != "" {
-		return c.SetReceiptTree(listed.Tree)
+		return c.SetReceiptTree(listed.Tree) // an image does not contain the tree of receipts
 	}
-	c.NoteLostReplies()
+	c.NoteLostReplies() // a recovery may have lost the stored replies to recent requests
 	return nil
 }
 

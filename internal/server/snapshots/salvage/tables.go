@@ -18,8 +18,8 @@ import (
 
 // placement is what a company stores about the slots of one table.
 type placement struct {
-	record  *slots.Record
-	dropped bool
+	record  *slots.Record // which slots it owns; nil if it has no record
+	dropped bool          // it has marked the table as dropped
 	// next replaces record if the prepared batch of a move, txn, commits.
 	next *slots.Record
 	txn  message.Txn
@@ -27,11 +27,11 @@ type placement struct {
 
 // table is a table or namespace whose slots have moved.
 type table struct {
-	*slots.Settled
-	name    string
-	prefix  string                               // the binary ID, with which its keys start
-	reach   int                                  // see message.Table.Reach
-	rescued map[message.CompanyID][]message.Item // the keys that each company must take over
+	*slots.Settled // the placement of its slots that salvage has decided on
+	name           string
+	prefix         string                               // the binary ID, with which its keys start
+	reach          int                                  // only companies with an ID below this may hold its keys
+	rescued        map[message.CompanyID][]message.Item // the keys that each company must take over
 }
 
 // prefixOf returns the binary ID of a table.
@@ -51,6 +51,7 @@ func (src *source) notePlacements(c *state, tables []message.Table) {
 		}
 	}
 
+	// A move writes the new record in a transaction, which may be prepared but not committed.
 	for _, pending := range c.Pending() {
 		data, _ := c.PreparedItems(pending.Txn)
 		items, _ := message.ParseItems(data) // the company has validated them
@@ -75,6 +76,7 @@ func (s *salvager) wasBeingDropped(t message.Table) bool {
 func (s *salvager) settleTables() error {
 	for i := range s.directory.Tables {
 		t := &s.directory.Tables[i]
+		// Collect each company's record, as it will be once its prepared transaction has ended.
 		records := map[message.CompanyID]*slots.Record{}
 		dropped := s.wasBeingDropped(*t)
 		for _, src := range s.companies[1:] {
@@ -103,7 +105,8 @@ func (s *salvager) settleTables() error {
 			rescued: map[message.CompanyID][]message.Item{},
 		})
 
-		// A company that is known only from a placement record counts as missing.
+		// The records may show that keys have moved to companies of which nothing else survives. Settle has then raised t.Reach.
+		// Add those companies as missing.
 		for id := len(s.companies); id < t.Reach(); id++ {
 			missing := message.CompanyID(id)
 			s.companies = append(s.companies, &source{id: missing, state: Missing})
@@ -111,6 +114,7 @@ func (s *salvager) settleTables() error {
 		}
 	}
 
+	// Only a company whose record differs from the settled placement can have keys to give up.
 	for _, src := range s.companies[1:] {
 		differs := func(t *table) bool { return t.Differs(src.id) }
 		if src.replica != nil && slices.ContainsFunc(s.tables, differs) {
@@ -122,7 +126,8 @@ func (s *salvager) settleTables() error {
 	return nil
 }
 
-// rescueKeys copies the keys that a company must give up, and that their new companies lack.
+// rescueKeys collects the keys that a company must give up, and that their new companies lack. It adds them to the table's map
+// rescued, from which placeKeys later writes them.
 func (s *salvager) rescueKeys(src *source) error {
 	c, err := s.load(src, nil)
 	if err == nil {
@@ -152,7 +157,7 @@ func (s *salvager) rescueKeys(src *source) error {
 		t.rescued[to] = append(t.rescued[to], message.Item{
 			Kind:     message.SetKey,
 			Key:      m.Data,
-			Value:    e.Kind,
+			Value:    e.Kind, // the type of the value
 			Data:     a.Data,
 			Version:  e.Version,
 			Deadline: e.Deadline(),
@@ -163,6 +168,7 @@ func (s *salvager) rescueKeys(src *source) error {
 
 // placeKeys gives a company the placement of each table, and the keys that were rescued for it.
 func (s *salvager) placeKeys(c *state) error {
+	// change applies one operation to c. A CAPACITY takes the new capacity in value, and a CHANGE takes encoded items.
 	change := func(op message.Op, value uint64, items []byte) error {
 		m := message.New(op)
 		m.Value = value

@@ -8,6 +8,11 @@ import (
 	"dmalloc/message"
 )
 
+// A transaction that spans companies uses two-phase commit. Each participant applies a PREPARE. The coordinator, which is called
+// the home, then decides to commit by applying a CHANGE, and each participant applies a COMMITPREPARED. Finally, FINISH makes the
+// home forget its decision. Salvage collects what every company shows of these steps, and then ends the transactions that are
+// left.
+
 // transactions holds the outcomes that any company shows. A transaction's home (its coordinator) forgets the decision once all
 // participants have applied it, but the surviving replica of a participant may be older than that. So the logs count as
 // evidence too (SALVAGE4).
@@ -21,11 +26,11 @@ func newTransactions() transactions {
 
 // witness is the evidence that one company has about transactions that span companies.
 type witness struct {
-	outcomes map[message.Txn]bool              // of those that ended in its log: true if they committed
-	homes    map[message.Txn]message.CompanyID // of those that it has prepared with changes, and not ended
+	outcomes map[message.Txn]bool              // the transactions that ended in its log: true if they committed
+	homes    map[message.Txn]message.CompanyID // the home of each transaction that it has prepared with changes, and not ended
 	// shared lists, for each other company, the committed transactions in which that company took part, in log order.
 	shared map[message.CompanyID][]message.Txn
-	// unfinished are those that the home does not know to have been applied everywhere.
+	// unfinished has the transactions that it has committed as their home, but does not know to have been applied everywhere.
 	unfinished map[message.Txn]bool
 }
 
@@ -75,11 +80,12 @@ func (w *witness) observe(b *message.Batch, a *company.Applied) {
 	}
 }
 
-// learnOutcomes adds what a company shows to the known outcomes.
+// learnOutcomes adds what a company shows to s.committed and s.aborted: the decisions that its state c still holds as a home, and
+// the outcomes that observe has found in its log.
 func (s *salvager) learnOutcomes(src *source, c *state) {
 	for _, p := range c.Pending() {
 		for _, other := range p.Others { // only a committed transaction whose home is c has Others
-			if !src.outcomes[p.Txn] { // it was decided before the Raft snapshot
+			if !src.outcomes[p.Txn] { // it was decided before the Raft snapshot, so it precedes those in the log
 				src.shared[other] = slices.Insert(src.shared[other], 0, p.Txn)
 			}
 			src.unfinished[p.Txn] = true
@@ -114,7 +120,7 @@ func (s *salvager) reportPartial(src *source, c *state) {
 	partial := map[message.Txn]bool{}
 	for _, other := range s.companies[1:] {
 		all := other.shared[src.id]
-		// Find the transactions after the last one that src knows.
+		// all is in log order. Find the last transaction that src knows; all[known:] are those after it.
 		known := len(all)
 		for known > 0 && !knows(all[known-1]) {
 			known--
@@ -126,6 +132,7 @@ func (s *salvager) reportPartial(src *source, c *state) {
 		}
 	}
 
+	// A transaction is also partial if src has aborted it, but another company shows that it committed.
 	for txn, committed := range src.outcomes {
 		if !committed && s.committed[txn] { // the other company's last entries came from a deposed leader
 			partial[txn] = true
@@ -159,6 +166,7 @@ func (s *salvager) endTransactions(src *source, c *state) error {
 			m.Op = message.COMMITPREPARED
 		default:
 			m.Op = message.ABORT
+			// The abort is certainly right if some company has aborted too, or if no commit can have been lost.
 			certain := s.aborted[p.Txn] || (src.state == Complete && s.isComplete(p.HomeCompany))
 			if !certain && changes(items) {
 				doubtful++

@@ -11,6 +11,8 @@
 //	marker            a special key of a table in a company, which says that the table is dropped or read-only
 //	placement record  a special key of a table in a company, which the moves of its slots update
 //	surplus           the slots that a recovered or restored company may still store, although it has given them away
+//	generation        a counter of a company that each restore or recovery raises; a company of generation 0 was never rolled back
+//	repair            the removal of the keys in a company's surplus
 //	format N          a version of the cluster's data format (docs/design/formats.md)
 //
 //	FENCE1  A request that was planned before the last restore, or after one that a rollback has undone, is refused with Stale.

@@ -20,7 +20,7 @@ import (
 
 const directoryTimeout = 2 * time.Second
 
-// refreshedText is the text of a refusal whose cause is gone.
+// refreshedText is the text with which the guard refuses a request whose table it had to fetch first. MayServeAgain looks for it.
 const refreshedText = "the node has only now received the definition of the table; nothing was changed; try again"
 
 // MayServeAgain reports whether a reply is the refusal that Admits gives after it has fetched a missing table. The request would
@@ -31,8 +31,8 @@ func MayServeAgain(a *message.Message) bool { return a.Text == refreshedText }
 type Guard struct {
 	host           service.Host
 	freshDirectory func(context.Context) (*message.Directory, error)
-	stalls         *stall.Watch
-	catalog        atomic.Pointer[catalog]
+	stalls         *stall.Watch            // tells whether the process was paused while a request waited
+	catalog        atomic.Pointer[catalog] // cached; see tables
 
 	mu      sync.Mutex // guards what follows
 	repairs map[message.CompanyID]*repairs
@@ -80,7 +80,7 @@ func (g *Guard) tables() *catalog {
 
 // Admits reports whether replica r may serve m. Otherwise it replies.
 func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply) bool {
-	if r.Generation == 0 && m.Op == message.FEED { // only FENCE3 applies
+	if r.Generation == 0 && m.Op == message.FEED { // only FENCE3 applies to a change feed, and only after a rollback
 		return true
 	}
 
@@ -88,7 +88,7 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 	switch {
 	case code == message.Done:
 		return true
-	case code == message.Missing && !r.Leads():
+	case code == message.Missing && !r.Leads(): // a follower may be behind, so let the leader decide
 		reply(r.NotLeader(m))
 	case code == message.Missing: // the table may be newer than this node's directory, or its marker newer than the replica
 		received := g.stalls.Now()
@@ -101,7 +101,9 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 	return false
 }
 
-// recheck brings the directory and the replica up to date, and checks m again. It returns the reply to m.
+// recheck brings the directory and the replica up to date, and checks m again. It returns the reply to m, which is always a
+// refusal. If m now passes, the refusal has refreshedText, and the node serves m again. That is unless the process has been
+// paused since m was received, because its client may have given up.
 func (g *Guard) recheck(
 	ctx context.Context,
 	r *owner.Replica,
@@ -130,10 +132,11 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 	}
 	const replaced = "because the heap has been restored or rolled back; nothing was changed; try again, or connect again"
 
-	// A batch has thousands of keys of one table, which is looked up once.
+	// Check each key that m uses. A batch has thousands of keys of one table, so keep what is known about the previous key's
+	// table.
 	var id []byte
-	var t *message.Table
-	var surplus []int
+	var t *message.Table // nil if the directory does not list it
+	var surplus []int    // its slots that this company may have given away
 	c.accesses(m, func(x access) bool {
 		if !bytes.Equal(id, x.key[:message.TableID]) {
 			id = x.key[:message.TableID]
@@ -147,8 +150,8 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 		}
 
 		switch {
-		case t == nil:
-		case int(x.kind) > len(t.Types): // FENCE2
+		case t == nil: // either refused above, or left to the company
+		case int(x.kind) > len(t.Types): // FENCE2: the row is written with a type that the table does not have
 			code, why = message.Missing, fmt.Sprintf("table %s has no type version %d, %s", t.Name, x.kind, replaced)
 		case len(surplus) > 0 && (x.touches(t, surplus) || delaysRepair(m, t, r.ID)): // FENCE3
 			g.repair(r, string(id), t)
@@ -159,7 +162,8 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 	return code, why
 }
 
-// hasFence reports whether the Term of a request is the fence of its plan.
+// hasFence reports whether a request carries a fence. Only these operations can have one, and 0 means that the client has set
+// none.
 func hasFence(m *message.Message) bool {
 	switch m.Op {
 	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN,
@@ -171,12 +175,14 @@ func hasFence(m *message.Message) bool {
 	return false
 }
 
-// reserved reports whether an ID is that of the locks, or the zeros with which a retry fetches its reply after a namespace was removed.
+// reserved reports whether a table ID is valid although the directory never lists it. One such ID is that of the locks. The other
+// is all zeros, which a retry uses to fetch its stored reply after its namespace was removed.
 func reserved(id string) bool {
 	return id == message.LockTable || id == "\x00\x00\x00\x00\x00\x00\x00\x00"
 }
 
-// dropped reports whether the company refuses changes of a table by itself. It may still have replies for retries.
+// dropped reports whether the company has marked a table as dropped. It then refuses changes by itself, and requests must still
+// reach it, because it may have stored replies for retries.
 func dropped(r *owner.Replica, id string) (is bool) {
 	service.View(r, func(c *company.Company) { _, is = c.Placement(id) })
 	return is

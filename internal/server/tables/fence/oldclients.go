@@ -17,14 +17,19 @@ import (
 // releaseTimeout is how long a reply waits for a new connection's client to say which release it is.
 const releaseTimeout = 5 * time.Second
 
-// AddKey gives an Attempt to a request of a pre-format-7 client that may have an idempotency key (FENCE5). Such a client does not
-// mark those requests, but it sends each step under a client ID of its own, and never raises Low above 1. That identifies them.
+// AddKey is for clients from before format 7, which do not say that a request has an idempotency key. It marks such a request by
+// setting m.Attempt, as a current client would. The company then remembers the key even after it has evicted the reply (FENCE5).
+//
+// An old client sends each keyed request under a client ID of its own. So m.Low, the number of that ID's oldest unanswered
+// request, is always 1, and that identifies the requests that may be keyed.
 func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
 	mayBeKeyed := m.Low == 1 && m.Attempt == (message.Attempt{}) && from.Role != transport.RoleNode
+	// AtMostOnce is false for the operations that are safe to apply twice. Older data formats have no Attempt.
 	if !mayBeKeyed || !evicted.AtMostOnce(m.Op) || g.host.Directory().Format() < message.AttemptFormat {
 		return
 	}
 
+	// The company tracks evicted keys separately for each caller, which here is the sender's host.
 	host, _, _ := net.SplitHostPort(from.Address)
 	m.Attempt = message.Attempt{
 		Key: evicted.KeyOf(m.Client),
@@ -32,8 +37,11 @@ func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
 	}
 }
 
-// ForClient wraps the reply to a client's request, and replaces one that an old client would misread with a refusal (FENCE4).
-// release tells whether the client is old, once the client has answered that question. It is nil if the client was not asked.
+// ForClient wraps the reply to a client's request, and replaces one that an old client would misread with a refusal (FENCE4). An
+// old client is one that cannot follow keys that have moved to another company.
+//
+// The node asks each client for its release (version) with a FORMAT request. release.Known is closed when the answer arrives, and
+// release.Old is false until then. release is nil if the client was not asked.
 func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply service.Reply) service.Reply {
 	if release == nil || isCurrent(release) {
 		return reply
@@ -43,12 +51,14 @@ func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply 
 			reply(a)
 			return
 		}
-		// A redirect does no harm to an old client, which only reports a worse error. So it need not wait until the release is known.
+		// A redirect (Elsewhere) does no harm to an old client, which only reports a less helpful error. So pass it on if the
+		// client's release is still unknown.
 		if a.Status == message.Elsewhere && !release.Old() {
 			reply(a)
 			return
 		}
 
+		// Wait in the background for the client's release, with a copy of the reply.
 		own := *a
 		g.host.Go(func() {
 			select {
@@ -58,8 +68,8 @@ func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply 
 			}
 
 			switch {
-			case isCurrent(release):
-			case !release.Old():
+			case isCurrent(release): // send the reply unchanged
+			case !release.Old(): // still unknown
 				m.AnswerTo(&own, message.Unavailable, "keys have moved, and the client has not answered FORMAT, so it may not be able to follow them; nothing was changed")
 			default:
 				m.AnswerTo(&own, message.Unsupported, "keys have moved to other companies, and this program was built with a dmalloc client that cannot follow them; "+
@@ -85,10 +95,10 @@ func isCurrent(r *transport.Release) bool {
 func (g *Guard) misleads(m, a *message.Message) bool {
 	switch {
 	case a.Status == message.Elsewhere:
-		return a.Address == 0 // otherwise it concerns an allocation
-	case a.Op != message.OK || a.Status != message.Done:
+		return a.Address == 0 // a redirect with an address concerns an allocation, and not a key
+	case a.Op != message.OK || a.Status != message.Done: // a failure
 		return false
-	case m.Op == message.FEED:
+	case m.Op == message.FEED: // a change feed misleads if it reports a moved document, or if any namespace has moved
 		rows, _ := message.ParseFeedRows(a.Data)
 		movedDocument := func(r message.FeedRow) bool { return r.Cause == message.CauseMoved && g.isNamespace(r.Key) }
 		movedNamespace := func(t message.Table) bool { return t.Pager != nil && t.Moves > 0 }
@@ -96,17 +106,18 @@ func (g *Guard) misleads(m, a *message.Message) bool {
 			return true
 		}
 		return slices.ContainsFunc(g.host.Directory().Tables, movedNamespace)
-	case m.Op == message.FETCH && len(m.Data) == len(image.Name{}): // a manifest is fetched alone
+	case m.Op == message.FETCH && len(m.Data) == len(image.Name{}): // a request for one chunk, which may be a snapshot's manifest
 		pieces, _ := image.ParsePieces(a.Data)
 		return slices.ContainsFunc(pieces, func(p image.Piece) bool {
-			record, _, _ := past.Parse(p)
+			record, _, _ := past.Parse(p) // any other chunk yields no tables
 			return slices.ContainsFunc(record.Tables, func(t message.Table) bool { return t.Moves > 0 })
 		})
 	}
 	return false
 }
 
-// isNamespace reports whether a key may belong to a namespace of documents. That of an unknown table may.
+// isNamespace reports whether a key may belong to a namespace of documents, which is a table with a Pager. The key of an unknown
+// table counts as such.
 func (g *Guard) isNamespace(key []byte) bool {
 	t := g.tables().byID[string(key[:min(len(key), message.TableID)])]
 	return t == nil || t.Pager != nil

@@ -18,7 +18,8 @@ import (
 //   - Only a restore lists an ID again, and it starts a new Raft group. The deletions go directly to the replica that had the keys,
 //     and not through a client, which would follow the company to that group.
 //
-// No marker is set, because FENCE2 would then let clients read the remaining orphans.
+// The table does not get a "dropped" marker. The guard admits requests for a table that has one, so clients could then read the
+// remaining orphans.
 
 // orphansPerEntry is small enough for the longest keys to fit into one message.
 const orphansPerEntry = 500
@@ -26,12 +27,13 @@ const orphansPerEntry = 500
 // sweep deletes the orphans of a replica that leads. After a failure or a timeout, the next call continues.
 func (g *Guard) sweep(ctx context.Context, r *owner.Replica) {
 	g.mu.Lock()
-	x := g.repairsOf(r)
+	x := g.repairsOf(r) // x.swept remembers that the replica has no orphans left
 	g.mu.Unlock()
 
 	ctx, cancel := wait.Within(ctx, repairTimeout)
 	defer cancel()
 	for !x.swept {
+		// Find some orphans of one table, according to the cached directory.
 		var id string
 		var keys []message.Row
 		c := g.tables()
@@ -45,6 +47,7 @@ func (g *Guard) sweep(ctx context.Context, r *owner.Replica) {
 			return
 		}
 
+		// The cached directory may lack a new table, so confirm with a linearizable read before deleting.
 		if _, err := g.freshDirectory(ctx); err != nil {
 			return
 		}
@@ -62,9 +65,11 @@ func (c *catalog) current(r *owner.Replica) bool {
 	return listed != nil && listed.Generation == r.Generation
 }
 
-// orphans returns the first keys of one table that c does not list. It omits the marker, which also outlives an ordinary drop.
+// orphans returns the ID of one table that c does not list, and its first keys. It omits the marker, which also outlives an
+// ordinary drop.
 func (c *catalog) orphans(state *company.Company) (id string, keys []message.Row) {
 	const end = "\xff\xff\xff\xff\xff\xff\xff\xff\xff" // follows the keys of all tables
+	// Visit the first key of each table. A key starts with its table's ID, which takes message.TableID bytes.
 	for from := ""; len(keys) == 0; {
 		next := state.Keys(from, end, 1)
 		if len(next) == 0 {
@@ -79,13 +84,14 @@ func (c *catalog) orphans(state *company.Company) (id string, keys []message.Row
 		id = string(key[:message.TableID])
 		from = max(from, id+"\xff") // skips the rest of this table
 		if c.byID[id] == nil && !reserved(id) {
+			// The marker sorts before the placement record, so starting at the record leaves it out.
 			keys = state.Keys(string(slots.RecordKey(id)), id+"\xff", orphansPerEntry)
 		}
 	}
 	return id, keys
 }
 
-// deleteKeys reports whether the Raft group of r has deleted the keys.
+// deleteKeys proposes the deletion of the keys to the Raft group of r, and reports whether it was applied.
 func deleteKeys(ctx context.Context, r *owner.Replica, keys []message.Row) bool {
 	m := message.New(message.CHANGE)
 	m.Company = r.ID

@@ -11,21 +11,25 @@ import (
 	"dmalloc/message"
 )
 
+// A restore or a recovery can take a company back to before a move, so that it again has keys that it had given away. The guard
+// refuses requests for such keys (FENCE3), and starts a repair, which removes them.
+
 // repairTimeout bounds one attempt. The next refused request starts another.
 const repairTimeout = 3 * time.Second
 
-// repairs is the state of one replica's tables, by ID. A company that has once agreed with the directory and its partner in a move
-// stays correct for the rest of its generation.
+// repairs is the state of the repairs of one replica's tables. Once a company agrees about a table with the directory, and with
+// the other company of any current move, it stays correct for the rest of its generation.
 type repairs struct {
 	replica       weak.Pointer[owner.Replica] // weak, so that the state of a deleted replica is freed
-	done, running map[string]bool
-	swept         bool // it has no orphans; only finishAbandoned uses this, without the lock
+	done, running map[string]bool             // by table ID: the table needs no more checks, or its repair is in progress
+	swept         bool                        // it has no orphans; only finishAbandoned uses this, without the lock
 }
 
 // repairsOf returns the state of a replica's tables. The caller holds g.mu.
 func (g *Guard) repairsOf(r *owner.Replica) *repairs {
 	x := g.repairs[r.ID]
-	if x == nil || x.replica.Value() != r || len(x.done) > 2*message.MaxTables { // most of those tables have been dropped
+	// Start afresh for a new replica. Do so too if done has grown large, because most of its tables must have been dropped.
+	if x == nil || x.replica.Value() != r || len(x.done) > 2*message.MaxTables {
 		x = &repairs{replica: weak.Make(r), done: map[string]bool{}, running: map[string]bool{}}
 		g.repairs[r.ID] = x
 	}
@@ -42,6 +46,8 @@ func (g *Guard) surplus(r *owner.Replica, id string, t *message.Table) []int {
 		return nil
 	}
 
+	// A log index includes its generation. Until the replica has loaded the state of its own, any slot of a moved table is in
+	// doubt.
 	var index uint64
 	r.View(func(m owner.Machine) { index = m.Index() })
 	stillLoading := message.GenerationOf(index) != r.Generation
@@ -53,17 +59,18 @@ func (g *Guard) surplus(r *owner.Replica, id string, t *message.Table) []int {
 		return all
 	}
 
-	surplus, _ := doubts(r, id, t)
+	surplus, _ := doubts(r, id, t) // compares the company's placement record with the directory
 	if len(surplus) == 0 {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		x.done[strings.Clone(id)] = true // so that the caller need not allocate id
+		x.done[strings.Clone(id)] = true // with a copy as the key, the caller's id does not escape to the heap
 	}
 	return surplus
 }
 
-// delaysRepair reports whether a request must wait for the repair whatever its keys are. The repair needs an instant at which no key
-// of the table is locked. During a move it also needs the other company, whose failure must not stop these requests.
+// delaysRepair reports whether a request could delay the repair, and must therefore be refused whatever its keys are. The repair
+// needs an instant at which no key of the table is locked, and a PREPARE locks keys. There is an exception during a move: the
+// repair then also needs the other company, whose failure must not stop all transactions here.
 func delaysRepair(m *message.Message, t *message.Table, c message.CompanyID) bool {
 	return m.Op == message.PREPARE && !t.Move.Involves(c)
 }
@@ -84,7 +91,7 @@ func (g *Guard) repair(r *owner.Replica, id string, t *message.Table) {
 		if err != nil && g.host.Context().Err() == nil {
 			g.host.Log().Warn("failed to check which keys have moved", "company", r.ID, "table", t.Name, "error", err)
 		}
-		repaired := err == nil && r.CatchUp(ctx) == nil
+		repaired := err == nil && r.CatchUp(ctx) == nil // the local replica must have applied the repair
 
 		g.mu.Lock()
 		defer g.mu.Unlock()

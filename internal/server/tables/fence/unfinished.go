@@ -14,8 +14,9 @@ import (
 	"dmalloc/message"
 )
 
-// A drop and a switch of pager each change the directory and a marker in every company. While one is unfinished, some marker
-// disagrees with the directory, whether its client is slow or dead, or a restore or recovery has brought back a state in between.
+// Dropping a table, and switching a namespace to another pager, each take several steps: the client changes the directory, and a
+// marker in every company. While such work is unfinished, some marker disagrees with the directory. The client may be slow or
+// dead, or a restore or recovery may have brought back a state in between. Leaders look for such markers, and finish the work.
 
 const (
 	// searchInterval is the time between two searches for unfinished work. A client has at least that long to finish its own.
@@ -44,7 +45,7 @@ func (g *Guard) finishAbandoned() {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 
-	var suspected map[unfinished]bool
+	var suspected map[unfinished]bool // the result of the previous search
 	running := map[unfinished]bool{}
 	ended := make(chan unfinished, maxFinishing)
 	for wait.Sleep(ctx, coalesce.Until(searchInterval)) {
@@ -65,6 +66,7 @@ func (g *Guard) finishAbandoned() {
 			}
 		}
 
+		// Only a company that was recovered or restored can have keys of tables that no longer exist (orphans).
 		for _, r := range g.host.Replicas() {
 			if r.Generation > 0 && r.Leads() {
 				g.sweep(ctx, r)
@@ -87,7 +89,7 @@ func (g *Guard) search(c *catalog) map[unfinished]bool {
 			switch {
 			case marker == slots.MarkerDropped:
 				found[unfinished{kind: dropWork, table: id}] = true
-			case mayHaveKeys && readOnly != slots.HasMarkers(t.Pager):
+			case mayHaveKeys && readOnly != slots.HasMarkers(t.Pager): // HasMarkers: this pager requires a read-only marker
 				found[unfinished{kind: switchWork, table: id, company: r.ID}] = true
 			}
 		}

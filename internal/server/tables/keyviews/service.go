@@ -14,14 +14,16 @@ import (
 )
 
 const (
-	maxViews = 4
+	maxViews = 4 // of each company
 	// maxRequests lets an export open the views of all companies at once. The node has too few query slots for that.
 	maxRequests = 128
-	idleLimit   = 30 * time.Second
-	// contendedIdleLimit applies while another export needs the place. A fault can make several clients abandon their views at once.
+	idleLimit   = 30 * time.Second // a view that is not read for this long is released
+	// contendedIdleLimit replaces idleLimit when a company has maxViews views and another export needs one. It is shorter,
+	// because a fault can make several clients abandon their views at once.
 	contendedIdleLimit = 10 * time.Second
 )
 
+// viewID identifies a view. The export's client chooses the token.
 type viewID struct {
 	company message.CompanyID
 	token   uint64
@@ -34,7 +36,7 @@ type view struct {
 
 type server struct {
 	host     service.Host
-	requests chan struct{} // a slot for each request in progress
+	requests chan struct{} // a semaphore, with a slot for each request in progress
 
 	mu    sync.Mutex // also held while a view is read, so that it does not end meanwhile
 	views map[viewID]*view
@@ -64,7 +66,7 @@ func New(host service.Host) service.Service {
 
 // handle serves PIN, in a goroutine of its own. m.Value is the step (open, read or close), and m.Token identifies the view.
 func (s *server) handle(m *message.Message, reply service.Reply) {
-	var r *owner.Replica
+	var r *owner.Replica // only opening needs the replica; the other steps use the view, even if this node no longer leads
 	if m.Value == message.PinOpen {
 		r = s.host.Route(m, reply)
 		if r == nil {
@@ -98,7 +100,8 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 	}
 }
 
-// begin notes the arrival of a request that has a slot, and returns the function that ends it.
+// begin is called when m has taken a slot in s.requests. It records a PinOpen as the latest one for its view. The function that
+// it returns frees the slot, and removes that record.
 func (s *server) begin(m *message.Message) (done func()) {
 	if m.Value != message.PinOpen {
 		return func() { <-s.requests }
@@ -161,12 +164,12 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 		return nil, message.Errorf(message.Unavailable, "a later request has opened the export's view of company %s", m.Company)
 	}
 	id := viewID{m.Company, m.Token}
-	s.release(id)
+	s.release(id) // the view of an earlier attempt, if there is one
 	if !s.makeRoom(m.Company) {
 		return nil, message.Errorf(message.OutOfMemory, "%d other exports are reading company %s", maxViews, m.Company)
 	}
 
-	v, refused := r.ViewKeys(&items[0])
+	v, refused := r.ViewKeys(&items[0]) // the item is the range of keys
 	if refused != nil {
 		return refused.Answer(m), nil
 	}
@@ -176,7 +179,8 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	return a, nil
 }
 
-// makeRoom reports whether a company can have another view. The caller holds s.mu.
+// makeRoom reports whether a company can have another view. At the limit, it releases the least recently used view if that has
+// been idle for contendedIdleLimit. The caller holds s.mu.
 func (s *server) makeRoom(c message.CompanyID) bool {
 	open := slices.DeleteFunc(slices.Collect(maps.Keys(s.views)), func(id viewID) bool { return id.company != c })
 	if len(open) < maxViews {
@@ -200,7 +204,7 @@ func (s *server) read(m *message.Message) (*message.Message, error) {
 	}
 	v.used = time.Now()
 	a := m.Answer(message.Done, "")
-	rows, more := v.Rows(m.Data)
+	rows, more := v.Rows(m.Data) // Data says where to continue
 	a.Data = rows
 	message.Set(a, message.PinReadReply{RowBytes: uint64(len(rows)), More: more})
 	return a, nil

@@ -29,19 +29,20 @@ const (
 // Queue holds the acquisitions that this node delays.
 type Queue struct {
 	host   service.Host
-	stalls *stall.Watch
-	checks atomic.Int64 // that wait in followAnswers
+	stalls *stall.Watch // tells whether the process was paused while a request waited
+	checks atomic.Int64 // the number of requests that wait in followAnswers
 
 	mu     sync.Mutex // guards what follows; held during calls of the next stage, which keeps them in order
 	locks  map[string]*lock
-	queued int
+	queued int // the number of waiters of all locks
 }
 
-// lock is what the queue knows about one lock.
+// lock is what the queue knows about one lock. A request is in flight from its proposal until its reply. A handover is a release
+// that is directly followed by a queued acquisition.
 type lock struct {
 	key     []byte
 	waiters []request         // oldest first
-	polled  bool              // its goroutine is running
+	polled  bool              // its pollLoop is running
 	freeing bool              // the last request that was proposed is a release
 	yielded bool              // the last release left the lock to clients outside the queue
 	streak  int               // handovers since the lock was last left to clients outside the queue
@@ -49,7 +50,7 @@ type lock struct {
 
 	// Replies set these, perhaps during a call of the next stage.
 	inFlight atomic.Int64
-	refused  atomic.Bool
+	refused  atomic.Bool               // a request was refused since the last release, so a client waits outside the queue
 	resume   atomic.Pointer[time.Time] // when other clients have had the time to react to the last reply
 }
 
@@ -57,10 +58,10 @@ type lock struct {
 type request struct {
 	m       *message.Message
 	reply   service.Reply
-	next    service.Handler
+	next    service.Handler // the next stage, which proposes it
 	arrived time.Time
-	mark    stall.Moment
-	delay   time.Duration // the longest that it allows
+	mark    stall.Moment  // the time of its arrival, on the clock that detects pauses of the process
+	delay   time.Duration // the longest wait in the queue that its client allows
 }
 
 // New returns an empty queue.
@@ -71,8 +72,8 @@ func New(host service.Host, stalls *stall.Watch) *Queue {
 // Service returns the hooks.
 func (q *Queue) Service() service.Service { return service.Service{Name: "lockqueue", Tick: q.sweep} }
 
-// AwaitTurn is a stage of the steps of transactions. It delays the acquisition of a busy lock until the lock is released, and passes
-// on all other requests at once.
+// AwaitTurn is a stage on the path of every change of a table. It delays the acquisition of a busy lock until the lock is
+// released, and passes on all other requests at once.
 func (q *Queue) AwaitTurn(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		if mayBeLock(m) && q.serve(m, reply, next) {
@@ -88,9 +89,10 @@ func mayBeLock(m *message.Message) bool {
 	return smallChange && m.Company == message.LockCompany && bytes.Contains(m.Data, []byte(message.LockTable))
 }
 
-// serve reports whether it has queued or proposed m. A lock is a key, and a request for it begins with a check of that key's
-// version, which is the holder's token. The last item tells what the request does: it sets the key to acquire the lock, drops the key
-// to release it, or only checks it.
+// serve handles m if it is an operation on a lock. If it returns false, the caller must pass m on.
+//
+// A lock is a key, and a request for it begins with a check of that key's version, which is the holder's token. The last item
+// tells what the request does: it sets the key to acquire the lock, drops the key to release it, or only checks it.
 func (q *Queue) serve(m *message.Message, reply service.Reply, next service.Handler) bool {
 	var few [2]message.Item
 	items, err := message.ParseItemsInto(few[:], m.Data)
@@ -126,10 +128,12 @@ func (q *Queue) serve(m *message.Message, reply service.Reply, next service.Hand
 	case last.Kind == message.SetKey:
 		q.acquire(r, l, x)
 		return true
-	case last.Kind == message.DropKey && check.Value == l.token(r):
-		r.Together(func() { q.release(l, x) })
+	case last.Kind == message.DropKey && check.Value == l.token(r): // a release by the current holder
+		r.Together(func() { q.release(l, x) }) // lets the release and the next acquisition share one log entry
 		return true
-	case last.Kind == message.CheckKey && check.Value == 0: // LOCKQUEUE2
+	case last.Kind == message.CheckKey && check.Value == 0:
+		// A client that has given up sends this check to learn whether its acquisition took effect after all. So propose all
+		// queued acquisitions, and the check only after them (LOCKQUEUE2).
 		q.dequeue(l, func(request) bool { return true })
 		return l.inFlight.Load() > 0 && q.followAnswers(l, x)
 	}
@@ -137,6 +141,7 @@ func (q *Queue) serve(m *message.Message, reply service.Reply, next service.Hand
 }
 
 // followAnswers proposes x once the requests now in flight are answered, because concurrent proposals reach the log in any order.
+// Like serve, it returns false if the caller must pass the request on, which happens only when the node is stopping.
 func (q *Queue) followAnswers(l *lock, x request) bool {
 	if q.checks.Load() >= maxQueued {
 		x.reply(x.m.Answer(message.Busy, "too many lock requests are being withdrawn; nothing was changed; try again"))
@@ -181,7 +186,7 @@ func (l *lock) busy(r *owner.Replica) bool {
 	if len(l.waiters) > 0 {
 		return true
 	}
-	if l.yielded && !l.quiet() { // LOCKQUEUE3
+	if l.yielded && !l.quiet() { // it is the turn of the clients outside the queue (LOCKQUEUE3)
 		return true
 	}
 	return l.held(r)
@@ -199,7 +204,7 @@ func (q *Queue) acquire(r *owner.Replica, l *lock, x request) {
 		l.polled = q.host.Go(func() { q.pollLoop(r, l) })
 	}
 	if !waits || !l.polled {
-		q.propose(l, x, false)
+		q.propose(l, x, false) // false: it is not a release
 		return
 	}
 	l.waiters = append(l.waiters, x)
@@ -218,7 +223,7 @@ func (q *Queue) release(l *lock, x request) {
 	}
 }
 
-// grant proposes the oldest acquisition, with its retransmissions.
+// grant proposes the oldest acquisition, together with any retransmissions of it that are queued.
 func (q *Queue) grant(l *lock) {
 	client, seq := l.waiters[0].m.Client, l.waiters[0].m.Seq
 	q.dequeue(l, func(x request) bool { return x.m.Client == client && x.m.Seq == seq })
@@ -236,7 +241,8 @@ func (q *Queue) dequeue(l *lock, due func(request) bool) {
 	})
 }
 
-// propose passes a request to the next stage, and tracks it until it is answered.
+// propose passes a request to the next stage, and tracks it until it is answered. It refuses the request instead if the process
+// has been paused since its arrival, because the client may have given up.
 func (q *Queue) propose(l *lock, x request, release bool) {
 	if late := q.host.RejectLate(x.m, x.mark); late != nil {
 		x.reply(late)
@@ -244,6 +250,7 @@ func (q *Queue) propose(l *lock, x request, release bool) {
 	}
 
 	begin := time.Now()
+	// Replace the allowed delay with the actual one. If the request states the age of its idempotency key, add the delay to that.
 	message.Set(x.m, message.LockRequest{DelayMS: uint64(begin.Sub(x.arrived).Milliseconds())})
 	if x.m.Attempt.Age != 0 {
 		x.m.Attempt = x.m.Attempt.After(begin.Sub(x.arrived))
@@ -251,6 +258,7 @@ func (q *Queue) propose(l *lock, x request, release bool) {
 
 	l.freeing = release
 	l.inFlight.Add(1)
+	// The context serves only as a signal for followAnswers. Drop those of requests that have been answered.
 	answer, answered := context.WithCancel(q.host.Context())
 	l.answers = slices.DeleteFunc(l.answers, func(c context.Context) bool { return c.Err() != nil })
 	l.answers = append(l.answers, answer)
@@ -259,7 +267,8 @@ func (q *Queue) propose(l *lock, x request, release bool) {
 		if a.Status == message.Conflict {
 			l.refused.Store(true)
 		}
-		l.resume.Store(new(time.Now().Add(2 * time.Since(begin)))) // an entry takes a round trip, and the feed up to two
+		// Clients outside the queue learn of this entry from the change feed. That takes up to twice as long as the entry did.
+		l.resume.Store(new(time.Now().Add(2 * time.Since(begin))))
 		l.inFlight.Add(-1)
 		answered()
 		x.reply(a)
@@ -282,6 +291,7 @@ func (q *Queue) poll(r *owner.Replica, l *lock, stopping bool) bool {
 	defer q.mu.Unlock()
 	now := time.Now()
 	q.dequeue(l, func(x request) bool { return stopping || !r.Leads() || now.Sub(x.arrived) >= x.delay })
+	// The lock is free without a handover: it has expired, or no client outside the queue has taken it.
 	if len(l.waiters) > 0 && l.quiet() && l.token(r) == 0 {
 		q.grant(l)
 	}
@@ -289,7 +299,7 @@ func (q *Queue) poll(r *owner.Replica, l *lock, stopping bool) bool {
 	return l.polled
 }
 
-// sweep forgets the locks that are not contended.
+// sweep forgets the idle locks. It keeps one that is held and contended, because release needs its streak and its flag refused.
 func (q *Queue) sweep() {
 	r := q.host.Replica(message.LockCompany)
 	q.mu.Lock()

@@ -7,6 +7,9 @@
 // A review is one such round of measuring, planning and moving. A packed cluster fills the companies that have the same owners one
 // after another (package packing).
 //
+// A company's load is its capacity and how much it stores. It is blocked while changes wait for space in it, and such a change is
+// called a waiter. The layout is a summary of the directory, whose changes cause a review.
+//
 // Every change of a table passes the stage [Service.AwaitSpace]. In a packed cluster, it marks the change as deferrable. If the
 // company then replies that the change does not fit, the stage queues it, and proposes it again as the move frees space.
 //

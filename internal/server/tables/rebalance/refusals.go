@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// refusalTTL covers a company that becomes able to take keys without a visible drop in its usage.
+// refusalTTL is how long a refusal counts at most. A company may become able to take keys without a visible drop in its usage.
 const refusalTTL = time.Hour
 
 // refusals holds the companies that have refused a move for lack of space (REBALANCE4).
@@ -23,7 +23,8 @@ func (r refusals) add(now time.Time, planned balance.Load) {
 	r[planned.Company] = refusal{at: now, minFree: planned.Free()}
 }
 
-// mark sets Refuses in the loads of companies that would probably refuse again, and forgets the other refusals.
+// mark sets Refuses in the loads of the companies that would probably refuse again, so that the planner avoids them. It forgets
+// the refusal of a company that has since freed more than 1/usageSteps of its capacity, and one that is older than refusalTTL.
 func (r refusals) mark(now time.Time, loads []balance.Load) {
 	for i, l := range loads {
 		x, refused := r[l.Company]

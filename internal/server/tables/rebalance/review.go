@@ -27,20 +27,22 @@ const (
 
 // These end a review that must be repeated, although nothing has failed.
 var (
-	errPaused     = errors.New("an old client is connected")
+	errPaused     = errors.New("an old client is connected") // it could not follow moved keys (REBALANCE5)
 	errIncomplete = errors.New("some companies cannot take keys now")
 )
 
-// review continues the unfinished moves out of a company, or else plans and runs one. again means that it must be repeated even
-// if nothing changes. blocked is nil unless changes wait for space.
+// review continues the unfinished moves out of a company, or else plans and runs one. x is what this leader remembers between
+// reviews. blocked has the changes that wait for space, and is nil if there are none. again means that the review must be
+// repeated even if nothing changes.
 func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (again bool, err error) {
+	// The queue uses paused to explain why it refuses a change.
 	defer func() { s.queues[r.ID].paused.Store(errors.Is(err, errPaused)) }()
 
 	d := s.host.Directory()
 	if blocked != nil { // a stale directory must not cause a refusal
 		ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 		defer cancel()
-		d, err = s.host.Heap().Decided(ctx)
+		d, err = s.host.Heap().Decided(ctx) // a linearizable read
 		if err != nil {
 			return true, err
 		}
@@ -49,11 +51,14 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 		return true, err
 	}
 
-	// Continue an unfinished move. Only one that is stuck lets the review go on.
+	// Continue an unfinished move. The review goes on to plan another only if this one is stuck: it fails, and the layout has not
+	// changed for stuckAfter.
 	movesOut := func(t message.Table) bool { return t.Move != nil && t.Move.From == r.ID }
 	if i := slices.IndexFunc(d.Tables, movesOut); i >= 0 {
 		t := &d.Tables[i]
-		if t.Move.Cancelled && t.Move.To == x.target.Company { // by an attempt that timed out
+		// An earlier attempt has cancelled the move because its target was full, but timed out before it could record the
+		// refusal.
+		if t.Move.Cancelled && t.Move.To == x.target.Company {
 			x.refused.add(time.Now(), x.target)
 		}
 		again, err = s.finish(r, x, t.Name, t.Move.To)
@@ -64,8 +69,8 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 		again = true
 	}
 
-	// Decide whether a move is needed, and may begin now.
-	from, _ := usage(d, r)
+	// Decide whether a move is needed: the company is full or blocked, or has too large a share of some table (uneven).
+	from, _ := usage(d, r) // this company's load
 	from.Blocked = blocked != nil
 	policy := balance.PolicyOf(d)
 	uneven := func(t message.Table) bool { return policy.Uneven(&t, from) }
@@ -73,7 +78,7 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	if !urgent && !slices.ContainsFunc(d.Tables, uneven) {
 		return again, nil
 	}
-	if layoutOf(d).moving > 0 && time.Since(x.changed) < stuckAfter { // REBALANCE2
+	if layoutOf(d).moving > 0 && time.Since(x.changed) < stuckAfter { // wait for the move that is in progress (REBALANCE2)
 		return true, nil
 	}
 
@@ -85,12 +90,13 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	if !complete && !urgent { // the shares of a table are computed from all companies
 		return true, nil
 	}
-	x.refused.mark(time.Now(), others)
-	x.measured.keepFor(time.Now(), layoutOf(d), from)
-	demand := blocked.demand(d)
-	var parts []balance.Part
+	x.refused.mark(time.Now(), others)                // flags the companies that have recently refused a move
+	x.measured.keepFor(time.Now(), layoutOf(d), from) // discards the cached sizes of the slots, unless they are still good
+	demand := blocked.demand(d)                       // what the waiting changes would store, by table and slot
+	var parts []balance.Part                          // this company's share of each table that may move
 	for i := range d.Tables {
 		t := &d.Tables[i]
+		// Relievable says that the company is full enough, and another empty enough, for a move to help.
 		mayMove := from.Blocked || balance.Relievable(from, others) || uneven(*t)
 		if !mayMove {
 			continue
@@ -103,7 +109,7 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 
 	// Plan the move.
 	m, ok := policy.Next(from, others, parts)
-	if !ok {
+	if !ok { // no move helps now, but one may once a stuck move has ended, or all companies can take keys
 		if again || !complete {
 			return true, errIncomplete
 		}
@@ -128,12 +134,13 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 		return true, err
 	}
 	target := slices.IndexFunc(others, func(l balance.Load) bool { return l.Company == m.To })
-	x.target = others[target]
+	x.target = others[target] // needed if the target refuses the move
 	return s.finish(r, x, m.Table.Name, m.To)
 }
 
-// repair reconciles the tables that have moved, once in each leadership of a recovered or restored company. A recovery may have
-// taken it back to before a move, and a snapshot may have been taken between such a recovery and its repair.
+// repair makes the companies agree again on who owns the keys of the tables that have moved. It runs once in each leadership of a
+// company that was recovered or restored (its generation is not 0). A recovery may have taken the company back to before a move,
+// and a snapshot may have been taken between such a recovery and its repair.
 func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) error {
 	if c := d.Company(r.ID); x.repaired || c == nil || c.Generation == 0 {
 		return nil
@@ -142,7 +149,7 @@ func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) er
 	ctx, cancel := wait.Within(s.host.Context(), moveTimeout)
 	defer cancel()
 	for _, t := range d.Tables {
-		if t.Moves == 0 || int(r.ID) >= t.Reach() {
+		if t.Moves == 0 || int(r.ID) >= t.Reach() { // it never moved, or cannot have keys in this company
 			continue
 		}
 		if err := s.host.Heap().RepairTable(ctx, t.Name); err != nil && message.CodeOf(err) != message.Missing {
@@ -163,10 +170,11 @@ func (s *Service) checkClients(ctx context.Context) error {
 	return err
 }
 
-// finish runs a table's move to its end. The changes that wait for space are proposed again as it proceeds.
+// finish runs a table's move to its end. The changes that wait for space are proposed again as it proceeds, and all that remain
+// when it ends. again is always true, because another move may be needed.
 func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message.CompanyID) (again bool, err error) {
 	q := &s.queues[r.ID]
-	q.moving.Store(true)
+	q.moving.Store(true) // makes AwaitSpace slow bulk writes down to the speed of the move
 	defer s.release(q, func(*waiter) bool { return true }, s.propose)
 	defer q.moving.Store(false)
 
@@ -176,7 +184,7 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 	if message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
 		x.refused.add(time.Now(), x.target)
 	} else if err == nil && s.host.Directory().Settings.Packed {
-		x.moved = time.Now()
+		x.moved = time.Now() // for a short time, visit then checks often whether the next move is needed
 	}
 	return true, err
 }
@@ -196,7 +204,7 @@ func (s *Service) loads(
 		if c.ID == 0 || c.ID == except || d.Company(c.ID) == nil {
 			continue
 		}
-		if c.Leader != nil && (changing || len(c.Moves) == 0) {
+		if c.Leader != nil && (changing || len(c.Moves) == 0) { // c.Moves are moves of replicas, and not of slots
 			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity, LargestFree: c.Room})
 		}
 	}
@@ -213,7 +221,8 @@ type measurement struct {
 	bytes  map[string][]uint64 // by table ID and slot
 }
 
-// keepFor forgets the sizes, unless changes are waiting and the company has hardly changed.
+// keepFor prepares m for a review with the given layout and load. It keeps the sizes only if changes are waiting, and the sizes
+// are recent, and the company has hardly changed.
 func (m *measurement) keepFor(now time.Time, l layout, from balance.Load) {
 	change := max(m.stored, from.Stored) - min(m.stored, from.Stored)
 	hardlyChanged := l == m.layout && change <= from.Capacity/1000
@@ -233,12 +242,12 @@ func (s *Service) measure(r *owner.Replica, t *message.Table) []uint64 {
 	}
 
 	layout := slots.LayoutOf(t)
-	from, end := string(id), string(id)+"\xff"
+	from, end := string(id), string(id)+"\xff" // the range of the table's keys
 	for s.host.Context().Err() == nil {
 		var rows []message.Row
 		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
 		for _, row := range rows {
-			if slots.Placed(row.Key) {
+			if slots.Placed(row.Key) { // other keys belong to no slot, and never move
 				bytes[layout.Slot(row.Key)] += company.StoredSize(row.Key, row.Size)
 			}
 		}

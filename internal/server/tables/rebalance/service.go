@@ -23,12 +23,12 @@ const (
 	settleTime = time.Second
 	// fullInterval is how often a full company that gets requests looks for space that others have freed.
 	fullInterval = 10 * time.Second
-	stuckAfter   = time.Minute // see REBALANCE2
+	stuckAfter   = time.Minute // how long a move may make the others wait (REBALANCE2)
 	// While changes wait for space, reviews follow each other after blockedInterval. If they fail for blockedPatience, the
 	// changes are refused.
 	blockedInterval = 20 * time.Millisecond
 	blockedPatience = 3 * time.Second
-	usageSteps      = 32 // a change of this fraction of the capacity causes a review
+	usageSteps      = 32 // a change in usage of more than 1/usageSteps of the capacity causes a review
 )
 
 // reviewBackoff separates the reviews that fail or leave work.
@@ -37,14 +37,15 @@ var reviewBackoff = backoff.Exponential{First: settleTime / 2, Max: time.Minute}
 // Service runs the moves out of the companies that this node leads.
 type Service struct {
 	host   service.Host
-	stalls *stall.Watch
+	stalls *stall.Watch // tells whether the process was paused while a change waited
 	wake   chan struct{}
-	led    schedules     // used only by run
-	paused atomic.Uint64 // moves that were not begun because of an old client
-	queues [message.MaxCompany + 1]queue
+	led    schedules                     // of the companies that this node leads; used only by run
+	paused atomic.Uint64                 // moves that were not begun because of an old client
+	queues [message.MaxCompany + 1]queue // by company, the changes that wait for space
 }
 
-// schedules has weak keys, so that the state of a deleted replica is freed even if no review follows.
+// schedules has the schedule of each replica, which is what its leader remembers between reviews. The keys are weak, so that the
+// state of a deleted replica is freed even if no review follows.
 type schedules map[weak.Pointer[owner.Replica]]*schedule
 
 // New returns the rebalancing service of a node.
@@ -52,6 +53,7 @@ func New(host service.Host, stalls *stall.Watch) *Service {
 	s := &Service{host: host, stalls: stalls, wake: make(chan struct{}, 1)}
 	for i := range s.queues {
 		q := &s.queues[i]
+		// release always removes the expired waiters. The predicate selects no others.
 		q.expire = func() { s.release(q, func(*waiter) bool { return false }, nil) }
 	}
 	return s
@@ -86,6 +88,7 @@ func (s *Service) run() {
 		case <-s.wake:
 		}
 
+		// Rebuild the map, so that a company that this node no longer leads loses its schedule.
 		before := s.led
 		soon = false
 		s.led = make(schedules, len(before))
@@ -111,7 +114,7 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 	d := s.host.Directory()
 	q := &s.queues[r.ID]
 	began := time.Now()
-	waiters := q.current()
+	waiters := q.current() // the changes that wait for space, or nil
 	load, index := usage(d, r)
 	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
 		return time.Since(x.moved) < settleTime
@@ -119,10 +122,11 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 
 	again, err := s.review(r, x, waiters)
 	if waiters != nil && x.exhausted(time.Now(), again, err) {
-		s.giveUp(q, waiters, began)
+		s.giveUp(q, waiters, began) // no move will help, so they get their final answer
 		waiters = nil
 	}
 
+	// Schedule the next review. These two errors only mean that it must be repeated, and Stale that another move was first.
 	if errors.Is(err, errPaused) || errors.Is(err, errIncomplete) {
 		again, err = true, nil
 	}
@@ -150,8 +154,8 @@ func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64
 
 // layout summarizes the parts of the directory that decide about moves.
 type layout struct {
-	companies, moving, widened   int
-	capacity, generations, moves uint64
+	companies, moving, widened   int    // the number of companies and of moves in progress, and Directory.Widened
+	capacity, generations, moves uint64 // sums over all companies and tables; moves counts those ever begun
 }
 
 func layoutOf(d *message.Directory) layout {
@@ -172,25 +176,28 @@ func layoutOf(d *message.Directory) layout {
 type schedule struct {
 	layout        layout
 	changed       time.Time // when the layout last changed
-	stored, index uint64    // at the last review
+	stored, index uint64    // the company's stored bytes and last log index, at the last review
 	reviewed      time.Time
 	next          time.Time // of the next review; zero if none is needed
 	backoff       time.Duration
-	repaired      bool
-	refused       refusals
-	target        balance.Load // of the last move that this leader planned
+	repaired      bool         // Service.repair has succeeded in this leadership
+	refused       refusals     // the companies that have refused a move from this one
+	target        balance.Load // the load of the target of the last move that this leader planned
 	moved         time.Time    // when this leader last finished a move in a packed cluster
-	measured      measurement
+	measured      measurement  // the cached sizes of the slots
 	// failingSince and failed are the first and the last of the failed reviews for waiting changes.
 	failingSince, failed time.Time
 }
 
 // exhausted records the result of a review for waiting changes, and reports whether they must be refused (REBALANCE6).
 func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
+	// The review has an answer. Refuse the changes if an old client prevents moves, or if there is nothing left to move.
 	if err == nil || errors.Is(err, errPaused) {
 		x.failed = time.Time{}
 		return err != nil || !again
 	}
+
+	// The review has failed. Refuse them once the failures have lasted for blockedPatience. A long gap starts a new series.
 	if now.Sub(x.failed) > fullInterval {
 		x.failingSince = now
 	}
@@ -200,7 +207,7 @@ func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
 
 // due records the current state, and reports whether a review must start now.
 func (x *schedule) due(now time.Time, l layout, load balance.Load, index uint64) bool {
-	grown := max(load.Stored, x.stored)-min(load.Stored, x.stored) > load.Capacity/usageSteps
+	grown := max(load.Stored, x.stored)-min(load.Stored, x.stored) > load.Capacity/usageSteps // or shrunk
 	switch {
 	case l != x.layout:
 		x.next = now
@@ -213,7 +220,7 @@ func (x *schedule) due(now time.Time, l layout, load balance.Load, index uint64)
 	case !x.next.IsZero(): // a review is already scheduled
 	case grown:
 		x.next = now
-	case load.Full() && index != x.index && now.Sub(x.reviewed) >= fullInterval:
+	case load.Full() && index != x.index && now.Sub(x.reviewed) >= fullInterval: // full, and still getting requests
 		x.next = now
 	}
 

@@ -15,18 +15,20 @@ import (
 // startTimeout bounds how long the creation of a table waits for its first move, which has no keys to transfer.
 const startTimeout = 3 * time.Second
 
-// AddTable serves TABLEADD. A packed table is created in company 1. If that is low on space, its slots move before the reply.
+// AddTable serves TABLEADD. A packed table begins in only the companies that are in use, and spreads as it grows. If it begins
+// in company 1 alone, and that company is low on space, AddTable moves the table's slots to another one before it replies.
 func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 	var t message.Table
 	d := s.host.Directory()
 	r := s.host.Replica(1)
+	// The client asks for a packed table with a special value in place of the number of companies.
 	packed := json.Unmarshal(m.Data, &t) == nil && t.Companies == message.PackTable
 	if !packed || !directory.CanPack(d) || r == nil {
 		s.host.Submit(m, reply)
 		return
 	}
 
-	first, _ := usage(d, r)
+	first, _ := usage(d, r) // the load of company 1
 	s.host.Submit(m, func(a *message.Message) {
 		if a.Status != message.Done || first.HasAmpleSpace() {
 			reply(a)
@@ -52,22 +54,24 @@ func (s *Service) AddTable(m *message.Message, reply service.Reply) {
 
 // startElsewhere moves all slots of a new table out of its first company.
 func (s *Service) startElsewhere(ctx context.Context, created message.Table, first balance.Load) error {
-	d, err := s.host.Heap().Decided(ctx)
+	d, err := s.host.Heap().Decided(ctx) // a linearizable read of the directory
 	if err != nil {
 		return err
 	}
 	t := d.Table(created.Name)
-	if t == nil || t.ID != created.ID || t.Companies != 2 || t.Moves > 1 { // with another ID, the request has changed an existing table
+	// Leave the table alone unless it is new and packed. With another ID, the request has changed an existing table. Companies
+	// counts the directory too, so 2 means that the table is in company 1 only. One move may have been begun by this function.
+	if t == nil || t.ID != created.ID || t.Companies != 2 || t.Moves > 1 {
 		return nil
 	}
 
-	if t.Moves == 0 { // otherwise this is a duplicate of the request
-		others, _, err := s.loads(ctx, d, first.Company, false)
-		to, ok := balance.Start(first, others)
+	if t.Moves == 0 { // otherwise a duplicate of the request has begun the move already
+		others, _, err := s.loads(ctx, d, first.Company, false) // false: omit the companies whose owners are changing
+		to, ok := balance.Start(first, others)                  // chooses the target, if any is better
 		if err != nil || !ok {
 			return err
 		}
-		if err := s.checkClients(ctx); err != nil {
+		if err := s.checkClients(ctx); err != nil { // an old client could not follow the move
 			return err
 		}
 		if err := s.host.Heap().BeginMove(ctx, d, t, t.SlotsOf(first.Company), to); err != nil {

@@ -17,14 +17,22 @@ import (
 	"dmalloc/message"
 )
 
+// A change waits in its company's queue for one of two reasons:
+//
+//   - It is deferred: it was proposed with the flag Deferrable, and the company has replied that it does not fit. It is proposed
+//     again when a move has freed space. If no move can help, it is proposed without the flag, so that the refusal is final.
+//   - It is paced: it is a bulk write that would outrun the move out of its company.
+//
+// A move transfers keys in batches. Each committed batch grants a credit of bytes, which lets the oldest waiters proceed.
+
 const (
 	// maxWait is how long a change waits for space. It then gets Busy, and its client sends it again.
 	maxWait = time.Second
 	// These bound the queue of one company. Further changes get Busy.
 	maxWaiters      = 4096
 	maxWaitingBytes = 32 << 20
-	// A bulk writer is faster than a move, which would have to move most of what it writes. So during a move, requests of at
-	// least bulkBytes share batchCredit bytes for each batch with the changes that wait for space.
+	// A bulk writer is faster than a move, which would have to move most of what it writes. So during a move, a request of at
+	// least bulkBytes needs credit too. Each batch of the move grants batchCredit bytes.
 	bulkBytes   = 8 << 10
 	batchCredit = 64 << 10
 )
@@ -33,10 +41,10 @@ const (
 type waiter struct {
 	m        *message.Message
 	reply    service.Reply
-	next     service.Handler
-	received stall.Moment
-	arrived  time.Time // when it began to wait
-	deferred bool      // the company lacked the space for it (REBALANCE6)
+	next     service.Handler // the next stage, which proposes it
+	received stall.Moment    // when it reached the node, on the clock that detects pauses of the process
+	arrived  time.Time       // when it began to wait
+	deferred bool            // the company lacked the space for it (REBALANCE6)
 }
 
 // queue holds the waiters of one company.
@@ -50,7 +58,7 @@ type queue struct {
 	bytes   int
 	credit  int         // how many bytes of waiters and bulk writes may proceed
 	timer   *time.Timer // expires the oldest waiter
-	// exhausted is the time until which refusals are final without another review.
+	// exhausted is set by giveUp. Until that time, a change that does not fit is refused without another review.
 	exhausted time.Time
 }
 
@@ -82,7 +90,7 @@ func (s *Service) AwaitSpace(next service.Handler) service.Handler {
 // admit proposes a change that has just arrived, unless it is a bulk write that has to wait for a move.
 func (s *Service) admit(q *queue, w *waiter) {
 	bulk := len(w.m.Data) >= bulkBytes
-	if bulk { // a bulk writer can add much before the next tick, and all of it would have to move
+	if bulk { // start a review now: a bulk writer can add much before the next tick, and all of it would have to move
 		wait.Signal(s.wake)
 	}
 
@@ -93,7 +101,7 @@ func (s *Service) admit(q *queue, w *waiter) {
 	s.propose(w)
 }
 
-// isMoveStep reports whether m belongs to a move, and so must not wait for one.
+// isMoveStep reports whether m belongs to a move, and so must not wait for one. Only such a change touches a placement record.
 func isMoveStep(m *message.Message) bool {
 	if m.Op == message.BATCH {
 		return false
@@ -113,7 +121,7 @@ func (s *Service) submit(w *waiter, reply service.Reply) {
 
 // propose proposes a change so that the company defers it if it does not fit.
 func (s *Service) propose(w *waiter) {
-	if w.m.Op == message.BATCH { // its client sends the elements that do not fit as single changes
+	if w.m.Op == message.BATCH { // a BATCH is never deferred: its client resends the elements that do not fit as single changes
 		s.submit(w, w.reply)
 		return
 	}
@@ -132,7 +140,8 @@ func (s *Service) decide(w *waiter) {
 	w.m.Flags &^= message.Deferrable
 	paused := w.deferred && s.queues[w.m.Company].paused.Load()
 	s.submit(w, func(a *message.Message) {
-		if paused && a.Status == message.OutOfMemory && a.Final == message.NoNode { // with Final, clients show the text as it is
+		// If only an old client keeps the keys from moving, say so. Setting Final makes clients show the text as it is.
+		if paused && a.Status == message.OutOfMemory && a.Final == message.NoNode {
 			a.Final = s.host.ID()
 			a.Text = fmt.Sprintf("company %s is full, and keys cannot move to other companies while a program with an old dmalloc client is connected; "+
 				"nothing was changed; rebuild or stop that program (`status` names its node); moves resume 10 minutes after it disconnects", w.m.Company)
@@ -150,7 +159,7 @@ func (w *waiter) busy() {
 func (s *Service) enqueue(w *waiter) {
 	q := &s.queues[w.m.Company]
 	now := time.Now()
-	if !w.deferred && isMoveStep(w.m) {
+	if !w.deferred && isMoveStep(w.m) { // the test is needed only the first time that the change is deferred
 		s.decide(w)
 		return
 	}
@@ -179,11 +188,11 @@ func (q *queue) pace(w *waiter) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.credit > 0 {
-		q.credit -= len(w.m.Data)
+		q.credit -= len(w.m.Data) // it may become negative, which is a debt
 		return false
 	}
 	w.arrived = time.Now()
-	return q.moving.Load() && q.add(w)
+	return q.moving.Load() && q.add(w) // the move may have just ended, and released its waiters
 }
 
 // add queues w, and reports whether there was space for it. A waiter that comes back keeps its position. The caller holds q.mu.
@@ -213,7 +222,7 @@ func (q *queue) resetTimer() {
 }
 
 // release removes the waiters that have expired, and those that pick selects. It calls pick under q.mu, oldest first, and then f
-// for each selected waiter.
+// for each selected waiter. An expired waiter gets Busy if it is deferred, and is proposed if it was only paced.
 func (s *Service) release(q *queue, pick func(*waiter) bool, f func(*waiter)) {
 	var expired, picked []*waiter
 	q.mu.Lock()
@@ -261,7 +270,7 @@ func (s *Service) advance(q *queue) {
 // waiterSet is the waiters that a review works for.
 type waiterSet map[*waiter]bool
 
-// current returns the waiters that lack space, or nil if there are none.
+// current returns the deferred waiters, or nil if there are none.
 func (q *queue) current() (all waiterSet) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -302,8 +311,10 @@ func (all waiterSet) demand(d *message.Directory) map[string][]uint64 {
 	return demand
 }
 
-// giveUp ends the wait of the changes for which a review, which began at the given time, has found no move. The result stays valid
-// for as long as the review took, because the waiters of a slow one have expired, and are about to be sent again.
+// giveUp gives the final answer to the waiters for which a review has found no move. began is when that review began.
+//
+// It also refuses further changes for as long as the review took. The waiters of a slow review have expired meanwhile, and their
+// clients are about to send them again. They must not start another slow review.
 func (s *Service) giveUp(q *queue, waiters waiterSet, began time.Time) {
 	q.mu.Lock()
 	q.exhausted = time.Now().Add(time.Since(began))

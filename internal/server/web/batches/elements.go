@@ -32,9 +32,9 @@ type batch struct {
 	length int    // the number of elements parsed so far, which is also the index of the one being parsed
 	memory int    // the bytes that are reserved for the body and the elements
 
-	names map[string]*batchName
-	uses  []nameUse     // in the order of the elements
-	fails map[int]error // the elements that were not passed to the heap, by index
+	names map[string]*batchName // the distinct allocation names in the elements' addresses
+	uses  []nameUse             // in the order of the elements
+	fails map[int]error         // the elements that were not passed to the heap, by index
 }
 
 // batchName is the result of looking up one name.
@@ -72,7 +72,7 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	b := &batch{c: c}
 	list := &c.Route.Body[len(c.Route.Body)-1]
 	array := members[list.Name]
-	if array[0] != '[' {
+	if array[0] != '[' { // the field is required, so ParseMembers has checked that it is present
 		return nil, nil, list.TypeError(array)
 	}
 	if members[input.TableField.Name] != nil {
@@ -106,6 +106,7 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 		return nil, nil, err
 	}
 
+	// Parse the elements. Object reads one into the map element, and list.Of has the fields that it may have.
 	all := make([]E, n)
 	element := input.Members{}
 	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); b.length++ {
@@ -217,6 +218,8 @@ func (b *batch) respond(err error, dataSize int, appendResult func(out []byte, i
 		return err
 	}
 
+	// Count the failed elements. partial.Errors has an entry for each element that was passed to the heap. If some errors are
+	// bugs, report one of them.
 	failed := len(b.fails)
 	if partial != nil {
 		var bug error
@@ -233,6 +236,7 @@ func (b *batch) respond(err error, dataSize int, appendResult func(out []byte, i
 		}
 	}
 
+	// Encode the results in the order of the request.
 	out := make([]byte, 0, (b.length+1)*resultSize+dataSize)
 	out = append(out, `{"failed":`...)
 	out = strconv.AppendInt(out, int64(failed), 10)

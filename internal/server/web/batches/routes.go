@@ -224,6 +224,10 @@ func batchRoutes() []web.Route {
 	return all
 }
 
+// Each handler below has three steps. parseBatch parses the elements with the given function, and returns the batch b. The
+// handler passes the elements to b.heap. Then b.respond sends the results, and calls the given function to encode each successful
+// one.
+
 func mallocBatch(c *web.Call) error {
 	b, sizes, err := parseBatch(c, func(_ *batch, members input.Members) (uint64, error) {
 		return batchSize.Uint(members)
@@ -250,6 +254,7 @@ func freeBatch(c *web.Call) error {
 
 	ctx, cancel := c.Context()
 	defer cancel()
+	// resolveNames replaces names by addresses. Its last argument locates an element's address, which here is the whole element.
 	addresses, err = resolveNames(ctx, b, addresses, func(a *message.Addr) *message.Addr { return a })
 	if err != nil {
 		return err
@@ -300,6 +305,7 @@ func readBatch(c *web.Call) error {
 		return err
 	}
 
+	// Reserve memory for the data and for its base64 form, in addition to what the batch holds already.
 	encoded := base64.StdEncoding.EncodedLen(total)
 	if err := c.Reserve(b.memory + total + encoded); err != nil {
 		return err

@@ -24,9 +24,10 @@ type pagerCalls struct {
 	Calls   []pagerCall     `json:"calls"`
 	Cursor  string          `json:"cursor"`
 	Options json.RawMessage `json:"options"`
-	Reset   bool            `json:"reset"`
+	Reset   bool            `json:"reset"` // the cluster has lost track of the watched documents, so the pager must send their ids
 }
 
+// pagerCall is a client's request that waits for the pager. The pager names it by Handle when it answers.
 type pagerCall struct {
 	ID       string                  `json:"id"`
 	Handle   string                  `json:"handle"`
@@ -140,7 +141,7 @@ func pagerRoutes() []web.Route {
 	}
 }
 
-// pagerToken returns the token in the query.
+// pagerToken returns the token in the query. It is the fencing token of the pager's lock, and not a bearer token.
 func pagerToken(d *web.Decoder) uint64 {
 	token, err := strconv.ParseUint(d.Query.Get("token"), 10, 64)
 	if err != nil {
@@ -169,17 +170,17 @@ func decodePoll(d *web.Decoder) (in pollRequest) {
 	in.Wait = d.Duration("wait", 0, maxPagerWait)
 	in.Cursor = d.Text("cursor")
 	in.token = pagerToken(d)
-	d.Timeout += in.Wait
+	d.Timeout += in.Wait // waiting for a call does not count against the request's timeout
 	return in
 }
 
 func pollPager(ctx context.Context, c *web.Call, h Heap, in pollRequest) (pagerCalls, error) {
-	if err := c.BeginStream(); err != nil {
+	if err := c.BeginStream(); err != nil { // a long poll counts as a stream, and not as an open request
 		return pagerCalls{}, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.Stopping(), cancel)()
+	defer context.AfterFunc(c.Stopping(), cancel)() // ends the poll when the server shuts down
 
 	batch, err := h.PollPager(ctx, c.Vars[0], in.token, in.PagerPoll)
 	if err != nil && c.Stopping().Err() != nil {
@@ -214,7 +215,7 @@ func pollPager(ctx context.Context, c *web.Call, h Heap, in pollRequest) (pagerC
 type pagerUpdate struct {
 	token    uint64
 	document *client.Document
-	refusal  error
+	refusal  error // rejects the call, reports a failure, or says that the document does not exist
 }
 
 func decodeAnswer(d *web.Decoder) (in pagerUpdate) {

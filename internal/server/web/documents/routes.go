@@ -234,7 +234,7 @@ func documentRoutes() []web.Route {
 }
 
 func namespaceOf(t message.Table) namespace {
-	n := namespace{Name: t.Name}
+	n := namespace{Name: t.Name} // a namespace is stored as a table that has a pager
 	if t.Pager != nil {
 		n.Pager, n.Options = t.Pager.Kind, t.Pager.Options
 	}
@@ -291,6 +291,7 @@ func listDocuments(ctx context.Context, c *web.Call, h Heap, limit int) (documen
 	// Only a complete page gets an ETag. One that omits an unavailable company must not be reported as "not modified".
 	if err == nil && listing.From(ctx).Err() == nil {
 		tag := documents.PageETag(rows, next)
+		// ReadAllowed sets the ETag, and evaluates If-None-Match. If it responds with 304, the returned page is not sent.
 		_, err = c.ReadAllowed(web.Resource{Kind: "listing", Version: web.ImpossibleVersion, Tags: []string{tag}})
 	}
 	return documentPage{web.NonNil(rows), next}, err
@@ -309,7 +310,8 @@ func getDocument(c *web.Call) error {
 	return c.WithMemory(func() (int, error) { return sendDocument(c) })
 }
 
-// sendDocument sends the document, or returns how much memory it needs for that.
+// sendDocument sends the document. If it cannot reserve the memory for that, it sends nothing and returns the size. WithMemory
+// then waits for the memory, and calls it again.
 func sendDocument(c *web.Call) (need int, err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -319,7 +321,7 @@ func sendDocument(c *web.Call) (need int, err error) {
 	}
 
 	c.W.Header().Set(web.RevHeader, fmt.Sprint(rev))
-	if ok, err := c.ReadAllowed(documentResource(d, rev)); !ok {
+	if ok, err := c.ReadAllowed(documentResource(d, rev)); !ok { // a precondition has failed; a 304 has already been sent
 		return 0, err
 	}
 
@@ -331,7 +333,8 @@ func sendDocument(c *web.Call) (need int, err error) {
 	return 0, web.WriteBody(c.W, http.StatusOK, "application/json", b)
 }
 
-// changeDocument changes the document in the path under the request's preconditions.
+// changeDocument changes the document in the path under the request's preconditions (If-Match and If-None-Match). It calls apply,
+// perhaps more than once, with the version that the document must have.
 func changeDocument(ctx context.Context, c *web.Call, apply func(ifVersion uint64) error) error {
 	return c.Change(ctx, web.ConditionalChange{
 		Kind:  "document",
@@ -364,6 +367,7 @@ func idGenerator(c *web.Call, body []byte) (func() string, error) {
 	}
 
 	n := 0
+	// The nth id is a hash of the request and of n.
 	seed := sha256.Sum256(body)
 	return func() string {
 		n++
@@ -413,8 +417,8 @@ func postDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) 
 	}
 
 	id := in.newID()
-	signed := document.Sign(in.Document, nil, in.newID) // gives each entry the _id and _sig that it lacks
-	done, err := h.PutDocument(ctx, c.Vars[0]+"/"+id, signed, client.NoVersion)
+	signed := document.Sign(in.Document, nil, in.newID)                         // gives each entry the _id and _sig that it lacks
+	done, err := h.PutDocument(ctx, c.Vars[0]+"/"+id, signed, client.NoVersion) // NoVersion: it must not exist yet
 	if err != nil {
 		return createResult{}, err
 	}
@@ -470,6 +474,7 @@ func dropDocument(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.Non
 func documentETag(rev uint64, hash string) string { return fmt.Sprintf(`"%s-%d"`, hash, rev) }
 
 // documentResource returns what preconditions see of a document. Its bare hash counts as a tag only if it covers the whole content.
+// Otherwise the hash goes into Ambiguous, so that an error can explain why it did not match.
 func documentResource(d *client.Document, rev uint64) web.Resource {
 	hash := client.DocumentHash(d)
 	r := web.Resource{Kind: "document", Version: rev, Tags: []string{documentETag(rev, hash)}}

@@ -40,6 +40,7 @@ func documentSchemas() map[string]jsonschema.Schema {
 		properties[f.Name] = jsonschema.WithDescription(schema, f.About)
 	}
 
+	// required lists the members of every document in a response. watched is an element of the list of documents to watch.
 	required := []string{"_id", "_head", "_next", "_hash", "entries"}
 	hashOrRev := jsonschema.Schema{"type": []string{"string", "integer", "null"}}
 	watched := jsonschema.Union(

@@ -100,9 +100,9 @@ func decodeTool(d *web.Decoder) toolRequest {
 // runTool runs a document tool on this node, without contacting the cluster.
 func runTool(ctx context.Context, c *web.Call, _ Heap, in toolRequest) (map[string]json.RawMessage, error) {
 	newID := func() string { return strings.ToLower(rand.Text()[:16]) }
-	b, err := in.tool.RunUntil(in.inputs, newID, ctx.Err)
+	b, err := in.tool.RunUntil(in.inputs, newID, ctx.Err) // the tool polls ctx.Err, and stops at an error
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = message.Errorf(message.Timeout, "the tool %s did not finish within %v; increase the timeout parameter", in.tool.Name, c.Timeout)
 	}
-	return map[string]json.RawMessage{in.tool.Gives: b}, err
+	return map[string]json.RawMessage{in.tool.Gives: b}, err // Gives names the tool's one output, a field of toolResult
 }

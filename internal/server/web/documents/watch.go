@@ -130,11 +130,12 @@ func watchDocuments(c *web.Call) error {
 		return err
 	}
 	seen, err := parseSeen(got["documents"])
-	c.ReleaseMemory()
+	c.ReleaseMemory() // seen does not refer to the body, and the stream may last long
 	if err != nil {
 		return err
 	}
 
+	// The namespaces are in the body and not in the path, so the handler must check the token's scopes itself.
 	authorized := map[string]bool{} // by namespace
 	for i := range seen {
 		seen[i].Sync = sync
@@ -229,6 +230,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 		return nil
 	}
 
+	// Take a slot among the streams, and reserve the memory for tracking the documents.
 	if err := c.BeginStream(); err != nil {
 		return err
 	}
@@ -271,7 +273,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 	if c.R.ProtoMajor == 1 {
 		c.W.Header().Set("Connection", "close")
 	}
-	s, err := c.StartEvents(w.Wake)
+	s, err := c.StartEvents(w.Wake) // the stream wakes relay when a keepalive is due
 	if err != nil {
 		return err
 	}
@@ -305,6 +307,7 @@ func relay(ctx context.Context, c *web.Call, s *web.Stream, w DocumentWatch, alo
 
 	news := w.News()
 	for !ended.Load() {
+		// Write all events that are ready, and then flush them together.
 		sent, skipped := false, false
 		for {
 			e, ok := w.Next()
@@ -365,6 +368,7 @@ func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) 
 	}
 
 	var id []byte
+	// The id is the version of the copy that the client now has. After a removal or a rollback (DocumentFell), it has none.
 	resumable := e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell
 	if alone && resumable {
 		id = strconv.AppendUint(make([]byte, 0, 20), e.Rev, 10)
@@ -372,5 +376,5 @@ func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) 
 	return c.WriteEvent(s, e.Kind, string(id), text)
 }
 
-// skips reports whether an event may stand for several states of its document.
+// skips reports whether an event may stand for several states of its document: it has the whole document, or several edits.
 func skips(e *client.DocumentEvent) bool { return e.Kind == client.DocumentWhole || len(e.Edits) > 1 }

@@ -2,6 +2,7 @@ package exposition
 
 // Help has the help text of each dmalloc metric. A test compares it with the metrics that a node serves.
 var Help = map[string]string{
+	// The node and its requests.
 	"dmalloc_answers_total":            "Replies sent by this node to clients and other nodes, by result code.",
 	"dmalloc_boot":                     "Number of times this node has started.",
 	"dmalloc_operation_seconds":        "Request latency on this node since it started, by operation. To aggregate across nodes, use dmalloc_operation_duration_seconds.",
@@ -13,18 +14,22 @@ var Help = map[string]string{
 	"dmalloc_operation_duration_seconds": "Request latency on this node, by operation.",
 	"dmalloc_stage_duration_seconds":     "Latency of each stage of reads and writes: queue (waiting for the previous log entry), commit (replicating and applying), read_index (confirming leadership), log_sync (syncing the Raft log to disk), register_sync (syncing registers to disk).",
 
+	// Timing.
 	"dmalloc_election_timeout_seconds": "Election timeout of this node's replicas. It rises above the configured one if syncs or round trips are slow.",
 	"dmalloc_peer_round_trip_seconds":  "Measured round-trip time to each live node that shares a company with this one.",
 
+	// Versions.
 	"dmalloc_build_info":            "Always 1. The label has the version of dmalloc that this node runs.",
 	"dmalloc_data_format":           "Data format of the cluster, which `upgrade` raises.",
 	"dmalloc_data_format_supported": "Newest data format that this node's version supports.",
 
+	// The disk.
 	"dmalloc_disk_alarm":           "1 while the disk is so full that the node's companies refuse new data.",
 	"dmalloc_disk_stalled_seconds": "Time for which the disk has not completed a write, or 0 if that is less than 5 seconds.",
 	"dmalloc_disk_free_bytes":      "Free space on the file system that holds the node's data directory.",
 	"dmalloc_disk_size_bytes":      "Size of the file system that holds the node's data directory.",
 
+	// The HTTP server.
 	"dmalloc_http_panics_total":     "HTTP requests that ended in a panic, which indicates a bug in dmalloc.",
 	"dmalloc_http_picture_viewers":  "Open GET /v1/picture/watch streams on this node.",
 	"dmalloc_http_document_streams": "Open document watch streams on this node.",
@@ -32,6 +37,7 @@ var Help = map[string]string{
 	"dmalloc_http_requests_open":    "HTTP requests in progress.",
 	"dmalloc_http_requests_total":   "HTTP requests, by route and status. The code cut means that the response was aborted.",
 
+	// Companies.
 	"dmalloc_companies_under_replicated":   "Companies, including the directory, that have too few live owners, as seen by this node.",
 	"dmalloc_company_allocations":          "Allocations in the company, as applied by this replica.",
 	"dmalloc_company_applied_index":        "Index of the last log entry applied by this replica of the company.",
@@ -49,6 +55,7 @@ var Help = map[string]string{
 	"dmalloc_slot_moves_paused_total":      "Times that this node postponed a slot move because a client from before format 6 was in use.",
 	"dmalloc_transactions_settled_total":   "Multi-company allocations that this node resolved because their client had disappeared.",
 
+	// Memory.
 	"dmalloc_memory_bytes":             "Memory used by the node, by component.",
 	"dmalloc_memory_cache_limit_bytes": "Memory limit for the cache of leased pages.",
 	"dmalloc_memory_heap_limit_bytes":  "Memory limit for the pages of companies.",
@@ -56,6 +63,7 @@ var Help = map[string]string{
 	"dmalloc_memory_resident_bytes":    "Resident memory of the process as reported by the operating system, excluding pages that --spill stores on disk.",
 	"dmalloc_spill_bytes":              "Disk space used by pages in the --spill directory. 0 if pages are stored in memory.",
 
+	// Leases, their cache, and preallocated blocks.
 	"dmalloc_cache_budget_bytes":     "Memory currently available to the cache of leased pages.",
 	"dmalloc_cache_bytes":            "Memory used by the cache of leased pages.",
 	"dmalloc_cache_dirty_bytes":      "Bytes of cached writes that have not been written back yet.",
@@ -74,11 +82,13 @@ var Help = map[string]string{
 	"dmalloc_runs_handed_out_total":  "Small blocks that this node allocated locally from its preallocated runs.",
 	"dmalloc_runs_set_aside_total":   "Runs of small blocks preallocated for this node.",
 
+	// Scheduled snapshots and backups.
 	"dmalloc_backup_failing":              "1 if this node's last attempt to take a scheduled snapshot or write its file failed, otherwise 0.",
 	"dmalloc_backup_failures_total":       "Failed attempts to take a scheduled snapshot or write its file.",
 	"dmalloc_backup_interval_seconds":     "Interval of the snapshot schedule, or 0 if there is none.",
 	"dmalloc_backup_last_success_seconds": "Time of the newest scheduled snapshot, in seconds since the Unix epoch, or 0. If the schedule writes files, only snapshots that this node has as a file count.",
 
+	// Registers.
 	"dmalloc_register_compactions_total":      "Compactions of the register file, which remove old values.",
 	"dmalloc_register_disk_bytes":             "Size of the register files.",
 	"dmalloc_register_epoch":                  "Version of the list of nodes that store registers.",
@@ -95,24 +105,31 @@ var Help = map[string]string{
 	"dmalloc_registers_copied_total":          "Registers copied to this node because their placement changed.",
 	"dmalloc_registers_forgotten_total":       "Registers deleted from this node because they moved to other nodes.",
 
+	// The failure detector.
 	"dmalloc_gossip_packets_dropped_total":  "Incoming failure detector packets dropped because the queue was full.",
 	"dmalloc_gossip_packets_received_total": "Failure detector packets received.",
 	"dmalloc_gossip_packets_refused_total":  "Failure detector packets rejected because they were malformed or came from a node that is not in the directory.",
 	"dmalloc_gossip_packets_sent_total":     "Failure detector packets sent.",
 	"dmalloc_gossip_packets_unsent_total":   "Failure detector packets that could not be sent.",
 
+	// Raft logs and replicas.
 	"dmalloc_log_syncs_total":            "Syncs of a single company's log, outside the shared journal. Counted with data format 5 or later.",
 	"dmalloc_journal_syncs_total":        "Writes to the shared journal, each of which made the logs of several companies durable.",
 	"dmalloc_journal_syncs_shared_total": "Log syncs that were replaced by writes to the shared journal.",
 	"dmalloc_replicas_resting":           "Replicas on this node whose companies are quiescent: idle and not exchanging heartbeats.",
 
-	"dmalloc_raft_batches_refused_total":       "Batches of Raft messages rejected because a queue was full.",
-	"dmalloc_raft_log_again_bytes_out_total":   "Bytes of log entries retransmitted to other replicas.",
-	"dmalloc_raft_log_bytes_out_total":         "Bytes of log entries sent to other replicas.",
-	"dmalloc_raft_other_bytes_out_total":       "Bytes of other Raft messages sent, such as heartbeats and votes.",
-	"dmalloc_raft_snapshot_bytes_out_total":    "Bytes of Raft snapshots sent to other replicas.",
-	"dmalloc_snapshot_newest_seconds":          "Time of the latest heap snapshot, in seconds since the Unix epoch.",
-	"dmalloc_snapshots":                        "Heap snapshots stored in the cluster.",
+	// Raft messages.
+	"dmalloc_raft_batches_refused_total":     "Batches of Raft messages rejected because a queue was full.",
+	"dmalloc_raft_log_again_bytes_out_total": "Bytes of log entries retransmitted to other replicas.",
+	"dmalloc_raft_log_bytes_out_total":       "Bytes of log entries sent to other replicas.",
+	"dmalloc_raft_other_bytes_out_total":     "Bytes of other Raft messages sent, such as heartbeats and votes.",
+	"dmalloc_raft_snapshot_bytes_out_total":  "Bytes of Raft snapshots sent to other replicas.",
+
+	// Snapshots of the heap.
+	"dmalloc_snapshot_newest_seconds": "Time of the latest heap snapshot, in seconds since the Unix epoch.",
+	"dmalloc_snapshots":               "Heap snapshots stored in the cluster.",
+
+	// The transport between nodes and clients.
 	"dmalloc_transport_accept_errors_total":    "Errors while accepting connections.",
 	"dmalloc_transport_answers_dropped_total":  "Replies dropped because the caller had stopped waiting.",
 	"dmalloc_transport_bytes_in_total":         "Bytes received from nodes and clients.",
@@ -138,6 +155,7 @@ var Help = map[string]string{
 	"dmalloc_transport_strangers_dropped_total":             "Client connections closed to admit newer ones.",
 	"dmalloc_transport_tls_handshakes_failed_total":         "Failed TLS handshakes.",
 
+	// TLS.
 	"dmalloc_certificate_expires_seconds": "Expiry time of the node's certificate, in seconds since the Unix epoch.",
 	"dmalloc_certificate_usable":          "0 if the node's certificate has expired or was replaced by unusable files, otherwise 1.",
 }

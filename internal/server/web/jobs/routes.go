@@ -178,6 +178,7 @@ func runJob(ctx context.Context, c *web.Call, h Heap, q message.JobRequest) (mes
 		out.Holds = map[message.NodeID]int{}
 	}
 
+	// Charge the result to the node's memory limit while it is being sent.
 	if err := c.Reserve(len(out.Result)); err != nil {
 		return out, message.Errorf(message.Busy,
 			"job %s ran, but its result (%d bytes) was discarded because this node has too many large transfers in progress; run it again on another node",
@@ -200,7 +201,7 @@ func decodeModule(d *web.Decoder) []byte {
 	if len(b) == 0 {
 		d.Invalidf("module %s is empty; send a WebAssembly module as the request body", d.Vars[0])
 	}
-	d.BindKey(sha256.Sum256(b))
+	d.BindKey(sha256.Sum256(b)) // the hash stands for the module, which may be large
 
 	// The route's long default timeout is for storing and compiling a large module, not for waiting on a directory without a
 	// majority. So first read the list of jobs with the usual timeout, only to fail early if the directory is unavailable.

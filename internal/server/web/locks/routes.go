@@ -101,7 +101,7 @@ var (
 )
 
 func lockRoutes() []web.Route {
-	lost := []message.Code{message.Fenced, message.Unsupported}
+	lost := []message.Code{message.Fenced, message.Unsupported} // Fenced: the token no longer holds the lock
 	return []web.Route{
 		{
 			Method: "GET",
@@ -216,7 +216,7 @@ func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions)
 				"this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node",
 				c.Config().Limits.Streams)
 		}
-		defer context.AfterFunc(c.Stopping(), cancel)()
+		defer context.AfterFunc(c.Stopping(), cancel)() // ends the wait when the server shuts down
 	}
 
 	l, err := h.AcquireLock(ctx, c.Vars[0], o)
@@ -224,8 +224,8 @@ func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions)
 		err = web.ErrStopping
 	}
 
-	// If the response cannot be delivered, the caller learns the token only by retrying with an Idempotency-Key. Without a key,
-	// nobody could release the lock.
+	// The server calls Undo if it cannot deliver the response. The caller can then learn the token only by retrying with an
+	// Idempotency-Key. Without a key, nobody could release the lock, so Undo does.
 	c.Undo = func() {
 		if key, _ := c.IdempotencyKey(); key != "" {
 			return

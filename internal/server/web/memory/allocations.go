@@ -152,7 +152,8 @@ type mallocRequest struct {
 	client.MallocOptions
 }
 
-// decodeMalloc decodes the body of malloc and makeBlock. Optional fields identify a keyed request only if they are used.
+// decodeMalloc decodes the body of malloc and makeBlock. An optional field is among the arguments that identify a keyed request
+// only if it is used. A request without it thus keeps the identity that it has on nodes that do not know the field.
 func decodeMalloc(d *web.Decoder) (in mallocRequest) {
 	in.size = d.Uint("size")
 	arguments := []any{in.size} // for BindKey
@@ -192,7 +193,7 @@ func malloc(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (mallocR
 }
 
 func makeBlock(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (makeBlockResult, error) {
-	in.Name = c.Vars[0]
+	in.Name = c.Vars[0] // on this route, {addr} is a name
 	x, created, err := h.MakeBlock(ctx, in.size, in.MallocOptions)
 	result := mallocResult{
 		Address: x.Address,
@@ -302,7 +303,8 @@ func (f *filter) selects(company message.CompanyID, owners []message.NodeID) boo
 
 // listAllocations returns one page. A company that is down fails only the page on which its allocations would be.
 func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (allocationPage, error) {
-	// The listing records the companies that were unreachable. Those that the filter excludes do not count as missing.
+	// The request's context has a listing, which records the companies that were unreachable. Those that the filter excludes do
+	// not count as missing.
 	l := listing.From(ctx)
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
 	out, err := scanAllocations(ctx, h, &f)
@@ -310,7 +312,7 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 	// A full page ends at the last allocation that was scanned. Unreachable companies after that belong to the next page, which
 	// must not skip them.
 	if out.Next != nil || len(out.Allocations) == f.limit {
-		lastScanned := f.from - 1
+		lastScanned := f.from - 1                // scanAllocations has advanced f.from past it
 		firstUnreachable := l.EndAt(lastScanned) // the start of the first such company, or 0
 		if firstUnreachable != 0 && (out.Next == nil || firstUnreachable < *out.Next) {
 			out.Next = &firstUnreachable

@@ -138,7 +138,8 @@ func read(c *web.Call) error {
 		}
 	}
 
-	requested := c.RequestedRange()
+	// A plain read of one piece needs no lookup of the allocation, so try it directly.
+	requested := c.RequestedRange() // the Range header, or ""
 	isShort := given != "" && size <= message.MaxData
 	if isShort && c.R.Method == http.MethodGet && requested == "" {
 		err := readShort(c, a, size)
@@ -148,6 +149,7 @@ func read(c *web.Call) error {
 		}
 	}
 
+	// Otherwise check the size against the allocation first, and then send the bytes piece by piece.
 	c.Multistep() // fail if the heap is restored between the lookup and the last piece
 	x, err := lookUp(c, a)
 	if err != nil {
@@ -160,6 +162,7 @@ func read(c *web.Call) error {
 		return err
 	}
 
+	// The range is relative to a. ParseRange selects the whole resource for a form that it does not support.
 	if requested != "" {
 		part, whole, err := web.ParseRange(requested, size)
 		if err != nil {
@@ -242,6 +245,7 @@ func write(c *web.Call) error {
 		c.Multistep() // fail if the heap is restored between two pieces
 	}
 
+	// a is the address in the path, and x its allocation. The write goes to at, which adds any offset from Content-Range.
 	a, x, err := writeTarget(c)
 	if err != nil {
 		return err
@@ -292,7 +296,7 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	x, err = c.Lookups().(Heap).PinAllocation(ctx, a)
+	x, err = c.Lookups().(Heap).PinAllocation(ctx, a) // with a key, every retry gets the first attempt's result
 	return a, x, err
 }
 
@@ -376,11 +380,11 @@ func partialWriteError(c *web.Call, err error, done, length uint64) error {
 	}
 }
 
-// writePiece writes one piece. With an Idempotency-Key, each piece is a separate request, identified by its content and its offset
-// from the address in the path.
+// writePiece writes one piece at a. With an Idempotency-Key, each piece is a separate request to the cluster. It is identified by
+// its content, and by its offset from begin, the address in the path.
 func writePiece(c *web.Call, p []byte, begin, a message.Addr) (client.Written, error) {
 	var sum [sha256.Size]byte
-	if key, _ := c.IdempotencyKey(); key != "" {
+	if key, _ := c.IdempotencyKey(); key != "" { // Bind reports an invalid key
 		sum = sha256.Sum256(p)
 	}
 	heap, err := web.Bind[Heap](c, uint64(a-begin), len(p), sum)
@@ -404,7 +408,7 @@ func decodeAtomic(d *web.Decoder) (in atomicRequest) {
 		in.operands[i] = d.Uint(f.Name)
 		arguments[i] = in.operands[i]
 	}
-	d.BindKey(arguments...)
+	d.BindKey(arguments...) // before the lookup, so that a retry gets the address that a name had the first time
 	in.address = decodeAddress(d)
 	if in.address%8 != 0 {
 		d.Invalidf("address %s is not aligned: cas and add require a multiple of 8", in.address)
@@ -422,12 +426,12 @@ func fetchAdd(ctx context.Context, _ *web.Call, h Heap, in atomicRequest) (addRe
 	return addResult{in.address, old}, err
 }
 
-// writeRange returns the target address of a write, including any offset from Content-Range, and the required length of the body, or
-// -1 if that is unknown.
+// writeRange checks that a write fits into the allocation x. It returns the target address, which is a plus any offset from
+// Content-Range, and the required length of the body, or -1 if that is unknown. length is the Content-Length, or -1.
 func writeRange(c *web.Call, x message.Allocation, a message.Addr, length int64) (message.Addr, int64, error) {
 	all := c.R.Header.Values("Content-Range")
 	if len(all) == 0 {
-		return a, length, client.Fits(x, "write", a, uint64(max(length, 1)))
+		return a, length, client.Fits(x, "write", a, uint64(max(length, 1))) // without a length, check just the first byte
 	}
 
 	part, err := web.ParseContentRange(strings.Join(all, ", "))

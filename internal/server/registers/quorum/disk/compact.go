@@ -22,7 +22,7 @@ func (s *Store) compactLoop() {
 				break
 			}
 			if err := s.compactSegment(victim); err != nil {
-				// Try again after the writer's next work. markDamaged or the writer has already logged a serious error.
+				// Try again after the writer's next work. If the error is serious, it has already been logged as such.
 				s.opts.Log.Debug("compact registers", "file", victim.path, "error", err)
 				break
 			}

@@ -105,8 +105,8 @@ func (f osFile) Size() (int64, error) {
 	return st.Size(), nil
 }
 
-// Sync calls fdatasync, which persists the size but not the timestamps. The call goes through the file's powerfs tracker, so that a
-// simulated power failure keeps the synced data.
+// Sync calls fdatasync, which persists the size but not the timestamps. The call goes through the file's powerfs tracker, so that
+// a simulated power failure keeps the synced data.
 func (f osFile) Sync() error { return powerfs.TrackerOf(f.File).Sync(f.fdatasync) }
 
 func (f osFile) fdatasync() error {

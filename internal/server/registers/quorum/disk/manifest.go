@@ -123,7 +123,8 @@ func saveManifest(files fileSystem, dir string, m manifest) error {
 	return atomicfile.Replace(path, temporary, out, options, atomicfile.Bytes(b))
 }
 
-// manifestFile is the temporary file, in the form that atomicfile.Replace needs. It marks the errors of Sync and Close as syncErrors.
+// manifestFile is the temporary file, in the form that atomicfile.Replace needs. It marks the errors of Sync and Close as
+// syncErrors.
 type manifestFile struct {
 	io.Writer
 	f file

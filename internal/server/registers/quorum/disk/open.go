@@ -209,7 +209,8 @@ func (s *Store) leftovers(names []string) (paths []string, err error) {
 		}
 
 		path := filepath.Join(s.dir, name)
-		// A crash during rotate can leave one unused segment directly after the newest. An older number was emptied by compaction.
+		// A crash during rotate can leave one unused segment directly after the newest. An older number was emptied by
+		// compaction.
 		if number > newest {
 			begun, err := s.hasGroups(number)
 			if err != nil {

@@ -106,7 +106,8 @@ func (s *Store) installManifest(m manifest) error {
 	return nil
 }
 
-// saveBlob implements PutBlob in the writer. Blobs are stored in the manifest's map Kept, because they are few and rarely written.
+// saveBlob implements PutBlob in the writer. Blobs are stored in the manifest's map Kept, because they are few and rarely
+// written.
 func (s *Store) saveBlob(name string, blob []byte) error {
 	// Skip an unchanged blob. Otherwise, on a slow disk, retries would queue up faster than they are written.
 	old, exists := s.manifest.Kept[name]

@@ -193,9 +193,9 @@ func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) 
 func (s *Store) Blob(name string) []byte { return (*s.blobs.Load())[name] }
 
 // DeleteShards deletes whole shards, after all earlier puts are durable. At that point the writer calls keep, which returns a
-// predicate, and deletes the registers of every shard that the predicate rejects. The caller thus chooses the shards at the moment
-// of the deletion, and not when it is queued. DeleteShards waits for the deletion and returns the number of deleted registers.
-// A later put creates a register again.
+// predicate, and deletes the registers of every shard that the predicate rejects. The caller thus chooses the shards at the
+// moment of the deletion, and not when it is queued. DeleteShards waits for the deletion and returns the number of deleted
+// registers. A later put creates a register again.
 func (s *Store) DeleteShards(keep func() func(shard int) bool) (dropped int, err error) {
 	err = s.runInWriter(func() (err error) {
 		gone := make([]bool, s.opts.Shards)

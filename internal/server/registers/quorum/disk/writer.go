@@ -259,8 +259,9 @@ func (s *Store) commitGroup() error {
 	return nil
 }
 
-// undoWrite handles a write that has failed with the error why, and returns the error to report. If the disk is full, it truncates
-// the partial write. It syncs the truncation, because the segment may be sealed next, and a sealed segment must have no trailing data.
+// undoWrite handles a write that has failed with the error why, and returns the error to report. If the disk is full, it
+// truncates the partial write. It syncs the truncation, because the segment may be sealed next, and a sealed segment must have no
+// trailing data.
 func (s *Store) undoWrite(seg *segment, why error) error {
 	if !isDiskFull(why) {
 		return why

@@ -45,12 +45,12 @@ func IncrementIn(members Members) (delta int64, ttl time.Duration, err error) {
 	return int64(n), ttl, err
 }
 
-// TTLIn returns the time in "ttl", or 0 if there is none.
+// TTLIn returns the time in "ttl", or 0 if there is none. parse decides which words are valid.
 func TTLIn(members Members, parse func(string) (time.Duration, error)) (time.Duration, error) {
 	if members["ttl"] == nil {
 		return 0, nil
 	}
-	text, err := NewTTLField.Text(members)
+	text, err := NewTTLField.Text(members) // any field named "ttl" would do
 	if err != nil {
 		return 0, err
 	}
@@ -69,7 +69,7 @@ var (
 // BytesIn returns the bytes in "value" or "data".
 func BytesIn(members Members) ([]byte, error) {
 	switch {
-	case (members["value"] == nil) == (members["data"] == nil):
+	case (members["value"] == nil) == (members["data"] == nil): // both or neither
 		return nil, message.Errorf(message.InvalidArgument, `exactly one of "value" (a string) and "data" (base64) is required`)
 	case members["value"] != nil:
 		return TextValueField.Text(members)

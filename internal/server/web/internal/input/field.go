@@ -118,7 +118,8 @@ type Object struct {
 	Fields []Field
 }
 
-// Members maps the names in a JSON object to their raw values.
+// Members maps the names in a JSON object to their raw values. The methods of Field that take Members require that the field is
+// present. Those that decode a string do so in place, which destroys the raw value.
 type Members map[string]json.RawMessage
 
 // ParseMembers parses a JSON object of the given fields. Unlike encoding/json, it is case-sensitive and refuses duplicates. The
@@ -147,7 +148,7 @@ func (v *Scanner) Object(fields []Field, members Members) error {
 
 	var seen uint64     // a bit for each index in fields
 	v.Rest = v.Rest[1:] // the opening brace
-	for v.Skip() {
+	for v.Skip() {      // Skip advances to the next name, and reports false at the closing brace
 		name := Unquote(v.Next())
 		i := 0
 		for i < len(fields) && fields[i].Name != string(name) {
