@@ -99,7 +99,9 @@ func listNames(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+	// If the request has no limit and there is more than one page, stream them. Otherwise this page is the whole response.
 	if limit > 0 || next == "" {
+		// While it read the page, the client has recorded in the request's context which companies it could not ask.
 		stale := listing.From(c.R.Context()).Gaps().Stale
 		return c.WriteJSON(http.StatusOK, nameList{Names: web.NonNil(page), Next: next, Stale: stale})
 	}
@@ -141,6 +143,7 @@ func streamNames(c *web.Call, page []message.Name, next string) (err error) {
 	}
 
 	b = append(b, ']')
+	// The stale companies come last, because they are known only when all pages have been read.
 	if stale := listing.From(c.R.Context()).Gaps().Stale; len(stale) > 0 {
 		b = fmt.Appendf(b, `,"stale_companies":%s`, message.JSON(stale))
 	}
@@ -148,6 +151,8 @@ func streamNames(c *web.Call, page []message.Name, next string) (err error) {
 	return err
 }
 
+// decodeTarget returns the address of the allocation to name. The body gives it as an address, or by the allocation's current
+// name.
 func decodeTarget(d *web.Decoder) message.Addr {
 	word := web.DecodeField(d, "address", (*input.Field).Address)
 	if a, err := message.ParseAddr(word); err == nil { // bind the number, so that a retry may write the address in another notation

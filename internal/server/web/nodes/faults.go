@@ -27,6 +27,9 @@ type corruptResult struct {
 	Flips []client.Flip  `json:"flips"`
 }
 
+// In the routes and handlers below, Config().Control is the launcher, which injects the faults. The decoder requireLauncher
+// refuses a request if there is none. A route's Unkeyed is the reason why it takes no Idempotency-Key.
+
 var faultCodes = []message.Code{message.Unsupported}
 
 func faultRoutes() []web.Route {
@@ -150,7 +153,7 @@ func decodeHeal(d *web.Decoder) (id string) {
 		if err != nil || n == 0 {
 			d.Invalidf("invalid fault id %s; GET /v1/faults lists the active faults", message.Quote(d.Vars[0]))
 		}
-		id = strconv.FormatUint(n, 10)
+		id = strconv.FormatUint(n, 10) // the canonical form, without leading zeros
 	}
 	web.NoBody(d)
 	requireLauncher(d)
@@ -164,7 +167,7 @@ func heal(ctx context.Context, c *web.Call, _ Heap, id string) (healedList, erro
 
 type corruptRequest struct {
 	node message.NodeID
-	seed uint64
+	seed uint64 // 0 if the request has none; the launcher then chooses one, and returns it
 }
 
 func decodeCorrupt(d *web.Decoder) corruptRequest {

@@ -73,6 +73,7 @@ func monkeyRoutes() []web.Route {
 	}
 }
 
+// decodeShowMonkey returns a request without an action, which only asks for the monkey's state.
 func decodeShowMonkey(*web.Decoder) message.MonkeyRequest { return message.MonkeyRequest{} }
 
 func decodeStopMonkey(*web.Decoder) message.MonkeyRequest {
@@ -91,6 +92,7 @@ func decodeStartMonkey(d *web.Decoder) message.MonkeyRequest {
 	}
 }
 
+// controlMonkey serves all three routes, by passing the decoded request to the launcher.
 func controlMonkey(ctx context.Context, c *web.Call, _ Heap, q message.MonkeyRequest) (message.Monkey, error) {
 	launcher, ok := c.Config().Control.(monkeyLauncher)
 	if !ok {

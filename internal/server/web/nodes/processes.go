@@ -24,7 +24,7 @@ type nodeResult struct {
 type startResult struct {
 	nodeResult
 	NotCaughtUp []message.CompanyID `json:"not_caught_up,omitempty"` // where a revived node is still behind
-	Why         string              `json:"why,omitempty"`
+	Why         string              `json:"why,omitempty"`           // the cluster's verdict, if NotCaughtUp is not empty
 }
 
 // stopResult is the response to kill and pause. It includes the new leaders of the companies that the node led.
@@ -108,7 +108,8 @@ func nodeInPath(d *web.Decoder) message.NodeID {
 	return message.NodeID(n)
 }
 
-// requireLauncher refuses the request if the cluster has no launcher.
+// requireLauncher refuses the request if the cluster has no launcher, which is Config().Control. It has a result only so that a
+// route without input can use it as its decoder.
 func requireLauncher(d *web.Decoder) web.None {
 	if d.Config().Control == nil {
 		d.Check(message.Errorf(message.Unsupported,
@@ -164,6 +165,7 @@ func decodePause(d *web.Decoder) stopRequest {
 	return decodeStop(d, stopRequest{stop: client.Launcher.Pause})
 }
 
+// decodeStop completes a request whose stop function the caller has set.
 func decodeStop(d *web.Decoder, in stopRequest) stopRequest {
 	in.node = nodeInPath(d)
 	d.AllowEmptyBody()
@@ -185,6 +187,7 @@ func stopNode(ctx context.Context, c *web.Call, h Heap, in stopRequest) (stopRes
 		if in.downtime == 0 {
 			return nil
 		}
+		// Return has the launcher revive or resume the node after the downtime.
 		if err := c.Config().Control.Return(ctx, in.node, in.downtime); err != nil {
 			return fmt.Errorf("node %s is down, but its automatic return could not be scheduled: %w", in.node, err)
 		}
@@ -209,6 +212,7 @@ func revive(ctx context.Context, c *web.Call, h Heap, id message.NodeID) (r star
 	}
 	r.nodeResult = nodeResult{id, time.Since(begin).Milliseconds()}
 
+	// The launcher also calls a node ready if the node has found no leader to catch up with, so ask the cluster whether it has.
 	isRevived := func(n message.NodeID) bool { return n == id }
 	behind, verdict := control.ConfirmCaughtUp(ctx, h.Status, isRevived)
 	if len(behind) > 0 {

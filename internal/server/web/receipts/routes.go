@@ -60,6 +60,7 @@ func receiptRoutes() []web.Route {
 	}
 }
 
+// decodeReceiptID parses the receipt ID in the path. It names one change, which is a leaf in its company's Merkle tree.
 func decodeReceiptID(d *web.Decoder) client.LeafID {
 	id, err := client.ParseLeafID(d.Vars[0])
 	d.Check(err)

@@ -275,6 +275,7 @@ func decodeWrite(d *web.Decoder) client.Register {
 		})
 	}
 
+	// A keyed request is identified by the register and the hash of the value. A request without a key skips the hashing.
 	var sum [sha256.Size]byte
 	if key, _ := d.IdempotencyKey(); key != "" { // BindKey reports an invalid key
 		sum = sha256.Sum256(in.Value)
@@ -288,6 +289,7 @@ func writeRegister(ctx context.Context, _ *web.Call, h Heap, in client.Register)
 	return registerWriteResult{Address: in.Address, Tag: tag, Text: in.Address}, err
 }
 
+// storedRegister returns this node's own copy of a register, which may be stale, because no quorum is asked.
 func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (register, error) {
 	got, err := h.RegisterAt(ctx, c.Config().Node, address)
 	if err == nil {
@@ -341,6 +343,7 @@ func listRegisters(ctx context.Context, _ *web.Call, h Heap, in listRequest) (re
 		out.Registers = append(out.Registers, registerRow{r, r.Address})
 	}
 
+	// Find the start of the next page, if there is one.
 	switch n := uint64(len(rows)); {
 	case n > in.limit:
 		out.Next = &rows[in.limit].Address
@@ -375,7 +378,7 @@ func setMembers(ctx context.Context, c *web.Call, h Heap, nodes []message.NodeID
 		return moveResult{}, err
 	}
 
-	// A retry with the same Idempotency-Key reports the duration of the first attempt.
+	// Pin stores the first attempt's result, so a retry with the same Idempotency-Key reports the duration of that attempt.
 	took, err := web.Pin(ctx, c, "duration", func() (int64, error) { return time.Since(begin).Milliseconds(), nil })
 	return moveResult{nodes, took}, err
 }

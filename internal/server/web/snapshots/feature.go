@@ -18,9 +18,11 @@ type Heap interface {
 	LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (client.SnapFile, error)
 	Snap(ctx context.Context, note string) (client.Snapped, error)
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error) // in the order taken or loaded
+	// FindSnapshot returns the snapshot whose id has the prefix begin, or the most recent one for "last".
 	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)
 	DropSnapshot(ctx context.Context, id string) error
-	Past(ctx context.Context, id string) (*client.Past, error) // its bytes can be read until ctx ends
+	// Past opens a snapshot for reading. Its bytes can be read until ctx ends.
+	Past(ctx context.Context, id string) (*client.Past, error)
 	Restore(ctx context.Context, id string) (client.Restored, error)
 	Schedule(ctx context.Context, s message.Schedule) error
 }

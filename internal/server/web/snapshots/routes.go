@@ -207,6 +207,7 @@ func listSnapshots(ctx context.Context, _ *web.Call, h Heap) (snapshotList, erro
 	if err != nil {
 		return snapshotList{}, err
 	}
+	// The directory stores the schedule.
 	d, err := h.Directory(ctx)
 	if err != nil {
 		return snapshotList{}, err
@@ -300,7 +301,8 @@ func setSchedule(ctx context.Context, _ *web.Call, h Heap, s message.Schedule) (
 	return s, h.Schedule(ctx, s)
 }
 
-// openAt opens the snapshot in the path, and resolves the address in the path with the snapshot's allocation names.
+// openAt opens the snapshot in the path for reading, and returns it with the address in the path. That address may be a name that
+// an allocation had when the snapshot was taken.
 func openAt(ctx context.Context, c *web.Call) (p *client.Past, a message.Addr, err error) {
 	id, err := snapshotID(ctx, c)
 	if err != nil {
@@ -329,7 +331,7 @@ func readSnapshot(c *web.Call) error {
 	if err != nil {
 		return err
 	}
-	x, err := past.Find(a)
+	x, err := past.Find(a) // the allocation that contains a
 	if err != nil {
 		return err
 	}
@@ -347,6 +349,7 @@ func readSnapshot(c *web.Call) error {
 		return err
 	}
 
+	// A Range header selects a part of those size bytes.
 	if requested := c.RequestedRange(); requested != "" {
 		part, whole, err := web.ParseRange(requested, size)
 		if err != nil {
@@ -378,6 +381,7 @@ func sendBytes(c *web.Call, past *client.Past, a message.Addr, size uint64, cont
 			}
 		}
 
+		// The first piece is in hand, so the header can be sent. A HEAD request ends with it.
 		if done == 0 {
 			c.SetByteHeaders(size)
 			if contentRange != "" {

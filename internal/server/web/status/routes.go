@@ -85,7 +85,8 @@ func listNodes(ctx context.Context, _ *web.Call, h Heap) (nodeList, error) {
 	return nodeList{all}, err
 }
 
-// clusterStatus responds with 200 even if the cluster is unhealthy, because the request itself has succeeded.
+// clusterStatus responds with 200 even if the cluster is unhealthy, because the request itself has succeeded. Like getPicture, it
+// ignores the usual client, and uses the one that ViewOf selects for the request's view (see doc.go).
 func clusterStatus(ctx context.Context, c *web.Call, _ Heap) (health.Report, error) {
 	h, _, err := web.ViewOf[Heap](c)
 	if err != nil {

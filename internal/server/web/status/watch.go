@@ -107,7 +107,7 @@ func (p *broadcaster) open() int {
 	return p.viewers
 }
 
-// run publishes the heap's pictures until the watch ends. Like a handler, it recovers from a panic (WEB6).
+// run publishes the heap's pictures until the watch ends. It recovers from a panic, as the server does for a handler (WEB6).
 func (p *broadcaster) run(w *watch, h Heap, report func(error, []byte)) {
 	defer w.end()
 	defer func() {
@@ -144,7 +144,8 @@ func (p *broadcaster) close() {
 	p.running.Wait()
 }
 
-// publish encodes the difference from the previous picture as an event, and wakes the viewers.
+// publish encodes the difference from the previous picture as an event, and wakes the viewers. The first picture has no such
+// event: viewers get it whole, from since.
 func (w *watch) publish(now client.Picture) error {
 	var change []byte
 	if w.started { // only this goroutine writes started and latest
@@ -220,12 +221,13 @@ func (b *broadcasters) watchPicture(c *web.Call) error {
 		c.W.WriteHeader(http.StatusOK)
 		return nil
 	}
-	if !c.BecomeStream() {
+	if !c.BecomeStream() { // takes one of this route's maxViewers places
 		return message.Errorf(message.Busy,
 			"this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture",
 			maxViewers)
 	}
 
+	// A stream has a time limit only if the request asks for one.
 	ctx := c.R.Context()
 	if c.Query.Get("timeout") != "" {
 		var cancel context.CancelFunc
@@ -238,13 +240,13 @@ func (b *broadcasters) watchPicture(c *web.Call) error {
 		return err
 	}
 	defer p.leave(w)
-	s, err := c.StartEvents(nil)
+	s, err := c.StartEvents(nil) // with nil, the stream signals s.Alarm when a keepalive may be due
 	if err != nil {
 		return err
 	}
 	defer s.End()
 
-	var seen uint64
+	var seen uint64 // the id of the last event that this viewer has received
 	for {
 		events, id, next, err := w.since(seen)
 		if err != nil {
@@ -260,7 +262,7 @@ func (b *broadcasters) watchPicture(c *web.Call) error {
 		select {
 		case <-next:
 		case <-s.Alarm:
-			if err := s.KeepAlive(nil); err != nil {
+			if err := s.KeepAlive(nil); err != nil { // nil: the keepalive carries no event id
 				return err
 			}
 		case <-w.ctx.Done():

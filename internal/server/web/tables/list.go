@@ -91,7 +91,8 @@ func listKeys(c *web.Call) error {
 	return c.WithMemory(func() (int, error) { return sendKeys(c, q) })
 }
 
-// sendKeys sends a page, or returns how much memory it needs for that.
+// sendKeys sends a page. If it cannot reserve the memory for that at once, it sends nothing and returns the amount as need.
+// WithMemory then waits for that much, and calls sendKeys again.
 func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -100,7 +101,7 @@ func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 		return 0, err
 	}
 
-	// A page may use an eighth of the memory for transfers, so that it leaves enough for other requests.
+	// Shorten the page to an eighth of the node's memory for large buffers (given in MiB), to leave enough for other requests.
 	maxPageBytes := (c.Config().Limits.Transfers << 20) / 8
 	for i, row := range rows {
 		if i > 0 && need+len(row.Value) > maxPageBytes { // a page always has at least one row
@@ -117,7 +118,7 @@ func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 }
 
 func countKeys(c *web.Call, prefix string) error {
-	ctx, cancel := c.LongContext()
+	ctx, cancel := c.LongContext() // the timeout applies to each step, because the work grows with the table
 	defer cancel()
 	n, err := web.HeapOf[Heap](c).TableCount(ctx, c.Vars[0], prefix)
 	if err != nil {
@@ -133,7 +134,8 @@ func removePrefix(ctx context.Context, c *web.Call, h Heap, prefix string) (remo
 	return removedKeys{n}, err
 }
 
-// explainNoTable says how to create the table if a put failed because there is none. Other errors pass unchanged.
+// explainNoTable says how to create the table if a change failed because there is none. byContent selects the advice for a
+// content-addressed table. Other errors pass unchanged, and so does that for an invalid name, which no table can have.
 func explainNoTable(err error, name string, byContent bool) error {
 	if !errors.Is(err, client.ErrNoTable) || !message.IsName(name) {
 		return err

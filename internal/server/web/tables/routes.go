@@ -207,6 +207,7 @@ func versionOfTag(tag string) uint64 {
 	return version
 }
 
+// valueResource describes a value for the evaluation of preconditions such as If-Match.
 func valueResource(row client.TableRow) web.Resource {
 	return web.Resource{Kind: "value", Version: row.Version, Tags: []string{etag(row.Version)}}
 }
@@ -222,8 +223,11 @@ func getValue(c *web.Call) error {
 	return c.WithMemory(func() (int, error) { return sendValue(c) })
 }
 
-// sendValue sends the value, or returns how much memory it needs for that (see web.Call.WithMemory). TableSend first calls begin
-// with the value's metadata, and then write for each piece of its bytes. write stops the transfer by returning errSkipValue.
+// sendValue sends the value. If it cannot reserve the memory for that at once, it sends nothing and returns the amount as need.
+// WithMemory then waits for that much, and calls sendValue again.
+//
+// TableSend first calls begin with the value's metadata, and then write for each piece of its bytes. write stops the transfer by
+// returning errSkipValue. c.W.Status is 0 until the header of the response has been sent.
 func sendValue(c *web.Call) (need int, err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -238,7 +242,7 @@ func sendValue(c *web.Call) (need int, err error) {
 		if row.LeftMS != 0 {
 			c.W.Header().Set(timeLeftHeader, strconv.FormatUint(row.LeftMS, 10))
 		}
-		wantsBody, refused = c.ReadAllowed(valueResource(row))
+		wantsBody, refused = c.ReadAllowed(valueResource(row)) // if a precondition fails, it sends 304 or returns the refusal
 	}
 	write := func(p []byte) (int, error) {
 		if !wantsBody {
@@ -260,7 +264,7 @@ func sendValue(c *web.Call) (need int, err error) {
 
 	_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], begin, writerFunc(write))
 	switch {
-	case !wantsBody:
+	case !wantsBody: // err is at most the errSkipValue that write has returned
 		return 0, refused
 	case err == nil && c.W.Status == 0: // the value is empty, so write was never called
 		beginValue(c, row, 0)
@@ -279,7 +283,9 @@ func beginValue(c *web.Call, row client.TableRow, n int) {
 	c.W.WriteHeader(http.StatusOK)
 }
 
-// changeValue changes the value in the path under the request's preconditions.
+// changeValue changes the value in the path under the request's preconditions. c.Change turns them into the version that the
+// value must have, and passes it to apply. It calls Read if it needs the current version for that, and may call apply more than
+// once.
 func changeValue(ctx context.Context, c *web.Call, apply func(ifVersion uint64) error) error {
 	return c.Change(ctx, web.ConditionalChange{
 		Kind:      "value",
@@ -305,7 +311,7 @@ func putValue(c *web.Call) error {
 	}
 
 	var ttl time.Duration
-	arguments := []any{c.Conditions()} // these identify a keyed request
+	arguments := []any{c.Conditions()} // a keyed request is identified by its conditional headers and its TTL
 	if c.Query.Has("ttl") {
 		var err error
 		if ttl, err = message.ParsePutTTL(c.Query.Get("ttl")); err != nil {
@@ -319,6 +325,8 @@ func putValue(c *web.Call) error {
 	}
 
 	// A value of up to message.MaxValue bytes is buffered, so that the change can be retried. A larger one is streamed.
+	// ReceiveAll reads one byte more than that limit, so the length of start tells which it is. Buffers of up to
+	// web.ProgressBytes need no reservation.
 	body := &web.FileReader{Upload: c.Upload()}
 	start, err := c.ReceiveAll(body.Upload, message.MaxValue)
 	if err == nil && len(start) > web.ProgressBytes { // TableLoad copies the value, so a large one needs twice its size
@@ -350,7 +358,7 @@ func putValue(c *web.Call) error {
 		return err
 	})
 
-	if body.Err != nil {
+	if body.Err != nil { // the upload itself has failed, so err is only a consequence
 		return body.Err
 	}
 	if err != nil {
@@ -361,6 +369,7 @@ func putValue(c *web.Call) error {
 	return c.WriteJSON(status, row)
 }
 
+// decodeRemove decodes a DELETE, whose only arguments are its conditional headers.
 func decodeRemove(d *web.Decoder) web.None {
 	web.NoBody(d)
 	d.BindKey(d.Conditions())

@@ -91,9 +91,10 @@ func exportTable(c *web.Call) error {
 		if err != nil {
 			return err
 		}
-		ctx = client.WithPast(ctx, past)
+		ctx = client.WithPast(ctx, past) // reads under this context see the snapshot
 	}
 
+	// The export calls sendHeader once it has chosen the format, and then writes to body.
 	sendHeader := func(format string) {
 		contentType := "text/csv; charset=utf-8"
 		if format == transfer.JSONLines {
@@ -177,6 +178,8 @@ func importTable(c *web.Call) error {
 		return err
 	}
 
+	// read passes the body on to the import, and checks on the way that curl has not removed its line ends (see lineCheck). It
+	// leaves its own errors in body.Err, like those of the upload, and they take precedence over the import's error.
 	body := &web.FileReader{Upload: c.Upload()}
 	contentType := strings.ToLower(c.R.Header.Get("Content-Type"))
 	lines := lineCheck{form: strings.HasPrefix(contentType, "application/x-www-form-urlencoded")}
@@ -225,12 +228,13 @@ type lineCheck struct {
 	form    bool // the body is labeled as a form
 	lineEnd bool // the body has a line end
 	first   byte // the first printable ASCII character, which follows any byte-order mark
-	joined  bool // the whole body has been read, and is suspect
+	joined  bool // set by end: the body is a form with text but no line end, so its lines have probably been joined
 }
 
 // add examines the next bytes of the body.
 func (l *lineCheck) add(p []byte) {
-	// If the first bytes show a file type that cannot be imported, turn the check off, because the import has a better message.
+	// If the first bytes show a file type that cannot be imported, which CheckSignature reports as an error, turn the check off.
+	// The import has a better message for that.
 	if l.first == 0 && tablefile.CheckSignature(p) != nil {
 		l.form = false
 	}

@@ -82,10 +82,11 @@ func incrementKey(ctx context.Context, c *web.Call, h Heap, x increment) (client
 func decodeExpire(d *web.Decoder) time.Duration {
 	ttl, err := input.TTLIn(d.Fields(), message.ParseTTL)
 	d.Check(err)
-	d.BindKey(d.Conditions(), ttl)
+	d.BindKey(d.Conditions(), ttl) // Conditions are the conditional headers, such as If-Match
 	return ttl
 }
 
+// expireKey sets a key's TTL. changeValue turns the request's conditional headers into the version that the key must have.
 func expireKey(ctx context.Context, c *web.Call, h Heap, ttl time.Duration) (web.None, error) {
 	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error {
 		return h.TableExpire(ctx, c.Vars[0], c.Vars[1], ifVersion, ttl)

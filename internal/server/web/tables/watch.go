@@ -40,7 +40,7 @@ func listOrWatchKeys(c *web.Call) error {
 	case !watching && c.Query.Has("key"):
 		return message.Errorf(message.InvalidArgument, "the parameter key requires watch=true; to read a key, use GET /v1/tables/{name}/{key}")
 	case !watching:
-		return c.List(listKeys)
+		return c.List(listKeys) // during an outage, List answers with the keys that are reachable
 	case c.Query.Has("key") && c.Query.Get("key") == "":
 		return message.Errorf(message.InvalidArgument, "the parameter key is empty; omit it to watch the whole table")
 	}
@@ -63,10 +63,11 @@ func listOrWatchKeys(c *web.Call) error {
 // watchKeys streams events until the caller leaves, its timeout is over, the table is dropped or the server stops. A watcher that
 // stops reading is disconnected (WEB2).
 func watchKeys(c *web.Call, o client.WatchOptions) error {
-	if err := c.BeginStream(); err != nil {
+	if err := c.BeginStream(); err != nil { // counts the request against the node's limit on streams
 		return err
 	}
 
+	// Only the opening of the watch has the usual timeout.
 	opening, cancel := context.WithTimeout(c.R.Context(), web.DefaultTimeout)
 	w, err := web.HeapOf[Heap](c).WatchKeys(opening, c.Vars[0], o)
 	cancel()
@@ -92,7 +93,7 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 	if c.R.ProtoMajor == 1 {
 		c.W.Header().Set("Connection", "close")
 	}
-	s, err := c.StartEvents(nil)
+	s, err := c.StartEvents(nil) // with nil, the stream signals s.Alarm when a keepalive may be due
 	if err != nil {
 		return err
 	}
@@ -112,9 +113,11 @@ func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatc
 			continue
 		}
 
+		// Usually wait for news. But several events at once mean that changes arrive faster than this stream sends them. Such
+		// busy streams take turns, so that they cannot use up the node's CPU time, and this one waits for its turn instead.
 		news := w.News()
 		var turn <-chan time.Time
-		if sent > 1 { // changes arrive faster than this stream sends them, so it is rate-limited: it waits for its turn, not for news
+		if sent > 1 {
 			if d := c.NextTurn(); d > 0 {
 				news, turn = nil, time.After(d)
 			}
@@ -130,7 +133,8 @@ func relayKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatc
 		}
 	}
 
-	if id := web.IDLine(w.Position()); id != "" && c.R.Context().Err() == nil { // unless the client has left
+	// Unless the client has left, send a block with only an event ID, which the client returns as Last-Event-ID.
+	if id := web.IDLine(w.Position()); id != "" && c.R.Context().Err() == nil {
 		return s.Send([]byte(id + "\n"))
 	}
 	return nil
@@ -156,7 +160,7 @@ func sendKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatch
 	}
 
 	if sent > 0 {
-		err = s.Send()
+		err = s.Send() // flushes the events that WriteEvent has buffered
 	}
 	return sent, err == nil, err
 }

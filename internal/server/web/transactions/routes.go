@@ -220,10 +220,11 @@ func transactionRoutes() []web.Route {
 
 func decodeTransaction(d *web.Decoder) client.Transaction {
 	// Bind the key first, because parsing modifies the body in place, and because a retry must resolve names as the first
-	// attempt did.
+	// attempt did. ResolveAddress can do that only if it knows the key.
 	d.BindKey(sha256.Sum256(d.Fields()["if"]), sha256.Sum256(d.Fields()["do"]))
 
 	p := &transactionParser{c: d.Call, labels: map[string]int{}}
+	// each parses every element of an array in the body, up to the first error.
 	each := func(name string, parse func(input.Members) error) {
 		for i, x := range web.DecodeField(d, name, (*input.Field).Objects) {
 			if err := parse(x); err != nil {
@@ -292,6 +293,7 @@ func (p *transactionParser) change(members input.Members) error {
 			len(members))
 	}
 
+	// Find the kind of change that the only member names, and parse its object.
 	for i := range changeObject.Fields {
 		f := &changeObject.Fields[i]
 		v := members[f.Name]
@@ -309,7 +311,8 @@ func (p *transactionParser) change(members input.Members) error {
 	return nil
 }
 
-// read parses the fields of one change.
+// read parses the members of one change. f is the kind of change, one of the fields of changeObject, and f.Of.Fields describes
+// the members that this kind has.
 func (p *transactionParser) read(f *input.Field, members input.Members) (x client.TxChange, err error) {
 	if members["address"] != nil {
 		const inChange = true
@@ -404,6 +407,7 @@ func (p *transactionParser) address(members input.Members, inChange bool) (a mes
 	if err != nil {
 		return a, 0, err
 	}
+	// The address may have the form BASE+N, so add the offset N.
 	if message.IsName(base) {
 		a, err = p.c.NameOffset(a, offset)
 	} else {
