@@ -31,7 +31,9 @@ func Replace(path, temp string, f File, o Options, write func(io.Writer) error) 
 		o.Rename = os.Rename
 	}
 	var closed, renamed bool
-	defer func() { // deferred, because write may panic
+	// On return, close f if that is still due, and remove it unless it has been renamed. This is deferred because write may
+	// panic.
+	defer func() {
 		keepOpen := renamed && err == nil // this matters only with o.KeepOpen; otherwise a success has closed f already
 		if !closed && !keepOpen {
 			_ = f.Close()

@@ -65,7 +65,7 @@ func (a *anchor) extrapolate(t time.Time) (time.Duration, bool) {
 }
 
 // reanchor reads all clocks and returns the uptime. It keeps the readings as the new anchor, unless they are too far apart
-// because the thread was preempted.
+// because the thread was preempted. now and exact are the two clocks, as parameters so that a test can replace them.
 func (c *Clock) reanchor(now func() time.Time, exact func() time.Duration) time.Duration {
 	before := now()
 	boot := exact()

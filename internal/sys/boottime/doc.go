@@ -19,7 +19,8 @@
 //	BOOTTIME3  Exact never goes backward. Now can, by at most Tolerance.
 //
 // Because of the exception in BOOTTIME1, use Exact for the start of a lease, which costs one call per lease. A caller that cannot
-// accept the exception at all can use Exact everywhere. Rule LEASE11 leaves a margin of 20 ms, and Tolerance is a tenth of that.
+// accept the exception at all can use Exact everywhere. The lease protocol leaves a safety margin of 20 ms (rule LEASE11 in
+// docs/design/leases.md), and Tolerance is a tenth of that.
 //
 // Neither clock counts time that a hypervisor hides from its guest. After a virtual machine is paused or migrated, both continue
 // where they stopped, unless the host corrects the guest's clocks.

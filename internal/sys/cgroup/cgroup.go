@@ -56,7 +56,7 @@ func groups(root fs.FS, pid uint64, controller string) iter.Seq2[string, bool] {
 			v1 := slices.Contains(strings.Split(fields[1], ","), controller)
 			if v1 {
 				top += "/" + controller
-			} else if fields[1] != "" {
+			} else if fields[1] != "" { // a hierarchy of version 1 for other controllers
 				continue
 			}
 

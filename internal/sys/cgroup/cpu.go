@@ -31,7 +31,7 @@ func (c CPU) Limit() float64 {
 func (c CPU) Since(before CPU, elapsed time.Duration) (own, idle float64) {
 	cores := func(d time.Duration) float64 { return d.Seconds() / elapsed.Seconds() }
 	idle = cores(c.Idle - before.Idle)
-	if c.Quota > 0 {
+	if c.Quota > 0 { // idle cores are of use only as far as the group has not used up its quota
 		idle = min(idle, c.Quota-cores(c.Group-before.Group))
 	}
 	return cores(c.Own - before.Own), idle
@@ -65,9 +65,11 @@ func ReadCPU(root fs.FS, pid uint64) (c CPU) {
 
 	// Find the tightest limit. A group may use quota microseconds of CPU time in each period. Without a limit, the quota is "max"
 	// in version 2 and -1 in version 1, and neither gives a positive number of cores.
-	for dir, v1 := range groups(root, pid, "cpu") {
+	for dir, v1 := range groups(root, pid, "cpu") { // the process's control group and its ancestors
 		quota, period, _ := strings.Cut(read(root, dir+"/cpu.max"), " ")
 		used := Number(root, dir+"/cpu.stat", "usage_usec") * 1000 // in nanoseconds
+
+		// Version 1 has other files, and keeps the time used in a hierarchy of its own.
 		if v1 {
 			quota = read(root, dir+"/cpu.cfs_quota_us")
 			period = read(root, dir+"/cpu.cfs_period_us")

@@ -35,5 +35,5 @@ func Watch(c net.Conn) (stop func()) {
 	if err != nil {
 		return func() {}
 	}
-	return limitRetransmission(tcp, raw)
+	return limitRetransmission(tcp, raw) // covers a connection that is not idle; each system has its own version
 }

@@ -53,7 +53,7 @@ func limitRetransmission(c *net.TCPConn, raw syscall.RawConn) (stop func()) {
 // aligned extends a wait to the next full second, so that the timers of all connections share a wakeup.
 func aligned(wait time.Duration) time.Duration {
 	wait = max(wait, 0)
-	return wait + coalesce.Next(coalesce.Now()+wait, time.Second)
+	return wait + coalesce.Next(coalesce.Now()+wait, time.Second) // Next is the time from then until the next full second
 }
 
 // silence returns the time since the last packet from the peer.

@@ -7,7 +7,7 @@ import (
 
 var (
 	left     bool // the process has left its working directory
-	original = -1 // a descriptor of that directory; -1 if the user may not search it
+	original = -1 // a descriptor of that directory; -1 if the user lacks the search (execute) permission for it
 )
 
 // init leaves the working directory if it may contain one of Dragonboat's settings files. That includes the case in which the
@@ -24,8 +24,8 @@ func init() {
 
 // RestoreWorkingDirectory gives relative paths their meaning back. Call it once, after Dragonboat's initialization.
 //
-// A process cannot return to a directory that it may not search. It moves to a deleted directory without permissions
-// instead, where every relative path fails as it would have. If there is no place to make one, it stays in /proc.
+// A process cannot return to a directory for which it lacks the search permission. In that case it moves to a deleted directory
+// without permissions, where every relative path fails as it would have. If it cannot create one, it stays in /proc.
 func RestoreWorkingDirectory() {
 	if !left {
 		return

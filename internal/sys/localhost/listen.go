@@ -19,7 +19,7 @@ const (
 // Linux refuses such a bind. macOS lets one program bind a specific address while another has the wildcard address, as AirPlay
 // does on port 7000. Clients would then reach the other program at other addresses, and whenever this one is down.
 func Listen(address string) (net.Listener, error) {
-	if !platform.Native {
+	if !platform.Native { // not Linux
 		if err := checkUnserved(address); err != nil {
 			return nil, err
 		}
@@ -37,7 +37,7 @@ func checkUnserved(address string) error {
 	if to.IP == nil || to.IP.IsUnspecified() {
 		to.IP = net.IPv4(127, 0, 0, 1)
 	}
-	if !Address(to.AddrPort().Addr()) {
+	if !Address(to.AddrPort().Addr()) { // the address is not one of this machine's
 		return nil // net.Listen reports that, too
 	}
 
@@ -49,7 +49,8 @@ func checkUnserved(address string) error {
 	return fmt.Errorf("%w%s", syscall.EADDRINUSE, PortHint(address))
 }
 
-// PortHint returns a remark to append to the message that an address is in use, or "" if no well-known program uses the port.
+// PortHint returns a remark to append to the message that an address is in use, or "" if no well-known program uses the port. On
+// Linux, where platform.Native is true, it always returns "".
 func PortHint(address string) string {
 	if _, port, _ := net.SplitHostPort(address); port != airPlayPort || platform.Native {
 		return ""

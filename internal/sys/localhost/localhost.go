@@ -30,7 +30,8 @@ func Address(a netip.Addr) bool {
 // Name reports whether a host name refers to this machine. It ignores case and a trailing dot.
 func Name(name string) bool { return names()[fold(name)] }
 
-// names is computed once, because /etc/hosts can be long when it serves as a blocklist.
+// names returns the set of this machine's names. It is computed once, because /etc/hosts can be long when it serves as a
+// blocklist.
 var names = sync.OnceValue(func() map[string]bool {
 	all := map[string]bool{"localhost": true}
 	if own, err := os.Hostname(); err == nil && own != "" {

@@ -41,7 +41,8 @@ func (p *Poller) Expect() bool {
 	return true
 }
 
-// Run polls on request, for as long as the process lives. It calls turn on every round; last is true when polling stops.
+// Run polls whenever Expect asks for it, for as long as the process lives. On every round of polling it calls turn, in which the
+// caller can look for its event; last is true in the round with which polling stops.
 func (p *Poller) Run(turn func(last bool)) error {
 	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {

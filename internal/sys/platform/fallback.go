@@ -34,7 +34,7 @@ func Uptime() time.Duration {
 func Readable(timeout time.Duration, fds ...int) (int, error) {
 	const setSize = 1024 // FD_SETSIZE
 	highest := slices.Max(fds)
-	if highest >= setSize || slices.Min(fds) < 0 {
+	if highest >= setSize || slices.Min(fds) < 0 { // select cannot represent these descriptors
 		return pollReadable(timeout, fds)
 	}
 
@@ -73,8 +73,8 @@ func SetDirect(_ uintptr, on bool) error {
 // WriteDirect always fails, like SetDirect.
 func WriteDirect(uintptr, [][]byte, int64, bool) (int, error) { return 0, errors.ErrUnsupported }
 
-// SyncTemporary syncs a file that is deleted on exit, with the plain fsync. On macOS, the caller's ordinary sync is an
-// F_FULLFSYNC, which waits 5 to 20 ms for the drive to flush its cache.
+// SyncTemporary syncs a file that is deleted on exit, with the plain fsync. It ignores the second argument, the caller's ordinary
+// sync, because on macOS that is an F_FULLFSYNC, which waits 5 to 20 ms for the drive to flush its cache.
 func SyncTemporary(fd uintptr, _ func() error) error {
 	return os.NewSyscallError("fsync", uninterrupted(func() error { return unix.Fsync(int(fd)) }))
 }

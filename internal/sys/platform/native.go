@@ -108,7 +108,7 @@ func OverwriteInPlace(file uintptr) bool {
 			return false
 		}
 		return unix.IoctlSetPointerInt(fd, unix.FS_IOC_SETFLAGS, int(flags|flagNoCOW)) == nil
-	case zfsMagic, unix.BCACHEFS_SUPER_MAGIC:
+	case zfsMagic, unix.BCACHEFS_SUPER_MAGIC: // these copy on write, and this function cannot turn that off
 		return false
 	}
 	return true

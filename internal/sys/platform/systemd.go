@@ -39,6 +39,7 @@ func InPrivateTmp(dir string) bool {
 	if id == nil {
 		return false
 	}
+	// A line begins with the mount's ID, its parent's ID and the device.
 	return regexp.MustCompile(fmt.Sprintf(`(?m)^%s \S+ \S+ (%s)`, id[1], privateMount)).Match(mounts)
 }
 

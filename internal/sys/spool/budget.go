@@ -8,6 +8,7 @@ import (
 )
 
 const (
+	// pattern matches the names of the temporary files.
 	pattern = "dmalloc-spool-*"
 	// budgetMemory is how much all files of a Budget keep in memory together.
 	budgetMemory = 8 << 20
@@ -28,8 +29,9 @@ type Budget struct {
 func NewBudget(dir string, limit func(used int64) int64) *Budget {
 	entries, _ := os.ReadDir(dir) // if the directory cannot be used, creating the first file will report that
 	for _, e := range entries {
-		if left, _ := filepath.Match(pattern, e.Name()); left {
-			_ = os.Remove(filepath.Join(dir, e.Name())) // a failure wastes no space: a file is unlinked before its first write, so this one is empty
+		if leftover, _ := filepath.Match(pattern, e.Name()); leftover {
+			// A failure wastes no space. A file is unlinked before its first write, so one that still has a name is empty.
+			_ = os.Remove(filepath.Join(dir, e.Name()))
 		}
 	}
 	return &Budget{dir: dir, limit: limit}

@@ -59,12 +59,12 @@ func (f *File) moveToDisk() error {
 		return f.failure("create", err)
 	}
 	f.file = file
-	f.named = os.Remove(file.Name()) != nil
+	f.named = os.Remove(file.Name()) != nil // remove the name at once, so that the file disappears even if the process is killed
 
 	if _, err := file.Write(f.memory); err != nil {
 		return f.failure("write", err)
 	}
-	f.Account.release(0, len(f.memory))
+	f.Account.release(0, len(f.memory)) // no disk space, only the memory
 	f.memory = nil
 	return nil
 }

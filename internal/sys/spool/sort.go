@@ -11,8 +11,8 @@ import (
 )
 
 // A Sorter collects pairs in memory. Whenever it has enough, it sorts them and appends them to its file. Each such sorted sequence
-// is called a run. Each then merges all runs. In the file, a pair is the lengths of its key and its value as varints, followed by
-// the key and the value.
+// is called a run. The method Each then merges all runs. In the file, a pair is the lengths of its key and its value as varints,
+// followed by the key and the value.
 
 const (
 	// runMemory is how much a Sorter collects before it writes a sorted run.
@@ -89,6 +89,7 @@ func (s *Sorter) Each(f func(key, value []byte) error) error {
 	if err := s.Flush(); err != nil {
 		return err
 	}
+	// All pairs are in the file now, so give up the memory that held them.
 	s.buffer = nil
 	s.records = nil
 

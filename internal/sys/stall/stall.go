@@ -25,7 +25,7 @@ type Moment time.Duration
 // Watch records the last stall of its process. A nil Watch never reports a stall. It is safe for concurrent use.
 type Watch struct {
 	now         func() time.Duration
-	lastAlive   atomic.Int64 // the last time at which the process is known to have run
+	lastAlive   atomic.Int64 // when Run last ticked or a stall last ended; a longer gap than Threshold since then is a stall
 	stallEnd    atomic.Int64 // when the last stall ended
 	stallLength atomic.Int64 // how long it lasted
 	used        atomic.Bool  // Now has been called since the last tick, so the process is busy with requests
@@ -79,7 +79,7 @@ func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slep
 	beat := time.NewTimer(busyInterval)
 	defer beat.Stop()
 	last := w.observe()
-	awake := time.Now() // Go's clock stops during a suspend, unlike w's
+	awake := time.Now() // the same instant as last, but on Go's clock, which stops during a suspend, unlike w's
 	var reported int64  // the end of the last stall that was reported
 	for {
 		now := w.observe()

@@ -91,6 +91,7 @@ func New(device func() (int, error)) (FD, error) {
 		}
 	}
 
+	// Ask for the features. The kernel refuses if it lacks any of them.
 	if err := FD(fd).ioctl(iocAPI, [4]uint64{apiVersion, features}); err != nil {
 		FD(fd).Close()
 		return -1, errors.New("this kernel's userfaultfd cannot write-protect and poison shared memory; Linux 6.6 or newer is required")

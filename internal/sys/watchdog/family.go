@@ -86,7 +86,7 @@ func (f *family) kill() {
 
 // processTree returns the children of each process.
 func processTree() map[int][]int {
-	if platform.Native {
+	if platform.Native { // Linux, which has /proc
 		return processTreeFromProc()
 	}
 	return processTreeFromPS()

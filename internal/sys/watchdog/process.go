@@ -24,8 +24,8 @@ type Deadline struct{ Term, Kill time.Duration }
 // order is a message to the watchdog. The first one has a deadline.
 type order struct {
 	Deadline    *Deadline
-	Interrupted bool           // the caller has received a signal that asks it to end
-	Signal      syscall.Signal // for the command; 0 is none
+	Interrupted bool           // the caller has received a signal that asks it to end; Signal is usually set too
+	Signal      syscall.Signal // the signal to send to the command; 0 is none
 }
 
 // Outcome says how a command ended.
@@ -54,7 +54,7 @@ type Process struct {
 func Start(argv, env []string, d Deadline) (*Process, error) {
 	self, err := platform.Executable()
 	if err == nil {
-		err = platform.AdoptOrphans() // in case the watchdog is killed
+		err = platform.AdoptOrphans() // if the watchdog is killed, the command becomes this process's child, which supervise kills
 	}
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (p *Process) supervise(watchdog *exec.Cmd, socket *os.File) {
 	_ = socket.Close()
 	if err != nil {
 		p.err = fmt.Errorf("its watchdog process ended unexpectedly (%v)", exit)
-		new(family).kill() // this process has adopted the command
+		new(family).kill() // kills all descendants of this process, which has adopted the command
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 
 const (
 	clockCheck  = 100 * time.Millisecond // the longest sleep, because Go's timers stand still while the machine is suspended
-	lingerAfter = time.Second            // when the caller hears that descendants have outlived the command
+	lingerAfter = time.Second            // how long descendants may outlive the command before the caller is told
 	orphanGrace = 10 * time.Second       // how long they may take to end after a command that handled its signal
 )
 
@@ -77,6 +77,7 @@ func readOrders(socket *os.File, orders chan<- order) {
 	}
 }
 
+// notIgnored returns those of the signals that this process does not ignore. Signals uses it.
 func notIgnored(all ...os.Signal) []os.Signal { return slices.DeleteFunc(all, signal.Ignored) }
 
 // launch starts the command in the caller's process group.
@@ -112,6 +113,9 @@ func launch(argv []string, group int) (pid int, err error) {
 //   - The deadline passes. The command and its descendants get SIGTERM at d.Term, and SIGKILL at d.Kill.
 //
 // In all cases but the first, watch waits for the descendants to end, and only the deadline limits that wait.
+//
+// f.ended means that the command has been reaped. f.terminate sends SIGTERM and records its receivers in f.asked, so f.asked is
+// nil as long as no SIGTERM has been sent.
 func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, lingering func()) (out Outcome) {
 	var (
 		interrupted bool // the caller was asked to end
@@ -133,6 +137,7 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 			lingering()
 		}
 
+		// Send SIGTERM to those for whom it is due.
 		switch {
 		case !stopping && now >= d.Term:
 			stopping = true
@@ -157,6 +162,8 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 			return out
 		}
 
+		// Wait for a child to exit, for the next deadline, or for an order. An order has either a deadline, or a signal that the
+		// caller has received. Such an order may have both Signal and Interrupted.
 		select {
 		case <-exited:
 			childExited = true
@@ -170,7 +177,7 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, 
 				d.Kill = min(d.Kill, o.Deadline.Kill)
 			case o.Deadline != nil:
 				d = *o.Deadline
-			case o.Interrupted && f.ended && f.asked == nil:
+			case o.Interrupted && f.ended && f.asked == nil: // an interrupt after the command's end cuts orphanGrace short
 				f.terminate(descendants())
 			case o.Signal != 0 && !f.ended:
 				_ = syscall.Kill(f.command, o.Signal) // it has not been reaped, so the ID is still its own

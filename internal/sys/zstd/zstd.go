@@ -25,7 +25,7 @@ func (Ctx) CompressLevel(dst, src []byte, level int) ([]byte, error) {
 func (Ctx) DecompressInto(dst, src []byte) (int, error) {
 	out, err := Decompress(dst, src)
 	if len(out) > len(dst) {
-		return 0, io.ErrShortBuffer
+		return 0, io.ErrShortBuffer // Decompress has had to allocate a larger buffer
 	}
 	return copy(dst, out), err
 }
