@@ -20,7 +20,8 @@ import (
 // abandonedName is the name of the table, namespace or module that such a command works on.
 const abandonedName = "abandoned"
 
-// abandonAt runs a command, and cancels it at its first request with the given operation.
+// abandonAt runs a command, and cancels it at its first request with the given operation. It returns nil if it has canceled the
+// command. It sees the requests through the trace function of the operator's client.
 func (r *run) abandonAt(ctx context.Context, op message.Op, command func(context.Context) error) error {
 	ctx, die := context.WithCancel(ctx)
 	defer die()
@@ -78,7 +79,7 @@ func abandonSwitches(r *run) {
 
 	open := oneOf(r.dice, "cluster", "live")                          // accepts ordinary writes
 	closed := oneOf(r.dice, slots.PagerReadOnly, message.PagerCustom) // refuses them
-	if directory.CanUseCustomPagers(r.directory()) != nil {
+	if directory.CanUseCustomPagers(r.directory()) != nil {           // the result is an error if the cluster cannot use them
 		closed = slots.PagerReadOnly
 	}
 
@@ -86,7 +87,7 @@ func abandonSwitches(r *run) {
 	abandon(closed, message.GET) // by its first GET, which reads a marker, the client has changed the directory
 	abandon(open, oneOf(r.dice, message.CHANGE, message.TABLEADD))
 	r.operate("remove the namespace", func(ctx context.Context) error {
-		if err := switchTo(open)(ctx); err != nil {
+		if err := switchTo(open)(ctx); err != nil { // the abandoned switch may have left either pager
 			return err
 		}
 		return r.admin.DropNamespace(ctx, abandonedName)
@@ -108,8 +109,8 @@ func (r *run) checkMarkers(ctx context.Context) error {
 			return err
 		}
 
-		refuses := a.GetReply().Version != 0 // the marker exists
-		if refuses != slots.HasMarkers(t.Pager) {
+		refuses := a.GetReply().Version != 0      // the marker exists
+		if refuses != slots.HasMarkers(t.Pager) { // HasMarkers reports whether this pager needs them
 			return fmt.Errorf("the namespace is listed as %s, but company %s refuses writes: %t", t.Pager.Kind, c, refuses)
 		}
 	}
@@ -119,10 +120,10 @@ func (r *run) checkMarkers(ctx context.Context) error {
 // abandonUpload abandons the upload of a job's module after the client has stored the module's pieces, but before it has listed
 // the module in the directory. The nodes must eventually remove the pieces.
 func abandonUpload(r *run) {
-	const collection = 3 * time.Minute // the nodes cannot tell a dead client from a slow one any sooner
+	const collection = 3 * time.Minute // until the nodes remove the pieces; they cannot tell a dead client from a slow one sooner
 	r.operate("abandon the upload of a module", func(ctx context.Context) error {
 		return r.abandonAt(ctx, message.DIRECTORY, func(ctx context.Context) error {
-			_, err := r.admin.AddJob(ctx, abandonedName, fixture.WaitingJob(false))
+			_, err := r.admin.AddJob(ctx, abandonedName, fixture.WaitingJob(false)) // the module is never run
 			return err
 		})
 	})

@@ -22,6 +22,7 @@ type archive struct {
 	witness  *translog.Witness // remembers the log of receipts, to check that it only grows
 }
 
+// storeArchive allocates the archive, and fills it with random bytes.
 func (r *run) storeArchive() {
 	a := &r.archive
 	a.data = make([]byte, r.world.archive)
@@ -36,7 +37,8 @@ func (r *run) storeArchive() {
 	})
 }
 
-// collectReceipt writes the archive's first byte again, with a receipt.
+// collectReceipt writes the archive's first byte again, with a receipt. A receipt proves that a change is a leaf of its company's
+// log of receipts, which is a Merkle tree.
 func (r *run) collectReceipt() {
 	a := &r.archive
 	if a.receipts == nil { // the log of receipts may have been replaced, so start with a new witness
@@ -86,6 +88,7 @@ func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
 	for _, owner := range r.directory().Company(id.Company).OwnerNodes() {
 		m := message.New(message.PROVE)
 		m.Company = id.Company
+		// Ask for the proof of the leaf in the smallest tree that contains it.
 		message.Set(m, message.TreeRequest{Generation: id.Generation, Size: id.Number + 1, Leaf: id.Number})
 		if _, err := r.admin.Ask(ctx, owner, m); err != nil {
 			return err
@@ -94,6 +97,7 @@ func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
 	return nil
 }
 
+// keys fetches the public keys with which the nodes sign receipts.
 func (r *run) keys(ctx context.Context) (*translog.Keys, error) {
 	file, err := r.admin.Keys(ctx)
 	if err != nil {
@@ -116,13 +120,14 @@ func (r *run) askWitness(ctx context.Context) error {
 		}
 	}
 
-	a.witness.Keys = keys
+	a.witness.Keys = keys // nodes may have joined since the last time
 	company, _ := a.address.Company()
+	// Look fetches the log's latest state, and fails unless that extends the one that the witness remembers.
 	_, err = a.witness.Look(company, receiptLog{ctx, r.admin}, time.Now())
 	return err
 }
 
-// receiptLog is a translog.Source.
+// receiptLog is the translog.Source through which the witness reads a company's log of receipts.
 type receiptLog struct {
 	ctx  context.Context
 	conn *client.Conn

@@ -23,8 +23,8 @@ import (
 // snapshot is a snapshot that the cluster has acknowledged, and must keep.
 type snapshot struct {
 	id     string
-	saved  *workload.Saved
-	format int // the cluster's data format when it was taken
+	saved  *workload.Saved // the workloads' record of the snapshot, against which they check its contents
+	format int             // the cluster's data format when it was taken
 }
 
 // keep records an acknowledged snapshot for the final checks.
@@ -38,7 +38,7 @@ func (r *run) keep(id string, saved *workload.Saved) snapshot {
 // snapshot takes a snapshot, and records it.
 func (r *run) snapshot() snapshot {
 	var id string
-	saved, end := r.load.Snapshot()
+	saved, end := r.load.Snapshot() // announces the snapshot to the workloads; its instant must be before end is called
 	r.command("take a snapshot", func(ctx context.Context, c *client.Conn) error {
 		s, err := c.Snap(ctx, "")
 		id = s.ID
@@ -53,7 +53,7 @@ func (r *run) snapshot() snapshot {
 // withoutSnapshots keeps overlapping operations from taking or restoring snapshots until end is called. A snapshot would be
 // unusable meanwhile, for example because the cluster lacks the objects of some workloads.
 func (r *run) withoutSnapshots() (end func()) {
-	r.incomplete = true
+	r.incomplete = true // meanwhile reads it when it chooses an overlapping operation
 	return func() { r.incomplete = false }
 }
 
@@ -88,11 +88,13 @@ func restore(r *run) {
 	}
 	s := r.snapshot()
 	r.pass(2*time.Second + r.lasts())
+	// Get a receipt for a change that the restore is about to undo.
 	if !r.overlapping {
 		r.collectReceipt()
 	}
 	r.restore(s)
 
+	// Only a sequence has these further restores.
 	for n := r.dice.IntN(4); r.cfg.Operation.drawn && n > 0; n-- {
 		other := oneOf(r.dice, r.snapshots...)
 		if other.format == s.format { // an older one lacks the objects of some workloads
@@ -102,7 +104,8 @@ func restore(r *run) {
 	}
 }
 
-// restore restores a snapshot, and repeats that until it has succeeded.
+// restore restores a snapshot, and repeats that until it has succeeded. It announces the restore to the workloads, and ends the
+// announcement as soon as the restore is complete.
 func (r *run) restore(s snapshot) {
 	r.restoring = true
 	defer func() { r.restoring = false }()
@@ -120,14 +123,14 @@ func (r *run) restore(s snapshot) {
 		}
 		return err
 	}
-	err := r.try("restore snapshot "+s.id[:8], do)
+	err := r.try("restore snapshot "+s.id[:8], do) // one attempt, which a sequence may disrupt
 	if err == nil {
-		r.keep(result.Undo.ID, r.load.Undo())
+		r.keep(result.Undo.ID, r.load.Undo()) // the restore has saved the previous state as a snapshot, which must last too
 		return
 	}
 
-	// The first attempt has failed. In older formats, changes to names can starve a restore (a documented limit), so pause the
-	// load.
+	// The first attempt has failed. In older formats, changes to names do not wait for a restore, and so can starve it (a
+	// documented limit). Pause the load in that case.
 	if !directory.YieldsToRestore(r.directory(), message.NAME) {
 		resume := r.load.Pause()
 		defer resume()
@@ -139,7 +142,7 @@ func (r *run) restore(s snapshot) {
 			r.awaitHealth()
 			return nil
 		}
-		r.load.RestoreAgain()
+		r.load.RestoreAgain() // tells the workloads that the restore may take effect twice
 		return do(ctx, r.admin)
 	})
 }
@@ -173,7 +176,7 @@ func killedRestore(r *run) {
 func scheduleSnapshots(r *run) {
 	const keep = 2
 	schedule := message.Schedule{EveryMS: 1000, Keep: keep}
-	if current(r.directory()) {
+	if current(r.directory()) { // the latest format
 		schedule.To = r.T.TempDir()
 	}
 	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error { return c.Schedule(ctx, schedule) })
@@ -196,6 +199,7 @@ func scheduleSnapshots(r *run) {
 			}
 		}
 
+		// The list must consist of the newest keep snapshots, after at least one has been removed. The same goes for the files.
 		if len(seen) <= keep || !slices.Equal(listed, seen[len(seen)-keep:]) {
 			return errors.New("it has not replaced its oldest snapshot")
 		}
@@ -235,7 +239,7 @@ func backUp(r *run) {
 	last := r.snapshot()
 	files := [][]byte{r.save(base.id, ""), r.save(last.id, base.id)}
 
-	r.checkCluster()
+	r.checkCluster() // the final checks, because this cluster is about to be replaced
 	endRestore := r.load.Restore(last.saved)
 	defer endRestore()
 	r.fault("all nodes are lost")
@@ -260,7 +264,7 @@ func (r *run) moveToNewCluster(format int, files ...[]byte) {
 	if r.cfg.Operation.drawn && !r.Settings.Signed { // the workloads rely on the settings, but not on the size
 		r.world.nodes = oneOf(r.dice, r.world.nodes, 3)
 	}
-	d := r.truth.sample().last().directory
+	d := r.truth.sample().last().directory // the last directory of the old cluster, which can no longer be asked
 	// If the old cluster has ever been restored or recovered, a new cluster with an older format would refuse a second
 	// restore until it is upgraded.
 	if d.Generations() > 0 {
@@ -279,11 +283,12 @@ func (r *run) moveToNewCluster(format int, files ...[]byte) {
 		_, err := c.Restore(ctx, id)
 		return err
 	})
-	r.publish()
-	r.calm()
+	r.publish() // tells the HTTP clients the new addresses
+	r.calm()    // ends the background faults
 	r.await("move the clients", r.load.Moved)
 }
 
+// loadFile loads a snapshot file into the cluster, and returns the snapshot's ID.
 func (r *run) loadFile(file []byte) (id string) {
 	r.command("load a snapshot file", func(ctx context.Context, c *client.Conn) error {
 		s, err := c.LoadSnapshot(ctx, bytes.NewReader(file), nil)
@@ -305,7 +310,7 @@ func (r *run) keptSnapshots() (all []client.KeptSnapshot) {
 	return all
 }
 
-// snapshotCopies returns the number of copies of each listed snapshot.
+// snapshotCopies returns the number of copies of each listed snapshot, by its ID. It does not count more copies than are wanted.
 func (r *run) snapshotCopies() map[string]int {
 	copies := map[string]int{}
 	for _, s := range r.keptSnapshots() {
@@ -329,7 +334,7 @@ func (r *run) checkSnapshots() {
 	for id := range r.snapshotCopies() {
 		r.await("read snapshot "+id[:8], func(ctx context.Context) error {
 			_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
-			err = errors.Join(err, r.checkSummary(ctx, id))
+			err = errors.Join(err, r.checkSummary(ctx, id)) // compares its row in the listing with its contents
 			_, findErr := r.admin.FindSnapshot(ctx, id)
 			if message.CodeOf(findErr) == message.Missing { // a workload or the schedule has just removed it
 				return nil

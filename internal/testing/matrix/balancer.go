@@ -9,7 +9,8 @@ import (
 	"dmalloc/internal/testing/testcluster"
 )
 
-// dialBalancer connects a client that reaches the nodes only through a port forward or a load balancer.
+// dialBalancer connects a client that reaches the nodes only through a port forward or a load balancer. It draws the kind of
+// balancer at random. urls returns the HTTP addresses of the running nodes.
 func dialBalancer(c *testcluster.Cluster, dice *rand.Rand, urls func() []string) *client.Conn {
 	b := testcluster.Balancer{Sticky: oneOf(dice, true, false), Silent: oneOf(dice, true, false)}
 	return dialThrough(c, b, urls)
@@ -24,5 +25,5 @@ func dialThrough(c *testcluster.Cluster, b testcluster.Balancer, urls func() []s
 		}
 		return hosts
 	}
-	return c.DialWith(testcluster.BalancerAddress, b.Hide(c.Options()))
+	return c.DialWith(testcluster.BalancerAddress, b.Hide(c.Options())) // Hide makes all other addresses unreachable
 }

@@ -12,7 +12,7 @@ func slowReturn(r *run) {
 	id := r.victims()[0]
 	missed := make([]byte, 2<<20)
 	_, _ = rand.Read(missed) // it cannot fail
-	r.calm()
+	r.calm()                 // ends the background faults
 	r.fault("kill node %s, which returns over a slow link", id)
 	r.Kill(id)
 
@@ -26,11 +26,11 @@ func slowReturn(r *run) {
 	})
 	defer r.free(block.Address)
 
-	if r.dice.IntN(2) == 0 && r.tolerated() > 0 {
+	if r.dice.IntN(2) == 0 && r.tolerated() > 0 { // `status` must say that the cluster can afford to lose a node
 		r.operate("replace the disk of node "+id.String(), func(ctx context.Context) error { return r.Wipe(ctx, id) })
 	}
-	r.Host(id).Throttle(1 << 20)
-	defer r.Host(id).Throttle(0)
+	r.Host(id).Throttle(1 << 20) // bytes a second, on each connection to the node
+	defer r.Host(id).Throttle(0) // no limit
 	r.restart(id)
 	r.awaitHealth()
 }

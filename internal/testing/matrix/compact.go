@@ -19,11 +19,13 @@ func (r *run) whileCompacting(perform func(*run)) {
 	if r.cfg.Operation.drawn { // a sequence may have tiny thresholds, with which many rows would take too long
 		rows, size = 90, 10000
 	}
-	// Four of five keys begin with "false", and are removed.
+	// A key begins with "true" or "false", and its value is a JSON string of size bytes. The four of five keys that begin with
+	// "false" are removed below.
 	for i := range rows {
 		puts = append(puts, tables.Put{Key: fmt.Sprint(i%5 == 0, i), Value: fmt.Appendf(nil, `"x%0*d"`, size-1, i)})
 	}
 	r.operate("fill a table, and remove most of it", func(ctx context.Context) error {
+		// The import only serves to create the table.
 		csv := strings.NewReader("key,value\na,x\n")
 		_, createErr := r.admin.ImportTable(ctx, sparseTable, csv, client.ImportOptions{Create: true})
 		_, fillErr := r.admin.TablePutBatch(ctx, sparseTable, puts)

@@ -10,11 +10,14 @@ import (
 	"dmalloc/client"
 )
 
+// In this file, r.admin.Past opens a snapshot for reading, and its method Table iterates over the allocations. untrue is the kind
+// of finding for output that contradicts the facts.
+
 // checkSummary compares a snapshot's row in the listing with its contents.
 func (r *run) checkSummary(ctx context.Context, id string) error {
-	listed, missing := r.admin.FindSnapshot(ctx, id)
+	listed, findErr := r.admin.FindSnapshot(ctx, id)
 	p, err := r.admin.Past(ctx, id)
-	err = errors.Join(missing, err)
+	err = errors.Join(findErr, err)
 	if err != nil {
 		return err
 	}
@@ -91,6 +94,7 @@ func (r *run) checkDiff(ctx context.Context, a, b string) error {
 		delete(after, name)
 	}
 
+	// What the diff has not mentioned must be the same in both snapshots.
 	for _, side := range []map[string]string{before, after} {
 		for name := range side {
 			if before[name] != after[name] {

@@ -40,6 +40,7 @@ func CrashSnapshotClientAfterEachWrite(t *testing.T) {
 
 // crashSnapshotClient runs one case, and reports whether the crash came before the end of the snapshot.
 func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool) {
+	// Prepare a cluster that has been restored once, and in which a writer keeps changing a block and a register.
 	r := newBareRun(t, 5, testcluster.Companies(6), signed, smallSnapshotFiles)
 	defer r.expectNoFindings()
 	at := r.allocatePage()
@@ -49,6 +50,7 @@ func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool
 	stopWriting := r.keepWriting(counter)
 	defer stopWriting()
 
+	// Take the snapshot whose client crashes. crashClient kills the client after that many writes to the network.
 	const note = "of the crashed client"
 	page := r.writeRandomPage(at)
 	snap := func(ctx context.Context, c *client.Conn) error {
@@ -72,6 +74,7 @@ func crashSnapshotClient(t *testing.T, writes int64, damaged bool) (crashed bool
 		time.Sleep(time.Second) // the nodes check their other snapshots
 	}
 
+	// The listing must be right both before and after the second snapshot is removed.
 	expectListing := func() {
 		for _, s := range r.keptSnapshots() {
 			hasPage := s.ID == retry || s.Note == note

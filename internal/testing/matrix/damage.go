@@ -45,14 +45,15 @@ func lie(r *run) {
 	id := r.running()[0]
 	for _, how := range shuffled(r.dice, []faults.Lie{faults.Old, faults.Other, faults.Split, faults.Silent}) {
 		r.fault("node %s lies: %s", id, how)
-		r.view(id).Lie = how
+		r.view(id).Lie = how // the node's injected faults, which pass puts into effect
 		r.pass(time.Second)
 	}
 
 	r.endFaults()
-	time.Sleep(detection)
+	time.Sleep(detection) // the time that the cluster may take to notice a fault
 	r.operate("forgive it", func(ctx context.Context) error {
 		_, err := r.admin.Forgive(ctx, id)
+		// The liar has been forgiven, so any node that is still accused is innocent.
 		if liars, _ := r.admin.Liars(ctx); len(liars) > 0 {
 			return fmt.Errorf("node %s is accused: %s", liars[0].Node, liars[0].What)
 		}

@@ -24,7 +24,8 @@ func recoverable(d *message.Directory) bool {
 		return false
 	}
 	s := d.Settings
-	fewReplicas := s.Replicas == 3 && d.Registers.Replicas < 5
+	fewReplicas := s.Replicas == 3 && d.Registers.Replicas < 5 // two lost nodes can be a majority
+	// A negative ReplaceAfter means that dead nodes are never replaced.
 	unchangedByOutage := s.ReplaceAfter < 0 && s.Acks != "all"
 	return fewReplicas && unchangedByOutage && d.Format() >= message.LostPrepareFormat
 }
@@ -38,12 +39,12 @@ func (r *run) recover(stale bool) {
 	survivor, lost := owners[0], owners[1:]
 	if stale {
 		r.fault("kill node %s", survivor)
-		r.killWithPendingName(c.ID, survivor)
+		r.killWithPendingName(c.ID, survivor) // kills it in the middle of a named allocation; see pendingname.go
 		r.shuffleSlots(c.ID)
 		r.pass(r.lasts())
 	}
 
-	r.moves = false // MayLose needs each key of the workloads to stay in one company
+	r.moves = false // stops the slot moves of pass, because MayLose needs each key of the workloads to stay in one company
 	defer func() { r.moves = true }()
 	r.await("wait for the slot moves", func(context.Context) error {
 		i := slices.IndexFunc(r.directory().Tables, func(t message.Table) bool { return t.Move != nil })
@@ -53,9 +54,9 @@ func (r *run) recover(stale bool) {
 		return nil
 	})
 
-	// Tell the workloads which companies may lose data.
+	// Tell the workloads which companies may lose data. Those are the ones with a replica on both lost nodes.
 	var broken []message.CompanyID
-	ends := map[message.CompanyID]func(){}
+	ends := map[message.CompanyID]func(){} // ends the announcement for a company
 	for _, c := range shuffled(r.dice, r.directory().Companies[1:]) {
 		nodes := r.owners(&c)
 		if slices.Contains(nodes, lost[0]) && slices.Contains(nodes, lost[1]) {
@@ -67,6 +68,7 @@ func (r *run) recover(stale bool) {
 		}
 	}
 
+	// Lose the two nodes, and bring the stale survivor back.
 	endRegisters := r.load.MayLoseRegisters()
 	r.fault("nodes %v are lost, and with them companies %v", lost, broken)
 	r.Kill(lost...)
@@ -75,6 +77,7 @@ func (r *run) recover(stale bool) {
 		r.restart(survivor)
 	}
 
+	// Recover the companies, with a pause after each.
 	for i, id := range broken {
 		r.operate("recover company "+id.String(), func(ctx context.Context) error {
 			_, err := r.admin.Recover(ctx, id, true) // true confirms that data may be lost
@@ -85,7 +88,7 @@ func (r *run) recover(stale bool) {
 		if i == 0 { // the first recovery has also recovered the registers
 			endRegisters()
 		}
-		if id == c.ID {
+		if id == c.ID { // the name from killWithPendingName must not appear during this company's pause
 			r.expectSettledName(func() { r.pass(time.Second + r.lasts()) })
 		} else {
 			r.pass(time.Second + r.lasts())
@@ -99,7 +102,7 @@ func (r *run) recover(stale bool) {
 func recoverRegisters(r *run) {
 	ids := r.running()
 	stale, lost := ids[0], ids[1:3]
-	r.moves = false // the companies are not recovered, so some lack a majority until the lost nodes return
+	r.moves = false // stops the slot moves of pass, because some companies lack a majority until the lost nodes return
 	defer func() { r.moves = true }()
 	r.fault("kill node %s", stale)
 	r.Kill(stale)
@@ -111,9 +114,9 @@ func recoverRegisters(r *run) {
 	r.restart(stale)
 	for r.Settings.Signed && len(r.Nodes) < r.Settings.RegisterReplicas { // signed registers cannot do with fewer replicas
 		r.note("add a node")
-		r.Join(1 + r.dice.Uint64N(1<<32))
-		r.Announce()
-		r.publish()
+		r.Join(1 + r.dice.Uint64N(1<<32)) // a random key identifies the request to join
+		r.Announce()                      // tells the nodes each other's addresses
+		r.publish()                       // and the HTTP clients
 	}
 
 	r.operate("recover the registers", func(ctx context.Context) error {
@@ -129,17 +132,18 @@ func recoverRegisters(r *run) {
 // salvage cuts the power of all nodes, and starts a new cluster from their files. It leaves out as many nodes as `status` says
 // may fail. That must lose nothing.
 func salvage(r *run) {
-	r.checkCluster()
+	r.checkCluster() // the final checks, because this cluster is about to be replaced
 	ids := r.running()
 	lost := r.tolerated()                                        // the first this many of ids are left out
 	format := max(r.directory().Format(), message.BackupsFormat) // a salvaged file has registers, which need this format
+	// Sometimes make one of the survivors stale.
 	if lost > 0 && r.Settings.ReplaceAfter < 0 && r.dice.IntN(2) == 0 {
 		r.fault("kill node %s", ids[lost]) // the other survivors have what it misses
 		r.Kill(ids[lost])
 		r.pass(election + r.lasts())
 	}
 
-	r.burst()
+	r.burst()                       // in a sequence, the power failure meets many requests in flight
 	saved, end := r.load.Snapshot() // for the workloads, the power failure is the instant of a snapshot
 	r.fault("power failure of all nodes")
 	r.PowerOff(r.dice, r.running()...)
@@ -155,11 +159,11 @@ func salvageCopies(r *run) {
 	for range 3 {
 		r.awaitHealth()
 		r.burst()
-		saved, end := r.load.Snapshot()
+		saved, end := r.load.Snapshot() // for the workloads, the copy is a snapshot
 		file := r.salvage(r.running())
 		r.pass(election) // the file may have entries that were not committed yet, so keep the snapshot's window open until they are
 		end()
-		r.keep(r.loadFile(file), saved)
+		r.keep(r.loadFile(file), saved) // the final checks read it like any other snapshot
 	}
 }
 
@@ -168,6 +172,7 @@ func salvageCopies(r *run) {
 func salvageStale(r *run) {
 	r.checkCluster()
 	ids, d := r.running(), r.directory()
+	// Begin with the node that will be stale, and add an owner of each company that has none among the survivors yet.
 	survivors := ids[:1]
 	for _, c := range d.Companies {
 		owners := r.owners(&c)
@@ -193,14 +198,14 @@ func (r *run) salvage(survivors []message.NodeID) []byte {
 	file, report, err := r.SalvageCopies(survivors...)
 	if err != nil {
 		r.fail(history.Defect, "salvage nodes %v: %v", survivors, err)
-		runtime.Goexit()
+		runtime.Goexit() // ends the run
 	}
 	r.note("salvage nodes %v: %+v %q", survivors, report.Parts, report.Warnings)
 	return file
 }
 
-// checkDisk checks that a salvage of one stopped node has every entry that the node had applied at the moment before. It uses
-// only one node, because several would hide each other's losses.
+// checkDisk checks that a salvage of one stopped node has every entry that the node had applied at before, the last moment of the
+// timeline at which it ran. It uses only one node, because several would hide each other's losses.
 func (r *run) checkDisk(id message.NodeID, before *moment) {
 	_, report, err := r.Salvage(id)
 	if err != nil { // the node may have no replica of the directory
@@ -251,14 +256,14 @@ func anotherCluster(r *run) {
 	r.fault("kill all nodes, and start another cluster at their addresses")
 	r.Kill(ids...)
 	time.Sleep(time.Second)
-	endFault := r.truth.begin(fault{kind: replaced}, func(bool) {})
+	endFault := r.truth.begin(fault{kind: replaced}, func(bool) {}) // only records the fault in the timeline
 	defer endFault()
 
-	other := r.Impostor()
+	other := r.Impostor() // a new, empty cluster at the same addresses
 	urls := urlsOf(other)
 	load := r.startLoad(func() *testcluster.Cluster { return other }, func() []string { return urls })
 	time.Sleep(time.Second + r.lasts())
-	r.reports = append(r.reports, load.Finish(r.ctx, 0))
+	r.reports = append(r.reports, load.Finish(r.ctx, 0)) // 0: no idle time before the last requests
 
 	for id, n := range other.Nodes {
 		select {
@@ -271,5 +276,5 @@ func anotherCluster(r *run) {
 	other.Kill(ids...)
 	r.restart(ids...)
 	r.publish()
-	r.admin = r.Dial(ids[0]) // the operator knows what has happened
+	r.admin = r.Dial(ids[0]) // the operator knows what has happened, and so connects again
 }

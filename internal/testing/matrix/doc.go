@@ -15,7 +15,7 @@
 //   - A world is the configuration of a run: the cluster's size and settings, and the speed of its network and disks.
 //   - A fixed cell is a run of one operation, in the standard world for that operation. A sequence is a run with a different
 //     operation in each round, in a world that is drawn from its seed (world.go, thresholds.go, sequence.go). The code tests
-//     Operation.drawn to tell them apart.
+//     Operation.drawn to tell them apart: it is true in a sequence.
 //   - A finding is a violation that a check has detected. The story is the log of what a run did to the cluster.
 //   - A view is a command that shows the cluster's state, such as `status`. A look is one check of a view against the truth,
 //     which is the recorded timeline of faults and replica states. A moment is one point on that timeline.
@@ -33,6 +33,16 @@
 //	victims         like running, but often puts a leader first
 //	note, fault     only add a line to the story; the caller injects the fault itself
 //	fail            records a finding
+//
+// The run embeds a testcluster.Cluster, so r.Nodes has the running nodes, and methods such as Kill, Host and Dial are the
+// cluster's.
+//
+// The workloads treat every loss or refusal as a finding, unless the run has announced its cause. The methods of r.load whose
+// names begin with May do that, and so do Snapshot and Restore, which only announce that one is in progress. Each returns a
+// function that ends the announcement. r.load.Pause stops new requests until its result is called.
+//
+// Two constants recur. election (1 s) is how long a fault may still depose a leader after it has ended, and patience (30 s) is
+// how long await keeps trying. The first argument of fail is the kind of the finding, such as history.Defect.
 //
 // A new operation is a row in operations.go, and a new workload is one in package workload. Either gets all its cells without further
 // code. An operation must tell the workloads what it may discard; see workload.Set.MayLose.

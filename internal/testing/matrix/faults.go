@@ -17,6 +17,7 @@ const election = time.Second
 func (r *run) pass(d time.Duration) {
 	end := time.Now().Add(d)
 	for time.Now().Before(end) {
+		// Replace the previous background fault with a new one, a slot move, or nothing.
 		ids := r.running()
 		r.calm()
 		switch kind := r.dice.IntN(4); {
@@ -35,6 +36,7 @@ func (r *run) pass(d time.Duration) {
 		}
 		r.inject()
 
+		// Report the findings of earlier looks, and start a look at a random view in the background.
 		r.collectLooks()
 		candidates := append(views(), (*look).status, (*look).status) // `status` is three times as likely as the others
 		r.lookAt(shuffled(r.dice, candidates)[0])
@@ -42,8 +44,8 @@ func (r *run) pass(d time.Duration) {
 	}
 }
 
-// calm ends the background faults, which are lost replies and slow links. With those, work of many steps can take longer than
-// the limit patience.
+// calm ends the background faults, which are lost replies and slow links, and keeps cut links. With those faults, work of many
+// steps can take longer than await allows.
 func (r *run) calm() {
 	for _, v := range r.faults {
 		v.DropReplies = 0
@@ -54,7 +56,8 @@ func (r *run) calm() {
 	r.inject()
 }
 
-// view returns the faults that a node injects into itself. Changes to them take effect at the next call of inject.
+// view returns the faults that a node injects into itself. Changes to them take effect at the next call of inject. It has nothing
+// to do with the views that looks check.
 func (r *run) view(id message.NodeID) *faults.View {
 	if r.faults[id] == nil {
 		r.faults[id] = &faults.View{Links: map[message.NodeID]faults.Link{}}
@@ -69,7 +72,7 @@ func (r *run) inject() {
 	}
 }
 
-// endFaults ends the faults that pass has begun.
+// endFaults ends all faults that the nodes inject into themselves, such as those that pass has begun.
 func (r *run) endFaults() {
 	clear(r.faults)
 	r.inject()
@@ -110,13 +113,14 @@ func (r *run) halfOf(t *message.Table, c message.CompanyID) []int {
 	return slices.Sorted(slices.Values(slots[:len(slots)/2]))
 }
 
-// disturb begins an ordinary fault before an operation, and returns the function that waits for its end.
+// disturb begins an ordinary fault before an operation, which is a brief crash or a stall of one node. It returns the function
+// that waits for the end of the fault and of any election.
 func (r *run) disturb() (end func()) {
 	id := r.victims()[0]
 	length := r.between(200*time.Millisecond, 1500*time.Millisecond)
 	over := r.load.MayLoseLeader()
 	if r.dice.IntN(2) == 0 {
-		r.burst()
+		r.burst() // in a sequence, the crash meets many requests in flight
 		r.fault("crash node %s briefly", id)
 		r.Kill(id)
 		r.restart(id)
@@ -140,7 +144,7 @@ func outage(operation func(*run)) func(*run) {
 	return func(r *run) {
 		endOutage := r.load.MayLoseLeader()
 		defer endOutage()
-		r.burst()
+		r.burst() // in a sequence, the operation meets many requests in flight
 		operation(r)
 		r.pass(election)
 	}

@@ -8,6 +8,7 @@ import (
 	"dmalloc/message"
 )
 
+// writeBack is the option that lets the holder of a write lease cache writes.
 func writeBack(s *message.Settings) { s.WriteBack = true }
 
 // cacheWrites leaves writes in a node's write-back cache during an outage. Afterwards, either other clients must see each write,
@@ -24,6 +25,7 @@ func cacheWrites(r *run) {
 		defer r.free(blocks[i].Address)
 	}
 
+	// End the background faults. Then take a write lease on each block, so that the node caches the write that follows.
 	r.calm()
 	for _, b := range blocks {
 		r.operate("cache a write on node "+id.String(), func(ctx context.Context) error {
@@ -34,7 +36,7 @@ func cacheWrites(r *run) {
 		})
 	}
 
-	outage(oneOf(r.dice, partition, stall, kill))(r)
+	outage(oneOf(r.dice, partition, stall, kill))(r) // injects one of these faults, and heals it
 	r.awaitHealth()
 	r.lead(false) // changes all leaders, without stalling any node
 	reader := r.Dial(r.running()[0])

@@ -14,6 +14,10 @@ import (
 
 // This file has the looks (see views.go) at the commands that list things. A call l.claim(said, isTrue, isFalse, ...) requires
 // that the view makes a statement if it is certainly true, and does not make it if it is certainly false.
+//
+// l.ask runs a command, and leaves its output in l.said. l.during is the timeline while the command ran, and l.recent also has
+// the few seconds before. l.available and l.unavailable, like l.reachable and l.unreachable, report only what is certain, so both
+// of a pair may be false.
 
 // listingLimit allows a listing a few steps, each with the shell's timeout.
 const listingLimit = 15 * time.Second
@@ -36,11 +40,13 @@ func (l *look) list(command string, needs func(message.CompanyID) bool) (x listi
 		return x, false
 	}
 	all := l.recent[0].directory.Companies
+	// The command says that another cluster answers. That is false unless the fault "replaced" was in effect.
 	if x.Error != nil && strings.Contains(l.said, "another cluster now answers") {
 		neverReplaced := l.recent.never(func(m *moment) bool { return m.faults[fault{kind: replaced}] })
 		l.claim(true, false, neverReplaced, "another cluster answers")
 		return x, false
 	}
+	// The command has failed without naming a company. A leader that was waiting for the directory all the time is no excuse.
 	if x.Error != nil && len(x.Missing) == 0 {
 		uncertain := func(c message.Company) bool {
 			if l.available(c.ID) || l.unavailable(c.ID) {
@@ -52,6 +58,7 @@ func (l *look) list(command string, needs func(message.CompanyID) bool) (x listi
 		return x, false
 	}
 
+	// It must name each company that it needs and that is unavailable, and none that is available.
 	for _, c := range all {
 		named := slices.Contains(x.Missing, c.ID) || slices.Contains(x.Stale, c.ID)
 		l.claim(named, needs(c.ID) && l.unavailable(c.ID), l.available(c.ID), "it could not read company %s", c.ID)
@@ -66,15 +73,15 @@ func isHeap(c message.CompanyID) bool      { return c != 0 }
 func (l *look) allocations() {
 	x, _ := l.list("companies", isHeap)
 	for _, c := range x.Companies {
-		l.leads(c.ID, c.Leader)
+		l.leads(c.ID, c.Leader) // checks that this is the true leader
 		l.require(c.Alive <= len(c.Owners)-countOf(c.Owners, l.unreachable), "fewer owners of company %s are alive", c.ID)
 	}
 
-	x, ok := l.list("t", isHeap)
+	x, ok := l.list("t", isHeap) // `t` lists the allocations
 	listed := map[message.CompanyID]uint64{}
 	for _, a := range x.Allocations {
 		listed[a.Blocks[0].Company]++
-		l.distinct(a.Blocks[0].Nodes)
+		l.distinct(a.Blocks[0].Nodes) // checks that no owner is listed twice
 	}
 	// The listing must not have far fewer allocations than the leader has counted throughout.
 	for _, c := range l.recent[0].directory.Companies {
@@ -82,7 +89,8 @@ func (l *look) allocations() {
 		tooFew := l.during.always(func(m *moment) bool { return m.leader(c.ID).Count > churn*(listed[c.ID]+1) })
 		l.claim(ok && l.available(c.ID), false, tooFew, "company %s has only %d allocations", c.ID, listed[c.ID])
 	}
-	l.ask("sql SELECT count(*) FROM extents", listingLimit, &x) // from its first query on, a node maintains its SQL database
+	// The rows are not checked. The query matters because from its first one on, a node maintains its SQL database.
+	l.ask("sql SELECT count(*) FROM extents", listingLimit, &x)
 }
 
 // catalogs checks the listings of tables, names, locks and snapshots.
@@ -103,6 +111,7 @@ func (l *look) catalogs() {
 		l.claim(locks.Error != nil, l.unavailable(1), mustWork, "the locks are unavailable")
 	}
 
+	// A snapshot cannot be listed with copies on unreachable nodes. The check is skipped if nodes have just joined or left.
 	x, _ := l.list("snap ls", isDirectory)
 	for _, s := range x.Snapshots {
 		nodes := l.during.last().directory.Present()
@@ -125,6 +134,7 @@ func (l *look) graphs() {
 			return
 		}
 	}
+	// l.said is now the last graph, that of the allocations.
 	for _, c := range l.recent[0].directory.Companies[1:] {
 		shown := strings.Contains(l.said, "company "+c.ID.String()+": unavailable")
 		l.claim(shown, l.unavailable(c.ID), l.available(c.ID), "company %s is unavailable", c.ID)
@@ -135,7 +145,7 @@ func (l *look) graphs() {
 func (r *run) compareFigures(ctx context.Context) error {
 	top, err1 := r.admin.Picture(ctx)
 	companies, err2 := r.admin.Companies(ctx)
-	table, err3 := r.admin.Table(ctx, 0, 1<<20)
+	table, err3 := r.admin.Table(ctx, 0, 1<<20) // all allocations, as `t` lists them
 	graph, err4 := r.admin.Graph(ctx, "")
 	tables, err5 := r.admin.Tables(ctx)
 	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
@@ -162,6 +172,7 @@ func (r *run) compareFigures(ctx context.Context) error {
 		}
 	}
 
+	// Each node's SQL database must have the allocations that `t` places on that node.
 	for id, n := range r.Nodes {
 		owned := countOf(table, func(x message.Allocation) bool { return slices.Contains(x.Blocks[0].Nodes, id) })
 		got, err := n.Heap().SQL(ctx,

@@ -24,18 +24,18 @@ func addNode(r *run) {
 	r.result.Operations++
 	r.note("add a node")
 	r.Join(1 + r.dice.Uint64N(1<<32)) // a random key identifies the request to join
-	r.Announce()
-	r.publish()
-	if r.cfg.Operation.drawn && r.dice.IntN(2) == 0 { // while the replicas move
-		r.meanwhile(r.between(0, time.Second))
+	r.Announce()                      // tells the nodes each other's addresses
+	r.publish()                       // and the HTTP clients
+	if r.cfg.Operation.drawn && r.dice.IntN(2) == 0 {
+		r.meanwhile(r.between(0, time.Second)) // performs another operation while the replicas move
 	}
 }
 
 // removeNode removes a node, which may be down.
 func (r *run) removeNode(id message.NodeID) {
 	r.command("remove node "+id.String(), func(ctx context.Context, c *client.Conn) error {
-		// An earlier attempt may have succeeded. Reading the directory also tells the client about the nodes that will remain,
-		// as it does in the shell.
+		// An earlier attempt may have succeeded, so read the current directory first. That also tells the client about the nodes
+		// that will remain, as it does in the shell.
 		if d, err := c.Decided(ctx); err != nil || d.Node(id).Gone {
 			return err
 		}
@@ -73,6 +73,7 @@ func loseNode(r *run) {
 	r.fault("node %s is lost", id)
 	r.PowerOff(r.dice, id)
 	r.pass(r.lasts())
+	// A cluster with a positive ReplaceAfter moves the replicas by itself. For any other, this wait ends at once.
 	r.await("wait for the replacement", func(context.Context) error {
 		for _, c := range r.directory().Companies[1:] {
 			if r.Settings.ReplaceAfter > 0 && slices.Contains(c.OwnerNodes(), id) {
@@ -147,7 +148,7 @@ func changeAddress(r *run) {
 	r.fault("node %s restarts at a new address", id)
 	r.PowerOff(r.dice, id)
 	r.pass(r.lasts())
-	r.truth.started(r.Start(id))
+	r.truth.started(r.Start(id)) // unlike Restart, Start uses a new address, and does not record the node in the timeline
 	r.publish()
 }
 
@@ -181,6 +182,7 @@ func missWrites(r *run) {
 			return r.admin.Atomically(ctx, func(tx *client.Tx) error { return tx.Store(a.Address+16, 1) })
 		},
 	}
+	// While the node is down, each kind of change must fail or time out.
 	for i, change := range changes {
 		ctx, cancel := context.WithTimeout(r.ctx, election/2)
 		if change(ctx) == nil {

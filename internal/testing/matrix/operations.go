@@ -26,7 +26,7 @@ type Operation struct {
 	resizes bool // half of the seeds use --learn, so that adding or removing a node changes the size of every quorum
 
 	// These say how a sequence may use it.
-	family   family
+	family   family                        // a sequence prefers operations of one family; without one, no sequence uses it
 	fits     func(*message.Directory) bool // nil if any cluster will do
 	overlaps bool                          // it may run during another operation
 }
@@ -53,6 +53,7 @@ func commonOperations() []Operation {
 	fault := func(name string, perform func(*run)) Operation {
 		return Operation{Name: name, perform: outage(perform), family: outages, overlaps: true}
 	}
+	// clock sets clocks wrong by up to most.
 	clock := func(name string, most time.Duration) Operation {
 		return Operation{Name: name, perform: clockSteps(most), family: outages}
 	}
@@ -196,6 +197,7 @@ func replicated(d *message.Directory) bool { return d.Settings.Replicas >= 3 }
 // survivesANode reports whether writes succeed while a node is down.
 func survivesANode(d *message.Directory) bool { return replicated(d) && d.Settings.Acks != "all" }
 
+// hasOriginalNodes reports whether no node has joined or left.
 func hasOriginalNodes(d *message.Directory) bool {
 	return len(d.Nodes) == d.Settings.Nodes && len(d.Present()) == len(d.Nodes)
 }
@@ -213,7 +215,7 @@ func idle(r *run) {
 	resume := r.load.Pause()
 	defer resume()
 	time.Sleep(oneOf(r.dice, 5*time.Second, 15*time.Second, 70*time.Second))
-	r.meanwhile(0)
+	r.meanwhile(0) // draws the operation, and performs it without a delay
 }
 
 // lead transfers the leadership of each company to a random owner. If stalled is set, that owner is stalled during the first
@@ -239,7 +241,7 @@ func (r *run) lead(stalled bool) {
 func (r *run) transfer(c message.CompanyID, to message.NodeID) {
 	r.operate("lead "+c.String()+" "+to.String(), func(ctx context.Context) error {
 		d := r.directory()
-		if !slices.Contains(d.Company(c).OwnerNodes(), to) || d.Node(to).Leaving { // its replica has moved meanwhile
+		if !slices.Contains(d.Company(c).OwnerNodes(), to) || d.Node(to).Leaving { // its replica has moved, or is about to
 			return nil
 		}
 		return r.admin.Lead(ctx, c, to)
@@ -259,9 +261,11 @@ func (r *run) relieve(d *message.Directory, id message.NodeID) {
 
 // stopGracefully stops a node as SIGTERM does.
 func (r *run) stopGracefully(id message.NodeID) {
-	r.burst()
+	r.burst() // in a sequence, the stop meets many requests in flight
 	r.result.Operations++
 	r.note("stop node %s", id)
+	// Drain hands the node's leaderships over. If that fails, the stop may depose a leader, so announce that to the workloads
+	// until an election has had time to end.
 	if err := r.Nodes[id].Drain(r.ctx); err != nil {
 		r.note("node %s did not drain completely: %v", id, err)
 		endOutage := r.load.MayLoseLeader()
@@ -284,6 +288,7 @@ func rollingRestart(r *run) {
 // cluster has data of both formats.
 func upgrade(r *run) {
 	rollingRestart(r)
+	// Some workloads start only after the upgrade, so a snapshot from before that would lack their objects.
 	allowSnapshots := r.withoutSnapshots()
 	defer allowSnapshots()
 	r.command("upgrade", func(ctx context.Context, c *client.Conn) error {

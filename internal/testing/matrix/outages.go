@@ -8,9 +8,16 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the operations that inject a fault and then heal it. Three helpers of other files recur:
+//
+//   - r.truth.begin(fault{kind, from, to}, set) records a fault in the timeline, and calls set(true) to inject it. Its result
+//     calls set(false), and records the end. For a fault of one node, from and to are both that node.
+//   - r.view(id) is the set of faults that a node injects into itself. Changes take effect at r.inject, which r.pass also calls.
+//   - r.burst, in a sequence, starts a burst of requests, so that the next action meets many of them in flight.
+
 // lasts draws the length of a fault. Some are shorter than an election timeout, and some longer than a request's.
 func (r *run) lasts() time.Duration {
-	if r.hurried {
+	if r.hurried { // set by storm
 		return r.between(100*time.Millisecond, election)
 	}
 	return r.between(100*time.Millisecond, 2500*time.Millisecond)
@@ -36,10 +43,10 @@ func stallDisk(r *run) {
 	id := r.victims()[0]
 	resumed := make(chan struct{})
 	r.fault("the disk of node %s stalls", id)
-	// For the views, such a node is like a silenced one: it may or may not answer. There is nothing to inject here.
+	// For the views, such a node is like one with half-open connections (silenced): it may or may not answer.
 	endFault := r.truth.begin(fault{silenced, id, id}, func(bool) {})
 	defer endFault()
-	r.world.stalledDisks.Store(id, resumed)
+	r.world.stalledDisks.Store(id, resumed) // the node's syncs now wait for resumed; see world.awaitDisk
 	defer close(resumed)
 	if r.dice.IntN(2) == 0 {
 		others := slices.DeleteFunc(r.running(), func(other message.NodeID) bool { return other == id })
@@ -58,7 +65,7 @@ func stallDisk(r *run) {
 func (r *run) endure() {
 	defer r.burst()
 	now := r.truth.sample().last()
-	lacksMajority := func(c message.Company) bool { return now.spare(c.ID) < 0 }
+	lacksMajority := func(c message.Company) bool { return now.spare(c.ID) < 0 } // spare: the failures that it still tolerates
 	severe := len(r.Nodes) > 0 && slices.ContainsFunc(now.directory.Companies, lacksMajority)
 	unusual := r.dice.IntN(4) == 0
 	short := severe == unusual // a severe fault is usually long, and any other is usually short
@@ -67,7 +74,7 @@ func (r *run) endure() {
 		return
 	}
 
-	r.pass(election + detection)
+	r.pass(election + detection) // detection is how long a view may lag behind the truth
 	wait := r.lookAt(views()...)
 	wait()
 }
@@ -110,8 +117,8 @@ func crashBeforeReplying(r *run) {
 		r.fault("node %s loses all replies for %v, and is killed", id, silence)
 		r.view(id).DropReplies = 1
 		r.inject()
-		endHurry := r.load.HurryAll()
-		r.load.Burst(r.world.rate, silence)
+		endHurry := r.load.HurryAll()       // makes the workloads' callers impatient
+		r.load.Burst(r.world.rate, silence) // about a second's worth of requests, within the silence
 		time.Sleep(silence)
 		endHurry()
 		r.Kill(id)
@@ -133,6 +140,7 @@ func (r *run) dataLeader() message.NodeID {
 	return r.running()[0]
 }
 
+// powerFailure cuts the power of some nodes, checks that the first has lost no entry that it had applied, and restarts them.
 func (r *run) powerFailure(ids []message.NodeID) {
 	r.fault("power failure of nodes %v", ids)
 	before := r.truth.sample().last()
@@ -141,7 +149,8 @@ func (r *run) powerFailure(ids []message.NodeID) {
 	r.restartLater(ids)
 }
 
-// restartLater may let some nodes return first, which need not be those with the newest data.
+// restartLater lets the outage last for a while, and then restarts the nodes. Some may return first, and those need not have the
+// newest data.
 func (r *run) restartLater(ids []message.NodeID) {
 	r.endure()
 	ids = shuffled(r.dice, ids)
@@ -153,6 +162,7 @@ func (r *run) restartLater(ids []message.NodeID) {
 	r.restart(ids[first:]...)
 }
 
+// stall holds all traffic of a node for a while, as if its process were stopped.
 func stall(r *run) {
 	id := r.victims()[0]
 	r.fault("stall node %s", id)
@@ -213,6 +223,7 @@ func oneWayCut(r *run) {
 		if outgoing {
 			f.from, f.to = f.to, f.from
 		}
+		// Cut the link from f.from to f.to.
 		end := r.truth.begin(f, func(on bool) {
 			r.view(f.from).Links[f.to] = faults.Link{Cut: on}
 			r.inject()
@@ -251,7 +262,7 @@ func clockSteps(most time.Duration) func(*run) {
 		for _, id := range ids {
 			r.view(id).Clock = r.between(-most, most)
 			r.fault("the clock of node %s is off by %v", id, r.view(id).Clock)
-			r.pass(r.lasts())
+			r.pass(r.lasts()) // also puts the clock error into effect
 		}
 		for _, id := range ids {
 			r.view(id).Clock = 0

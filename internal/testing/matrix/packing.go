@@ -9,7 +9,7 @@ import (
 // widen makes a packed cluster, which fills its companies one after another, put one more company to use. Normally an overloaded
 // leader requests that, but no load can overload one here, because computing takes no virtual time.
 func widen(r *run) {
-	to := r.directory().Widened + 1
+	to := r.directory().Widened + 1 // Widened counts the companies that have been put to use after the first
 	r.operate("use another company", func(ctx context.Context) error {
 		if r.directory().Widened == to { // an earlier attempt has succeeded
 			return nil

@@ -25,9 +25,9 @@ func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeI
 		r.Kill(owner)
 		return
 	}
-	claimed := make(chan struct{}, 1)
+	claimed := make(chan struct{}, 1) // signaled when a node is about to record the name
 	killed := make(chan struct{})
-	// Make the node that is about to record the name wait until the owner is killed.
+	// Make that node wait until the owner is killed. The trace function of its client runs before the NAME request is sent.
 	for _, n := range r.Nodes {
 		heap := n.Heap()
 		defer heap.SetTrace(nil)
@@ -39,6 +39,7 @@ func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeI
 		})
 	}
 
+	// Send the named allocation straight to the company.
 	ctx, cancel := context.WithTimeout(r.ctx, patience/2)
 	defer cancel()
 	answered := make(chan struct{})
@@ -52,7 +53,7 @@ func (r *run) killWithPendingName(company message.CompanyID, owner message.NodeI
 	select {
 	case <-claimed:
 		time.Sleep(100 * time.Millisecond) // for the entry to reach the owner
-	case <-answered:
+	case <-answered: // it has ended without reaching the second step
 	}
 	close(killed)
 	r.Kill(owner)
@@ -73,7 +74,8 @@ func (r *run) freePendingName() {
 	})
 }
 
-// expectSettledName calls pass after a recovery of the company of pendingName. The name must not appear meanwhile.
+// expectSettledName checks that the name does not appear while pass lets time pass. It is called after a recovery of the company
+// of pendingName.
 func (r *run) expectSettledName(pass func()) {
 	exists := func() (found bool) {
 		r.await("look up the name "+pendingName, func(ctx context.Context) error {

@@ -19,11 +19,11 @@ import (
 // traceKill kills nodes while all nodes record their events, and then merges the events as the shell's `trace` does. The trace
 // must show the restart.
 func traceKill(r *run) {
-	fetch := func() (lanes []trace.Lane) {
+	fetch := func() (lanes []trace.Lane) { // a lane is the events of one node
 		for _, id := range r.running() {
 			r.operate("fetch the events of node "+id.String(), func(ctx context.Context) error {
 				var cursor trace.Cursor
-				a, err := r.admin.Ask(ctx, id, cursor.Request(true))
+				a, err := r.admin.Ask(ctx, id, cursor.Request(true)) // true includes heartbeats
 				if err != nil {
 					return err
 				}
@@ -45,7 +45,8 @@ func traceKill(r *run) {
 
 // raft checks the output of `raft` for one company. It compares each replica's row with that replica's true state, and the
 // replicas' committed entries with each other. A call l.claim(said, isTrue, isFalse, ...) requires that the output makes a
-// statement if it is certainly true, and does not make it if it is certainly false.
+// statement if it is certainly true, and does not make it if it is certainly false. l.recent is the timeline while the command
+// ran, and for a few seconds before.
 func (l *look) raft() {
 	var v raftlog.View
 	c := l.company
@@ -66,17 +67,19 @@ func (l *look) raft() {
 
 		first := l.recent[0].replica(c, x.Node)
 		last := l.recent.last().replica(c, x.Node)
-		// The remaining checks need a replica that has answered, and has had the same leader throughout.
+		// The remaining checks need a replica that has answered, and has had the same leader throughout. SinceMS is for how long
+		// it has had that leader.
 		if !x.Answered() || last.SinceMS <= time.Since(l.recent[0].at).Milliseconds() {
 			continue
 		}
 		appliedInRange := first.Applied <= x.Applied && x.Applied <= last.Applied
 		l.require(x.Term == last.Term && appliedInRange, "node %s went from %+v to %+v", x.Node, first, last)
-		leads := isNode(last.Leader, x.Node)
+		leads := isNode(last.Leader, x.Node) // the replica takes itself for the leader
 		l.claim(x.Role == raftlog.Leader, leads, !leads, "node %s leads", x.Node)
 		l.claim(strings.HasSuffix(x.Role, raftlog.Candidate), false, last.Leader != nil, "node %s campaigns", x.Node)
 		l.claim(isNode(x.Vote, x.Node), leads || x.Role == raftlog.Candidate, false, "node %s has voted for itself", x.Node)
 
+		// If the company had a leader throughout, the view must say whether that leader reaches the replica. Learners are exempt.
 		leader, ok := l.recent.leader(c)
 		if ok && l.available(c) {
 			cut := l.recent.always(func(m *moment) bool { return m.faults[fault{severed, *leader.Leader, x.Node}] })
@@ -94,7 +97,7 @@ func (l *look) leaders() {
 		Leaders []elections.Term
 		Failed  []elections.Failure
 	}
-	all := l.sample()
+	all := l.sample() // the whole timeline, up to now
 	d := all.last().directory
 	if !l.ask("leaders", listingLimit, &x) {
 		return
@@ -107,6 +110,7 @@ func (l *look) leaders() {
 	for _, c := range d.Companies {
 		terms := slices.DeleteFunc(slices.Clone(x.Leaders), func(t elections.Term) bool { return t.Company != c.ID })
 		l.said = fmt.Sprintf("%+v", terms) // so that a finding quotes only this company's terms
+		// No node may have voted for both the winner and a loser of one election.
 		for _, t := range terms {
 			for _, f := range x.Failed {
 				votedForWinner := func(n message.NodeID) bool { return slices.Contains(t.Votes, n) }
@@ -115,6 +119,7 @@ func (l *look) leaders() {
 				l.require(!votedTwice, "a node has also voted in %+v", f)
 			}
 		}
+		// The reported terms must match every moment of the timeline.
 		for _, m := range all {
 			err := all.checkTerms(c.ID, terms, m.at)
 			if !l.require(err == nil, "at %d ms, %v", m.at.UnixMilli(), err) {
@@ -130,6 +135,7 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 	// The nodes note the times by their own clocks, and sample their leaders twice a second.
 	margin := 600*time.Millisecond + 2*p.last().skew
 	near := p.around(at, margin, margin)
+	// Skip a time that cannot be judged. While a node is joining, the timeline may not know that it runs.
 	atEdge := near[0] == p[0] || near.last() == p.last() // the timeline does not cover the whole margin
 	if atEdge || !near.never(func(m *moment) bool { return m.joining }) {
 		return nil
@@ -147,8 +153,9 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 	leader, led := near.leader(c)                                    // the true leader, if there was one throughout the margin
 	shown := t.Term != 0 && (t.ToMS == 0 || t.ToMS > at.UnixMilli()) // the view shows a leader at that time
 	inGap := !shown && t.Term != 0 && next.FromMS > t.ToMS
+	// A node that has stopped still looks alive if a fault has held up its last messages.
 	mayLookAlive := func(m *moment) bool { return m.nodes[t.Leader] != nil || m.delays(t.Leader) }
-	hasMajority := func(m *moment) bool { return m.spare(c) >= 0 }
+	hasMajority := func(m *moment) bool { return m.spare(c) >= 0 } // spare: the failures that it still tolerates
 	switch {
 	case shown && near.never(mayLookAlive):
 		return fmt.Errorf("node %s was not running", t.Leader)
@@ -156,7 +163,7 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 		return errors.New("the company had no majority")
 	case inGap && next.GapMS != next.FromMS-t.ToMS:
 		return errors.New("the gap has the wrong length")
-	case !led:
+	case !led: // there is no certain leader that the view could have omitted
 		return nil
 	case shown && t.Term == leader.Term && t.Leader == *leader.Leader:
 		return nil

@@ -19,7 +19,8 @@ import (
 
 const (
 	probeTable = "probe"
-	// repairPause is longer than the planner waits before it tries a replacement again.
+	// repairPause is how long the placement must stay unchanged to count as stable. It is longer than the planner, which moves
+	// replicas, waits before it tries a replacement again.
 	repairPause = 8 * time.Second
 )
 
@@ -84,7 +85,8 @@ func (r *run) fillCompanies(percent uint64) (kept []message.Addr) {
 		companies, err = r.admin.Companies(ctx)
 		return err
 	})
-	for _, a := range slices.Backward(blocks) { // the last ones may span companies
+	// Free blocks until each company is down to its level. Begin with the last ones, because they may span companies.
+	for _, a := range slices.Backward(blocks) {
 		id, _ := a.Company()
 		c := &companies[id]
 		if c.Used*100 <= c.Capacity*percent {
@@ -100,7 +102,7 @@ func (r *run) fillCompanies(percent uint64) (kept []message.Addr) {
 // failureDomain returns the nodes of a zone if the cluster can lose one, and otherwise one node.
 func (r *run) failureDomain() []message.NodeID {
 	victim := r.victims()[0]
-	if r.zonesTolerated(r.ctx) != nil {
+	if r.zonesTolerated(r.ctx) != nil { // an error: the cluster cannot lose a zone
 		return []message.NodeID{victim}
 	}
 	d := r.directory()
@@ -164,7 +166,7 @@ func (r *run) awaitRepair(lost []message.NodeID) (unrepaired []message.CompanyID
 
 // awaitStableDirectory waits until no company has changed its owners or its capacity for a while.
 func (r *run) awaitStableDirectory() *message.Directory {
-	r.calm()
+	r.calm() // ends the background faults
 	var d *message.Directory
 	var placement string
 	var since time.Time
@@ -197,6 +199,7 @@ func (r *run) expectNodesWithinMemory() {
 	}
 }
 
+// expectVerdict waits until `status` calls the cluster degraded, with a verdict that contains text.
 func (r *run) expectVerdict(text string) {
 	r.await("wait for `status` to say "+text, func(ctx context.Context) error {
 		s, err := r.admin.Status(ctx)

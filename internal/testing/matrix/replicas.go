@@ -11,6 +11,8 @@ import (
 	"dmalloc/message"
 )
 
+// canChangeReplicas reports whether the cluster has the latest format, and a fixed number of replicas for which it has enough
+// nodes. With --learn, that number follows the number of nodes instead (OnEveryNode).
 func canChangeReplicas(d *message.Directory) bool {
 	return current(d) && !ring.OnEveryNode(d.Settings) && len(d.Present()) >= d.Settings.Replicas
 }
@@ -29,10 +31,11 @@ func changeReplicas(r *run) {
 			return c.SetReplicas(ctx, n)
 		})
 		r.pass(r.between(0, 2*time.Second))
-		if r.dice.IntN(2) == 0 { // while the replicas move
+		if r.dice.IntN(2) == 0 { // cut the power of one node or of all, while the replicas move
 			r.powerFailure(r.running()[:oneOf(r.dice, 1, len(r.Nodes))])
 		}
 
+		// Once the cluster calls itself healthy, it must have the new number of replicas. Signed registers are exempt.
 		r.awaitHealth()
 		d := r.directory()
 		for _, c := range d.Companies[1:] {

@@ -20,7 +20,7 @@ const fillerTable = "filler"
 
 // changeMemory restarts the nodes with more or less memory than they have.
 func changeMemory(r *run) {
-	r.Memory = uint64(48+r.dice.IntN(80)) << 20
+	r.Memory = uint64(48+r.dice.IntN(80)) << 20 // the --memory of the nodes that start from now on
 	if r.dice.IntN(2) == 0 {
 		r.Memory = 40 << 20
 		var block message.Allocation
@@ -49,7 +49,7 @@ func nearlyFullDisk(r *run) {
 	r.fault("the disk of node %s is nearly full", id)
 	r.LowDisks.Store(id, true)
 	r.pass(2 * time.Second)
-	r.endure()
+	r.endure() // keeps the fault for a while longer, and may check the views
 	r.LowDisks.Delete(id)
 	r.awaitHealth()
 	r.pass(time.Second) // the leaders raise the capacities
@@ -66,6 +66,7 @@ func fullHeap(r *run) {
 		time.Sleep(2 * time.Second)
 	}
 
+	// Allocate blocks of each size until none fits, and then go on with a smaller size.
 	var blocks []message.Addr
 	keyed := r.dice.IntN(2) == 0 && current(r.directory())
 	for size := uint64(4 << 20); size >= 16; size /= 8 {
@@ -87,7 +88,7 @@ func fullHeap(r *run) {
 			})
 		}
 	}
-	if current(r.directory()) {
+	if current(r.directory()) { // the latest format
 		r.fillTables()
 		defer r.await("drop the table", func(ctx context.Context) error {
 			return unlessMissing(r.admin.DropTable(ctx, fillerTable))
@@ -135,6 +136,7 @@ func (r *run) free(a message.Addr) {
 // emptyHeap removes everything. What the companies still count afterwards has leaked.
 func (r *run) emptyHeap() {
 	r.operate("remove the workloads' objects", r.load.Remove)
+	// Only the archive, which was allocated before the workloads started, may remain.
 	if err := r.load.AwaitEmpty(r.ctx, []message.Allocation{{Address: r.archive.address}}); err != nil {
 		r.fail(history.Defect, "%v", err)
 	}

@@ -65,16 +65,16 @@ type run struct {
 
 	faults    map[message.NodeID]*faults.View // the faults that the nodes inject into themselves
 	moves     bool                            // pass may move slots in the background
-	truth     *truth
-	archive   archive
-	snapshots []snapshot
+	truth     *truth                          // the timeline of what really happens, against which the views are checked
+	archive   archive                         // data that never changes, and so shows any loss
+	snapshots []snapshot                      // those that the cluster has acknowledged, and must keep
 
-	overlapping bool // two operations are in progress
+	overlapping bool // two operations are in progress; set by meanwhile
 	restoring   bool // a restore is in progress
-	hurried     bool // faults are short
-	incomplete  bool // see withoutSnapshots
+	hurried     bool // faults are short; set by storm
+	incomplete  bool // a snapshot would be unusable now; set by withoutSnapshots
 
-	reports []workload.Report
+	reports []workload.Report // the histories, which Run checks at the end
 	result  Result
 }
 
@@ -97,6 +97,7 @@ func Run(t *testing.T, cfg Config) Result {
 	testcluster.Run(t, r.play)
 	ended = true
 
+	// Check the workloads' histories.
 	for _, x := range slices.Concat(r.reports...) {
 		r.result.Findings[x.Name] = append(r.result.Findings[x.Name], x.Check()...)
 		r.result.Counts.Add(x.Counts)
@@ -138,7 +139,7 @@ func (r *run) use(c *testcluster.Cluster) {
 	r.snapshots = nil
 	r.archive.receipts = nil
 	clear(r.faults)
-	r.forgetTruth()
+	r.forgetTruth() // begins a new timeline
 }
 
 // script performs the run. It has a goroutine of its own, so that await can end it with runtime.Goexit if the cluster is stuck.
@@ -151,7 +152,7 @@ func (r *run) script() {
 
 	op := r.cfg.Operation
 	rounds := 1
-	var idle time.Duration
+	var idle time.Duration // how long the workloads wait before they repeat their last requests
 	if r.cfg.Seed >= LongSeeds && !op.drawn {
 		rounds = 1 + r.dice.IntN(4)
 		idle = oneOf(r.dice, 0, 0, 0, 0, 0, 0, 30*time.Second, 4*time.Minute)
@@ -167,12 +168,13 @@ func (r *run) script() {
 		}
 	}
 
+	// Heal the cluster, and make the final checks.
 	r.pass(2 * time.Second)
 	r.endFaults()
 	r.checkHealthy()
 	r.checkSnapshots()
 	r.reports = append(r.reports, r.load.Finish(r.ctx, idle))
-	r.checkPast()
+	r.checkPast() // checks all views, including the history of leaders
 	r.checkArchive()
 	r.compareReplicas()
 	if op.drawn {
@@ -190,7 +192,7 @@ func (r *run) expectPossible(op Operation) {
 
 // round performs an operation, perhaps right after an ordinary fault has begun, and waits until the cluster is healthy.
 func (r *run) round(op Operation, disturbed bool) {
-	r.collectReceipt()
+	r.collectReceipt() // a receipt that must still be verifiable at the end of the run
 	r.pass(r.between(300*time.Millisecond, time.Second))
 	r.note("operation: %s", op.Name)
 	end := func() {}
@@ -283,7 +285,7 @@ func (r *run) fail(check, format string, args ...any) {
 
 // operate performs an operator's request, and repeats it until it succeeds.
 func (r *run) operate(what string, step func(context.Context) error) {
-	r.burst()
+	r.burst() // in a sequence, the request meets many others in flight
 	r.result.Operations++
 	r.note("%s", what)
 	r.await(what, step)
@@ -302,7 +304,7 @@ func (r *run) await(what string, step func(context.Context) error) {
 
 		if time.Since(began) > time.Second { // quick failures are routine
 			r.note("%s: an attempt failed: %v", what, err)
-			r.calm()
+			r.calm() // ends the background faults, which may be what keeps the step from succeeding
 		}
 		if time.Now().After(limit) {
 			r.fail(history.Stuck, "%s: no success within %v: %v", what, patience, err)
@@ -311,6 +313,7 @@ func (r *run) await(what string, step func(context.Context) error) {
 	}
 }
 
+// awaitHealth waits until `status` calls the cluster healthy. It records a finding for each node that has halted with an error.
 func (r *run) awaitHealth() {
 	r.await("wait for a healthy cluster", func(ctx context.Context) error {
 		for id, n := range r.Nodes {
@@ -328,6 +331,7 @@ func (r *run) awaitHealth() {
 	})
 }
 
+// compareReplicas records a finding for each company whose replicas differ. It tries again while some replica cannot be compared.
 func (r *run) compareReplicas() {
 	r.await("compare the replicas", func(ctx context.Context) error {
 		all, err := r.admin.Verify(ctx, 0, true) // true selects all companies

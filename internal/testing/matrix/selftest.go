@@ -84,7 +84,7 @@ func RemoveSnapshotBetweenListingAndReading(t *testing.T) {
 			r := newBareRun(t, 3, testcluster.Companies(1))
 			removed := r.removeAtFirstFetch(r.mustSnap(c.note))
 
-			r.removeLostSnapshots()
+			r.removeLostSnapshots() // the check under test: it reads every listed snapshot
 			if !removed.Load() {
 				t.Fatal("the check fetched no chunk, want it to read the snapshot")
 			}
@@ -103,11 +103,11 @@ func DamageSnapshotOfAWorkload(t *testing.T) {
 		at := r.allocatePage()
 		page := r.writeRandomPage(at)
 		r.mustSnap(workloadPrefix + "model")
-		r.writeRandomPage(at)
+		r.writeRandomPage(at)           // from now on, only the snapshot has the old page
 		time.Sleep(2 * damageDetection) // lets the nodes finish their first scrub, which would find the damage
-		r.rotEverywhere(page)
+		r.rotEverywhere(page)           // flips a bit in every copy of the page
 
-		r.removeLostSnapshots()
+		r.removeLostSnapshots() // the check under test: it reads every listed snapshot
 		if got := r.result.Findings[Cluster]; len(got) != 1 || got[0].Check != history.Defect {
 			t.Errorf("the findings are %v, want one defect", got)
 		}

@@ -35,7 +35,7 @@ func sequence(r *run) {
 		r.restore(r.snapshot())
 	}
 
-	rare := r.dice.Uint64N(3) // the round that performs world.madeFor
+	rare := r.dice.Uint64N(3) // the round that performs world.madeFor, the operation whose requirements the world was drawn to meet
 	for i := range 3 + r.dice.Uint64N(4) {
 		// Each round has a new generator, because how many numbers the previous round has drawn depends on timing.
 		r.dice = rand.New(rand.NewPCG(r.cfg.Seed, 1+i))
@@ -51,6 +51,8 @@ func sequence(r *run) {
 		}
 		disturbed := r.dice.IntN(4) == 0
 		r.round(op, disturbed)
+		// Sometimes check that a cluster without faults serves every request, once it has had the time to notice that they are
+		// over.
 		if r.dice.IntN(3) == 0 {
 			resume := r.load.Pause()
 			r.endFaults()
@@ -96,7 +98,7 @@ func (r *run) sweep(what string, do step) {
 	r.note("%s", what)
 	writes := int64(0)
 	r.await(what, func(ctx context.Context) error {
-		writes += 1 + r.dice.Int64N(2+writes/2)
+		writes += 1 + r.dice.Int64N(2+writes/2) // the steps grow, so that a long command also gets through
 		return r.crashClient(ctx, do, writes)
 	})
 }
@@ -111,11 +113,13 @@ func (r *run) try(what string, do step) (err error) {
 
 	switch trouble := r.dice.IntN(5); {
 	case !r.cfg.Operation.drawn || r.overlapping || trouble > 2: // no disruption
-		err = r.beside(ctx, do, 0, func() {})
+		err = r.beside(ctx, do, 0, func() {}) // no delay, and no other operation
 	case trouble == 0: // another operation overlaps the step, and either may begin first
-		lead := time.Duration(r.dice.Int64N(int64(time.Millisecond << r.dice.IntN(10))))
-		lead *= oneOf[time.Duration](r.dice, 1, 1, -1) // if it is negative, the other operation begins first
-		err = r.beside(ctx, do, -lead, func() { r.meanwhile(lead) })
+		// headStart is how much earlier the step begins. If it is negative, the other operation begins first. Each side sleeps
+		// for its own delay, and a negative sleep returns at once.
+		headStart := time.Duration(r.dice.Int64N(int64(time.Millisecond << r.dice.IntN(10))))
+		headStart *= oneOf[time.Duration](r.dice, 1, 1, -1)
+		err = r.beside(ctx, do, -headStart, func() { r.meanwhile(headStart) })
 	case trouble == 1:
 		err = r.delayClient(ctx, do)
 	default:
@@ -131,7 +135,8 @@ func (r *run) try(what string, do step) (err error) {
 	return err
 }
 
-// beside starts a step after a delay, calls other, and keeps up the ordinary faults until the step ends.
+// beside starts a step in a goroutine after a delay, and calls other meanwhile. It then keeps up the background faults until the
+// step ends, and returns the step's error.
 func (r *run) beside(ctx context.Context, do step, delay time.Duration, other func()) error {
 	conn := r.admin
 	result := make(chan error, 1)
@@ -158,7 +163,7 @@ func (r *run) meanwhile(delay time.Duration) {
 	r.overlapping = true
 	defer func() { r.overlapping = false }()
 	other := r.drawOperation(func(op Operation) bool {
-		takesBadSnapshot := r.incomplete && op.family == backups
+		takesBadSnapshot := r.incomplete && op.family == backups // withoutSnapshots sets incomplete
 		return op.overlaps && !takesBadSnapshot
 	})
 	time.Sleep(delay)
@@ -193,7 +198,8 @@ func (r *run) delayClient(ctx context.Context, do step) error {
 	return r.runOn(ctx, r.Network.NewHost(), do, func(n int64) { wait.Sleep(ctx, delays[n]) })
 }
 
-// runOn runs a step with a new client, and reports the number of each of the step's writes to the network.
+// runOn runs a step with a new client on the given host. After each of the step's writes to the network, it calls wrote with the
+// number of that write, counted from 1.
 func (r *run) runOn(ctx context.Context, host *memnet.Host, do step, wrote func(n int64)) error {
 	var writes atomic.Int64
 	writes.Store(math.MinInt64) // so that the writes of the handshake get negative numbers, which match no fault

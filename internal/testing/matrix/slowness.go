@@ -19,7 +19,7 @@ func slowDisks(r *run) {
 	ids = ids[:oneOf(r.dice, 1, len(ids), len(ids))]
 	r.fault("the syncs of nodes %v take up to %v", ids, longest)
 	for _, id := range ids {
-		r.world.slowDisks.Store(id, longest)
+		r.world.slowDisks.Store(id, longest) // world.awaitDisk delays each sync accordingly
 	}
 	r.endureSlowness(r.world.slowDisks.Clear)
 }
@@ -28,9 +28,10 @@ func slowDisks(r *run) {
 func slowNetwork(r *run) {
 	roundTrip := oneOf[time.Duration](r.dice, 150, 350, 600) * time.Millisecond
 	r.fault("a round trip between nodes takes %v", roundTrip)
-	r.calm()
+	r.calm() // ends the background faults, including any delays of links
 	for a := range r.Nodes {
 		for b := range r.Nodes {
+			// r.view(a) has the faults that node a injects into itself, from the next call of inject on.
 			link := r.view(a).Links[b]
 			link.Delay = roundTrip / 2
 			r.view(a).Links[b] = link
@@ -45,7 +46,7 @@ func slowNetwork(r *run) {
 // return to the configured election timeout.
 func (r *run) endureSlowness(end func()) {
 	time.Sleep(adaptation)
-	before := r.truth.sample().last()
+	before := r.truth.sample().last() // the true state now, with the term of each leader
 	for limit := time.Now().Add(5 * time.Second); time.Now().Before(limit); time.Sleep(election) {
 		ctx, cancel := context.WithTimeout(r.ctx, patience/2)
 		a, err := r.admin.Malloc(ctx, 64<<10)
@@ -63,7 +64,7 @@ func (r *run) endureSlowness(end func()) {
 	heal := r.separate(ids[:1], ids[1:])
 	time.Sleep(r.between(0, 4*time.Second))
 	end()
-	time.Sleep(detection)
+	time.Sleep(detection) // the time that the cluster may take to notice a change
 	heal()
 	r.await("wait for the configured election timeout", func(context.Context) error {
 		for id, n := range r.Nodes {

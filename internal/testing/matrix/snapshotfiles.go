@@ -64,11 +64,11 @@ func (r *run) someOf(all ...testcluster.Damage) []testcluster.Damage {
 
 // awaitCopies waits until every owner has every snapshot. A healthy cluster may still lack copies of a new one.
 func (r *run) awaitCopies() {
-	r.calm()
+	r.calm() // ends the background faults
 	r.awaitHealth()
 	r.await("wait for all copies of the snapshots", func(context.Context) error {
 		for _, n := range r.Nodes {
-			if len(n.Status().Missing) > 0 {
+			if len(n.Status().Missing) > 0 { // the snapshots that the node should have, but lacks
 				return errors.New("a node lacks some")
 			}
 		}
@@ -119,9 +119,10 @@ func loseSnapshotFiles(r *run) {
 	r.removeLostSnapshots()
 }
 
-// readError returns why a snapshot cannot be saved to a file, or nil if it can.
+// readError returns why a snapshot cannot be saved to a file, or nil if it can. Only the error Missing, which means that the
+// snapshot or some of its chunks are gone, counts as that reason. After any other error it tries again.
 func (r *run) readError(id string) (missing error) {
-	r.calm()
+	r.calm() // ends the background faults
 	r.await("read snapshot "+id[:8], func(ctx context.Context) error {
 		if _, err := r.admin.KeptSnapshots(ctx); err != nil {
 			return err
@@ -135,6 +136,7 @@ func (r *run) readError(id string) (missing error) {
 // removeLostSnapshots removes the snapshots that cannot be read, after checking that `status` and `snap ls` say so.
 func (r *run) removeLostSnapshots() {
 	time.Sleep(damageDetection)
+	// Get what the cluster says by itself, before this function reads any snapshot.
 	var state health.State
 	r.await("ask for the status", func(ctx context.Context) error {
 		report, err := r.admin.Status(ctx)
@@ -180,12 +182,14 @@ func restoreDamaged(r *run) {
 		})
 	}
 
+	// The first restore: the heap still has the page.
 	fill()
 	s := r.snapshot()
 	r.pass(r.lasts())
 	r.rotEverywhere(page)
 	r.restore(s)
 
+	// The second restore: the page is overwritten after the snapshot, so no intact copy remains.
 	fill()
 	s = r.snapshot()
 	old := slices.Clone(page)
@@ -209,7 +213,7 @@ func (r *run) rotEverywhere(page []byte) {
 	}
 }
 
-// expectRefusal tries to restore a snapshot that is lost.
+// expectRefusal tries to restore a snapshot that is lost, and records a finding if the restore commits.
 func (r *run) expectRefusal(s snapshot) {
 	fence := r.directory().Fence() // changes when a restore commits
 	r.operate("restore the damaged snapshot "+s.id[:8], func(ctx context.Context) error {

@@ -15,10 +15,13 @@ import (
 
 const spanningName = "spanning"
 
+// canSpan reports whether the cluster has the latest format, and at least three companies besides the directory.
 func canSpan(d *message.Directory) bool { return current(d) && len(d.Companies) > 3 }
 
 // spanCompanies allocates, uses and frees a block that is too large for any one company. No workload can do that, because the
 // other workloads need space too.
+//
+// Its commands run through r.sweep, which crashes the command's client at a later point in each attempt, until one gets through.
 func spanCompanies(r *run) {
 	endFill := r.load.MayFill()
 	defer endFill()
@@ -37,6 +40,7 @@ func spanCompanies(r *run) {
 		}))
 	})
 
+	// Allocate and free the block twice. Only the first time includes a restore.
 	for i := range 2 {
 		var a message.Allocation
 		size += 1 << 20 // another size each time, so that the block list that the operator's client has cached is out of date
@@ -62,8 +66,8 @@ func spanCompanies(r *run) {
 // useBorder writes and reads a range that has bytes in two companies, perhaps with a restore in between.
 func (r *run) useBorder(at message.Addr, restores bool) {
 	data := make([]byte, 3*message.PageSize)
-	r.expectBytes(at, data)
-	_, _ = rand.Read(data) // it cannot fail
+	r.expectBytes(at, data) // a new block reads as zeros
+	_, _ = rand.Read(data)  // it cannot fail
 	atomic := r.dice.IntN(2) == 0
 	r.operate("write across companies", func(ctx context.Context) (err error) {
 		if atomic {
@@ -98,6 +102,7 @@ func (r *run) freeSpanning() {
 	})
 }
 
+// expectBytes records a finding unless a new client reads want at an address.
 func (r *run) expectBytes(at message.Addr, want []byte) {
 	got := make([]byte, len(want))
 	fresh := r.Dial(r.running()[0])

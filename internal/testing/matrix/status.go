@@ -13,6 +13,9 @@ import (
 // status checks what `status` says about the nodes, the companies and the registers (see look in views.go). A call l.claim(said,
 // isTrue, isFalse, ...) requires that the report makes a statement if it is certainly true, and does not make it if it is
 // certainly false.
+//
+// l.during is the timeline while the command ran, and l.recent also has the few seconds before. l.available and l.unavailable,
+// like l.reachable and l.unreachable, report only what is certain, so both of a pair may be false.
 func (l *look) status() {
 	var s health.Report
 	if !l.ask("status", 2*time.Second, &s) {
@@ -23,6 +26,7 @@ func (l *look) status() {
 		warned := strings.Contains(strings.Join(s.Warnings, "\n"), "node "+n.ID.String()+" has only")
 		l.claim(n.Answers, l.reachable(n.ID), l.unreachable(n.ID), "node %s answers", n.ID)
 		l.claim(warned, n.Answers && l.during.always(low), l.during.never(low), "the disk of node %s is nearly full", n.ID)
+		// Revive has the sets of nodes that the report advises to restart. A node that answers must be in none of them.
 		l.claim(slices.Contains(slices.Concat(s.Revive...), n.ID), false, n.Answers, "node %s must be restarted", n.ID)
 	}
 	for _, c := range s.Companies {
@@ -48,17 +52,20 @@ func (l *look) status() {
 
 // companyStatus checks what the report s says about one company.
 func (l *look) companyStatus(s health.Report, c health.Company) {
-	l.leads(c.ID, c.Leader)
+	l.leads(c.ID, c.Leader) // checks that this is the true leader
 	l.distinct(c.Owners)
 	l.claim(c.State == health.Unavailable, l.unavailable(c.ID), l.available(c.ID), "company %s is unavailable", c.ID)
 	// The state of the cluster must be at least as bad as that of the company.
 	reflected := c.State == health.Healthy || s.State == c.State || s.State == health.Unavailable
 	l.require(reflected, "the cluster is in a better state than company %s", c.ID)
+	// The report must not promise more tolerated failures than the company has to spare. With acks "all", it tolerates none.
 	fragile := l.recent.always(func(m *moment) bool {
 		return m.spare(c.ID) < s.Cluster.Tolerates || m.directory.Settings.Acks == "all"
 	})
 	l.claim(s.Cluster.Tolerates > 0, false, fragile, "company %s tolerates %d failures", c.ID, s.Cluster.Tolerates)
 
+	// Check what it says about each owner. Missing lists those that do not answer, and CutOff those that answer but do not reach
+	// the leader. An owner whose replica is broken is exempt from the second check.
 	for _, id := range c.Owners {
 		var cut, connected bool // certainly cut off from the leader, or certainly not; both stay false if that is unknown
 		leader, ok := l.recent.leader(c.ID)
@@ -84,6 +91,7 @@ func (l *look) companyStatus(s health.Report, c health.Company) {
 	}
 }
 
+// distinct checks that a view lists no owner twice.
 func (l *look) distinct(owners []message.NodeID) {
 	unique := slices.Compact(slices.Sorted(slices.Values(owners)))
 	l.require(len(unique) == len(owners), "it lists an owner twice in %v", owners)

@@ -12,8 +12,8 @@ import (
 )
 
 // stepRaft injects the fault `raft hold` into a company under load, which stops its timers and queues its messages. It then
-// takes random steps (STEPPING1): it delivers messages out of order, drops them, times out replicas, restarts nodes and cuts
-// links.
+// takes random steps, none of which may break Raft (STEPPING1 in package stepping): it delivers messages out of order, drops
+// them, times out replicas, restarts nodes and cuts links.
 func stepRaft(r *run) {
 	id := shuffled(r.dice, r.directory().Companies)[0].ID
 	r.fault("hold company %s", id)
@@ -32,8 +32,9 @@ func stepRaft(r *run) {
 			r.PowerOff(r.dice, ids[0])
 			r.restart(ids[0])
 		case 1:
-			heal()
+			heal() // only one link is cut at a time
 			r.fault("cut one way between node %s and node %s", ids[0], ids[1])
+			// begin records the fault in the timeline, and calls the function both to inject it and to heal it.
 			heal = r.truth.begin(fault{severed, ids[0], ids[1]}, func(on bool) {
 				r.view(ids[0]).Links[ids[1]] = faults.Link{Cut: on}
 				r.inject()
@@ -52,7 +53,7 @@ func stepRaft(r *run) {
 	r.note("release company %s", id)
 }
 
-// setHold injects the fault `raft hold` for a company into all nodes. nil ends it.
+// setHold injects the fault `raft hold` for a company into all nodes, and records that in the timeline. nil ends it.
 func (r *run) setHold(id *message.CompanyID) {
 	r.truth.record(func(m *moment) {
 		for n := range r.Nodes {
@@ -68,7 +69,7 @@ func (r *run) setHold(id *message.CompanyID) {
 func (r *run) takeStep(id message.CompanyID) int {
 	ctx, cancel := context.WithTimeout(r.ctx, patience/2)
 	defer cancel()
-	v, err := r.admin.RaftLogs(ctx, id, raftlog.View{})
+	v, err := r.admin.RaftLogs(ctx, id, raftlog.View{}) // the company's replicas, and in Pending its queued messages
 	if err != nil {
 		return 0
 	}

@@ -17,9 +17,9 @@ type fault struct {
 
 // The kinds of fault.
 const (
-	stalled  = iota
-	severed  // nothing passes in this direction
-	silenced // the connections are half-open, but new ones work
+	stalled  = iota // nothing passes to or from the node
+	severed         // nothing passes in this direction
+	silenced        // the connections are half-open, but new ones work
 	lowDisk
 	replaced // another cluster answers at all addresses
 )
@@ -35,7 +35,7 @@ type moment struct {
 	directory *message.Directory                     // the newest that any node has had
 }
 
-// mayReach reports whether a can get an answer from b.
+// mayReach reports whether a may get an answer from b, so false is certain. Over half-open connections it may or may not.
 func (m *moment) mayReach(a, b message.NodeID) bool {
 	sends := func(a, b message.NodeID) bool {
 		return !m.faults[fault{stalled, a, a}] && !m.faults[fault{severed, a, b}]
@@ -100,6 +100,8 @@ func (m *moment) leader(c message.CompanyID) message.ReplicaStatus {
 		return message.ReplicaStatus{}
 	}
 	for _, a := range m.owners(c) {
+		// Owner o follows a if it runs the replica that the directory lists, has a vote, and names a as its leader. For a itself,
+		// that means that it takes itself for the leader.
 		follows := func(o message.Owner) bool {
 			r := m.replica(c, o.Node)
 			return r.Replica == o.Replica && !o.Joining && isNode(r.Leader, a.Node) && m.reaches(a.Node, o.Node)
@@ -116,7 +118,7 @@ type period []*moment
 
 func (p period) last() *moment { return p[len(p)-1] }
 
-// around returns the moments that were true within some distance of a time.
+// around returns the moments that were true at some time from t-before to t+after.
 func (p period) around(t time.Time, before, after time.Duration) period {
 	count := func(t time.Time) int { // the number of moments that began no later than t, but at least 1
 		return max(1, sort.Search(len(p), func(i int) bool { return p[i].at.After(t) }))
@@ -133,6 +135,7 @@ func (p period) leader(c message.CompanyID) (r message.ReplicaStatus, ok bool) {
 	return r, r.Leader != nil && p.always(func(m *moment) bool { return m.leader(c).Term == r.Term })
 }
 
+// isNode reports whether the optional node p is id.
 func isNode(p *message.NodeID, id message.NodeID) bool { return p != nil && *p == id }
 
 func countOf[T any](all []T, is func(T) bool) (n int) {

@@ -19,7 +19,7 @@ const sampleInterval = 200 * time.Millisecond
 type truth struct {
 	ctx      context.Context // ends the tasks
 	tasks    sync.WaitGroup  // the sampler and the looks
-	lowDisks *sync.Map
+	lowDisks *sync.Map       // has the IDs of the nodes whose disks are nearly full
 
 	mu       sync.Mutex
 	nodes    map[message.NodeID]*node.Node // those that are running
@@ -46,6 +46,7 @@ func (r *run) forgetTruth() {
 	r.T.Cleanup(t.tasks.Wait)
 }
 
+// sample records the present moment without a change, and returns the whole timeline.
 func (t *truth) sample() period { return t.record(func(*moment) {}) }
 
 // record appends the present moment to the timeline, and returns the timeline. The moment starts as a copy of the previous one,
@@ -61,8 +62,9 @@ func (t *truth) record(change func(*moment)) period {
 
 	for id, n := range t.nodes {
 		m.nodes[id] = new(n.Status())
-		_, m.faults[fault{lowDisk, id, id}] = t.lowDisks.Load(id)
-		n.Handle(message.New(message.DIRECTORY), func(a *message.Message) { // Handle calls this before it returns
+		_, m.faults[fault{lowDisk, id, id}] = t.lowDisks.Load(id) // the fault is on if the map has the node
+		// Ask the node for its own copy of the directory. Handle calls the function before it returns.
+		n.Handle(message.New(message.DIRECTORY), func(a *message.Message) {
 			d := new(message.Directory)
 			if a.Epoch > m.directory.Epoch && json.Unmarshal(a.Data, d) == nil {
 				m.directory = d
@@ -95,6 +97,7 @@ func (t *truth) stopping(ids ...message.NodeID) {
 	})
 }
 
+// started records that a node runs, and returns it.
 func (t *truth) started(n *node.Node) *node.Node {
 	t.record(func(*moment) { t.nodes[n.Status().ID] = n })
 	return n

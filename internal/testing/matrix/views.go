@@ -50,7 +50,8 @@ func views() []func(*look) {
 	}
 }
 
-// lookAt begins to check views through a random node: as a new client that connects to it, or as the node itself.
+// lookAt begins to check views through a random node: as a new client that connects to it, or as the node itself. The checks run
+// in the background, and wait waits for them.
 func (r *run) lookAt(views ...func(*look)) (wait func()) {
 	var looks sync.WaitGroup
 	if len(r.Nodes) == 0 {
@@ -63,7 +64,7 @@ func (r *run) lookAt(views ...func(*look)) (wait func()) {
 	for _, view := range views {
 		company := shuffled(r.dice, d.Companies)[0].ID
 		l := &look{truth: r.truth, heap: r.Nodes[id].Heap(), from: id, company: company}
-		if r.dice.IntN(3) > 0 {
+		if r.dice.IntN(3) > 0 { // two of three looks use a new client
 			l.from = message.NoNode
 		}
 
@@ -82,7 +83,7 @@ func (r *run) lookAt(views ...func(*look)) (wait func()) {
 			view(l)
 		})
 	}
-	r.truth.tasks.Go(looks.Wait)
+	r.truth.tasks.Go(looks.Wait) // so that the test waits for the looks even if the caller does not
 	return looks.Wait
 }
 
@@ -96,7 +97,7 @@ func (r *run) collectLooks() {
 	r.truth.untrue = nil
 }
 
-// checkHealthy checks a cluster that has no faults and calls itself healthy.
+// checkHealthy checks that a cluster that has no faults and calls itself healthy serves every kind of request of the workloads.
 func (r *run) checkHealthy() {
 	ctx, cancel := context.WithTimeout(r.ctx, patience/2)
 	defer cancel()
@@ -116,7 +117,7 @@ func (r *run) checkPast() {
 	r.await("compare the figures of the views", r.compareFigures)
 }
 
-// observe gets the text of a view, and reports whether it can be judged.
+// observe gets the text of a view, and sets the look's name, said, during and recent. It reports whether the text can be judged.
 func (l *look) observe(name string, limit time.Duration, view func(context.Context) string) bool {
 	began := time.Now()
 	ctx, cancel := context.WithCancel(l.ctx) // a timer cancels it, because the command might adapt to a deadline
@@ -130,6 +131,7 @@ func (l *look) observe(name string, limit time.Duration, view func(context.Conte
 	l.during = all.around(began, sampleInterval, took)
 	l.recent = all.around(began, detection, took)
 
+	// The view cannot be judged if the node that ran the command was down, or if the timeline may have missed a joining node.
 	certain := l.recent.always(func(m *moment) bool {
 		viewerRuns := l.from == message.NoNode || m.nodes[l.from] != nil
 		return viewerRuns && !m.joining
@@ -198,7 +200,8 @@ func (l *look) available(c message.CompanyID) bool {
 	})
 }
 
-// awaitsDirectory reports whether a company's leader may not serve, because the directory has not recorded its start.
+// awaitsDirectory reports whether a company's leader may not serve, because the directory has not recorded its start. Boot counts
+// the starts of a node.
 func (m *moment) awaitsDirectory(c message.CompanyID) bool {
 	id := m.leader(c).Leader
 	return c != 0 && id != nil && m.nodes[*id].Boot > m.directory.Node(*id).Boot

@@ -28,12 +28,12 @@ const (
 type world struct {
 	nodes   int
 	options []testcluster.Option
-	sites
-	spill bool
+	sites        // the hosts and zones of the nodes
+	spill   bool // the nodes run with --spill
 
-	bandwidth int             // as in memnet.NewWide
-	distances []time.Duration // likewise
-	jitter    time.Duration   // as in memnet.Network
+	bandwidth int             // bytes a second of each connection; 0 means no limit
+	distances []time.Duration // the hosts take these in turn, and the latency between two hosts grows by the sum of theirs
+	jitter    time.Duration   // the longest random delay of an occasional write
 	syncTime  time.Duration   // the longest that the sync of a Raft log takes
 
 	stalledDisks *sync.Map // by node, a channel that is closed when its disk works again
@@ -41,9 +41,9 @@ type world struct {
 
 	madeFor   Operation // the cluster was drawn so that it can perform this one
 	workloads []string  // nil means all
-	rate      int
-	archive   int    // bytes that are stored before the workloads start
-	fill      uint64 // the percentage of the heap that is in use when dead nodes are replaced
+	rate      int       // requests a second of each workload
+	archive   int       // bytes that are stored before the workloads start
+	fill      uint64    // the percentage of the heap that is in use when dead nodes are replaced
 }
 
 func (w world) String() string {
@@ -109,8 +109,8 @@ func drawWorld(dice *rand.Rand) world {
 			w.workloads = append(w.workloads[1:], name)
 		}
 	}
-	need("registers", true) // no other workload uses their protocol
-	need(oneOf(dice, "leases", "leased model"), s.WriteBack)
+	need("registers", true)                                  // no other workload uses their protocol
+	need(oneOf(dice, "leases", "leased model"), s.WriteBack) // write-back takes effect only under a lease
 	w.zones = oneOf(dice, 0, 0, 2, 3, 3)
 	w.together = oneOf(dice, 1, 1, 2)
 	w.fill = oneOf[uint64](dice, 0, 40, 55, 65, 75, 85, 95)
@@ -126,8 +126,10 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 		w.nodes = oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7)
 		w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
 		s := message.Settings{Nodes: w.nodes, Memory: 64 << 20}
-		w.options[0](&s)                                                        // applies the drawn settings, to see what cluster they give
-		affordable := s.Nodes+s.Replicas*s.Companies <= 14 || dice.IntN(6) == 0 // a run costs about as much as it has replicas
+		// Apply the drawn settings, to see what cluster they give. A run costs about as much as it has replicas, so accept a
+		// large cluster only rarely. ring.Plan returns the cluster's first directory.
+		w.options[0](&s)
+		affordable := s.Nodes+s.Replicas*s.Companies <= 14 || dice.IntN(6) == 0
 		if affordable && w.madeFor.suits(ring.Plan(s, nil), w.nodes) {
 			return s
 		}
@@ -183,7 +185,7 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 		for id := range cfg.Hosts {
 			cfg.Hosts[id] = w.initial(id).Host
 		}
-		site := cmp.Or(w.moved[cfg.ID], w.initial(int(cfg.ID)))
+		site := cmp.Or(w.moved[cfg.ID], w.initial(int(cfg.ID))) // its first host and zone, unless an operation has moved it
 		cfg.Host = site.Host
 		cfg.Zone = site.Zone
 		cfg.Spill = spillDir
@@ -195,7 +197,7 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 	return testcluster.Start(t, testcluster.Config{
 		Nodes:   w.nodes,
 		HTTP:    true,
-		Options: slices.Concat(w.options, more, []testcluster.Option{w.found}),
+		Options: slices.Concat(w.options, more, []testcluster.Option{w.found}), // found sets the zones of the first nodes
 		Network: network,
 		Node:    configure,
 	})

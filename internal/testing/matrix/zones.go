@@ -54,7 +54,7 @@ func canLoseZone(d *message.Directory) bool {
 // loseZone cuts the power of a zone, and checks that all data stays available. A cluster that is not ready for that is first
 // restarted in three zones, and must repair its placement.
 func loseZone(r *run) {
-	if r.zonesTolerated(r.ctx) != nil {
+	if r.zonesTolerated(r.ctx) != nil { // an error: the cluster cannot lose a zone yet
 		for i, id := range r.running() {
 			r.world.moved[id] = message.Site{Zone: fmt.Sprint("rack", i%3), Host: fmt.Sprint("machine", i%6)}
 		}

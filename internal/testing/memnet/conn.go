@@ -44,6 +44,7 @@ func (s *stream) notify() {
 // flows reports whether the stream passes data now, and with it the news that an end has closed.
 func (s *stream) flows() bool { return s.resetAt.IsZero() && s.from.reaches(s.to) }
 
+// conn is one end of a connection. It reads from the stream in, and writes to out.
 type conn struct {
 	host          *Host
 	in, out       *stream
@@ -103,6 +104,7 @@ func (c *conn) Read(p []byte) (n int, err error) {
 			return 0, err
 		}
 
+		// Return the data that has arrived. If there is none, sleep until the next segment arrives or something changes.
 		until := earlier(c.readDeadline, s.resetAt)
 		if s.flows() {
 			n = s.take(p, now)
@@ -184,6 +186,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
+// close requires the network's lock.
 func (c *conn) close() {
 	c.closed = true
 	c.in.refused = true

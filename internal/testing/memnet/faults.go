@@ -43,13 +43,14 @@ func (h *Host) silence() {
 	for c := range h.conns {
 		for _, s := range []*stream{c.in, c.out} {
 			if s.resetAt.IsZero() {
-				s.resetAt = time.Now().Add(KeepAlive)
+				s.resetAt = time.Now().Add(KeepAlive) // a stream passes no data once this is set
 				h.silenced = append(h.silenced, s)
 			}
 		}
 	}
 }
 
+// stop puts the host into the state killed or poweredOff, and closes its ports and connections.
 func (h *Host) stop(s state) {
 	h.state = s
 	h.stalled = false

@@ -31,7 +31,7 @@ type Network struct {
 	port    uint16            // the last one that freePort has tried
 	changed signal            // notified when a fault starts or ends
 
-	bandwidth int
+	bandwidth int // see NewWide for both
 	distances []time.Duration
 }
 

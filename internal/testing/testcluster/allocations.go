@@ -22,7 +22,7 @@ func (c *Cluster) Allocated(ctx context.Context, n *node.Node) (all []message.Ad
 // blocks. The cluster needs Settings.Runs.
 func (c *Cluster) Burst(ctx context.Context, n *node.Node, count uint64) (all []message.Addr) {
 	c.T.Helper()
-	services := Private[service.Set](n)
+	services := Private[service.Set](n) // the node's unexported field of that type
 	handedOut := func() uint64 {
 		counters := services.Counters()
 		i := slices.IndexFunc(counters, func(c message.Counter) bool { return c.Name == "runs_handed_out" })

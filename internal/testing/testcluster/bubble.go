@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// ballast makes the garbage collector run less often, as the one in package daemon does for a real node.
+// ballast makes the heap look larger, so that the garbage collector runs less often. Package daemon does that for a real node.
 var ballast = make([]byte, 128<<20)
 
 // Run runs a test in virtual time, in parallel with other tests. The test cannot have subtests: see Subtest.

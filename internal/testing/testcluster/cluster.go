@@ -79,8 +79,8 @@ type Cluster struct {
 
 	cfg      Config
 	dir      string
-	machines map[message.NodeID]*machine
-	wipes    map[message.NodeID]uint64 // how often each node's disk was replaced, which is its incarnation
+	machines map[message.NodeID]*machine // the host and disk on which each node runs, or has run last
+	wipes    map[message.NodeID]uint64   // how often each node's disk was replaced, which is its incarnation
 }
 
 // New starts a cluster and waits until every node is ready. It skips the test under -short. A test calls it inside Run.
@@ -288,6 +288,7 @@ func (c *Cluster) Join(key uint64) *node.Node {
 	var id message.NodeID
 	var err error
 	poll(func() bool { // a real node also asks again
+		// Admit enters the new node into the directory, and returns its ID.
 		id, err = c.Heap().Admit(ctx, message.Node{Key: key, Address: l.Addr().String()})
 		return message.CodeOf(err) != message.Unavailable
 	})

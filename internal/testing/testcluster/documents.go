@@ -58,6 +58,7 @@ func NewSmallLive(t testing.TB, options ...Option) (*Cluster, context.Context) {
 	return c.withLive()
 }
 
+// withLive creates the live namespace "cursors", and returns c with a context that ends after timeout.
 func (c *Cluster) withLive() (*Cluster, context.Context) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), timeout)
@@ -66,6 +67,7 @@ func (c *Cluster) withLive() (*Cluster, context.Context) {
 	// Wait until all nodes know the namespace. A leader that does not would log its edits instead of merging them in memory.
 	for _, n := range c.Nodes {
 		c.Wait("the namespace at every node", func() bool {
+			// Read the node's own copy of the directory, which is an unexported field.
 			return Field[atomic.Pointer[message.Directory]](n, "directory").Load().Table("cursors") != nil
 		})
 	}

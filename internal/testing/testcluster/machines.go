@@ -48,6 +48,7 @@ func (c *Cluster) Kill(ids ...message.NodeID) {
 func (c *Cluster) PowerOff(random *rand.Rand, ids ...message.NodeID) {
 	c.T.Helper()
 	c.crash(ids, func(m *machine, image string) error {
+		// FailCopy drops or tears the unsynced writes in the image. The files of preallocated runs need a step of their own.
 		err := errors.Join(m.disk.FailCopy(image, random), holder.TruncateRunFiles(image))
 		m.host.PowerOff()
 		return err
@@ -62,7 +63,7 @@ func (c *Cluster) PowerOff(random *rand.Rand, ids ...message.NodeID) {
 func (c *Cluster) crash(ids []message.NodeID, cut func(m *machine, image string) error) {
 	c.T.Helper()
 	image := func(id message.NodeID) string { return c.Dir(id) + ".crashed" }
-	synctest.Wait()
+	synctest.Wait() // returns when all other goroutines are blocked
 	for _, id := range ids {
 		c.check(copyDir(image(id), c.Dir(id)))
 	}
@@ -155,6 +156,7 @@ func (c *Cluster) SalvageCopies(ids ...message.NodeID) (file []byte, report *sal
 	return c.salvage(".copy", ids)
 }
 
+// salvage reads the data directory of each node, with suffix added to its name.
 func (c *Cluster) salvage(suffix string, ids []message.NodeID) (file []byte, report *salvage.Report, err error) {
 	var dirs []string
 	for _, id := range ids {

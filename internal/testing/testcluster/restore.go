@@ -12,8 +12,11 @@ import (
 
 // These are the beginnings of a restore's progress reports, which KillRestore accepts as steps.
 const (
-	RestoreFrozen    = "saving the last changes" // all companies are frozen
-	RestoreCommitted = "loading the data"        // committed, but without the registers yet; omitted if the companies start at once
+	// RestoreFrozen is reported when all companies are frozen, before the commit.
+	RestoreFrozen = "saving the last changes"
+	// RestoreCommitted is reported after the commit, before the registers are restored. It is omitted if the companies start at
+	// once.
+	RestoreCommitted = "loading the data"
 )
 
 // KillRestore restores a snapshot from a new host, and kills that host when the client reports the given step. It returns nil if

@@ -36,6 +36,7 @@ func (c *Cluster) DamageSnapshotFiles(id message.NodeID, pattern string, how Dam
 	c.T.Helper()
 	for _, path := range c.snapshotFiles(id, pattern) {
 		size := Must[os.FileInfo](c.T)(os.Stat(path)).Size()
+		// Choose the bytes in which to flip a bit. Even a short file gets one.
 		var offsets []int64
 		for at := min(size, flipDistance) / 2; at < size; at += flipDistance {
 			offsets = append(offsets, at)
