@@ -40,12 +40,12 @@ func (t *Transport) acceptLoop() {
 		}
 		delay = 0
 
-		evicted := t.handshakes.Add(nc)
+		evicted := t.handshakes.Add(nc) // if too many handshakes are in progress, Add closes the oldest
 		if evicted {
 			t.count(handshakesEvicted)
 		}
 		started := t.spawn(func() { t.serve(nc) })
-		if !started {
+		if !started { // the Transport is closing
 			t.handshakes.Remove(nc)
 			_ = nc.Close()
 		}
@@ -77,7 +77,7 @@ func (t *Transport) serve(raw net.Conn) {
 		credential:  h.credentials.name,
 	}
 	if c.class == classMessage {
-		c.user = t.localCaller(nc)
+		c.user = t.localCaller(nc) // the peer's Unix user, if the kernel can tell
 	}
 	if valid := h.credentials.valid; valid != nil {
 		// Close the connection if its token is revoked (AUTH4).
@@ -86,20 +86,20 @@ func (t *Transport) serve(raw net.Conn) {
 	}
 	c.since.Store(int64(since))
 
-	if h.from == message.NoNode { // a client, which may later have to be asked for its version
+	if h.from == message.NoNode { // a client, which may later have to be asked how old it is (layouts.go)
 		c.layouts = newLayoutProbe(c)
 	}
 	if isNode(h.from) {
 		c.link = t.link(h.from)
 		c.link.noteHeard()
 		for i := range c.link.dialers {
-			const moved = false
+			const moved = false            // so this side's own connections to the node stay open
 			c.link.dialers[i].reset(moved) // the node is up, so stop backing off
 		}
 	}
 
 	if c.class == classMessage {
-		untrack := t.trackInbound(c)
+		untrack := t.trackInbound(c) // so that it is checked for stale requests after a stall
 		defer untrack()
 		if c.link != nil {
 			c.link.accepted.Store(c) // so that Tell can use this connection
@@ -107,8 +107,8 @@ func (t *Transport) serve(raw net.Conn) {
 		}
 	}
 
-	_ = c.run(t.ctx) // no local request depends on an accepted connection; the dialer reports the failure
-	t.oldClients.disconnected(c.release)
+	_ = c.run(t.ctx)                     // no local request depends on an accepted connection; the dialer reports the failure
+	t.oldClients.disconnected(c.release) // only has an effect for a client from before format 6 (release.go)
 }
 
 // acceptedHello is the hello of an accepted connection, with the role and the credentials of its sender.
@@ -152,7 +152,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		err = nc.SetDeadline(time.Time{})
 	}
 	if err != nil {
-		t.numAccepted.Add(-1)
+		t.numAccepted.Add(-1) // undoes the count of admitDialer
 		return nil, acceptedHello{}, false
 	}
 	return nc, acceptedHello{hello: h, role: t.peerRole(nc, h, creds.access), credentials: creds}, true
@@ -170,7 +170,7 @@ func (t *Transport) admitDialer(nc net.Conn) (hello, credentials, bool) {
 	creds, err := t.authenticate(nc, h)
 	if err != nil { // the peer has been told why
 		if message.CodeOf(err) == message.Forbidden {
-			t.refused(nc, "", err)
+			t.refused(nc, "", err) // only reports it to Config.Refused; "" means that no credential was accepted
 		}
 		t.count(hellosRefused)
 		return hello{}, credentials{}, false
@@ -192,7 +192,7 @@ func (t *Transport) handleBadHello(nc net.Conn, err error) {
 	var bad *FrameError
 	switch {
 	case errors.Is(err, errHTTP):
-		answered := t.answerHealthCheck(nc, nil)
+		answered := t.answerHealthCheck(nc, nil) // nil: the bytes that readHello has consumed are not needed
 		if !answered {
 			t.count(hellosRefused)
 			t.refuseHTTP(nc)
@@ -231,7 +231,8 @@ func (t *Transport) reserveConnection() *message.Error {
 	return nil
 }
 
-// sendRefusal counts and reports a refused hello, and sends the reason to the dialer.
+// sendRefusal counts and reports a refused hello, and sends the reason to the dialer. credential names the dialer's token or
+// certificate for the report, and may be "".
 func (t *Transport) sendRefusal(nc net.Conn, credential string, why *message.Error) {
 	t.count(hellosRefused)
 	if why.Code == message.Forbidden {
@@ -241,7 +242,7 @@ func (t *Transport) sendRefusal(nc net.Conn, credential string, why *message.Err
 }
 
 // answerHello sends the listener's hello in reply to h. If the dialer runs as this Unix user and is calling Identify, the node's
-// tokens follow the hello.
+// tokens follow the hello, so that the dialer can also reach the nodes on other hosts.
 func (t *Transport) answerHello(nc net.Conn, h hello, creds credentials) error {
 	own := hello{
 		from:        t.cfg.Self,
@@ -255,7 +256,7 @@ func (t *Transport) answerHello(nc net.Conn, h hello, creds credentials) error {
 	var tokens []byte
 	identifying := h.from == message.NoNode && h.to == message.NoNode // a client that accepts any node, as Identify does
 	if creds.sameUser && identifying {
-		own.class |= tokensFollow
+		own.class |= tokensFollow // a flag in the same byte as the class
 		tokens = appendTokens(nil, t.cfg.Guard.Tokens())
 	}
 

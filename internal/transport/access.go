@@ -36,5 +36,5 @@ func (t *Transport) authorize(from Role, m *message.Message) error {
 	if t.cfg.TLS != nil {
 		credential = "certificate"
 	}
-	return access.Permit(m.Needs(), credential, "this operation")
+	return access.Permit(m.Needs(), credential, "this operation") // Needs is the role that m requires
 }

@@ -9,6 +9,12 @@ import (
 	"dmalloc/message"
 )
 
+// This file is the sending side. A frame goes to the link of its next hop (nextLink), whose dialer provides the send queue of a
+// connection (open), and starts dialing if there is none. A request is also registered in t.pending, until its reply arrives.
+//
+// Putting a frame into a queue writes nothing. flush then writes from the calling goroutine, if that is possible without
+// blocking. notify leaves the writing to the connection's writer goroutine instead.
+
 // Sink receives the outcome of requests. Alive is called for each ALIVE message of a request. Done is then called once, with the
 // reply or a *LinkError. tag is the value that was passed to Ask. Both methods run on a connection's goroutine and must not
 // block.
@@ -40,8 +46,8 @@ func (t *Transport) Ask(to message.NodeID, m *message.Message, s Sink, tag uint6
 	m.Source = t.cfg.Self
 	m.Target = to
 	f := frame{kind: kindRequest, src: t.cfg.Self, dst: to}
-	pending := pendingRequest{sink: s, tag: tag, local: true}
-	id, e := t.sendRequest(&f, t.forWire(m), pending)
+	pending := pendingRequest{sink: s, tag: tag, local: true} // local: it is not proxied for a client
+	id, e := t.sendRequest(&f, t.forWire(m), pending)         // forWire omits a field that older programs cannot decode
 	if e != nil {
 		s.Done(tag, nil, e)
 	}
@@ -61,7 +67,7 @@ func (t *Transport) Tell(to message.NodeID, m *message.Message) error {
 	}
 
 	f := &frame{kind: kindRequest, src: t.cfg.Self, dst: to}
-	inbound := l.accepted.Load()
+	inbound := l.accepted.Load() // the connection that the node has dialed to this one, or nil
 	isNeighbor := l.node == to
 	if inbound != nil && isNeighbor && !l.dialers[classMessage].connected() {
 		return t.sendOneWay(l, inbound.queue, f, m)
@@ -165,12 +171,15 @@ func (t *Transport) sendRequest(f *frame, m *message.Message, w pendingRequest) 
 	// Register the request before queuing it, because the reply may arrive before this function returns.
 	w.to = f.dst
 	w.queue = q
-	// Only proxied requests expire, so skip reading the clock, the costliest step here, while there are none.
+	// started is the time by which the pending table expires proxied requests. Local ones never expire, so skip reading the
+	// clock, the costliest step here, unless this request or another pending one is proxied.
 	if !w.local || t.pending.numProxied.Load() > 0 {
 		w.started = t.now()
 	}
 
-	q.registering.RLock() // makes unsentRequests wait until this request is either queued or rejected
+	// If the connection fails now, its cleanup (unsentRequests) must not take this request for one that was sent. The lock makes
+	// the cleanup wait until the request is either queued or rejected.
+	q.registering.RLock()
 	id, result, lost, err := t.registerAndEnqueue(l, f, m, &w)
 	q.registering.RUnlock()
 	if result != putOK {
@@ -223,7 +232,7 @@ func (t *Transport) registerAndEnqueue(
 	}
 	f.id = id
 
-	due, lost := l.schedule(f.kind)
+	due, lost := l.schedule(f.kind) // applies the link's delay and injected faults
 	if lost {
 		t.reportDropped(f, m)
 		if w.queue.isClosed() { // the requests of a closed queue may have been failed already, and this one would never be
@@ -233,6 +242,7 @@ func (t *Transport) registerAndEnqueue(
 		result, err = w.queue.put(f, m, due)
 	}
 
+	// The frame was not queued, so take the registration back.
 	if result != putOK {
 		_, removed := t.pending.remove(id)
 		if !removed { // another goroutine has already failed the request
@@ -307,7 +317,7 @@ func (t *Transport) forward(f *frame) *LinkError {
 	return nil
 }
 
-// chunkWaiter waits for the acknowledgment of a snapshot chunk.
+// chunkWaiter waits for the acknowledgment of a snapshot chunk. It implements waiter, whose methods the connection calls.
 type chunkWaiter struct{ result chan error }
 
 var errChunkRefused = errors.New("the node refused the chunk")
@@ -343,6 +353,7 @@ func (t *Transport) SendChunk(ctx context.Context, to message.NodeID, incarnatio
 		return e
 	}
 
+	// Normally the acknowledgment or a failure of the connection ends the wait. The timeout covers a frame that was lost.
 	timeout := time.NewTimer(2 * t.cfg.Limits.WriteTimeout)
 	defer timeout.Stop()
 	select {

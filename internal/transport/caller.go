@@ -24,7 +24,7 @@ func (t *Transport) localCaller(nc net.Conn) message.Caller {
 
 // callerOf returns the caller of a request that has arrived on c. role is that of the original sender.
 func (c *conn) callerOf(role Role, m *message.Message) message.Caller {
-	identified := c.user != message.AnyCaller
+	identified := c.user != message.AnyCaller // the kernel has told which Unix user owns the peer's socket
 	fromNode := c.node != message.NoNode
 
 	switch {
@@ -38,7 +38,8 @@ func (c *conn) callerOf(role Role, m *message.Message) message.Caller {
 	case fromNode:
 		return m.Caller
 	case !identified && m.FromMapd():
-		// A mapd on another host has no way to prove what it is, so its claim is trusted (see Role).
+		// Only a mapd sends such a request. One on another host has no way to prove what it is, so the request is trusted (see
+		// Role).
 		return message.AdminCaller
 	}
 	return c.user

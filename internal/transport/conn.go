@@ -36,9 +36,9 @@ type conn struct {
 	address     string
 	credential  string       // see Peer.Credential
 	numProxied  atomic.Int32 // this client's proxied requests in flight
-	release     *Release     // a client's version; nil until it has been probed; owned by the reader
-	layouts     *LayoutProbe // set only for a client's accepted connection
-	gotReply    bool         // the current batch of incoming frames included a reply; owned by the reader
+	release     *Release     // whether a client is from before format 6; nil until it has been probed; owned by the reader
+	layouts     *LayoutProbe // finds out whether a client is from before format 8; nil unless the peer is a client
+	gotReply    bool         // set by dispatch if the current batch of incoming frames included a reply; owned by the reader
 	since       atomic.Int64 // a stall.Moment before which no unread request arrived; set only for accepted connections
 
 	// A client uses these fields for a connection through which a node relays its requests (fallback.go).
@@ -62,8 +62,9 @@ func (c *conn) run(ctx context.Context) error {
 	c.ctx = ctx
 	c.t.count(connectionsOpened)
 	defer c.t.count(connectionsClosed)
-	c.queue.enableDirectWrites(c)
+	c.queue.enableDirectWrites(c) // lets senders write to the socket themselves, instead of waking the writer
 
+	// Close the connection when ctx ends.
 	ended := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(ended)
@@ -88,7 +89,7 @@ func (c *conn) run(ctx context.Context) error {
 	return c.closeErr
 }
 
-// Close discards a connection that has not been run.
+// Close discards a connection that has not been run. One that runs is ended by close, which also records why.
 func (c *conn) Close() error { return c.nc.Close() }
 
 // close closes the connection and records why. Only the first call has an effect.
@@ -118,6 +119,7 @@ func (c *conn) read() error {
 	if c.node == message.NoNode {
 		maxSize = maxMessageFrame
 	}
+	// nextFrame may leave a short frame in r's buffer, where the next read overwrites it. readFrame gives each its own buffer.
 	next := nextFrame
 	if c.class == classBulk {
 		next = readFrame // Config.Chunk may retain the payload
@@ -157,7 +159,8 @@ func (c *conn) read() error {
 		if r.Size() < fullBufferSize && f.bodySize()+r.Buffered() > initialBufferSize*3/4 {
 			r = growReader(r, c.nc, fullBufferSize)
 		}
-		if f.kind == kindRaft && f.dst == c.t.cfg.Self { // a relayed frame's buffer may still be in a send queue
+		// Return a Raft frame's buffer to the pool, unless the frame was relayed: then the buffer may still be in a send queue.
+		if f.kind == kindRaft && f.dst == c.t.cfg.Self {
 			f.recycle()
 		}
 		if err != nil {
@@ -189,8 +192,8 @@ func (c *conn) write() error {
 	var taken []segment
 	var out net.Buffers
 	for {
-		var next int64
-		var ok bool
+		var next int64 // if nothing is taken, the timestamp at which a delayed frame is due, or 0
+		var ok bool    // false once the queue is closed
 		taken, next, ok = c.queue.take(c.t.now(), taken[:0])
 		if !ok {
 			return errClosedLocally
@@ -203,8 +206,8 @@ func (c *conn) write() error {
 
 		out = appendBuffers(out[:0], taken)
 		err := c.writeBuffers(out)
-		clear(out)
-		c.queue.written(taken)
+		clear(out)             // drops the references to the buffers
+		c.queue.written(taken) // frees their space in the queue
 
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			c.t.count(slowClosed)
@@ -267,7 +270,8 @@ func (c *conn) writeBuffers(out net.Buffers) error {
 	return nil
 }
 
-// send queues a frame on this connection, without routing. Replies are sent this way.
+// send queues a frame on this connection, without routing. Replies are sent this way. If m is not nil, its encoding is the
+// payload.
 func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 	due, lost := c.link.schedule(f.kind) // applies the link's delay and injected faults
 	if lost {
@@ -279,7 +283,8 @@ func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 	switch result {
 	case putOK:
 		c.t.count(framesOut)
-		// During BatchReplies, the frame waits for the end of the batch, unless much data has accumulated.
+		// During BatchReplies, deferFlush arranges for the queue to be flushed at the end of the batch. Otherwise wake the
+		// writer, and also if more has accumulated than that flush would write.
 		deferred := c.t.batch.deferFlush(c.queue)
 		if !deferred || c.queue.exceedsDirectWrite() {
 			c.queue.notify()

@@ -40,7 +40,7 @@ type dialer struct {
 	lastErr    error              // why the last connection or dial failed
 
 	// A client uses these fields to choose between the node's address and the seeds (fallback.go).
-	reach        reach
+	reach        reach         // how the node was last reached
 	recheckAt    int64         // timestamp from which recheckSeeds is due; 0 until a dial has failed
 	recheckAfter time.Duration // the interval until the recheck after that one
 }
@@ -105,11 +105,11 @@ func (t *Transport) Connected(n message.NodeID) bool {
 
 // run dials and then serves the connection until it closes.
 func (o *dialer) run(ctx context.Context, q *queue, address string) {
-	c, err := o.connect(ctx, address)
+	c, err := o.connect(ctx, address) // for a client, this may connect to a seed instead
 	if err != nil {
 		const wasStable = false
 		o.closed(q, err, wasStable)
-		o.recheckSeeds(ctx)
+		o.recheckSeeds(ctx) // if the address has been failing for a while, a client tries to reach the node through a seed
 		return
 	}
 	o.serve(ctx, q, c)
@@ -122,7 +122,7 @@ func (o *dialer) dial(ctx context.Context, address string, to message.NodeID) (*
 	c, _, err := t.dial(ctx, address, hello{
 		from:        t.cfg.Self,
 		to:          to,
-		version:     t.helloVersion(o.class),
+		version:     t.helloVersion(o.class), // may be the cluster's format (TRANSPORT10)
 		class:       o.class,
 		cluster:     t.cfg.Cluster,
 		incarnation: t.cfg.Incarnation,
@@ -146,7 +146,7 @@ func (o *dialer) dialDirect(ctx context.Context, address string) (*conn, error) 
 // noteDirect records that the node's own address works from here.
 func (o *dialer) noteDirect() {
 	o.setReach(reachDirect)
-	o.link.t.inside.Store(true)
+	o.link.t.inside.Store(true) // connect then expects the addresses of other nodes to work too
 }
 
 // serve sends the frames in q over c, until that closes. The caller must cancel ctx afterward.
@@ -157,7 +157,7 @@ func (o *dialer) serve(ctx context.Context, q *queue, c *conn) {
 	defer o.serving.Add(-1)
 
 	if c.node != o.link.node { // c leads to another node, which relays
-		t.spawn(func() { o.superviseRelay(ctx, c) })
+		t.spawn(func() { o.superviseRelay(ctx, c) }) // checks that the relay works, and keeps trying the node's own address
 	}
 	o.link.noteHeard()
 
@@ -178,7 +178,8 @@ func (o *dialer) closed(q *queue, err error, wasStable bool) {
 	delay := redialBackoff.Delay(o.failures)
 	delay = delay/2 + rand.N(delay/2) // jitter, so that nodes do not redial in lockstep
 
-	// If the queue is no longer the dialer's, the connection was retired, and its end is not a failure.
+	// If the queue is no longer the dialer's, the connection was a relayed one that has been given up on purpose (fallback.go).
+	// Its end is then not a failure.
 	if o.queue == q {
 		o.failures++
 		o.lastErr = err
@@ -259,7 +260,7 @@ func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*con
 	if err != nil {
 		return nil, listenerHello{}, err
 	}
-	deadpeer.Watch(raw)
+	deadpeer.Watch(raw) // the watch ends by itself after the connection has closed
 
 	// Both the deadline and the end of ctx abort a handshake with a silent peer.
 	_ = raw.SetDeadline(time.Now().Add(t.cfg.Limits.HandshakeTimeout))
@@ -301,12 +302,12 @@ func (t *Transport) dialOnce(ctx context.Context, address string, h hello) (*con
 
 // clientHandshake sends h, reads the listener's hello, and checks that the listener is the expected node of the expected cluster.
 func (t *Transport) clientHandshake(nc net.Conn, h hello) (listenerHello, error) {
-	h = t.offerKeys(h)
+	h = t.offerKeys(h) // a client that has a token says so in its hello
 
 	if _, err := nc.Write(h.frame().append(nil)); err != nil {
 		return listenerHello{}, fmt.Errorf("send handshake: %w", err)
 	}
-	got, err := t.awaitHello(nc, h)
+	got, err := t.awaitHello(nc, h) // first answers the listener's challenge, if it sends one
 	if refusal, ok := errors.AsType[auth.Refusal](err); ok {
 		return listenerHello{}, refusal
 	}
@@ -372,6 +373,7 @@ func (t *Transport) identify(ctx context.Context, address string) (*conn, Identi
 		return nil, Identity{}, e
 	}
 
+	// From now on, answer challenges also with the keys of the tokens that the node has shared, if any.
 	guard := auth.NewGuard(h.tokens)
 	keys := slices.Concat(t.cfg.Keys, guard.Keys())
 	t.keys.Store(&keys)

@@ -57,7 +57,8 @@ type replyBatch struct {
 	queues []*queue
 }
 
-// BatchReplies calls f, and defers writing the replies that f sends until it returns.
+// BatchReplies calls f, and defers writing the replies that f sends until it returns. Meanwhile conn.send calls deferFlush, which
+// collects the queues, also for replies that other goroutines send.
 func (t *Transport) BatchReplies(f func()) {
 	g := &t.batch
 	g.active.Add(1)

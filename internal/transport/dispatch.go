@@ -16,8 +16,8 @@ import (
 
 // dispatch handles an incoming frame. An error means that the peer violated the protocol, and closes the connection.
 func (c *conn) dispatch(f *frame) error {
-	// A node may probe a client for its version (release.go, layouts.go). Take the answers first, because validate accepts only
-	// requests from a client.
+	// A node may send a client a request, to find out how old it is (release.go, layouts.go). These two calls return true if f is
+	// the answer. They come first, because validate accepts only requests from a client. noteRelease also sends its probe.
 	if c.node == message.NoNode && c.noteRelease(f) {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (c *conn) dispatch(f *frame) error {
 		return nil
 	}
 
-	// A transient payload is overwritten by the next read.
+	// A transient payload is still in the reader's buffer, and is overwritten by the next read.
 	if f.transient && f.kind == kindReply && message.HasData(f.payload) {
 		f.payload = bytes.Clone(f.payload) // the caller retains the reply, whose Data points into the payload
 	}
@@ -56,11 +56,11 @@ func (c *conn) dispatch(f *frame) error {
 		return c.handleRequest(f, message.NoNode, role, payload)
 	case kindAlive:
 		t.link(f.src).noteReply()
-		if w, ok := t.pending.get(f.id, f.src); ok {
+		if w, ok := t.pending.get(f.id, f.src); ok { // the request stays pending
 			w.alive(*f)
 		}
 	case kindReply, kindChunkAck:
-		c.gotReply = true
+		c.gotReply = true // read then gives the callers a chance to queue their next requests before it writes
 		t.link(f.src).noteReply()
 		if w, ok := t.pending.take(f.id, f.src); ok {
 			w.reply(*f)
@@ -120,7 +120,7 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 	t := c.t
 	x := &inboundRequest{c: c, id: f.id, src: f.src, from: from}
 	m := &x.m
-	if err := message.DecodeTo(m, payload); err != nil {
+	if err := message.DecodeTo(m, payload); err != nil { // refuse the request, but keep the connection
 		t.count(malformedFrames)
 		r := message.New(message.OK)
 		r.Status = message.InvalidArgument
@@ -148,9 +148,9 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		Layouts:     c.layouts,
 		Credential:  c.credential,
 	}
-	peer.Caller = c.callerOf(role, m)
+	peer.Caller = c.callerOf(role, m) // on whose behalf the request is made (TRANSPORT17)
 	if f.kind == kindProxied {
-		peer.Credential = "unknown (relayed by a node)"
+		peer.Credential = "unknown (relayed by a node)" // c.credential is the relay's, not the client's
 	}
 
 	if err := t.authorize(role, m); err != nil {
@@ -214,6 +214,7 @@ func (x *inboundRequest) reply(a *message.Message) {
 
 // checkIncarnations strips the incarnations from a raft or chunk frame. ok is false unless the frame is for this node's
 // incarnation and, if it was not relayed, from the incarnation in the peer's hello.
+// It returns the sender's incarnation in from.
 func (c *conn) checkIncarnations(f *frame) (from uint64, data []byte, ok bool) {
 	if len(f.payload) >= incarnationsSize {
 		to := binary.LittleEndian.Uint64(f.payload)
@@ -297,7 +298,7 @@ func (c *conn) proxy(f, onward *frame) *LinkError {
 	onward.src = t.cfg.Self
 	onward.kind = kindProxied
 	onward.prefix = []byte{byte(c.role)}
-	onward.payload = c.withCaller(f.payload)
+	onward.payload = c.withCaller(f.payload) // states who the client is, if the role does not tell
 	client := &proxiedRequest{c: c, id: f.id, to: f.dst}
 	_, e := t.sendRequest(onward, nil, pendingRequest{waiter: client})
 	if e != nil {
@@ -305,6 +306,7 @@ func (c *conn) proxy(f, onward *frame) *LinkError {
 		return e
 	}
 
+	// Report the request to the optional callback.
 	if t.cfg.Proxied != nil {
 		m := new(message.Message)
 		if err := message.DecodeTo(m, f.payload); err == nil {
@@ -344,7 +346,7 @@ func (c *conn) handleRelayFailure(f *frame) {
 
 	code := message.Code(f.payload[0]) // see failureFrame
 	if code == message.Unavailable {
-		c.relayFailed.Store(true)
+		c.relayFailed.Store(true) // superviseRelay then gives up this connection
 	}
 	w.fail(&LinkError{
 		To:   w.to,
@@ -367,8 +369,8 @@ func (r *proxiedRequest) done() {
 	r.once.Do(func() { r.c.numProxied.Add(-1) })
 }
 
-// mayOverstay reports whether the request may wait longer than proxiedTimeout. It may if the client is still connected, and far
-// from its limit.
+// mayOverstay reports whether the pending table may keep the request for longer than proxiedTimeout. It may if the client is
+// still connected, and far from its limit.
 func (r *proxiedRequest) mayOverstay() bool {
 	connected := r.c.ctx.Err() == nil
 	return connected && int(r.c.numProxied.Load()) < r.c.t.cfg.Limits.Proxied/2
@@ -382,7 +384,7 @@ func (r *proxiedRequest) sendToClient(f frame) {
 	back.relays = f.relaysWith(r.c.t.cfg.Self)
 
 	result, _ := r.c.send(&back, nil)
-	if result == putFull {
+	if result == putFull { // send a short error in its place
 		r.fail(&LinkError{
 			To:   r.to,
 			Code: message.Busy,

@@ -19,7 +19,7 @@ func (t *Transport) reportDropped(f *frame, m *message.Message) {
 
 func (t *Transport) reportDroppedRaft(f *frame) {
 	payload := f.payload
-	if f.prefix == nil { // a relayed frame, whose payload begins with the incarnations
+	if f.prefix == nil { // a relayed frame; its payload begins with the incarnations, which this node's own frames have in prefix
 		payload = payload[min(len(payload), incarnationsSize):]
 	}
 	parts := append([][]byte{payload}, f.parts...)
@@ -32,6 +32,7 @@ func (t *Transport) reportDroppedMessage(f *frame, m *message.Message) {
 		return
 	}
 
+	// The message is already encoded, so decode it.
 	from := f.src
 	payload := f.payload
 	if f.kind == kindProxied {

@@ -58,7 +58,7 @@ func (t *Transport) SetSeeds(addresses []string) {
 // balancer, which has two consequences. Enter keeps the connection, because the next one may lead to another node. And if the
 // connection is slow, Enter dials again in parallel (hedging), because the load balancer may have chosen a hung node.
 func (t *Transport) Enter(ctx context.Context, address string) (Identity, error) {
-	type entry struct {
+	type entry struct { // a connection that Hedge can close, with what it has identified
 		*conn
 		id Identity
 	}
@@ -70,11 +70,12 @@ func (t *Transport) Enter(ctx context.Context, address string) (Identity, error)
 		return Identity{}, err
 	}
 
+	// Make the connection that node's first. The address counts as a seed, because it need not be the node's own.
 	c := first.conn
 	id := first.id
 	t.RequireCluster(id.Cluster)
 	c.link.peer.Store(&Peer{Address: address, seed: true})
-	c.link.dialers[classMessage].adopt(t.ctx, nil, c)
+	c.link.dialers[classMessage].adopt(t.ctx, nil, c) // nil: it replaces no connection
 	return id, nil
 }
 
@@ -96,6 +97,7 @@ func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 		attempts = attempts[:2]
 	}
 
+	// First starts the attempts in order, lets them overlap, and returns the first connection that works.
 	var directErr error
 	seedErrs := make(chan error, seedAttempts)
 	c, err := seeds.First(ctx, attempts, func(ctx context.Context, seed string) (c *conn, err error) {
@@ -110,12 +112,12 @@ func (o *dialer) connect(ctx context.Context, address string) (*conn, error) {
 
 	switch {
 	case err == nil:
-		if c.address != address || c.node != o.link.node {
+		if c.address != address || c.node != o.link.node { // a seed has won; otherwise dialDirect has recorded its success
 			o.setReach(reachSeed)
 		}
 		return c, nil
 	case inside:
-		o.setReach(reachAssumed)
+		o.setReach(reachAssumed) // the node is probably down, so later dials do not wait for the seeds
 		return nil, directErr
 	}
 
@@ -155,7 +157,7 @@ func (o *dialer) dialSeed(ctx context.Context, seed string) (*conn, error) {
 		}
 	}
 
-	t.SetSeeds(seeds.Prefer(*t.seeds.Load(), seed))
+	t.SetSeeds(seeds.Prefer(*t.seeds.Load(), seed)) // try this seed first from now on
 	return c, nil
 }
 
@@ -202,7 +204,7 @@ func (o *dialer) recheckSeeds(ctx context.Context) {
 		return
 	}
 	o.setReach(reachSeed) // for the next dial, if one is in progress already
-	o.adopt(ctx, nil, c)
+	o.adopt(ctx, nil, c)  // nil: only if the dialer has no connection, and is not dialing
 }
 
 // recheckDue reports whether it is time to try the seeds, and schedules the next recheck. The first failure only starts the
@@ -227,9 +229,10 @@ func (o *dialer) recheckDue() bool {
 	return !first
 }
 
-// superviseRelay retires a relayed connection when the node stops answering through it, or when a direct one has replaced it. The
-// requests in flight may still finish.
+// superviseRelay retires the relayed connection c when the node stops answering through it, or when a direct one has replaced it.
+// To retire it means to send no more requests through it, and to close it when those in flight have finished.
 func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
+	// Until one of the two happens, keep dialing the node's own address in the background, and keep checking the relay.
 	current, retire := context.WithCancel(ctx)
 	var direct sync.WaitGroup
 	direct.Go(func() {
@@ -270,14 +273,14 @@ func (o *dialer) relayWorks(ctx context.Context, c *conn) bool {
 	t, node := o.link.t, o.link.node
 	idle := c.queue.inFlight.Load() == 0
 	if idle || time.Since(t.LastReply(node)) < relayInterval {
-		return !c.relayFailed.Load()
+		return !c.relayFailed.Load() // set when the relay has reported that it cannot reach a node
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, relayInterval+2*c.roundTrip)
 	defer cancel()
 	begin := time.Now()
 	_, err := t.Call(ctx, node, message.New(message.TEST), nil)
-	return err == nil || t.LastReply(node).After(begin)
+	return err == nil || t.LastReply(node).After(begin) // a reply to any other request is as good
 }
 
 // recheckDirect dials the node's address until that works. The new connection then replaces the one whose queue is q.

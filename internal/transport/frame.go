@@ -176,6 +176,7 @@ func (f *frame) lastHop() message.NodeID {
 // expectsReply reports whether the sender of such a frame waits for a reply.
 func (k kind) expectsReply() bool { return k == kindRequest || k == kindProxied || k == kindChunk }
 
+// isNode reports whether n is a valid node ID. NoNode, which stands for a client, is not.
 func isNode(n message.NodeID) bool { return n < message.MaxNodes }
 
 // parseFrame parses b, which holds exactly one frame without its length prefix.

@@ -8,7 +8,7 @@ import (
 	"net"
 )
 
-// requestHead is how much of an HTTP request the message port reads.
+// requestHead is how many bytes of an HTTP request the message port reads. That is enough for any method and the two paths below.
 const requestHead = len("OPTIONS /healthz ")
 
 // answerHealthCheck answers an HTTP request if it is a health check (TRANSPORT16), and reports whether it was. seen holds the
@@ -19,7 +19,7 @@ func (t *Transport) answerHealthCheck(nc net.Conn, seen []byte) bool {
 	request := io.MultiReader(bytes.NewReader(seen), nc)
 	line, _ := bufio.NewReaderSize(request, requestHead).ReadSlice('\n')
 	_, target, _ := bytes.Cut(line, []byte("/"))
-	end := max(0, bytes.IndexAny(target, " ?"))
+	end := max(0, bytes.IndexAny(target, " ?")) // a path that does not end within those bytes counts as empty
 
 	status := "200 OK"
 	switch string(target[:end]) {

@@ -65,6 +65,8 @@ func readHello(nc net.Conn) (hello, error) {
 	if _, err := io.ReadFull(nc, head[:]); err != nil {
 		return hello{}, err
 	}
+	// The first bytes should be the length of a frame. Tell the likely other protocols apart, so that the peer gets a useful
+	// error.
 	n := binary.LittleEndian.Uint32(head[:])
 	if looksLikeTLS(head[:]) {
 		return hello{}, malformed("received a TLS handshake, but no certificates are configured here")
@@ -134,7 +136,7 @@ func sanitize(b []byte) string {
 //
 // A program that is too old for the cluster's data format must not take part in Raft (TRANSPORT10). The version is the only
 // field of a hello that can make such a program refuse the connection. Raft and bulk connections therefore send the format in
-// its place, once the format is above directory.Unannounced.
+// its place, once the format is above directory.Unannounced, which is 5.
 func (t *Transport) helloVersion(c class) uint8 {
 	if c != classMessage && t.cfg.Format != nil {
 		if f := t.cfg.Format(); f > directory.Unannounced {

@@ -7,12 +7,13 @@ import (
 	"dmalloc/message"
 )
 
-// layoutProbeID is the frame ID of a LayoutProbe's request. It differs from releaseProbeID.
+// layoutProbeID is the frame ID of a LayoutProbe's request. It differs from that of the other probe, in release.go.
 const layoutProbeID = 2
 
 // LayoutProbe finds out whether a client is from before data format 8. That format introduced register layouts, which spread a
 // register's replicas over zones and hosts. A hello does not reveal a client's age, so the probe sends the client one REGLAYOUT
-// request. Every client refuses it, but only an older one, which does not know the operation, does so with InvalidArgument.
+// request. Every client refuses it, but only an older one, which does not know the operation, does so with InvalidArgument. The
+// node's register service then gives that client a configuration that it can use.
 type LayoutProbe struct {
 	conn     *conn
 	ask      sync.Once

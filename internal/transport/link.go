@@ -110,7 +110,7 @@ func (l *link) noteHeard() {
 	}
 }
 
-// noteReply records that the frame which was just heard is a reply. It reuses that frame's time to save a clock read.
+// noteReply records that the frame for which noteHeard was just called is a reply. It reuses that time to save a clock read.
 func (l *link) noteReply() {
 	if l != nil {
 		l.replied.Store(l.heard.Load())

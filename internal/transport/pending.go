@@ -19,7 +19,8 @@ type waiter interface {
 
 // pendingRequest is a request that awaits its reply.
 type pendingRequest struct {
-	sink    Sink // receives the outcome; if nil, waiter does
+	// Either sink or waiter receives the outcome. A sink gets the decoded reply together with tag, and a waiter the raw frame.
+	sink    Sink
 	tag     uint64
 	waiter  waiter
 	to      message.NodeID
@@ -80,7 +81,7 @@ func newPendingTable(limit int) *pendingTable {
 // add registers a request under a new ID, unless the table is full. It also fails the proxied requests that have expired.
 func (p *pendingTable) add(w *pendingRequest) (id uint64, ok bool) {
 	p.mu.Lock()
-	expired := p.removeExpired(w.started)
+	expired := p.removeExpired(w.started) // w.started is the present time, or 0 if there are no proxied requests to expire
 
 	// Proxied requests may take only half of the table, so that clients cannot crowd out the node's own.
 	hasSpace := len(p.requests) < p.limit
@@ -117,7 +118,7 @@ func (p *pendingTable) removeExpired(now int64) (expired []pendingRequest) {
 	crowded := len(p.requests) > p.limit/4
 	for id, w := range p.requests {
 		proxied, ok := w.waiter.(*proxiedRequest)
-		if ok && !crowded && proxied.mayOverstay() {
+		if ok && !crowded && proxied.mayOverstay() { // its client is still connected, and far from its limit
 			continue
 		}
 		if !w.local && now-w.started > proxiedTimeout {
@@ -181,7 +182,7 @@ func (p *pendingTable) remove(id uint64) (pendingRequest, bool) {
 }
 
 // failQueue fails all requests that were sent through q, which is closed. unsent holds the IDs of those that never left the
-// queue.
+// queue. why makes the error for each request.
 func (p *pendingTable) failQueue(q *queue, unsent map[uint64]bool, why func(to message.NodeID, sent bool) *LinkError) {
 	type lostRequest struct {
 		request pendingRequest

@@ -104,7 +104,7 @@ func (q *queue) put(f *frame, m *message.Message, due int64) (putResult, error) 
 	return putOK, nil
 }
 
-// wakeWriter wakes the writer goroutine. It does not block.
+// wakeWriter wakes the writer goroutine unconditionally, unlike notify. It does not block.
 func (q *queue) wakeWriter() {
 	select {
 	case q.wake <- struct{}{}:
@@ -162,6 +162,7 @@ func (q *queue) flush() {
 		q.wakeWriter()
 		return
 	}
+	// Move the frames to unwritten, and write them without the lock. Other senders can meanwhile add to segments.
 	q.writing = true
 	q.unwritten, q.segments = q.segments, q.unwritten // unwritten is empty
 	q.mu.Unlock()
@@ -171,7 +172,7 @@ func (q *queue) flush() {
 	q.mu.Lock()
 	q.writing = false
 	q.bytes -= written
-	needsWriter := !q.isEmpty() || q.closed
+	needsWriter := !q.isEmpty() || q.closed // something is left, or the writer must learn that the queue is closed
 	q.mu.Unlock()
 	if needsWriter {
 		q.wakeWriter()
@@ -258,7 +259,7 @@ func (q *queue) encode(f *frame, m *message.Message, size int, due int64) error 
 	putLength(b[start:], len(b)-start-lengthSize)
 	s.b = b
 	q.bytes += len(b) - start
-	if f.kind == kindRequest {
+	if f.kind == kindRequest { // remember it, so that close can tell which requests were never sent
 		s.requests = append(s.requests, requestRef{f.src, f.id})
 	}
 	return nil
@@ -307,13 +308,14 @@ func (q *queue) appendFrame(f *frame, due int64) {
 	frameSize := lengthSize + headerSize + bodySize
 	q.bytes += frameSize
 
+	// need is what is copied next to the header. For a large payload, that is only the prefix.
 	need := frameSize
 	large := len(f.payload) >= minZeroCopy
 	if large {
 		need -= len(f.payload) + len(f.relays)
 	}
 	s := q.segmentFor(need, due)
-	if f.kind.expectsReply() {
+	if f.kind.expectsReply() { // remember it, so that close can tell which requests were never sent
 		s.requests = append(s.requests, requestRef{f.src, f.id})
 	}
 	s.b = f.appendHeader(s.b, bodySize)
@@ -369,6 +371,7 @@ func (q *queue) segmentFor(size int, due int64) *segment {
 		}
 	}
 
+	// A large size gets a buffer of its own, and anything else a pooled one that later frames can share.
 	s := segment{due: due}
 	if size > minZeroCopy {
 		s.b = make([]byte, 0, size)
@@ -402,6 +405,7 @@ func (q *queue) take(now int64, out []segment) (_ []segment, next int64, ok bool
 		return out, 0, true
 	}
 
+	// Count the leading segments that are due.
 	n := 0
 	bytes := 0
 	for n < len(q.segments) && bytes < maxWriteSize && q.segments[n].due <= now {

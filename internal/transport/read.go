@@ -30,7 +30,7 @@ func readFrame(r *bufio.Reader, maxSize int, usePool bool) (frame, error) {
 		return frame{}, err
 	}
 
-	if !usePool || n < minZeroCopy || n > maxPooledFrame {
+	if !usePool || n < minZeroCopy || n > maxPooledFrame { // minZeroCopy, 16 KiB, is where a frame counts as long
 		b, err := readBody(r, int(n), nil)
 		if err != nil {
 			return frame{}, err

@@ -9,10 +9,13 @@ import (
 
 // This file detects old clients, which here are those from before data format 6. A hello does not say which release a client was
 // built with, so the node sends the client a FORMAT request as a probe. Every released client answers requests. An old one does
-// not know FORMAT, and answers InvalidArgument. Later ones answer Unsupported.
+// not know FORMAT, and answers InvalidArgument. Later ones answer Unsupported. "Release" in this file always means the version.
+//
+// Old clients cannot follow keys that have moved to another company, so only those that use keys or snapshots matter. A handler
+// finds the answer in Peer.Release, and the node reports in its status whether it serves an old client.
 
 const (
-	releaseProbeID = 1 // the probe's frame ID; a node sends a client only this request and that of a LayoutProbe
+	releaseProbeID = 1 // the probe's frame ID; the only other request that a node sends to a client is that of layouts.go
 	// oldClientGrace is how long an old client still counts as present after its connection has ended. It may be restarting.
 	oldClientGrace = 10 * time.Minute
 )
@@ -48,7 +51,7 @@ func usesKeysOrSnapshots(f *frame) bool {
 		return false
 	}
 	switch message.Op(f.payload[1]) { // the second byte of an encoded message is its operation
-	case message.GET, message.SCAN, message.CHANGE, message.PREPARE, message.FEED, message.FETCH:
+	case message.GET, message.SCAN, message.CHANGE, message.PREPARE, message.FEED, message.FETCH: // FETCH reads snapshots
 		return true
 	}
 	return false

@@ -41,7 +41,7 @@ func (r Role) String() string {
 	return fmt.Sprintf("role_%d", uint8(r))
 }
 
-// peerRole returns the role of a peer whose hello has been accepted.
+// peerRole returns the role of a peer whose hello has been accepted. access is what its token or certificate permits.
 func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 	switch {
 	case access == message.ReadWrite:
@@ -56,6 +56,7 @@ func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 		return RoleClient
 	}
 
+	// The peer is a client with full access, and its certificate tells which kind. Whose returns NoNode unless it is a node's.
 	certificate := peerCertificate(nc)
 	owner, err := t.cfg.TLS.Whose(certificate)
 	if err == nil && owner != message.NoNode {
@@ -71,7 +72,7 @@ func (t *Transport) peerRole(nc net.Conn, h hello, access message.Access) Role {
 func parseProxied(f *frame) (Role, []byte, error) {
 	if len(f.payload) > 0 {
 		role := Role(f.payload[0])
-		if role != RoleNode && role < numRoles {
+		if role != RoleNode && role < numRoles { // a client's request must never gain a node's privileges (TRANSPORT6)
 			return role, f.payload[1:], nil
 		}
 	}

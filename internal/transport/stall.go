@@ -75,7 +75,7 @@ func (t *Transport) checkDrained(force bool) (all bool) {
 		case hasUnread(c.nc):
 			all = false
 		default:
-			c.since.Store(int64(now))
+			c.since.Store(int64(now)) // all further requests arrive after now, so earliestRequest no longer predates the stall
 		}
 	}
 	return all

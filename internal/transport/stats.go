@@ -63,6 +63,7 @@ type counterValues [numCounters]atomic.Uint64
 
 func (t *Transport) count(c counter) { t.counters[c].Add(1) }
 
+// add is count for an amount, such as a number of bytes.
 func (t *Transport) add(c counter, n int) { t.counters[c].Add(uint64(n)) }
 
 // Stats returns the transport's counters in a fixed order, followed by the number of open connections.

@@ -71,7 +71,8 @@ func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	return nil, false
 }
 
-// handleFailedTLS answers a peer whose TLS handshake has failed with err. nc is the plaintext connection.
+// handleFailedTLS answers a peer whose TLS handshake has failed with err. nc is the plaintext connection, and first has the first
+// bytes that the peer has sent. Health checks in plain HTTP are answered normally (TRANSPORT16).
 func (t *Transport) handleFailedTLS(nc net.Conn, first *firstBytes, err error) {
 	isHTTP := looksLikeHTTP(first.head[:])
 	if isHTTP {
@@ -83,17 +84,20 @@ func (t *Transport) handleFailedTLS(nc net.Conn, first *firstBytes, err error) {
 
 	t.count(tlsHandshakesFailed)
 	if auth.AboutCertificate(err.Error()) {
-		t.refused(nc, "", err)
+		t.refused(nc, "", err) // only reports it to Config.Refused
 	}
 
+	// crypto/tls sets Conn in this error if the peer's first bytes were not TLS at all.
 	var badRecord tls.RecordHeaderError
 	plaintext := errors.As(err, &badRecord) && badRecord.Conn != nil
-	isShellLookup := string(first.head[:len(shellLookup)]) == shellLookup // must get a refuse frame; see shellLookup
+	// A shell without certificates sends this HTTP request. It must get a refuse frame, because older shells would take an HTTP
+	// response for a sign of the wrong port.
+	isShellLookup := string(first.head[:len(shellLookup)]) == shellLookup
 	switch {
 	case !plaintext:
 		drain(nc) // so that the peer receives the TLS alert
 	case isHTTP && !isShellLookup:
-		t.refuseHTTP(nc)
+		t.refuseHTTP(nc) // names the node's HTTP port
 	default:
 		why := message.Errorf(message.Forbidden,
 			"node %s accepts only TLS connections; connect with the cluster's certificates", t.cfg.Self)
@@ -160,7 +164,7 @@ func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 	c.ServerName = host
 	c.NextProtos = []string{Protocol, "http/1.1"} // the HTTP port of an older node refuses a list that lacks http/1.1
 
-	first := &firstBytes{Conn: nc}
+	first := &firstBytes{Conn: nc} // lets the error say whether the peer uses TLS at all
 	s := tlsConn{tls.Client(first, c)}
 	if err := s.Handshake(); err != nil {
 		return nil, explainTLSError(err, first)
@@ -199,7 +203,7 @@ func (f *firstBytes) Read(b []byte) (int, error) {
 }
 
 // isPlaintext reports whether the peer has sent something other than TLS.
-func (f *firstBytes) isPlaintext() bool { return f.n >= 3 && !looksLikeTLS(f.head[:]) }
+func (f *firstBytes) isPlaintext() bool { return f.n >= 3 && !looksLikeTLS(f.head[:]) } // fewer bytes prove nothing
 
 // looksLikeTLS reports whether head could begin a TLS record: a content type, then the major version 3. A frame begins with its
 // length instead, which matches that pattern only for the lengths 788 to 791. A hello is always shorter, so it is never

@@ -59,7 +59,7 @@ type credentials struct {
 
 // authenticate decides whether to admit the sender of a hello, and with which access.
 func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
-	if t.cfg.Guard == nil {
+	if t.cfg.Guard == nil { // no tokens: a certificate decides, and without TLS everybody has full access
 		c := credentials{access: t.certifiedAccess(nc)}
 		if secure, ok := nc.(tlsConn); ok {
 			c.name = auth.CertificateName(new(secure.ConnectionState()))
@@ -67,11 +67,13 @@ func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
 		return c, nil
 	}
 
+	// own is the result for a process of this Unix user, which needs no token. If its hello offers keys, it is challenged anyway.
 	own := credentials{access: message.Admin, sameUser: auth.SameUser(nc), name: "own Unix user"}
 	if own.sameUser && !h.offersKeys() {
 		return own, nil
 	}
 
+	// Send a challenge, which travels as the ID of a refuse frame. Admit then reads the dialer's proofs, and sends the verdict.
 	f := refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden, "%v", auth.ErrNoToken))
 	f.id = auth.NewChallenge()
 	if _, err := nc.Write(f.append(nil)); err != nil {
@@ -124,7 +126,7 @@ func rejectedKeys(err error) bool {
 // awaitHello reads the listener's hello, and first answers its challenge if it sends one.
 func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err error) {
 	got.hello, err = readHello(nc)
-	if c, ok := err.(challenge); ok {
+	if c, ok := err.(challenge); ok { // readHello returns a challenge as an error
 		refusal := auth.Prove(nc, t.Keys(), uint64(c), t.binding(sent))
 		if refusal != nil {
 			// A listener that rejects the offered keys still admits its own Unix user, so a hello may follow anyway.
@@ -144,6 +146,7 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 		return got, auth.ErrImpostor
 	}
 
+	// Read the node's tokens, if it shares them.
 	if err == nil && got.class&tokensFollow != 0 {
 		got.guarded = true
 		got.tokens, err = readTokens(nc)

@@ -19,9 +19,11 @@ type Peer struct {
 	Role        Role // set for Handle: the role of the original sender, even if a node relayed the request
 	// Since is set for Handle. It is the earliest time at which the request can have arrived (TRANSPORT9).
 	Since stall.Moment
-	// Release is set for Handle if the sender is a directly connected client that has used tables or snapshots.
+	// Release is set for Handle if the sender is a directly connected client that has used tables or snapshots. It tells whether
+	// that client is from before format 6.
 	Release *Release
-	// Layouts is set for Handle if the sender is a directly connected client.
+	// Layouts is set for Handle if the sender is a directly connected client. It can find out whether that is from before format
+	// 8.
 	Layouts *LayoutProbe
 	// Credential is set for Handle. It names the token or certificate of the peer at Address, and contains no secret.
 	Credential string
@@ -128,7 +130,7 @@ func (l *Limits) queueSize(c class) int {
 
 // Transport sends frames to other nodes and receives theirs. It is safe for concurrent use.
 type Transport struct {
-	oldClients  oldClients
+	oldClients  oldClients // the connected clients from before format 6
 	cfg         Config
 	epoch       time.Time // timestamps in this package are monotonic nanoseconds since epoch
 	ctx         context.Context
@@ -139,8 +141,8 @@ type Transport struct {
 	onlyCluster atomic.Uint64              // the only cluster that a client connects to; 0 means any
 	seeds       atomic.Pointer[[]string]   // see SetSeeds; nil if there are none
 	inside      atomic.Bool                // some node has been reached at its own address, rather than through a seed
-	batch       replyBatch
-	numAccepted atomic.Int32 // accepted connections past the handshake
+	batch       replyBatch                 // see BatchReplies
+	numAccepted atomic.Int32               // accepted connections past the handshake
 	counters    counterValues
 	links       [message.MaxNodes]atomic.Pointer[link]
 	routes      atomic.Pointer[routes]
@@ -188,7 +190,7 @@ func New(cfg Config) (*Transport, error) {
 	t.handshakes.Max = cfg.Limits.Handshakes
 	t.keys.Store(&cfg.Keys)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.routes.Store(newRoutes(cfg.Self, 0, nil, nil))
+	t.routes.Store(newRoutes(cfg.Self, 0, nil, nil)) // a full mesh, until SetTopology is called
 
 	if cfg.Listener != nil {
 		t.spawn(t.acceptLoop)
@@ -256,7 +258,7 @@ func (t *Transport) SetPeers(peers map[message.NodeID]Peer) {
 		}
 
 		for c := range l.dialers {
-			l.dialers[c].reset(moved)
+			l.dialers[c].reset(moved) // clears the backoff and, if the node has moved, closes the connection
 		}
 	}
 }

@@ -16,8 +16,9 @@ import (
 // Protocol is the name that a dialer offers with ALPN. The message port ignores it; the HTTP port recognizes the dialer by it.
 const Protocol = "dmalloc"
 
-// shellLookup is the request that a shell sends after it was refused for lack of certificates. It must not get an HTTP response:
-// released shells would conclude that this is an HTTP port, and report that instead of the missing certificates.
+// shellLookup begins the HTTP request with which a shell tries a port after its hello was refused for lack of certificates.
+// handleFailedTLS must not give it an HTTP response: released shells would conclude that this is an HTTP port, and report that
+// instead of the missing certificates.
 const shellLookup = "GET /v1/nodes "
 
 // errHTTP is the error of readHello for an HTTP request.

@@ -50,7 +50,7 @@ type Guard struct{ list atomic.Pointer[[]Grant] }
 
 // Grant is one token of a Guard.
 type Grant struct {
-	Entry []byte          // its key, followed by its role or scopes
+	Entry []byte          // its key, followed by its role or scopes; converting it to a Key takes only the key
 	Name  string          // its position in the list, which identifies it in logs without revealing anything about it
 	Valid context.Context // ends when the token is removed, or its role or scopes change (AUTH4)
 
@@ -238,6 +238,7 @@ func admit(all []Grant, peer io.ReadWriter, challenge uint64, binding []byte) (G
 		offered[p] = true
 	}
 
+	// findOffered returns the index of the first token of a kind for which the dialer has sent the right proof, or -1.
 	e := exchange{challenge: challenge, nonce: head.Nonce, binding: binding}
 	findOffered := func(isKind func(Grant) bool) int {
 		return slices.IndexFunc(all, func(g Grant) bool {
@@ -270,6 +271,7 @@ func admit(all []Grant, peer io.ReadWriter, challenge uint64, binding []byte) (G
 	return grant, r.err()
 }
 
+// err returns the refusal that the verdict stands for, or nil.
 func (r reply) err() error {
 	switch r.Verdict {
 	case verdictAccepted:
@@ -287,7 +289,7 @@ func Prove(peer io.ReadWriter, keys []Key, challenge uint64, binding []byte) err
 	}
 	keys = keys[:min(len(keys), maxKeys)]
 
-	e := exchange{challenge: challenge, nonce: NewChallenge(), binding: binding}
+	e := exchange{challenge: challenge, nonce: NewChallenge(), binding: binding} // the nonce challenges the listener in turn
 	b := binary.LittleEndian.AppendUint64(nil, e.nonce)
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(keys)))
 	for _, k := range keys {

@@ -21,7 +21,7 @@ func peerUser(c net.Conn) (uid uint32, known bool) {
 	if !localIsTCP || !remoteIsTCP || ambiguousUID() {
 		return 0, false
 	}
-	return socketOwner(remote, local)
+	return socketOwner(remote, local) // the peer's socket is bound to remote, and connected to local
 }
 
 // ambiguousUID reports whether this process runs under the overflow uid inside a user namespace. The kernel reports that same

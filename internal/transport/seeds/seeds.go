@@ -124,7 +124,7 @@ func Hedge[C io.Closer](ctx context.Context, n int, connect func(context.Context
 	c, err := First(ctx, attempts, func(ctx context.Context, attempt string) (none C, _ error) {
 		if attempt == original {
 			defer cancel() // its result, good or bad, ends the hedges
-		} else if ctx.Err() != nil {
+		} else if ctx.Err() != nil { // a hedge that starts too late; Unavailable keeps its error from hiding the original's
 			return none, &message.Error{Code: message.Unavailable}
 		}
 		return connect(ctx)
