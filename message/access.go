@@ -50,13 +50,17 @@ func (a Access) Permit(need Access, credential, action string) error {
 // confines a read-only client to that client's own transactions, and writes back only register values that a replica holds.
 func (m *Message) Needs() Access {
 	need := specs[m.Op].Access
+	// In MAPD, PAGER, MAP, NAME, REGKEY and REGLIARS, Value selects a step, and the steps differ in the role that they need.
 	switch m.Op {
-	case CHANGE, PREPARE: // one without changes only locks; a reader sends it if the data keeps changing while it reads
+	// A transaction without changes only takes locks. A reader sends one if the data keeps changing while it reads. Asking for a
+	// receipt needs the usual role.
+	case CHANGE, PREPARE:
 		items, err := ParseItems(m.Data)
 		if err == nil && m.Flags&Receipt == 0 && !slices.ContainsFunc(items, func(x Item) bool { return x.Changes() }) {
 			return ReadOnly
 		}
-	case COMMITPREPARED, ABORT, OUTCOME, FINISH: // a reader releases those locks; with an Address, these concern an allocation
+	// With these, a reader releases those locks. If they have an Address, they concern an allocation instead.
+	case COMMITPREPARED, ABORT, OUTCOME, FINISH:
 		if m.Address == 0 && m.Flags&Receipt == 0 {
 			return ReadOnly
 		}
@@ -69,7 +73,7 @@ func (m *Message) Needs() Access {
 			return ReadOnly
 		}
 	case MAPD:
-		if m.Value != 0 { // MapdStart
+		if m.Value != 0 { // MapdStart, which starts the daemon
 			return ReadWrite
 		}
 	case PAGER:
@@ -92,7 +96,7 @@ func (m *Message) Needs() Access {
 		if m.Value != LiarsList && m.Value != LiarsAccuse { // anyone may accuse, because a node verifies the evidence
 			return Admin
 		}
-	case TABLEADD:
+	case TABLEADD: // the role depends on the pager, if the table is a namespace
 		table := new(Table)
 		if err := json.Unmarshal(m.Data, table); err == nil {
 			return table.Pager.Needs()

@@ -10,8 +10,9 @@ import (
 type Attempt struct {
 	// Key is a hash of the idempotency key. All steps of all attempts at a request have the same one. It is 0 without a key.
 	Key uint64
-	// ID is random for each attempt, except for its low byte, which is a hash of the caller. If too many evicted replies must be
-	// remembered, the caller that has the most loses its oldest first. That byte is 0 if all retries have an Age.
+	// ID is random for each attempt, except for its low byte, which is a hash of the caller, the user who makes the request. An
+	// evicted reply leaves a small record, a tombstone. If there are too many, the caller that has the most loses its oldest
+	// first, so that it cannot crowd out the others. The byte is 0 if all retries have an Age.
 	ID uint32
 	// Age is the number of milliseconds since the request was first sent. It is 0 for the first copy, or if that is unknown.
 	Age uint32

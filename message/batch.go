@@ -13,9 +13,9 @@ const (
 const (
 	// versionWithFormat is the version of a batch that records its cluster format.
 	versionWithFormat = 2
-	// versionWithTime is the version of a batch that also records the proposer's wall clock.
+	// versionWithTime is the version of a batch that also records the proposer's wall clock. A batch with neither has Version, 1.
 	versionWithTime = 3
-	maxFormat       = math.MaxUint16
+	maxFormat       = math.MaxUint16 // the largest cluster format that a batch may record
 )
 
 // Batch is the payload of one Raft entry: messages that were queued at the same time, in order of arrival.
@@ -37,7 +37,7 @@ type Batch struct {
 // AppendHead appends the batch's header to buf. The caller must then call AppendMessage count times.
 func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	switch {
-	case b.Format < RecordedFormat: // the older programs in such a cluster can read only version 1
+	case b.Format < RecordedFormat: // below format 6, the cluster's programs may be able to read only version 1
 		buf = append(buf, Version)
 	case b.Now == 0:
 		buf = append(buf, versionWithFormat)
@@ -123,12 +123,12 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	}
 	if b[0] == versionWithTime {
 		now = r.uvarint()
-		if now == 0 || now > LastDeadline {
+		if now == 0 || now > LastDeadline { // the latest time that a company can store
 			r.fail("invalid batch: time %d is out of range", now)
 		}
 	}
 
-	d.batch = Batch{Format: int(format), Now: now, Messages: d.batch.Messages[:0]}
+	d.batch = Batch{Format: int(format), Now: now, Messages: d.batch.Messages[:0]} // reuses the slice of the previous batch
 	d.batch.Origin = r.uvarint()
 	d.batch.Number = r.uvarint()
 	d.batch.Term = r.uvarint()
@@ -182,7 +182,7 @@ func (d *BatchReader) resize(count int) {
 
 // Done releases the last batch, and with it the references to the bytes that it was decoded from.
 func (d *BatchReader) Done() {
-	if cap(d.messages) > maxRetainedMessages {
+	if cap(d.messages) > maxRetainedMessages { // do not keep the buffer of an unusually large batch
 		*d = BatchReader{}
 		return
 	}

@@ -4,6 +4,10 @@ import (
 	"encoding/binary"
 )
 
+// A BATCH has many independent changes of one kind, and a GATHER many independent reads. The kind is the operation that each
+// element stands for, such as MALLOC or GET, and is in the message's Value. The elements are encoded one after another in its
+// Data.
+
 // MaxElements is the maximum number of elements in a BATCH or GATHER. The company's other requests wait while one is applied.
 const MaxElements = 4096
 
@@ -128,6 +132,7 @@ func (e *ElementReader) Rest() []byte { return e.r.b }
 // Err returns the reason why Next stopped before the end, or nil.
 func (e *ElementReader) Err() error { return e.r.err }
 
+// uvarintUpTo reads a varint, and fails if it exceeds limit. name describes it in the error.
 func (r *reader) uvarintUpTo(limit uint64, name string) uint64 {
 	v := r.uvarint()
 	if v > limit {
@@ -143,7 +148,7 @@ func (r *reader) lengthPrefixed() []byte { return r.take(int(r.uvarintUpTo(MaxDa
 // cannot change whether a table is dropped or read-only (its marker), or where its slots are (its placement record).
 func (r *reader) tableKey() []byte {
 	key := r.lengthPrefixed()
-	if len(key) <= TableID || len(key) > MaxKey || key[TableID] != TableKeys {
+	if len(key) <= TableID || len(key) > MaxKey || key[TableID] != TableKeys { // TableID is the length of the ID
 		r.fail("invalid table key")
 	}
 	return key

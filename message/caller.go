@@ -17,7 +17,7 @@ const (
 func UnixCaller(uid uint32) Caller { return firstUnixCaller + Caller(uid) }
 
 // Protected reports whether the mapping is the memory of a program that runs with --threads, which only its Unix owner and admins
-// may use. Such memory is a scratch mapping whose File has an owner; a UID of -1 means that it has none.
+// may use. Such memory is a scratch mapping (the heap of a parallel program) whose file has an owner. A UID of -1 means no owner.
 func (m *Mapping) Protected() bool { return m.Scratch() && m.Attributes().UID >= 0 }
 
 // Admits reports whether a caller may read or change the mapped memory.
@@ -27,6 +27,7 @@ func (m *Mapping) Admits(c Caller) bool {
 
 // FromMapd reports whether m is a request that only the mapd of a node sends.
 func (m *Message) FromMapd() bool {
+	// In both operations, Value selects the step.
 	mapdStep := m.Op == MAP && m.Value >= MapUnlink // every step except MapOpen, MapClose and MapAccept
 	load := m.Op == MAPS && m.Value == MapsLoad
 	return mapdStep || load

@@ -75,7 +75,7 @@ func wireNode(n NodeID) uint64 { return uint64(n + 1) }
 
 // Append appends the encoding of m to b. It rejects any message that Decode would reject.
 func (m *Message) Append(b []byte) ([]byte, error) {
-	b, _, err := m.append(b, true)
+	b, _, err := m.append(b, true) // with the bytes of Data
 	return b, err
 }
 
@@ -219,6 +219,8 @@ func HasData(b []byte) bool {
 	return len(b) >= headerSize && field(binary.LittleEndian.Uint32(b[2:]))&fData != 0 // the bitmap follows the version and the op
 }
 
+// decode reads the fields in the order in which append writes them. It rejects every encoding but the one that append produces
+// (MESSAGE1).
 func (m *Message) decode(b []byte) error {
 	if len(b) < headerSize {
 		return malformed("too short (%d bytes)", len(b))
@@ -236,7 +238,7 @@ func (m *Message) decode(b []byte) error {
 		return malformed("unknown fields %#x", uint32(present))
 	}
 
-	r := reader{b: b[headerSize:]}
+	r := reader{b: b[headerSize:]} // it keeps the first error, so the code below checks only at the end
 	// num reads a numeric field. It returns 0 for one that is absent.
 	num := func(f field, limit uint64, name string) uint64 {
 		if present&f == 0 {
@@ -286,7 +288,7 @@ func (m *Message) decode(b []byte) error {
 
 	if present&fBlocks != 0 {
 		n := r.length(MaxBlocks, "blocks")
-		if n*4 > len(r.b) { // a block has four varints
+		if n*4 > len(r.b) { // check the count before allocating; a block has four varints
 			r.fail("%d blocks cannot fit in the remaining %d bytes", n, len(r.b))
 			n = 0
 		}

@@ -82,14 +82,17 @@ func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
 		return 0
 	}
+	// An item begins with its kind byte, whose high bits are the flags itemOf, itemTTL, itemMoved and itemRoute. Each flag
+	// announces optional fields, and kind.fields says which other fields follow (items.go).
 
 	r := varintReader{rest: m.Data}
 	for n := 1; len(r.rest) > 0; n++ {
-		if n > MaxItems || len(m.Data) > MaxData {
+		if n > MaxItems || len(m.Data) > MaxData { // the limits of the older formats
 			return LargeTransactionsFormat
 		}
 
-		// The first bytes of an item decide which format it needs.
+		// The first bytes of an item decide which format it needs. UpdateFormat and DropKeysFormat are both 7, and the other two
+		// are both 6, so no assignment here lowers the result.
 		if len(r.rest) > 2 && r.rest[0] == itemUpdate { // the two-byte prefix of an increment or of KeepDeadline
 			format = UpdateFormat
 			r.rest = r.rest[2:]
@@ -109,11 +112,11 @@ func (m *Message) ItemsFormat() (format int) {
 		skip := 1 // the kind byte
 		numbers := bits.OnesCount(uint(kind.fields() & (hasAddress | hasSize | hasValue)))
 		if flags&itemRoute != 0 {
-			skip++
+			skip++ // Route
 		}
 		if flags&itemOf != 0 {
-			skip += len(ClientID{})
-			numbers++
+			skip += len(ClientID{}) // Of.Client
+			numbers++               // Of.Seq
 		}
 		if flags&itemTTL != 0 {
 			numbers++

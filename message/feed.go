@@ -39,6 +39,7 @@ func ParseFeedRows(b []byte) (all []FeedRow, err error) {
 	truncated := func() ([]FeedRow, error) {
 		return nil, Errorf(Internal, "the list of changes is truncated")
 	}
+	// readBytes consumes a length-prefixed byte string from b.
 	readBytes := func(limit uint64) ([]byte, bool) {
 		size, n := binary.Uvarint(b)
 		if n <= 0 || size > min(limit, uint64(len(b)-n)) {
@@ -68,6 +69,7 @@ func ParseFeedRows(b []byte) (all []FeedRow, err error) {
 			b = b[n:]
 		}
 
+		// The edit. If there is none, the number of bytes that its length takes encodes the Cause.
 		before := len(b)
 		r.Edit, ok = readBytes(math.MaxInt32)
 		if !ok {

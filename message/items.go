@@ -65,8 +65,9 @@ type Item struct {
 	Kind ItemKind
 	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. It has two meanings.
 	// In an item about one key, it is the company that had the key's slot when the table was created, or 0 if that is the
-	// company that receives the item. A CheckKeys, a DropKeys and a change of the table's marker concern all of the table's
-	// companies. In those, it is the number of companies, including the directory, to which the client sends the same item.
+	// company that receives the item. But a CheckKeys, a DropKeys and a change of the table's marker (an internal key that each
+	// company has) concern all of the table's companies. In those, it is the number of companies, including the directory, to
+	// which the client sends the same item.
 	Route uint8
 	// KeepDeadline, which needs format 7, makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
 	// is an increment, whose TTL then applies only if it creates the key.
@@ -263,7 +264,8 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 
 		// The optional fields that its flags indicate.
 		if kind&itemRoute != 0 {
-			if fields&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 { // a Route may count the directory too
+			// Only an item about keys has a Route. Its limit is one above MaxCompany, because it may count the directory too.
+			if fields&hasKey == 0 || len(b) == 0 || b[0] == 0 || b[0] > MaxCompany+1 {
 				return invalid("a kind that this program does not know")
 			}
 			i.Route = b[0]
@@ -293,7 +295,7 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 			}
 		}
 
-		// The fields that its kind uses.
+		// The fields that its kind uses. As in AppendItem, shifting by the index selects each field's bit.
 		for f, v := range [...]*uint64{(*uint64)(&i.Address), &i.Size, &i.Value} {
 			if fields&(hasAddress<<f) != 0 {
 				var n int
@@ -320,7 +322,7 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 			return invalid(why)
 		}
 		if len(all) == cap(all) {
-			// Estimate the number of remaining items, which are probably as long as those so far.
+			// The slice is full. To grow it only once, estimate the number of remaining items from the average length so far.
 			parsedBytes := length - len(b)
 			more := min(len(b)*(len(all)+1)/parsedBytes, MaxTxItems-len(all))
 			capacity := len(all) + max(more, len(all)/4) + 1
@@ -420,6 +422,7 @@ func (i *Item) invalidReason() string {
 // withinOneTable reports whether both ends of the item's range are in the same table, and the range starts no earlier than the
 // table's user keys.
 func (i *Item) withinOneTable() bool {
+	// TableID is the length of a table's ID. The byte after it is TableKeys in a user's key.
 	if len(i.Key) <= TableID || i.Key[TableID] < TableKeys {
 		return false
 	}

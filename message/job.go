@@ -49,8 +49,8 @@ type JobAddress struct {
 
 // ParseJobAddress parses forms such as 1, 0x500000001000, reg:1 and heap:0x500000001000.
 func ParseJobAddress(s string) (JobAddress, error) {
-	word, rest, named := strings.Cut(s, ":")
-	if !named {
+	word, rest, explicit := strings.Cut(s, ":")
+	if !explicit {
 		rest = s
 	} else if word != "reg" && word != "heap" {
 		return JobAddress{}, Errorf(InvalidArgument, "invalid job address %s: expected a number, reg:N or heap:ADDRESS", Quote(s))
@@ -61,8 +61,8 @@ func ParseJobAddress(s string) (JobAddress, error) {
 		return JobAddress{}, err
 	}
 
-	_, inHeap := a.Company()
-	if named {
+	_, inHeap := a.Company() // an address is in the heap if some company's window contains it
+	if explicit {
 		if word == "heap" && !inHeap {
 			return JobAddress{}, Errorf(InvalidArgument, "address %s is outside the heap, which starts at %s", Quote(s), Addr(HeapBase))
 		}
@@ -77,7 +77,7 @@ func (a JobAddress) String() string {
 	switch {
 	case a.Heap:
 		return Addr(a.Number).String()
-	case inHeap:
+	case inHeap: // a register whose plain number would be taken for a heap address
 		return fmt.Sprintf("reg:%d", a.Number)
 	}
 	return strconv.FormatUint(a.Number, 10)
@@ -90,7 +90,7 @@ func (a JobAddress) Register() RegisterID { return RegisterID{Address: a.Number}
 func (a JobAddress) MarshalJSON() ([]byte, error) {
 	s := a.String()
 	exact := a.Number < 1<<53
-	if !a.Heap && exact && !strings.Contains(s, ":") {
+	if !a.Heap && exact && !strings.Contains(s, ":") { // String adds "reg:" only if the number is ambiguous
 		return []byte(s), nil
 	}
 	return json.Marshal(a.String())

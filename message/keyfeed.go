@@ -2,7 +2,7 @@ package message
 
 import "encoding/binary"
 
-// The kinds of feed, which the length of a FEED selects.
+// The kinds of change feed, which the field Length of a FEED selects.
 const (
 	PlainFeed = 0 // changes in the log, as FeedRows
 	LiveFeed  = 1 // changes of live documents, as FeedRows

@@ -3,6 +3,10 @@ package message
 // This file has the types of section 21: allocations that programs map into memory. Each node whose programs have mapped an
 // allocation is a member of the mapping, through its mapd. The company lends units of pages to one member, the home, which grants
 // pages to the others.
+//
+// A unit is a group of consecutive pages. Its loan says whether programs may have copies of it, or even newer data than the
+// company. A recall asks the home to lower a loan, because another request needs the data. A scratch mapping is the heap of a
+// parallel program.
 
 const (
 	MaxMappings = 1024 // mappings in a company
@@ -148,7 +152,7 @@ func (m *Mapping) Absent() (all []Mapper) {
 	return all
 }
 
-// The steps of MAP, in its Value. Users request the steps before MapJoin.
+// The steps of MAP, in its Value. Those before MapJoin act for a user; the others are the nodes' own.
 const (
 	MapOpen   = iota + 1 // create the mapping
 	MapClose             // remove the mapping
@@ -274,7 +278,7 @@ func (r MapdReport) Bytes() uint64 {
 	for _, m := range r.Memories {
 		sum += m.Here
 		if m.Kind == SharedMemory {
-			sum += m.Elsewhere // for shared memory, Elsewhere means outside the home
+			sum += m.Elsewhere // for shared memory, Elsewhere counts bytes on this machine if it is not the home
 		}
 	}
 	return sum

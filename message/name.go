@@ -30,8 +30,9 @@ const (
 	NameLoad   = 7 // add the entries of a NameReport, after a restore or a recovery
 )
 
-// KnowsIndex is the Size of a NameSet, KEEP or RESTORE whose sender knows that Directory.Names may be incomplete. Older clients
-// send 0. It equals KnowsSlots, because a KEEP or RESTORE declares both with the same Size.
+// KnowsIndex is the Size of a NameSet, KEEP or RESTORE whose sender knows that Directory.Names may list only some of the names.
+// Older clients send 0. It equals KnowsSlots, a like flag for the slots of tables, because a KEEP or RESTORE declares both with
+// one Size.
 const KnowsIndex = KnowsSlots
 
 // NameReport is what a company's leader tells the directory about its names: the data of NameSync and NameLoad.
@@ -45,6 +46,7 @@ type NameReport struct {
 
 // TagFence says which tags of a company may still claim a name: those that are pending, and those after Last, the last tag that
 // the company had issued. The directory refuses other claims, so a delayed NameClaim cannot bring back an entry that was purged.
+// It is unrelated to [Directory.Fence].
 type TagFence struct {
 	Index   uint64   `json:"index"` // of the company's last log entry
 	Last    uint64   `json:"last"`
@@ -204,6 +206,7 @@ func (d *Directory) Fence() uint64 {
 	if len(d.Companies) < 2 {
 		return 1
 	}
+	// Restored is the generation that a company's last restore began, or 0.
 	return d.Companies[1].Restored + 1 // a restore includes every company, so the first one speaks for all
 }
 

@@ -10,6 +10,7 @@ import (
 // select hexadecimal, octal and binary, and 1_000 is 1000. The error is strconv.ErrSyntax or strconv.ErrRange, so that the caller
 // can say what it expected.
 func ParseNumber(s string) (uint64, error) {
+	// Drop leading zeros, unless the zero begins a prefix such as 0x.
 	digits := strings.TrimLeft(s, "0")
 	if len(digits) < len(s) { // s has leading zeros
 		if digits == "" {

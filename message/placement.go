@@ -11,7 +11,8 @@ import (
 // The companies know which keys they own; the directory's map only tells clients where to ask first.
 //
 // Table.Companies and Table.Span count company 0, the directory, although it stores no keys. Hence the 1 that is subtracted or
-// added below.
+// added below. Companies is their number when the table was created, and Span is the number that it may use since its slots
+// moved.
 
 // tableSlots is the minimum number of slots in a table.
 const tableSlots = 256
@@ -122,7 +123,7 @@ func (m *SlotMove) Involves(c CompanyID) bool { return m != nil && (m.From == c 
 // that of every company, which makes its versions greater than all earlier ones.
 func (d *Directory) NextGeneration(id CompanyID) (next uint64) {
 	for i := range d.Companies {
-		if c := &d.Companies[i]; c.ID == id || d.KeysMoved {
+		if c := &d.Companies[i]; c.ID == id || d.KeysMoved { // the company itself or, once any keys have moved, all companies
 			next = max(next, c.Generation+1)
 		}
 	}

@@ -214,7 +214,7 @@ const MaxReplicas = 9
 
 // Check validates a configuration that was received from another process.
 func (r Registers) Check() error {
-	target := r.Target().Replicas
+	target := r.Target().Replicas // the number of replicas after the reconfiguration in progress, if any
 	validReplicas := min(r.Replicas, target) >= 1 && max(r.Replicas, target) <= MaxReplicas
 	if r.Epoch == 0 || !validReplicas || len(r.Members) == 0 {
 		moving := ""

@@ -16,12 +16,13 @@ const (
 	ScanValues                 // rows with values; the request's Size limits the bytes of all values together
 	ScanCount                  // a Tally
 	// ScanTotal counts the whole range, whatever the limit. The reply's data is the index of the last entry that may have removed
-	// one of its keys, in 8 bytes. If the request's Size is not 0, a prepared change in the range is a Conflict instead of a Doubt.
+	// one of its keys, in 8 bytes. If a prepared transaction will change the range, the reply normally lists it as a [Doubt]. If
+	// the request's Size is not 0, the reply is Conflict instead.
 	ScanTotal
 )
 
-// ScanLength is the Length of a reply to a SCAN: the mode, above a low bit for more. more says that the reply ends before the
-// range does.
+// ScanLength returns the field Length of a reply to a SCAN. Its lowest bit is more, which says that the reply ends before the
+// range does. The other bits are the mode.
 func ScanLength(mode ScanMode, more bool) uint64 {
 	if more {
 		return uint64(mode)<<1 | 1
@@ -34,7 +35,7 @@ func ScanReply(a *Message) (mode ScanMode, more bool) {
 	return ScanMode(a.Length >> 1), a.Length&1 == 1
 }
 
-// NewScan returns a SCAN for up to limit keys in [from, before). budget matters only with ScanValues.
+// NewScan returns a SCAN for up to limit keys in [from, before). With ScanValues, budget limits the bytes of all values together.
 func NewScan(mode ScanMode, from, before []byte, limit, budget uint64) *Message {
 	m := New(SCAN)
 	m.Value = uint64(mode)

@@ -20,7 +20,7 @@ type Spec struct {
 	Lacks string
 	// Receipt is set if a client may ask for a proof that the change was made.
 	Receipt bool
-	// InDoubt is set if the client keeps a request whose outcome is unknown, so that Heap.Again can repeat it under the
+	// InDoubt is set if the client keeps a request whose outcome is unknown, so that client.Heap.Again can repeat it under the
 	// same request number. That is needed where a new request would allocate or count a second time.
 	InDoubt bool
 
@@ -106,6 +106,7 @@ var (
 	// directory checks the format when it applies them.
 	checkedOnApply = anyFormat
 
+	// withTransactions is the rule of the operations that came with transactions.
 	withTransactions = since(TransactionsFormat, "transactions or tables")
 )
 

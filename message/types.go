@@ -99,6 +99,7 @@ func ParseSize(s string) (uint64, error) {
 	}
 	n <<= shift
 
+	// Add the fraction of a unit, which must be a whole number of bytes.
 	if fraction != "" {
 		scale := uint64(1) // the fraction is part/scale
 		for range fraction[:min(len(fraction), maxFractionDigits)] {
@@ -144,6 +145,7 @@ func SizeText(n uint64) string {
 		half := uint64(1) << (39 - 10*i) // half of the unit, in bytes
 		if n >= 2*half && n%half == 0 {
 			halves := n / half // a float64 would lose precision
+			// An odd number of halves ends in ".5".
 			return strconv.FormatUint(halves/2, 10) + strings.Repeat(".5", int(halves%2)) + " " + unit
 		}
 	}
@@ -210,7 +212,7 @@ type ClientID [16]byte
 
 func (c ClientID) String() string { return hex.EncodeToString(c[:]) }
 
-// GenerationOf returns the company generation to which a log index belongs.
+// GenerationOf returns the company generation to which a log index belongs. An index has it in its high bits.
 func GenerationOf(index uint64) uint64 { return index >> IndexBits }
 
 // Txn identifies a transaction by the client request that started it, such as the MALLOC of an allocation that spans companies.

@@ -31,7 +31,7 @@ func (v RecordReply) Operands() Operands { return Operands{Length: oneIf(v.Absen
 
 func (m *Message) RecordReply() RecordReply { return RecordReply{Absent: m.Length == 1} }
 
-// SnapReply is the reply to SNAP. Step and Token repeat the request's.
+// SnapReply is the reply to SNAP, which freezes or captures a company: section 15. Step and Token repeat the request's.
 type SnapReply struct {
 	Step     uint64
 	Token    uint64
@@ -88,7 +88,7 @@ func (m *Message) RegChangeRequest() RegChangeRequest {
 
 // LiarsRequest is a REGLIARS, which concerns a node's evidence against Byzantine replicas of signed registers: section 22.
 type LiarsRequest struct {
-	Step uint64
+	Step uint64 // LiarsList, LiarsAccuse or LiarsForgive
 	Node uint64 // with LiarsForgive; not validated
 }
 
@@ -143,9 +143,9 @@ func (v PulseRequest) Operands() Operands { return Operands{Value: v.After, Size
 
 func (m *Message) PulseRequest() PulseRequest { return PulseRequest{After: m.Value, WaitMS: m.Size} }
 
-// VerifyRequest is a VERIFY: section 7.
+// VerifyRequest is a VERIFY, which asks for the hashes of a replica's state: section 7. A part is a group of pages.
 type VerifyRequest struct {
-	Level  uint64 // VerifyRoot, VerifyParts, or VerifyPages plus the number of a part
+	Level  uint64 // VerifyRoot, VerifyParts, or VerifyPages plus the number of a part; these are declared below
 	WaitMS uint64 // how long the owner may wait for the entry at Index
 }
 
@@ -195,7 +195,7 @@ type StoreRequest struct {
 	Token     uint64 // identifies the capture or the upload
 	Sent      uint64 // with StoreChunks: the number of chunks sent before
 	HasSource bool
-	Source    NodeID // with StoreManifest: the node from which to fetch the snapshot's registers
+	Source    NodeID // with StoreManifest: the node from which to fetch the snapshot's registers; not validated
 }
 
 func (v StoreRequest) Operands() Operands {

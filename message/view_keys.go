@@ -21,7 +21,7 @@ type GetReply struct {
 	Version uint64 // 0 if the key does not exist
 	Type    uint64 // of the value, if the key exists
 	Newest  uint64 // if it does not: a version that separates its past versions from its future ones
-	Size    uint64 // of the value, which in-doubt transactions may follow in Data
+	Size    uint64 // of the value; any bytes of Data after it list in-doubt transactions (see [Doubt])
 	LeftMS  uint64 // the time until the key expires; 0 if it never does
 	Live    bool   // a live document: the reply's Index is a version, not a log index (section 20). LeftMS is then 0
 }
@@ -57,7 +57,7 @@ type ScanPage struct {
 	Mode     ScanMode
 	More     bool   // the reply ends before the range does
 	Count    uint64 // the number of keys
-	RowBytes uint64 // the size of the rows or the Tally, which in-doubt transactions may follow in Data
+	RowBytes uint64 // the size of the rows or the Tally; any bytes of Data after that list in-doubt transactions
 	NowMS    uint64 // the Unix time against which to judge deadlines; may be 0 if no key has one
 }
 
@@ -168,7 +168,7 @@ func (v LookReply) Operands() Operands { return Operands{Value: uint64(v.State)}
 
 func (m *Message) LookReply() LookReply { return LookReply{State: TxnState(m.Value)} }
 
-// CheckFailure is a Conflict without a Txn: the transaction failed validation.
+// CheckFailure is a reply with the code Conflict and without a Txn: a check of the transaction has failed.
 type CheckFailure struct {
 	Check uint64 // the number of the item that failed, counted from 1; 0 if the refusal names none
 	Size  uint64 // for a CheckBytes: the number of bytes at Address
