@@ -151,7 +151,7 @@
 // Heap.sendAllocation instead. From Heap.run on, both take the same path. "Terms", below, defines the words that the source
 // uses.
 //
-// The shell's `m 100` calls [Heap.MallocWith], as [Heap.Malloc] does:
+// The shell's `m 100` calls [Heap.MallocWith], as [Heap.Malloc] does. That leads to Heap.allocateWith:
 //
 //  1. Heap.allocateWith (alloc.go) calls Heap.chooseCompany (freespace.go), which picks a company that seems to have the space.
 //     Preallocation is off by default. Only in a cluster that was started with --runs does Heap.takePreallocated (prealloc.go)

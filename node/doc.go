@@ -57,7 +57,7 @@
 //  7. serveLogged then calls Propose of package documents, with that replica. Propose passes the request on, unless it could
 //     take space that cached documents need.
 //  8. Lessor.Do of package lessor calls Replica.Do. If a lease or a snapshot blocks the request, it waits here and is submitted again.
-//  9. Replica.Do puts the request into a Raft entry, or replies NotLeader. See "The path of a write" in
+//  9. Replica.Do queues the request for the next Raft entry, or replies NotLeader. See "The path of a write" in
 //     internal/server/company/owner/doc.go.
 //  10. Once a majority has synced the entry, each owner applies it. See "From a log entry to its result" in
 //     internal/core/company/doc.go.

@@ -44,8 +44,9 @@
 //  5. Dragonboat saves the entry by calling SaveRaftState on the log. logFactory.wrap (logdb.go) lists the layers that this
 //     call passes through. The entry is committed once a majority has synced it.
 //  6. Dragonboat calls machine.Update (machine.go) with the committed entries, by way of machineHandle (handle.go).
-//  7. machine.applyEntry decodes each batch, and executes it with Machine.ApplyTo, which package company or package directory
-//     implements. If this process proposed the batch, machine.deliver sends the results to the worker of step 3.
+//  7. machine.applyEntry decodes each batch, and executes it with Machine.ApplyTo, which internal/core/company or
+//     internal/core/cluster/directory implements. If this process proposed the batch, machine.deliver sends the results to the
+//     worker of step 3.
 //  8. That worker turns the results into replies in Replica.replyToBatch (replica.go), and calls the reply functions. With
 //     `--acks all`, ackTracker (acks.go) first waits until the other owners have applied the entry.
 //
