@@ -45,7 +45,7 @@ func readFile(path string) ([]byte, error) {
 	}
 
 	f, err := os.Open(path)
-	if err != nil {
+	if err != nil { // Stat has just found a regular file, so the likely cause is its permissions
 		return nil, &message.Error{Code: message.Forbidden, Text: "cannot read the certificates (run dmalloc as the user who owns them)", Err: err}
 	}
 	defer f.Close()
@@ -127,6 +127,7 @@ func writeFile(path string, data []byte, mode os.FileMode) error {
 	if err != nil {
 		return writeError(path, err)
 	}
+	// Replace fills f, syncs and closes it, and renames it to path. After a failure, it deletes the temporary file with Remove.
 	err = atomicfile.Replace(path, f.Name(), f, atomicfile.Options{Remove: os.Remove}, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return errors.Join(err, f.Chmod(mode))

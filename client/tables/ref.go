@@ -16,6 +16,10 @@ import (
 	"dmalloc/message"
 )
 
+// The object cache has two layers. A map of weak pointers finds every object that is still alive, so the program never has two
+// copies of one object. A ring of strong pointers, which is limited in size, keeps recently used objects alive after the program
+// has dropped them. Both are divided into shards by the first byte of the key.
+
 // Content is a typed handle for a content-addressed table: the key of each object is the SHA-256 of its encoding. It caches the
 // objects that it has loaded; see [Ref]. It is safe for concurrent use.
 type Content[V any] struct {
@@ -178,8 +182,8 @@ type cachedObject[V any] struct {
 type cacheEntry[V any] struct {
 	object     weak.Pointer[cachedObject[V]] // valid once ready is set
 	referenced atomic.Bool                   // the object was used since the clock's hand last passed it
-	ready      atomic.Bool
-	loaded     chan struct{} // closed when the load has ended
+	ready      atomic.Bool                   // the load has succeeded
+	loaded     chan struct{}                 // closed when the load has ended
 }
 
 // cacheShard finds live objects through weak pointers. Its ring holds strong pointers to a bounded set of them, and evicts by the

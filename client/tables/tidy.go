@@ -14,9 +14,15 @@ import (
 
 // This file has the garbage collection of chunks (TableTidy), and the check with which an upload protects itself against it.
 //
-// An upload can lose chunks while it runs: to a restore, a recovery, or a TableTidy that considers it abandoned. Each of these
-// changes the version of the first chunk that the upload has stored in some company. Those chunks are the upload's probes. The
-// upload checks their versions before and after it stores its manifest.
+// An upload stores a large value as chunks, and then a manifest that refers to them. It can lose chunks while it runs: to a
+// restore, a recovery, or a TableTidy that considers it abandoned. Each of these changes the version of the first chunk that the
+// upload has stored in some company. Those chunks are the upload's probes. The two sides take these steps:
+//
+//	upload      stores the chunks (put), checks the probes (check), stores the manifest, checks the probes again (confirm)
+//	TableTidy   finds old chunks without a manifest, changes the version of each upload's first chunk, looks for manifests
+//	            again, deletes the chunks that still have none
+//
+// So either the upload notices the new version and fails, or TableTidy finds the manifest and keeps the chunks.
 
 // abandonedUploadAge is the age after which TableTidy deletes chunks that no manifest refers to.
 const abandonedUploadAge = time.Hour
@@ -83,7 +89,7 @@ func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored 
 	if err != nil || string(k.Data) != string(m.encode()) {
 		return err
 	}
-	if _, err := st.Put(ctx, s, stored, nil, 0, k.Version); err != nil {
+	if _, err := st.Put(ctx, s, stored, nil, 0, k.Version); err != nil { // a nil value deletes the key
 		return err
 	}
 	return lost

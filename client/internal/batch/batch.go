@@ -29,9 +29,15 @@ type Target struct {
 	Txn     message.Txn // of an allocation that spans companies, if the address is in one of its other parts
 }
 
-// Plan describes the elements of one batch. Its functions may be called concurrently, but for different elements.
+// Plan describes the elements of one batch, which are numbered from 0. Its functions may be called concurrently, but for different
+// elements. An element passes through them in this order:
+//
+//	Element               encodes it, and names its company
+//	Do                    sends it, in one request with other elements for that company
+//	Applied or Gathered   receives its result, if the company has served it
+//	Single                performs it alone, if it was skipped: it had no company, or the company did not serve it
 type Plan[C idempotency.Caller] struct {
-	Kind message.Op
+	Kind message.Op // the operation of all elements, such as READ or CHANGE
 	// Element fills in x, which is zero. An error fails the element.
 	Element func(i int, x *message.Element) (Target, error)
 	// Do sends a request. It is optional, and replaces Caller.Do.

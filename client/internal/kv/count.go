@@ -11,6 +11,9 @@ import (
 	"dmalloc/message"
 )
 
+// There are two ways to count. total adds up the counts that the companies keep, and is the usual one. countInParts walks through
+// the range, and takes a Tally of each piece. A Tally also has a digest of its keys, which removerange.go uses to delete them.
+
 // countBatch is the number of keys that a company hashes for one request. It bounds how long that delays the company's writes.
 const countBatch = 16384
 

@@ -61,7 +61,12 @@ func (e droppingError) Unwrap() error { return e.error }
 // namespace needs no pin, because a document's first company follows from its name, and every attempt starts there.
 //
 // Each message that f sends uses up a request number, and a retry must use the same numbers. So f runs again only if it has sent
-// nothing, or after a refusal that the company has stored and will repeat.
+// nothing, or after a refusal that the company has stored and will repeat:
+//
+//	a marker has refused f's change, for the first time    read the directory, and run f again
+//	f has sent nothing, and the schema may be stale        the same, unless this call has already read the directory
+//	f has sent nothing, and the namespace was removed      once the directory is current, run f with a placeholder schema
+//	anything else                                          return f's result
 func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find schemaFinder, f func(s *Schema) error) error {
 	d := st.Directory()
 	fresh := false // d was read during this call
@@ -216,6 +221,9 @@ var errFirstAttemptConflict = message.Errorf(message.Conflict, "the key did not 
 
 // RemoveIdempotent removes a key for a keyed request, if it has the version ifVersion. It returns what it last read of the key. If
 // the key did not exist, it returns the error absent.
+//
+// It sends a CHANGE even if the key is absent or has the wrong version, because only the company knows whether an earlier attempt
+// has succeeded. The checks are those of SwapExisting: the marker, the version, and for an absent key a third that always fails.
 func (st *Store) RemoveIdempotent(
 	ctx context.Context,
 	s *Schema,

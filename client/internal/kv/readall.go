@@ -20,6 +20,10 @@ import (
 // them.
 //
 // In this file, a view is such a frozen copy of one company's keys. It is unrelated to the interface view in view.go.
+//
+// There are two levels of retries. tableViews.open repeats until it has views of one instant: openAll locks and opens, and confirm
+// checks that the table is still the same. ReadAll starts again from the beginning if a node loses its view during the read, or if
+// a restore has replaced the table.
 
 const (
 	// firstLockLimit ends an attempt that cannot lock some company or open its view, so that writers in the others go on. It
@@ -147,6 +151,7 @@ func (v *tableViews) open(caller context.Context, patience time.Duration) error 
 			}
 		}
 
+		// The attempt has failed. Unless the error is final, close the views that it has opened, and try again.
 		switch message.CodeOf(err) {
 		case message.Done, message.Timeout, message.Unavailable: // Done is no error: a lock was lost, or the table has changed
 			// Try again.
@@ -182,6 +187,7 @@ func (v *tableViews) openAll(ctx context.Context, r Range, limit time.Duration) 
 		checks.add(c, whole)
 	}
 
+	// readLocked calls this function while the range is locked in every company.
 	openViews := func() (rangeChecks, error) {
 		return checks, wait.Each(companies, func(c message.CompanyID) error {
 			return awaitPrepared(ctx, func() error {

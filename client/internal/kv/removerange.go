@@ -29,6 +29,13 @@ import (
 // Under an idempotency key the directory stores the result, and an attempt that finds one stops. Once one attempt has answered,
 // the caller may write new keys into the range, and another attempt that is still running must not remove those. Each attempt
 // therefore reads a part, then looks for a stored result, and then removes only the versions that it has read.
+//
+// The functions go from the cheapest method to the most persistent, and each falls back on the next:
+//
+//	removeTallied   each company deletes its keys of a part, if their digest holds
+//	removeListed    lists a page, and names its keys in batches (removePage, removeBatch)
+//	removeBusy      removes one key whose change made a batch fail: under a lock (removeLocked), or by compare-and-swap if the
+//	                table has only one company (removeVersion)
 
 // RemovalHook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
 // a failure. Its Store has no idempotency key. A removal with a hook has to list all keys.
@@ -39,12 +46,12 @@ var errAnswered = errors.New("another attempt has finished the removal")
 
 // removal is one attempt to remove a range.
 type removal struct {
-	st      *Store // has no idempotency key
-	keyed   *Store // nil unless the request has a key
+	st      *Store // has no idempotency key; it sends the requests that read and remove keys
+	keyed   *Store // nil unless the request has an idempotency key; it only looks for the stored result
 	schema  *Schema
-	hook    RemovalHook // may be nil
-	removed atomic.Uint64
-	recall  sync.Mutex // serializes checkAnswered, whose messages all have the same request number
+	hook    RemovalHook   // may be nil
+	removed atomic.Uint64 // the keys that this attempt has removed
+	recall  sync.Mutex    // serializes checkAnswered, whose messages all have the same request number
 }
 
 // RemoveRange removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not

@@ -14,6 +14,10 @@ import (
 )
 
 // The functions in this file scan one company, or merge the scans of several. They do not make them atomic: listing.go does.
+//
+// Keys are spread by their hash, so any company may have the next key of a range. merge keeps a cursor for each company, and builds
+// a page from the rows read so far. A cursor is behind if it has stopped before the end of that page, because its company may have
+// further keys that belong in the page. merge advances those cursors, and builds the page again, until none is behind.
 
 // scanRequest asks one company for the first keys of a range.
 type scanRequest struct {

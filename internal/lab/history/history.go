@@ -65,7 +65,8 @@ const (
 // Forever is the Return of a call that was never answered.
 const Forever = math.MaxInt64
 
-// Op is a call and the result that the heap reported.
+// Op is a call and the result that the heap reported. The first group of fields describes the call, and the group "The result"
+// its reply. The two other groups matter only to CheckObject and under write-back, respectively.
 type Op struct {
 	Key    Key
 	Client int // a write with an unknown outcome gets its own number (HISTORY2)

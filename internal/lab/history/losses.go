@@ -14,6 +14,15 @@ import (
 // Under write-back, the node that holds a lease may absorb a write, that is, acknowledge it from its cache, and flush it to the
 // log later. It is allowed to lose such a write in some circumstances. This file decides where: it inserts Loss operations into
 // the history of a cell, and the model in back.go lets the cell revert to an older value only at those.
+//
+// For each cell, Losses.of goes through these steps:
+//
+//  1. A Window says that a node lost something, between two of its status replies.
+//  2. reasons finds what can excuse that for this cell: the end of the node's process, or the expiry of a lease.
+//  3. unflushed finds the writes that may have been only in the node's cache at that time. Without any, nothing can be lost.
+//  4. lossEnd finds the time by which the loss must have happened, and a Loss is added for that period.
+//
+// The end of the file, from the type Absorbed on, only counts writes for the report, and does not affect the verdict.
 
 // Losses is the evidence from which Loss operations are derived (HISTORY11, HISTORY12). One is added to a key's history only if
 //
@@ -22,11 +31,12 @@ import (
 //     cannot flush in time; and
 //   - the node had absorbed a write to the key that is not known to have reached the log before the window.
 //
-// The Loss begins with its cause, because other nodes can see a lease expire long before its holder does. It ends with the window.
+// The Loss begins with its cause, because other nodes can see a lease expire long before its holder does. It ends with the window,
+// or with an earlier call that proves a flush.
 type Losses struct {
 	Windows []Window
-	Grants  []Grant
-	Faults  []Fault
+	Grants  []Grant // the leases that clients were granted
+	Faults  []Fault // the injected faults, which may explain why a process ended
 }
 
 // Window is a period in which a node lost something that it had absorbed.
@@ -229,7 +239,7 @@ func (l *Losses) reasons(leases []Grant, w Window, ops []Op) (out []reason) {
 // leasesOf returns the write leases on a key whose expiry can have lost a write. A lease that the same node replaced in time is
 // excluded, because the node flushed before the replacement.
 func (l *Losses) leasesOf(k Key, ops []Op) (out []Grant) {
-	var here []Grant
+	var here []Grant // all leases on the key
 	for _, g := range l.Grants {
 		if g.covers(k, ops[0].Addr) {
 			here = append(here, g)

@@ -15,6 +15,13 @@ import (
 // expire, be saved in a snapshot, be restored, or become arbitrary after a loss. So one call can lead to several states. The
 // specification is objectState.apply, and orderSearch (orders.go) searches for a legal order. The value 0 means that the object
 // is empty. A call is Blind if its reply does not show the object's value, and Optional if it may never take effect.
+//
+// The check has three layers:
+//
+//	CheckObject        makes up to three attempts, each with more patience than the last
+//	orderSearch.check  searches without the optional calls, and after each failure admits those that explain finds
+//	objectState.apply  applies one call: content.during lists what the call may have found, given that values expire, and
+//	                   content.step applies the call to each of those contents
 
 // shownCalls is how many calls the finding about an object lists.
 const shownCalls = 20
@@ -22,13 +29,13 @@ const shownCalls = 20
 // content is what an object holds.
 type content struct {
 	value   uint64
-	expires [2]int64 // as in Op
+	expires [2]int64 // the earliest and the latest stamp at which the value expires; zero for never
 	unknown bool     // it may be anything, until a call shows or replaces it
 }
 
 // objectState is the state of an object.
 type objectState struct {
-	now      content
+	now      content            // what the object holds at this point of the order
 	saved    map[uint64]content // by snapshot number; states share the map, so it is copied before a change
 	restored int64              // the Call stamp of the last Restore, for Op.Before
 	refused  int64              // the latest Call stamp of a refused call that is marked Raced; see apply
@@ -40,7 +47,6 @@ type objectState struct {
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op) *Finding {
 	// Ruling out every order costs far more than finding one. So the first two attempts give up on a search that has made no
-	// A patience is a number of steps of the search, and 0 means no limit.
 	// progress for patience steps, and go straight on to admit optional calls. The last attempt has no such limit.
 	for _, patience := range []int{1 << 12, 1 << 18} {
 		search := &orderSearch{patience: patience}
@@ -189,7 +195,7 @@ func (s objectState) apply(o Op, expiring bool) (next []objectState) {
 		}
 		if !o.Optional { // an optional one is a repeat of a restore, which does not define the undo snapshot
 			saved := map[uint64]content{o.Old: c}
-			maps.Copy(saved, s.saved)
+			maps.Copy(saved, s.saved) // an existing snapshot of the same number stays
 			s.saved = saved
 		}
 	case Discard: // changes may have been lost
@@ -213,6 +219,7 @@ func (c content) save(o Op, expiring bool) (saved content, ok bool) {
 		o.Unknown = false
 	}
 
+	// Try the content as it is, and then as an ordinary call may have found it. Torn marks a value that no client has written.
 	for _, c := range append([]content{c}, c.during(o, expiring)...) {
 		bothArbitrary := c.unknown && o.Torn != ""
 		sameValue := !c.unknown && o.Torn == "" && c.value == o.Got
@@ -223,7 +230,8 @@ func (c content) save(o Op, expiring bool) (saved content, ok bool) {
 	return c, false
 }
 
-// during returns the contents that a call may have found, given that the value may have expired by then.
+// during returns the contents that a call may have found, given that the value may have expired by then. An expired value leaves
+// the zero content, written {} below.
 func (c content) during(o Op, expiring bool) []content {
 	// The reply of an answered call may reveal an unknown value, but not when it expires.
 	if c.unknown && !o.Unknown && o.Torn == "" {
@@ -250,6 +258,7 @@ func (c content) during(o Op, expiring bool) []content {
 // step returns the content after a call, and whether the call's result is possible.
 func (c content) step(o Op) (next content, ok bool) {
 	createsAnyValue := o.Do == Swap && o.Unknown && o.Old == 0 && o.Arg == 0 // see CheckObject
+	// The first matching case applies: a Write replaces even an unknown content, whereas any other call leaves it unknown.
 	switch {
 	case o.Do == Write:
 		return content{value: o.Arg, expires: o.Expires}, true

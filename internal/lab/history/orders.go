@@ -11,8 +11,17 @@ import (
 
 // This file searches for a legal order of the calls to one object. The calls are numbered in the order of their returns. The
 // search builds the order from the front. Each of its nodes is a prefix: the state after some calls, together with the calls
-// that could come next. Those are the calls that began before the earliest outstanding return, since real time forbids any
-// other. A prefix is skipped if a known one covers it, that is, allows every continuation that it allows.
+// that could come next, which are called open. The due call is the one that returns first among those not yet in the order. A call
+// is open if it began before the due call returned, since real time forbids any other to come next. For example:
+//
+//	call 0   |-------|
+//	call 1       |--------|
+//	call 2              |-----|
+//
+// At first, call 0 is due, and calls 0 and 1 are open. Once call 0 is in the order, call 1 is due, and call 2 becomes open.
+//
+// run takes a prefix from a stack, extend adds each open call to it in turn, and push puts the results on the stack. A prefix is
+// skipped if a known one covers it, that is, allows every continuation that it allows. The search succeeds when no call is due.
 
 // The check of an object limits its work and not its time, so the verdict is the same on a busy machine and on a virtual clock.
 const (
@@ -46,11 +55,11 @@ type orderSearch struct {
 
 	deadline time.Time // zero for none
 	patience int       // steps without progress after which a run gives up; 0 for no limit
-	steps    int       // of all runs
+	steps    int       // the work done so far in all runs, in the units of maxSteps
 
 	// The state of the current run.
 	ops      []Op                   // sorted by Return
-	begin    [][]int                // begin[i] lists the calls that began between the returns of calls i-1 and i
+	begin    [][]int                // begin[i] lists the calls that become open when call i becomes due
 	class    []int                  // equal for interchangeable calls, of which it is enough to try the one that returns first
 	restores []int                  // the calls that restore a snapshot
 	seen     map[prefixKey][]prefix // every prefix that was pushed
@@ -68,7 +77,7 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	s.restores = nil
 	s.stack = nil
 
-	// Index the calls: by the first outstanding return at which they have begun, and the restores.
+	// Fill s.begin and s.restores. A call becomes open with the first call that returns after it has begun, at the latest itself.
 	for i, o := range ops {
 		first := sort.Search(i, func(j int) bool { return ops[j].Return >= o.Call })
 		s.begin[first] = append(s.begin[first], i)
@@ -78,7 +87,7 @@ func (s *orderSearch) run(ops []Op, end int64) (result porcupine.CheckResult, at
 	}
 
 	s.push(prefix{open: s.begin[0]})
-	progress := s.steps // the step count when the result at last grew
+	progress := s.steps // the step count when the search last reached a later return
 	for visited := 0; len(s.stack) > 0; visited++ {
 		p := s.stack[len(s.stack)-1]
 		if p.due == len(ops) || ops[p.due].Return > end {
@@ -186,7 +195,7 @@ func (s *orderSearch) push(p prefix) {
 func (s *orderSearch) covers(p, q prefix) bool {
 	s.steps++
 
-	// p must have all of q's open calls, and any others must be optional.
+	// p must have all of q's open calls, and any others must be optional. Both lists are ascending, so one pass compares them.
 	for _, n := range p.open {
 		if len(q.open) > 0 && q.open[0] == n {
 			q.open = q.open[1:]

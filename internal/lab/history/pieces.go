@@ -18,14 +18,15 @@ const maxUndivided = 64
 // allocations that do not overlap are independent.
 func pieces(ops []Op) [][]Op {
 	var out [][]Op
-	// settled ends the unanswered frees that must have happened, neighbours divides by address, and halves divides in time.
+	// settled gives a return time to the unanswered frees that must have happened, so that they do not prevent cuts. neighbours
+	// divides by address, and halves divides in time.
 	for _, part := range neighbours(settled(ops)) {
 		out = append(out, halves(part)...)
 	}
 	return out
 }
 
-// halves cuts a long history near its middle, and then does the same with each part.
+// halves cuts a long history, which is sorted by Call, near its middle, and then does the same with each part.
 func halves(ops []Op) [][]Op {
 	if len(ops) <= maxUndivided {
 		return [][]Op{ops}
@@ -71,8 +72,8 @@ func cuts(ops []Op) []int {
 
 func distance(a, b int) int { return max(a-b, b-a) }
 
-// liveAfter returns, in call order, the mallocs of the allocations that are live after ops, whose outcomes must all be known. Sure is
-// false if the result depends on the order of concurrent calls.
+// liveAfter returns, in call order, the mallocs of the allocations that are live after ops, whose outcomes must all be known. sure
+// is false if the result depends on the order of concurrent calls, or if no order is legal.
 func liveAfter(ops []Op) (live []Op, sure bool) {
 	// place sums up the calls to one address.
 	type place struct {
@@ -156,8 +157,11 @@ const maxTried = 16
 // endOf returns a time by which the unanswered free ops[i] must have happened, if it can prove one. here holds the indexes of
 // all calls to the freed address. The proof is a later malloc that overlaps the block: if the other frees are too few to have
 // freed all earlier allocations at the address, this free must have happened before that malloc returned.
+//
+// For example: malloc A succeeds, free A is not answered, and a later malloc returns A again. Nothing else can have freed A, so
+// the free had happened when the second malloc returned.
 func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
-	from := ops[i].Addr
+	from := ops[i].Addr // the start of the freed block
 	tried := 0
 	for m := i + 1; m < len(ops) && tried < maxTried; m++ {
 		over := ops[m] // a candidate for the overlapping malloc

@@ -223,9 +223,9 @@ func Classify(err error) Outcome {
 
 // History holds the calls of all clients.
 type History struct {
-	Ops     []Op // sorted by Call
-	Tries   int  // all calls, whatever their outcome
-	Refused int
+	Ops     []Op                     // sorted by Call
+	Tries   int                      // all calls, whatever their outcome
+	Refused int                      // calls that certainly had no effect
 	Unread  int                      // reads without an answer
 	Lost    []uint64                 // sizes asked for by mallocs with unknown outcome
 	Defects []string                 // answers with code internal

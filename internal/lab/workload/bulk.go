@@ -24,6 +24,9 @@ import (
 //
 // The messages of a failed request may arrive at any later time. So that they cannot overwrite newer rows, each import uses its
 // own keys, which sort between those of the other imports.
+//
+// A read is meaningful only while the cell is settled: no import or removal is in progress, and the last one has a known outcome.
+// bulkState tracks that. changeBulk chooses a request, sendBulk sends it, recordBulk adds it to the history, and readBulk reads.
 
 // bulkPause is the longest pause of the client Set.slower at one message. Such slow requests are nearly always in progress, at
 // little cost.
@@ -32,7 +35,7 @@ const bulkPause = 200 * time.Millisecond
 // bulkState is the progress of the requests on a bulkCell.
 type bulkState struct {
 	begun   int              // how many imports and removals have begun
-	settled int              // equals begun if the last one has ended with a known outcome
+	settled int              // the value of begun when the cell was last settled, so the two are equal while it is
 	failed  map[uint64]bool  // the values of the imports whose rows may still arrive
 	repeat  func(*rand.Rand) // sends an earlier request again; may be nil
 }
@@ -189,7 +192,12 @@ func (r *run) sendBulk(q *request, c *cell, rng *rand.Rand) {
 }
 
 // recordBulk checks the error of an import or a removal that began at the stamp call, and adds the request to the cell's
-// history.
+// history. What it adds depends on the outcome:
+//
+//	the error says that nothing was changed   nothing
+//	success                                   a Discard at the start, then a Write; the cell is settled
+//	stopped by a restore                      only the Discard at the start; the cell is settled
+//	any other failure                         a Discard at the start, and one at the end; the cell stays unsettled
 func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 	code := message.CodeOf(err)
 	expected := transient(err) || code == message.TooOld || (code == message.OutOfMemory && r.mayBeFull(call))

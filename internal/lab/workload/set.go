@@ -53,29 +53,33 @@ type Config struct {
 // begin and end windows.
 type Set struct {
 	cfg           Config
-	clock         *history.Recorder     // used only for its stamps
-	settings      message.Settings      // of the cluster
-	cluster       string                // its ID, which the HTTP clients name
-	clusterFormat atomic.Int64          // the cluster's current data format, which an upgrade raises
-	values        atomic.Uint64         // makes each written value unique
-	snapshots     atomic.Uint64         // numbers the snapshots
-	heaps         [2]*client.Heap       // the Go clients that all workloads share
-	slow, slower  *client.Heap          // clients that pause at their messages
-	relayed       *client.Heap          // see Config.DialRelayed
-	undo          atomic.Pointer[Saved] // the undo snapshot of the last restore
-	lostStep      atomic.Bool           // a step of a script may not have been done, so leftover objects are no finding
-	pauses        atomic.Int64          // calls of Pause in progress
-	hurries       atomic.Int64          // while this is positive, all callers are hasty
-	runs          []*run
+	clock         *history.Recorder // used only for its stamps
+	settings      message.Settings  // of the cluster
+	cluster       string            // its ID, which the HTTP clients name
+	clusterFormat atomic.Int64      // the cluster's current data format, which an upgrade raises
+	values        atomic.Uint64     // makes each written value unique
+	snapshots     atomic.Uint64     // numbers the snapshots
+
+	// The Go clients, which connect creates and all workloads share.
+	heaps        [2]*client.Heap // the ordinary ones
+	slow, slower *client.Heap    // these pause at their messages, for up to longestPause and bulkPause
+	relayed      *client.Heap    // see Config.DialRelayed
+
+	undo     atomic.Pointer[Saved] // the undo snapshot of the last restore
+	lostStep atomic.Bool           // a step of a script may not have been done, so leftover objects are no finding
+	pauses   atomic.Int64          // calls of Pause in progress
+	hurries  atomic.Int64          // while this is positive, all callers are hasty
+	runs     []*run                // one for each workload that has been set up
 
 	// These contexts end in order: loading when no new requests may start, delaying when repeats must stop waiting, and serving when
 	// everything must end.
 	loading, delaying, serving        context.Context
 	stopLoad, stopDelays, stopServing context.CancelFunc
-	requests, servers                 sync.WaitGroup
+	// requests has the goroutines that generate and send requests, and servers the background ones, such as watchers and pagers.
+	requests, servers sync.WaitGroup
 
-	mu         sync.Mutex // guards what follows, and the mutable fields of runs and cells
-	windows    []*window
+	mu         sync.Mutex          // guards what follows, and the mutable fields of runs and cells
+	windows    []*window           // the announced faults and operations
 	recoveries []int64             // when each recovery ended
 	moving     bool                // Moved is ending the requests to the old cluster, whose errors mean nothing
 	created    []message.Addr      // the blocks of cells, also from attempts to set up that failed
@@ -85,7 +89,7 @@ type Set struct {
 	endEra context.CancelFunc
 }
 
-// run is one workload in progress.
+// run is one workload in progress. It embeds the Set, so r.mu, r.cfg and the clients are shared with all other workloads.
 type run struct {
 	*Set
 	feature
@@ -311,8 +315,8 @@ func (r *run) draw(rng *rand.Rand) *request {
 			continue
 		}
 		fits := q.exempt || !slices.ContainsFunc(q.cells, busy) // maxOpen does not apply to an exempt request
-		// While a leader may be lost, admit refuses changes of some cells, so that reads can show that they lose nothing. Its second
-		// argument overrides that for the first cell, so that changes always continue.
+		// While a leader may be lost, admit refuses changes of some cells, so that reads can show that those cells lose nothing.
+		// A request for the first cell is never refused, so that some changes always continue.
 		if fits && r.admit(q, c == r.cells[0]) {
 			q.reserve(1)
 			return q

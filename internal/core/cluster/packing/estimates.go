@@ -15,6 +15,9 @@ const (
 )
 
 // Estimates is what one client believes about the free space of the companies. It is ready for use after Learn.
+//
+// The client asks Choose where to allocate, and then reports what has happened. Took and Gave record its own allocations and
+// frees. Report and Set record what a company has said about its free space, and Avoid that a company has no majority.
 type Estimates struct {
 	// Repeatable is for a request with an idempotency key, and must be set before Learn. A retry must reach the same company,
 	// whatever this process has cached, and however capacities change as nodes come and go. So all companies start with the same
@@ -27,7 +30,7 @@ type Estimates struct {
 	sets      []message.CompanyID // for each company, the lowest ID among those with the same owners; computed on demand
 }
 
-// estimate is what a client believes about one company.
+// estimate is what a client believes about one company. Its best guess of the real free space is bytes - others.
 type estimate struct {
 	// bytes is the free space, counting only this client's own allocations since the last call of Set.
 	bytes uint64
@@ -68,6 +71,7 @@ func (e *Estimates) Choose(size uint64, except map[message.CompanyID]bool, now t
 		var taken [message.MaxCompany + 1]int // how many companies of each set of owners have been considered
 		// inUse is called in ID order, and accepts the first Widened+1 companies of each set that are healthy and have headroom.
 		inUse := func(id message.CompanyID, x estimate) bool {
+			// Skip a company whose real free space would fall below the headroom. emptiest has checked that x.bytes >= size.
 			if now.Before(x.avoidUntil) || x.bytes-size < x.others+e.d.Companies[id].Capacity/packedHeadroom {
 				return false
 			}
@@ -87,7 +91,7 @@ func (e *Estimates) Emptiest(size uint64, except map[message.CompanyID]bool, now
 }
 
 // emptiest returns the company with the most free space among those that have size bytes and for which accept is true. It calls
-// accept in ID order. Ties go to the lowest ID.
+// accept in ID order. An avoided company is chosen only if all candidates are avoided. Ties go to the lowest ID.
 func (e *Estimates) emptiest(
 	size uint64,
 	except map[message.CompanyID]bool,

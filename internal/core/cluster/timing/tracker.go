@@ -7,6 +7,16 @@ import (
 	"dmalloc/message"
 )
 
+// A Tracker keeps the latest Report of each peer, and the round trips that those reports have measured. Its user calls Receive
+// for each report that arrives, and Step periodically. Step computes this node's timeouts:
+//
+//  1. For each peer, Election turns the round trip and the slower of the two disks into a timeout.
+//  2. For each company of this node, ofMajority takes the timeout that its fastest majority needs.
+//  3. The node's timeout is the longest of those.
+//
+// It does so twice. Timeouts.Usual comes from the usual sync times (Report.Sync), and Timeouts.Current also from the syncs that
+// are overdue right now (Report.CurrentSync). If Step says that reports are due, Reports returns them.
+
 const (
 	// MaxTimeout is the longest election timeout that measurements can cause.
 	MaxTimeout = 12 * time.Second
@@ -39,7 +49,7 @@ type peer struct {
 	arrived    time.Duration   // when that report arrived
 	echoed     time.Duration   // when this node sent the newest report that the peer has echoed; 0 after a lost connection
 	roundTrips []time.Duration // the last three samples
-	slowSince  time.Duration   // since when its syncs have taken SlowSync, or 0
+	slowSince  time.Duration   // since when its usual sync time has been at least SlowSync; 0 if it is not
 }
 
 // roundTrip returns the shortest recent sample, which leaves out the time in queues. It returns 0 until there are two samples,
@@ -123,13 +133,16 @@ func (t *Tracker) Step(now time.Duration, d *message.Directory, electing bool) (
 	own := Report{Sent: now, Sync: t.Disk.Usual(), CurrentSync: t.Disk.current(now)}
 
 	// These functions return the timeouts that this node needs in order to form a majority with the peer p. The slower of the two
-	// disks counts. There is one exception: tolerated returns 0 for a disk that alone is so slow that nobody should wait for it.
+	// disks counts. There is one exception: tolerated(a, b) returns the sync time a, but 0 if a is so much longer than b that
+	// nobody should wait for that disk.
 	usualTimeout := func(p *peer) time.Duration {
 		return Election(p.roundTrip(), max(p.last.Sync, tolerated(own.Sync, p.last.Sync)))
 	}
 	currentTimeout := func(p *peer) time.Duration {
 		sync := p.last.Sync
-		if p.current(now) { // add the peer's overdue sync: if it is tolerated, or as far as this node's disk is as slow
+		if p.current(now) {
+			// The peer's overdue sync counts fully if it is tolerated. Otherwise it counts only up to this node's own current
+			// sync time, because a delay that both disks share is not the fault of one of them.
 			sync = max(sync, tolerated(p.last.CurrentSync, own.Sync), min(p.last.CurrentSync, own.CurrentSync))
 		}
 		return Election(p.roundTrip(), max(sync, tolerated(own.CurrentSync, p.last.Sync)))
@@ -190,7 +203,7 @@ func (t *Tracker) ofMajority(now time.Duration, c *message.Company, cost func(*p
 	silent := make([]time.Duration, 0, 16)
 	for _, o := range c.Owners {
 		switch p := t.peer(o.Node); {
-		case o.Node == t.self || o.Joining:
+		case o.Node == t.self || o.Joining: // only other voters count, and a learner has no vote
 		case p.alive(now):
 			alive = append(alive, cost(p))
 		default:
@@ -201,7 +214,7 @@ func (t *Tracker) ofMajority(now time.Duration, c *message.Company, cost func(*p
 	slices.Sort(alive)
 	slices.Sort(silent)
 	all := append(alive, silent...)
-	if len(all) == 0 {
+	if len(all) == 0 { // this node is the only voter
 		return cost(&t.peers[t.self])
 	}
 	return slices.Max(all[:(len(all)+1)/2]) // with this node, that many others are a majority
@@ -228,6 +241,7 @@ func (t *Tracker) Reports(
 		partners = append(partners, d.Companies[0].OwnerNodes()...)
 	}
 
+	// Subscribes asks the recipient to send its own reports in return. Echo and Held let it measure the round trip.
 	all := map[message.NodeID]Report{}
 	for _, n := range d.Nodes {
 		p := t.peer(n.ID)
@@ -245,7 +259,8 @@ func (t *Tracker) Reports(
 	return all
 }
 
-// Timeouts returns the timeouts of a local replica with the given leader, which may be NoNode (TIMING2).
+// Timeouts returns the timeouts of a local replica with the given leader, which may be NoNode. They are this node's own, raised to
+// those of a live leader (TIMING2). The leader's overdue syncs count only while its report is current.
 func (t *Tracker) Timeouts(now time.Duration, leader message.NodeID) Timeouts {
 	own := t.peers[t.self].last.Timeouts
 	p := t.peer(leader)

@@ -107,6 +107,7 @@ func (h *Host) admit(m *pb.Message) bool {
 		r.admitAged(m)
 	}
 
+	// Only the first matching case applies. Two of them can drop the message; the others take note of it, or trim it.
 	switch {
 	case m.Type == pb.Quiesce && r.Held(): // a held replica ignores idle heartbeats
 		return false

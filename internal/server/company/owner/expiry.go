@@ -216,7 +216,7 @@ func (r *Replica) AwaitExpiry(ctx context.Context) error {
 }
 
 // reap proposes the removal of the keys that are overdue at now, and waits for the outcome. It returns how many keys were
-// removed. blocked says that overdue keys are left.
+// removed. blocked says that overdue keys are left, either because they cannot be removed yet or because they were too many.
 func (r *Replica) reap(now uint64) (removed uint64, blocked bool) {
 	var reaps []*message.Message
 	r.View(func(m Machine) { reaps = m.(*Heap).Reaps(now, reapsAtOnce) })

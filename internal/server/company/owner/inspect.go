@@ -23,6 +23,7 @@ type logReader = dragonboat.ReadonlyLogReader
 func (r *Replica) readLog(f func(logReader)) {
 	r.host.closeMu.RLock()
 	defer r.host.closeMu.RUnlock()
+	// GetLogReader is safe to call on a closed host.
 	if log, err := r.host.nh.GetLogReader(r.shard()); err == nil && !r.host.closed {
 		f(log)
 	}
@@ -45,17 +46,17 @@ func (r *Replica) Inspect(q raftlog.Query, d *message.Directory) raftlog.Replica
 // addObserved adds to x the replica's applied and commit indexes, its lease, and what it knows of the other replicas from their
 // messages (observed.go).
 func (r *Replica) addObserved(x *raftlog.Replica) {
-	now := coalesce.Now()
+	now := coalesce.Now() // the process's monotonic clock, on which the times in r.observed are taken
 	index := func(i uint64) uint64 { return globalIndex(r.Generation, i) }
 	x.Applied = index(r.machine.applied.Load())
-	// SilentMS is the time since the last message from another replica or, without any, since the last change of leader.
+	// SilentMS is the time since the last change of leader, unless a message from another replica replaces it below.
 	x.SilentMS = time.Since(r.lead.Load().since).Milliseconds()
 	x.LeaseMS = max(0, r.leaseRemaining(r.lease.Load()).Milliseconds())
 
-	saved, heard, peers := r.observed.Get()
-	x.Commit = index(saved.Commit)
-	if heard != 0 {
-		x.SilentMS = (now - heard).Milliseconds()
+	savedState, lastMessageAt, peers := r.observed.Get() // savedState is what Raft last saved: term, vote and commit index
+	x.Commit = index(savedState.Commit)
+	if lastMessageAt != 0 {
+		x.SilentMS = (now - lastMessageAt).Milliseconds()
 	}
 
 	for _, p := range peers {

@@ -19,6 +19,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the Replica and the path of a write: Do and enqueue queue a request, propose commits a batch of requests as one
+// Raft entry, and replyToBatch answers them. It also tracks who leads (setLeader).
+//
+// propose has side concerns that other files implement. Commit notices are Raft's messages that only announce a new commit index;
+// under load they may wait, because the next entry carries that index too (notices.go). With `--acks all`, replies wait in r.acks
+// until every owner has applied the entry (acks.go).
+
 const (
 	proposalWorkers = 4 // entries of a company in flight, unless its majority is far away
 	readWorkers     = 1 // ReadIndex rounds of a company in flight: a second one halves the batches and gains nothing
@@ -35,8 +42,8 @@ type leadership struct {
 	known bool          // there is a leader, and its node is known
 	mine  bool          // this replica is the leader
 	over  chan struct{} // closed when this value is replaced
-	since time.Time
-	begun atomic.Bool // this replica leads, and has applied the first entry of its term
+	since time.Time     // when this value was created
+	begun atomic.Bool   // this replica leads, and has applied the first entry of its term
 }
 
 // noLeader returns the leadership of a company that has no known leader in the given term.
@@ -248,7 +255,12 @@ func (r *Replica) notLeader(m *message.Message, l *leadership) *message.Message 
 	return a
 }
 
-// propose commits a batch of requests as one Raft entry, and replies to them (OWNER1, OWNER3).
+// propose commits a batch of requests as one Raft entry, and replies to them (OWNER1, OWNER3). It builds the entry, hands it to
+// Dragonboat, and waits for the first of three events:
+//
+//	done           the machine has applied the entry, and delivers the results
+//	state.ResultC  Dragonboat has finished with the proposal: it was applied, or it has failed or timed out
+//	l.over         the leadership has ended, so the outcome is unknown
 func (r *Replica) propose(batch []request) {
 	l := r.lead.Load()
 	if !l.mine {

@@ -18,14 +18,25 @@ import (
 	"dmalloc/message"
 )
 
-// tickScheduler drives Raft's logical clock on this node. It has one timer for all replicas, and ticks only those that package
-// quiesce considers active. Dragonboat's own ticker cannot be paused, so it is set to fire once a day (ticks.go), and the tick
-// scheduler injects its ticks through the transport.
+// Raft measures time in ticks, and a group that gets ticks keeps sending heartbeats. So that a group without work costs almost
+// nothing, its replicas become idle (quiescent) and get no ticks. Package quiesce decides when, for each replica (r.ticking). This
+// file connects that package to Dragonboat:
 //
-// The leader of an idle (quiescent) group sends idle heartbeats. They are messages of type Quiesce, and never reach Dragonboat:
+//	step                              on a timer, asks which ticks and idle heartbeats are due, and delivers them
+//	beginRequest, endRequest          keep a replica active while a request to Dragonboat is in progress
+//	observeOutgoing, filterIncoming   report Raft's messages, some of which wake a replica
+//	connectionLost                    reports that a peer may have died
+//
+// An event can make ticks due at once, because a replica that wakes gets those that it has missed. Ticks are collected under p.mu,
+// and delivered after it is released (see update).
+//
+// The leader of an idle group sends idle heartbeats. They are messages of type Quiesce, and never reach Dragonboat:
 //
 //	leader to follower  Term and Commit are set; Hint 1 requests a reply
 //	follower to leader  Term is 0; Reject is set if the follower refuses to become idle
+
+// tickScheduler drives Raft's logical clock on this node, with one timer for all replicas. Dragonboat's own ticker cannot be
+// paused, so it is set to fire once a day (ticks.go), and the tick scheduler injects its ticks through the transport.
 type tickScheduler struct {
 	h         *Host
 	times     quiesce.Times
@@ -107,7 +118,7 @@ func (p *tickScheduler) step() time.Duration {
 	var ticks []pb.Message
 	idleBeats := map[nodeAddr][]pb.Message{}
 	// Latency.Step returns the round trip to a majority. It also updates the timeouts that are used below.
-	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing))) // Latency.Step also updates the timeouts that are used below
+	p.distance.Store(int64(p.h.cfg.Latency.Step(p.electing)))
 	p.electing = false
 
 	// Advance the clock, and collect what is due for each replica. The messages are sent after p.mu is released.
@@ -171,7 +182,8 @@ func (p *tickScheduler) electionTimeout(l *leadership, now time.Duration) time.D
 	return timeout
 }
 
-// appendTicks appends messages for the last n ticks that package quiesce has granted the replica. The tick scheduler's mu is held.
+// appendTicks appends messages for the last n ticks that package quiesce has granted the replica, oldest first. Ticks returns the
+// number of the newest. The tick scheduler's mu is held.
 func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
 	for i := n - 1; i >= 0 && !r.Held(); i-- {
 		to = append(to, r.tickMessage(r.ticking.Ticks()-uint64(i)))
@@ -330,6 +342,7 @@ func (p *tickScheduler) filterIncoming(from nodeAddr, batch []pb.Message) []pb.M
 				continue
 			}
 
+			// The first matching case applies. The last one takes all other messages that show that the group has work.
 			switch {
 			case m.Type == pb.Quiesce && m.Term != 0: // an idle heartbeat from the leader
 				answers = r.handleIdleHeartbeat(now, m, answers)
@@ -338,7 +351,7 @@ func (p *tickScheduler) filterIncoming(from nodeAddr, batch []pb.Message) []pb.M
 			case m.Type == pb.Heartbeat:
 				r.ticking.Heartbeat(beatOf(m))
 			case m.Type == pb.Replicate || m.Type == pb.InstallSnapshot:
-				r.ticking.Heard()
+				r.ticking.Heard() // from the leader
 			case m.Type == pb.RequestVote:
 				r.ticking.Election(m.Term)
 				ticks = p.activate(r, now, ticks)

@@ -11,6 +11,15 @@ import (
 // A job is a client's read or write that needs the pager. It may take longer than the broker holds a request (paging.MaxWait).
 // The client then gets the reply Pending, and repeats its request, which joins the same job. The jobs of a document run one at a
 // time, in the order of their arrival.
+//
+//	unfinished   submit has queued it in its document, or runJob is running it; j.request is set
+//	finished     j.request is nil, and j.reply and j.err have the result; it stays in the table until newer results displace it
+//
+// A request that finds a finished job gets its result if it only continues an earlier request (q.Continue), or if the result is
+// final (see decided). Otherwise a new job replaces the finished one.
+//
+// A nested request comes from a handler of the pager, whose call (the parent) then waits for the job. n.graph records who waits
+// for whom, to refuse deadlocks (nesting.go). A namespace embeds its jobTable, so n.jobs, n.admits and n.count are the table's.
 
 const (
 	// abandonedAfter is the time without a request from its client after which a job is not started.
@@ -33,7 +42,7 @@ type job struct {
 	request  *paging.Request // nil once the job is done, which is how the code tests for that
 	nested   bool            // a handler of the pager has requested it
 	asked    time.Time       // when a client last asked for it
-	done     chan struct{}
+	done     chan struct{}   // closed by runJob, after it has set reply and err
 	reply    paging.Reply
 	err      error
 }
@@ -51,11 +60,11 @@ func (j *job) decided() bool {
 
 // jobTable holds the jobs of a namespace, and accounts for their size.
 type jobTable struct {
-	jobs            map[jobKey]*job
+	jobs            map[jobKey]*job  // unfinished and finished ones
 	waiting, nested usage            // the unfinished jobs of clients, and those of the pager's handlers
 	byAccount       map[string]usage // waiting, divided by the HTTP token on whose behalf the jobs were requested
 	finished        []*job           // oldest first
-	finishedBytes   int
+	finishedBytes   int              // what finished counts toward maxResultBytes
 }
 
 // usage measures unfinished jobs.
@@ -118,8 +127,7 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err e
 
 	j := n.jobs[key]
 	parent := n.graph.byHandle[q.Parent] // for a nested request, the call whose handler has made it
-	// A finished job (one without a request) runs again, unless the client only comes for its result (Continue), or that is
-	// final.
+	// The request needs a fresh job unless it can join an unfinished one, or take the result of a finished one.
 	runAgain := j != nil && j.request == nil && !q.Continue && !j.decided()
 	fresh := j == nil || runAgain
 

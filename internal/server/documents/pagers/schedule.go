@@ -10,6 +10,13 @@ import (
 // This file decides which document's work runs next. A document has two kinds of work: jobs, which are clients' reads and
 // writes, and notifications, which tell the pager that the document is now watched or no longer watched. A task is a goroutine
 // that does one piece of work, and it occupies one of paging.MaxCalls slots.
+//
+// A document with work waits in one of two queues, withJobs or others, until a slot is free:
+//
+//	schedule ──▶ queue ──▶ dispatch ──▶ start ──▶ task (notify or runJob) ──▶ schedule again
+//
+// A task can also start without a free slot. If a handler's call waits for a job, it may lend its own slot to that job's document
+// (nesting.go). A namespace embeds its scheduler, and n.mu guards everything in this file.
 
 // reserved is the number of slots that jobs and notifications are each guaranteed. A client that starts to watch thousands of
 // documents therefore does not delay writers, nor the other way round.
@@ -22,6 +29,7 @@ type docState struct {
 	jobs   []*job // waiting, oldest first
 	pushes uint64 // counts the pager's pushes, so that load notices one that raced with it
 
+	// The document's watchers, and what the pager knows of them (sessions.go).
 	watchers map[*session]bool
 	state    freshness // the outcome of its Watch call, which watchers are told
 	loaded   uint64    // the pager's generation (n.pager.generation) in which a Watch call succeeded, or 0
@@ -29,6 +37,7 @@ type docState struct {
 	failures int       // of consecutive Watch or Unwatch calls
 	retryAt  time.Time // when to repeat a failed Watch or Unwatch call
 
+	// The document's task. A document that has one is in no queue.
 	running bool          // it has a task
 	call    *call         // of the running task, or nil
 	lender  *call         // whose slot the task has borrowed, or nil

@@ -12,6 +12,14 @@ import (
 // The pager is told when a document gets its first watcher (a Watch call) and when it loses its last (Unwatch). This file tracks
 // who watches what. Each client has a session, which it renews with a long poll. Its requests add and remove documents. The
 // replies carry news: for each document, whether the pager has supplied it, or cannot.
+//
+// News must survive a lost reply, so the client acknowledges it. A document's entry in session.news goes through these steps:
+//
+//	false     its state has changed (report)
+//	true      a reply has carried that state (updateSession); further replies repeat it
+//	removed   a later request has acknowledged it (apply)
+//
+// A client numbers its requests (Seq), because a new one may overtake one that is still waiting. Only the newest gets news.
 
 const (
 	// sessionTimeout is how long the watches of a client that has crashed still count.
@@ -36,9 +44,9 @@ const (
 
 // session is the set of documents that one client watches.
 type session struct {
-	epoch     uint64 // random, so that the client notices when its session was replaced
-	seq       uint64 // of the last request that was applied
-	renewed   time.Time
+	epoch     uint64    // random, so that the client notices when its session was replaced
+	seq       uint64    // of the last request that was applied
+	renewed   time.Time // when the last request arrived
 	documents map[string]*docState
 	// news has the documents whose state the client has not acknowledged. The value is true once that state has been sent.
 	news map[string]bool
@@ -121,7 +129,7 @@ func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
 			break
 		}
 		s.news[id] = true
-		r.Fresh[id] = s.documents[id].state == supplied
+		r.Fresh[id] = s.documents[id].state == supplied // false means unavailable, because pending is never news
 	}
 	return r, nil
 }
@@ -233,6 +241,7 @@ func (n *namespace) notify(d *docState, kind paging.Kind) {
 
 	var err error
 	n.unlocked(func() { _, err = n.load(d.id, kind) })
+	// The first matching case applies. An Unwatch call counts as done even if it was refused, as long as it reached the pager.
 	switch code := message.CodeOf(err); {
 	case kind == paging.Unwatch && code != message.Timeout && code != message.Unavailable: // the pager has heard it
 		d.notified = false

@@ -62,6 +62,8 @@ type jobList struct {
 
 var jobCodes = []message.Code{message.NoSuchJob}
 
+// jobRoutes returns the routes. Keyed means that a route takes an Idempotency-Key, and DirectoryKey that the directory remembers
+// that key instead of a company. Unkeyed says why a route takes none.
 func jobRoutes() []web.Route {
 	return []web.Route{
 		{

@@ -111,6 +111,8 @@ type moveResult struct {
 
 var registerCodes = []message.Code{message.NotWritten}
 
+// registerRoutes returns the routes. Keyed means that a route takes an Idempotency-Key, DirectoryKey that the directory remembers
+// that key instead of a company, and RegisterKey that the key belongs to a register write.
 func registerRoutes() []web.Route {
 	return []web.Route{
 		{

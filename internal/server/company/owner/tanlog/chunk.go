@@ -12,6 +12,16 @@ import (
 // This file parses tan's record format. A file is a sequence of 32 KiB blocks. A record is stored as one chunk or, if it does
 // not fit in the rest of its block, as several. Each chunk has a header with a checksum. If no header fits at the end of a
 // block, the block is padded with zeros.
+//
+// scanner.scan reads the file block by block. Where the valid chunks stop, it must tell a torn tail, which is harmless, from
+// damage (TANLOG3). The functions below it return a torn tail as a description (a string that is not empty), and damage as a
+// *corruption error:
+//
+//	a complete chunk that is invalid              damage (scanChunk)
+//	a header of zeros                             torn if only zeros follow (checkZeroTail)
+//	a chunk that extends past the end of the file torn, unless its header seems to be damaged (checkTruncatedChunk)
+//
+// In a file with preallocated space, scan lets checkPreallocatedTail overrule either verdict.
 
 const (
 	blockSize  = 32 << 10
@@ -71,7 +81,8 @@ type scanner struct {
 	size int64
 	own  Recognizer // tells a journal's own records from the log records inside them; nil for other files
 
-	eachFailed bool // each returned an error
+	// The state of the scan.
+	eachFailed bool // each returned an error, which must not be taken for a sign of preallocated space
 	block      [blockSize]byte
 	base       int64  // offset of the block in the file
 	end        int64  // the end of the last complete record

@@ -8,6 +8,15 @@ import (
 // Each finished log file N.log has an index N.index. It gives the offsets of the Raft entries in N.log, and the positions of the
 // latest snapshot and Raft state, which may be in an earlier log file. This file parses an index and collects those offsets, so
 // that checkLogFile can verify that a record begins at each of them (TANLOG4).
+//
+// An index is a sequence of records. The first has the number of replicas. Four records, called parts here, follow for each:
+//
+//	replicaPart    shard ID, replica ID
+//	entriesPart    count, that many indexEntry values, compaction index
+//	snapshotPart   the same, with a count of at most 1
+//	statePart      the same, with a count of at most 1
+//
+// An indexEntry is not a Raft entry: it says where in a log file a range of Raft entries, a snapshot or a state is recorded.
 
 // recordRef is an offset at which a record must begin, with the number of the index file that refers to it.
 type recordRef struct {
@@ -35,7 +44,7 @@ const (
 // the log file. For a snapshot, start is its Raft index.
 type indexEntry struct{ start, end, log, offset, length uint64 }
 
-// An index begins with a record that holds the number of replicas. These four records follow for each replica.
+// The parts, in the order of their records.
 const (
 	replicaPart  = iota // shard and replica
 	entriesPart         // entries in this log file
@@ -149,6 +158,7 @@ func (r *indexReader) addEntry(begin int64, part uint64, e indexEntry) error {
 		r.entries = append(r.entries, Record{File: r.file, Offset: int64(e.offset), First: e.start, Last: e.end})
 	}
 
+	// Only a live log file will be checked, so keep no reference to another.
 	if !r.manifest.live[e.log] {
 		if r.final {
 			return corruptionf(begin, "the index refers to log file %d, which %s does not list", e.log, r.manifest.name())

@@ -24,6 +24,10 @@ import (
 //  1. fault chooses further pages to prefetch, and plan groups the pages into jobs.
 //  2. Each job runs in its own goroutine. It fetches its pages if they are remote, and waits until the heap's limit admits them.
 //  3. install copies the pages into the program with userfaultfd, which resumes the thread, and marks the entries as resident.
+//
+// The table's head and the bits of an entry are described in table.go. A heap embeds both, so h.coming, h.entry and h.swap (a
+// compare-and-swap of an entry) refer to memory that the program shares. h.s is the state of all heaps on this node. A page is
+// hot if the program needs it again soon after its eviction.
 
 const (
 	jobPages    = 64          // the most pages in one job
@@ -36,16 +40,18 @@ const (
 
 var zeros [jobPages * pageSize]byte
 
-// job fetches and installs pages of a heap. They are all zeros, or all stored on the same nodes.
+// job fetches and installs pages of a heap. They are all zeros, or all stored on the same nodes, or a single page in the outbox.
 type job struct {
+	// These four slices have one element for each page.
 	pages   []int
 	entries []entry  // as they were when the job was made; a page whose entry has changed is skipped
 	slots   []uint32 // the numbers under which other nodes store the pages
 	stored  []slot   // the checksum and the nodes of each
-	demand  bool     // a thread waits for its page, so a loss raises SIGBUS
-	hot     bool     // its pages were missed soon after their eviction
-	random  bool     // nothing is prefetched with it, so only its latency matters
-	buffer  []byte
+
+	demand bool   // the job has only the page of the fault; a thread waits for it, and gets SIGBUS if it is lost
+	hot    bool   // its pages were missed soon after their eviction
+	random bool   // it fetches a demanded page, and nothing is prefetched with it, so only its latency matters
+	buffer []byte // receives the contents of remote pages
 }
 
 // jobs recycles jobs together with their buffers.
@@ -73,7 +79,7 @@ func (h *heap) attach(fd int) {
 	if h.faults != nil || h.table == nil || h.ctx.Err() != nil { // a duplicate, or the heap is not paging or has ended
 		_ = unix.Close(fd)
 	} else {
-		h.s.host.KeepSwap(keptFaults, h.id, true, fd) // for the next worker
+		h.s.host.KeepSwap(keptFaults, h.id, true, fd) // keeps fd for the process that replaces this one after a crash
 		h.uffd = uffd.FD(fd)
 		h.faults = os.NewFile(uintptr(fd), "userfaultfd")
 		h.setTarget()
@@ -197,7 +203,8 @@ func (h *heap) run(j *job) {
 		slices.Reverse(j.stored)
 	}
 
-	// The first entry tells the source of all the job's pages: zeros, other nodes, or the outbox (queued).
+	// The first entry tells the source of all the job's pages: zeros, other nodes, or the outbox (queued). A page in the outbox
+	// needs no fetch; its data is located further down, under h.mu.
 	data := zeros[:len(j.pages)*pageSize]
 	e := j.entries[0]
 	fetched := true
@@ -273,7 +280,9 @@ func (h *heap) abandon(j *job) {
 	}
 }
 
-// install copies data into those pages whose entries are unchanged, and wakes the threads that wait for any of them.
+// install copies data into those pages whose entries are unchanged, and wakes the threads that wait for any of them. entries has
+// the entry that the caller saw for each page. install works on one run of consecutive pages at a time: it claims them with the
+// flag filling, copies their contents, and has settle release them.
 func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 	for i := 0; i < len(pages); {
 		// Mark a run of consecutive pages as filling (SWAP2). It ends before the first entry that has changed.
@@ -291,7 +300,7 @@ func (h *heap) install(pages []int, entries []entry, data []byte, hot bool) {
 
 		// Copy the run, in one call if the kernel allows it.
 		end := i + n
-		step := n
+		step := n // pages for each call
 		for i < end {
 			chunk := data[i*pageSize:][:min(step, end-i)*pageSize]
 			size, err := h.uffd.Copy(h.address(pages[i]), chunk)
@@ -376,7 +385,8 @@ func (h *heap) recallPages() {
 		}
 	}
 	fetchBatch()
-	// The recall is complete only when the evictor has stopped, and no page is left to bring back.
+	// The recall is complete only when the evictor has stopped, and no page is left to bring back. A program that is not paging
+	// needs no answer.
 	if h.evicting.Load() != 0 || h.pages() == 0 {
 		return
 	}

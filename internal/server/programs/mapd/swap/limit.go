@@ -16,6 +16,12 @@ import (
 // This file limits how many pages of a heap are resident. The limit is the lower of two numbers: keep, which the program has
 // set, and budget, which mapd derives from the free memory. The program's evictor works toward a target slightly below the
 // limit, so that a fault rarely has to wait for space (SWAP6).
+//
+//	capacity = limit, less the memory that paging itself needs     a fault waits rather than exceed it
+//	target   = capacity - reserve                                  the evictor works while the heap exceeds it
+//
+// If the evictor makes no progress for stallTime, eviction has stalled, and faults stop waiting. h.stalled records the count of
+// evicted pages (h.left) at that moment, plus one, so that mayAdmit can tell whether anything has been evicted since.
 
 const (
 	// ShortShare is the share of a machine's or a cgroup's memory that paging keeps free.
@@ -92,7 +98,8 @@ func (h *heap) admit(n int) {
 	}
 }
 
-// mayAdmit reports whether n more pages fit, or waiting for the evictor is pointless. The caller holds h.mu.
+// mayAdmit reports whether n more pages fit, or waiting for the evictor is pointless. h.unstored says that no node has accepted
+// the last batch of the outbox. The caller holds h.mu.
 func (h *heap) mayAdmit(n int) bool {
 	switch {
 	case int(h.resident.Load())+n <= h.capacity():

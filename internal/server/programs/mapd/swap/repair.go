@@ -16,7 +16,14 @@ import (
 // node fails or stops. ping watches the nodes, and repair copies the slots that have too few copies to further nodes. A stopping
 // node is asked to wait until then (SWAP7). If no other node accepts a slot, this node stores it.
 //
-// Slots are handled in sets that are on the same nodes. A variable named on is such a set of nodes.
+// Slots are handled in groups that are stored on the same nodes. A variable named on is such a set of nodes, and s.stored counts
+// the slots on each set. s.staying(on, grace) returns the nodes of the set whose copies count: it leaves out this node, nodes that
+// are stopping (Leaving), and nodes that have been silent for the time grace. Two terms describe a set:
+//
+//	safe    some other node of the set answers, and is not stopping
+//	local   this node is in the set
+//
+// A local copy is the last resort. A set that is not safe should get one, and a set that is safe should give it up.
 
 const (
 	downTime    = 3 * time.Second // after this time, an unreachable node's pages are replicated elsewhere
@@ -39,8 +46,9 @@ func (s *Heaps) ping() {
 			s.needsSweep = true
 		}
 
+		// Contact the node only if it is to be released, if its state may be about to change, or if any page is stored at all.
 		recalled := s.recalled
-		slotsInUse := len(s.free) < int(s.top())
+		slotsInUse := len(s.free) < int(s.top()) // top is the highest slot number ever used
 		needed := recalled || p.silent || p.Leaving() || slotsInUse
 		if needed && p.pinging.CompareAndSwap(false, true) {
 			go func() { // ends with its requests
@@ -97,7 +105,8 @@ func (s *Heaps) Copies() (bytes [copies + 1]uint64) {
 	return bytes
 }
 
-// repair adds copies of some slots that have too few. No sweep runs meanwhile.
+// repair makes one round: it finds the sets with too few copies, and copies up to repairPages of their slots to further nodes. No
+// sweep (which frees unused slots) runs meanwhile.
 func (s *Heaps) repair() {
 	s.mu.Lock()
 	underReplicated := slices.DeleteFunc(slices.Collect(maps.Keys(s.stored)), func(on nodes) bool {
@@ -138,7 +147,7 @@ func (s *Heaps) repair() {
 	s.stuck = stuck
 }
 
-// movable reports whether move could improve the slots on a set of nodes.
+// movable reports whether move could improve the slots on a set of nodes. targets are the nodes that could take a copy.
 func (s *Heaps) movable(on nodes, targets []*peer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,7 +158,7 @@ func (s *Heaps) movable(on nodes, targets []*peer) bool {
 		return false // there is nothing to copy
 	}
 	if safe == local {
-		return true // either this node's copy has become unnecessary, or it must take one
+		return true // with both, this node can drop its copy; with neither, it must take one
 	}
 	return slices.ContainsFunc(targets, func(p *peer) bool { return !on.has(p.Node) })
 }
@@ -176,11 +185,14 @@ func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
 
 // move copies slots, which are stored on the nodes in from, to further nodes. pages is a buffer for their contents. It reports
 // whether it has changed where the slots are stored. This node stores them only for as long as no other has them (SWAP7).
+//
+// It reads the pages, copies them to other nodes, adds a local copy if the result is not safe, and records the new set. Only then
+// does it drop a local copy that is no longer needed.
 func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []byte) bool {
 	s.mu.Lock()
-	stored := make([]slot, len(slots))
-	have := s.staying(from, downTime) // the copies that still count
-	nodeLosses := s.nodeLosses        // to notice a node that loses its pages during the move
+	stored := make([]slot, len(slots)) // the checksum and the nodes of each slot
+	have := s.staying(from, downTime)  // the copies that still count
+	nodeLosses := s.nodeLosses         // to notice a node that loses its pages during the move
 	for i, slot := range slots {
 		stored[i] = s.words[slot]
 	}
@@ -192,10 +204,10 @@ func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []by
 	if ok, _ := s.load(slots, stored, pages); !ok {
 		return false
 	}
-	to := s.replicate(ctx, slots, [][]byte{pages}, have)
+	to := s.replicate(ctx, slots, [][]byte{pages}, have) // have, and the nodes that have accepted a copy
 
 	s.mu.Lock()
-	var own *peer                  // this node's own stash
+	var own *peer                  // this node's own store of pages; set only if a local copy may be added or dropped
 	safe := s.staying(to, 0) != 0  // another node has a copy, answers, and is not stopping
 	local := from.has(s.self.Node) // this node has a copy
 	if local || !safe {

@@ -13,11 +13,18 @@ import (
 	"dmalloc/message"
 )
 
-// This file defines the table: the memory file through which a program's evictor and mapd cooperate. It has a head with counters
-// and flags, the outbox (a ring buffer of evicted pages that have yet to be stored), and one entry for each page of the heap.
+// This file defines the table: the memory file through which a program and mapd cooperate. It has these parts:
 //
-// table.h of the C library has the same layout and constants. A program can write anything to its table, so every value that is used
-// as an index is checked.
+//	head      counters and flags
+//	outbox    a ring buffer of evicted pages that mapd has yet to store on other nodes
+//	entries   one word for each page of the heap, which says where the page's contents are
+//	groups    one word for every groupSize entries, which lets scans skip the unused parts of the heap
+//
+// The program's evictor moves pages from its memory to the outbox. mapd stores them on other nodes, and brings them back when the
+// program faults. The methods of heap below reach the fields directly, because a heap embeds both its *head and its *table.
+//
+// table.h of the C library has the same layout and constants. A program can write anything to its table, so every value that is
+// used as an index is checked.
 
 const (
 	pageSize  = message.PageSize
@@ -29,49 +36,72 @@ const (
 )
 
 // head is the first page of a table, and all of it for a program that is not paging. Sizes are in pages.
+//
+// Three fields limit the resident pages. The program asks for keep, and the free memory allows budget. From the lower of these
+// two, mapd computes target, which is the one that the evictor follows (limit.go).
 type head struct {
-	// The program sets these fields.
+	// The program describes itself in these fields.
 	pid  atomic.Uint64
 	used atomic.Uint64 // the size of its heap
 	keep atomic.Uint64 // its own limit for the resident pages; 0 if it has none
 	ring atomic.Uint64 // the size of the outbox
 	top  atomic.Uint64 // the pages that are registered with userfaultfd; 0 unless the program is paging
 
-	known, served atomic.Uint64 // mapd's answers, accepted or refused: known to Announce or Inherit, and served to Attach
-	away          atomic.Uint64 // the pages that were not resident when Inherit copied the table
-	budget        atomic.Uint64 // the limit that the available memory imposes; 0 if unknown
-	target        atomic.Uint64 // the evictor works while resident and coming exceed it
+	// A line is one-way, so mapd answers the program's requests (package ctlsock) here, with accepted or refused. The field known
+	// answers a request to register this table: Announce for a new heap, or Inherit for a child's copy of its parent's heap. The
+	// field served answers Attach, the request to serve the heap's page faults.
+	known, served atomic.Uint64
+	// mapd sets away in a child's table. It counts the inherited pages that were not resident, which only mapd can supply.
+	away atomic.Uint64
+	// mapd sets budget to the limit that the free memory imposes. It is 0 until mapd has computed one.
+	budget atomic.Uint64
+	// mapd sets target to the number of pages, resident or being fetched, above which the evictor works.
+	target atomic.Uint64
 
-	resident, coming atomic.Int64  // pages in the program's memory, except pinned ones, and pages that mapd is about to add
-	queued, stored   atomic.Uint64 // positions in the outbox: its pages are those from stored up to queued
-	left, discards   atomic.Uint64 // counters of evicted pages, and of discarded ranges
+	// resident counts the pages in the program's memory, except pinned ones; both processes update it. In coming, mapd counts the
+	// pages that it is fetching and will soon add.
+	resident, coming atomic.Int64
+	// The outbox holds the pages at the positions from stored up to queued. The evictor advances queued when it adds a page, and
+	// mapd advances stored when other nodes have the page. Positions only grow, and are taken modulo ring.
+	queued, stored atomic.Uint64
+	// The program counts in left the pages that have left its memory through eviction, and in discards how often it has dropped
+	// the contents of a range, as with MADV_DONTNEED. Either may leave slots unused, so a change makes mapd look for those.
+	left, discards atomic.Uint64
 
-	paused, evicting atomic.Uint64 // nonzero while the program has paused its evictor, and while the evictor is working
-	recall, recalled atomic.Uint64 // mapd has started, and has finished, returning all pages to the program
+	// The program sets paused to stop its evictor, for example during a fork. The evictor sets evicting while it works.
+	paused, evicting atomic.Uint64
+	// A nonzero recall stops the evictor, because all pages are returning to the program. mapd sets recalled when they have.
+	recall, recalled atomic.Uint64
 
-	wakeups, asleep atomic.Uint64 // the evictor's futex, and whether it needs waking
-	awaited         atomic.Uint64 // the evictor is to send Nudge after its batch
-	textLength      atomic.Uint64 // the length of text, which the evictor writes to standard error
-	text            [512]byte
+	// The evictor sets asleep, and sleeps on the futex wakeups. wakeEvictor increments wakeups, and clears asleep.
+	wakeups, asleep atomic.Uint64
+	// mapd sets awaited while a fault waits for the evictor, which then sends a Nudge after its batch.
+	awaited atomic.Uint64
+	// mapd puts a warning in text, and then sets textLength. The evictor prints it to standard error, and clears textLength.
+	textLength atomic.Uint64
+	text       [512]byte
 
-	spent  atomic.Uint64     // counts the ranges that have been added to behind
-	behind [16]atomic.Uint64 // ranges to evict first; each has its first page in the low 32 bits, and its length in the high ones
+	// When the program reads through much of its heap sequentially, mapd lists in behind the ranges that it has already passed.
+	// The evictor takes those pages first, so that they do not displace the ones in constant use (see dropBehind). behind is a
+	// ring buffer, and spent counts the ranges ever added, so the next one goes to behind[spent%16].
+	spent  atomic.Uint64
+	behind [16]atomic.Uint64 // a range has its first page in the low 32 bits, and its length in the high ones
 
-	// base is the heap's address, or 0 for message.PrivateBase. mapd copies it to knownBase, which tells the program that this
-	// version of mapd supports the field.
+	// The program sets base to the heap's address, or to 0 for message.PrivateBase. mapd copies it to knownBase, which tells the
+	// program that this version of mapd supports the field.
 	base, knownBase atomic.Uint64
 }
 
 // table is the memory file that a paging program shares with mapd.
 type table struct {
 	_           [pageSize]byte  // the head
-	outboxPages [maxRing]uint32 // the page at each position of the outbox
+	outboxPages [maxRing]uint32 // for each position of the outbox, the number of the heap page that is there
 	groups      [heapPages / groupSize]atomic.Uint32
 	outbox      [maxRing * pageSize]byte
 	entries     [heapPages]atomic.Uint64
 }
 
-// Answers in the head.
+// The values of head.known and head.served. Both are 0 until mapd has answered.
 const (
 	accepted = iota + 1
 	refused
@@ -80,12 +110,19 @@ const (
 // The states of a group, which is groupSize consecutive entries. Scans skip unused groups, because merely reading their entries
 // would make the kernel allocate memory for that part of the sparse file.
 const (
-	unused = iota
-	_      // no page is resident
-	occupied
+	unused   = iota // none of its pages has been used yet
+	_               // vacant: used, but the evictor has met no resident page in it; only the C library sets this state
+	occupied        // some of its pages may be resident
 )
 
-// entry describes a page (SWAP1). Its low 32 bits are a slot or a position in the outbox. The state and the flags follow.
+// entry describes a page (SWAP1). These are its bits:
+//
+//	0-31    the page's slot, or 0 if it has none; for a queued page, its position in the outbox
+//	32-33   state: absent, here, queued or pinned
+//	34, 35  the flags filling and leaving, with which a process claims the page (SWAP2)
+//	36-38   lives: how many more passes of the evictor's clock the page survives
+//	39-40   returns: how often the page was needed again soon after its eviction; after two, mapd stops fetching its neighbors
+//	41-63   stamp: when the page was last evicted, as head.left/stampUnit
 type entry uint64
 
 const (
@@ -96,13 +133,13 @@ const (
 
 	filling entry = 1 << 34 // mapd is adding the page
 	leaving entry = 1 << 35 // the evictor is removing it
-	life    entry = 1 << 36 // three bits count how often the clock may pass before it is evicted
+	life    entry = 1 << 36 // the value 1 in the counter of lives
 
-	return1 entry = 1 << 39 // two bits count how often it has returned because it was hot
-	returns       = 3 * return1
+	return1 entry = 1 << 39     // the value 1 in the counter of returns
+	returns       = 3 * return1 // the mask of that counter
 
-	stampShift = 41 // the bits from here up are the stamp: head.left/stampUnit when the page was last evicted
-	stampUnit  = 16
+	stampShift = 41 // the lowest bit of the stamp
+	stampUnit  = 16 // evicted pages for each step of the stamp
 )
 
 // state returns absent, here, queued or pinned. pinned has both state bits set, so it serves as the mask.
@@ -111,7 +148,7 @@ func (e entry) state() entry { return e & pinned }
 // position is where in the outbox a queued page is.
 func (e entry) position() uint32 { return uint32(e) }
 
-// slot returns 0 if the page has none.
+// slot returns the slot in which other nodes store the page, or 0 if it has none.
 func (e entry) slot() uint32 {
 	if e.state() == queued {
 		return 0

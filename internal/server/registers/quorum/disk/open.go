@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// Opening a store has two phases, so that a store that is refused stays exactly as it was found. load first only reads: the
+// manifest, the segments that it does not list (leftovers), and those that it lists (readSegment). finishRecovery then cleans up
+// after a crash. A directory without a manifest gets a new store instead (initEmpty).
+
 // Open opens the store in dir, and creates the directory if necessary. It reads and verifies every byte of the files. If they are
 // damaged or have another identity, it fails with Corrupt and changes nothing. It truncates a torn write (DISK3).
 func Open(dir string, id Identity, o Options) (*Store, error) { return open(osFS{}, dir, id, o) }
@@ -83,7 +87,7 @@ func (s *Store) load() error {
 	var prev seal // the end of the previous listed segment
 	for i, known := range s.manifest.Segments {
 		newest := i == len(s.manifest.Segments)-1
-		seg, err := s.readSegment(known, !newest)
+		seg, err := s.readSegment(known, !newest) // all but the newest are sealed
 		if err != nil {
 			return err
 		}

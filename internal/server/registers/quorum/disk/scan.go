@@ -10,6 +10,9 @@ import (
 // two cases apart (DISK3). A torn write is a last group that a crash has left incomplete; it was never acknowledged, and may be
 // dropped. Damage affects data that had been synced, and makes Open fail. Data is known to have been synced if the manifest
 // covers it, or if the header of a later group or mark follows it.
+//
+// scan calls scanGroup for one group after another. That stops at the end of the file, at a mark, or at a flaw, which is invalid
+// data whose cause is not yet known. classifyTail then judges what follows a mark or a flaw.
 
 // scanReader is a buffered reader for scanning a file from start to end.
 type scanReader struct {
