@@ -83,7 +83,7 @@ func (ac AdminClient) Failover(ctx context.Context, node message.NodeID, down fu
 			switch {
 			case !ok:
 				f.WithoutLeader = append(f.WithoutLeader, c.ID)
-			case successor.Node != node || successor.term > term: // otherwise it never lost the leadership
+			case successor.Node != node || successor.term > term: // otherwise the old leader is back in its old term
 				f.TookOver = append(f.TookOver, successor)
 			}
 		})
@@ -130,7 +130,7 @@ func (ac AdminClient) candidates(
 		}
 	}
 
-	// If the user's node is among the dead, let a live one stand in for it.
+	// The client's home is the node that the user connected to. If that is among the dead, let a live node stand in for it.
 	ac.backend.ChooseHome(func(n message.NodeID) bool { return !dead[n] })
 	cut := health.CutBy(faults, len(ac.backend.Directory().Nodes)) // the links that the faults have cut
 
@@ -146,7 +146,7 @@ func (ac AdminClient) candidates(
 				alive = append(alive, o.Node)
 			}
 		}
-		return health.MayLead(alive, voters, cut)
+		return health.MayLead(alive, voters, cut) // those of alive that can reach a majority of the voters
 	}
 }
 

@@ -53,7 +53,8 @@ type Moving struct {
 	Of      uint64         `json:"of"`                // the index of the company's last log entry
 }
 
-// homeTimeout is how long the home node may give no sign of life before another node substitutes for it.
+// homeTimeout is how long the client's home node, normally the one that the user connected to, may give no sign of life before
+// another node substitutes for it.
 const homeTimeout = time.Second
 
 // Directory fetches the cluster's metadata from a node: the nodes, the companies and the settings. If no node answers, it
@@ -138,7 +139,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 // ownedCompanies returns the companies in which a node has a replica that has finished joining. It leaves out the directory.
 func ownedCompanies(d *message.Directory, node message.NodeID) []message.CompanyID {
 	owned := []message.CompanyID{}
-	for _, c := range d.Companies[1:] {
+	for _, c := range d.Companies[1:] { // company 0 is the directory
 		for _, o := range c.Owners {
 			if o.Node == node && !o.Joining {
 				owned = append(owned, c.ID)

@@ -21,21 +21,24 @@ const (
 	pulseRetryDelay = 300 * time.Millisecond
 )
 
-// poller long-polls the nodes and polls the launcher on behalf of one viewer.
+// poller keeps the latest report of every node and of the launcher, on behalf of one viewer (a call of WatchPicture). It asks
+// each node with PULSE, a long poll: the node holds the request until its state changes, or until pollTime has passed.
 //
 //	pollNode, one goroutine per node: PULSE ───────────┐
 //	pollLauncher: processes and faults, once a second ─┴─▶ reports ──▶ picture
 //
 // All goroutines end with ctx, and tasks waits for them.
 type poller struct {
-	admin        AdminClient
-	ctx          context.Context
-	interval     time.Duration // between two pictures if nothing changes, and between two queries to the launcher
-	pollTime     time.Duration // how long a node may hold a poll; a paused node is noticed pulseGrace later
-	tasks        sync.WaitGroup
-	changed      chan struct{} // signals a state change, as opposed to new metrics
-	responded    chan struct{} // signals that a node or the launcher has answered or proved unreachable
-	needLauncher chan struct{} // signals that the launcher should be queried now
+	admin    AdminClient
+	ctx      context.Context
+	interval time.Duration // between two pictures if nothing changes, and between two queries to the launcher
+	pollTime time.Duration // how long a node may hold a poll; a paused node is noticed pulseGrace later
+	tasks    sync.WaitGroup
+
+	// Each of these channels holds at most one pending signal.
+	changed      chan struct{} // to the viewer: a state has changed, as opposed to mere metrics, so a new picture is due
+	responded    chan struct{} // to awaitFirstRound: a node or the launcher has answered or proved unreachable
+	needLauncher chan struct{} // from pollNode to pollLauncher: query the launcher now
 
 	mu            sync.Mutex              // guards what follows
 	reports       picture.Collector       // the latest report of each node and of the launcher
@@ -80,6 +83,12 @@ func (p *poller) startPolling() {
 
 // pollNode polls a node until it leaves the cluster. A single reply may get lost, so the node counts as unreachable only
 // after two failures in a row, or when its last report is no longer fresh.
+//
+//	outcome of a poll             the node's report   the next poll follows after
+//	a reply to PULSE              is replaced         minPollDelay
+//	a reply to STATUS (see pulse) is replaced         p.interval
+//	the first failure             stays               minPollDelay
+//	each further failure          is discarded        pulseRetryDelay
 func (p *poller) pollNode(n message.NodeID) {
 	defer func() {
 		p.mu.Lock()
@@ -139,9 +148,9 @@ func (p *poller) pollNode(n message.NodeID) {
 	}
 }
 
-// pulse makes one long-poll request. The node replies at once if its state is newer than version seen, and otherwise after
-// wait. The caller passes the returned version to the next call. If the node is busy or too old to support PULSE, pulse
-// falls back to STATUS and returns version 0.
+// pulse makes one long-poll request, and records the reply in p.reports. The node replies at once if its state is newer than
+// version seen, and otherwise after wait. The caller passes the returned version to the next call. If the node is busy or too old
+// to support PULSE, pulse falls back to STATUS and returns version 0.
 func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse message.Pulse, version uint64, err error) {
 	m := message.New(message.PULSE)
 	message.Set(m, message.PulseRequest{After: seen, WaitMS: uint64(wait.Milliseconds())})

@@ -85,7 +85,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 			defer mu.Unlock()
 			if d != nil && d.Epoch > newest.Epoch {
 				ac.backend.SetDirectory(d)
-				// Also probe the nodes that only the newer directory lists.
+				// Also probe the nodes that only the newer directory lists. New nodes are always appended to Nodes.
 				for _, added := range d.Nodes[min(len(newest.Nodes), len(d.Nodes)):] {
 					wg.Go(func() { probe(added.ID) })
 				}

@@ -25,9 +25,18 @@ type Nodes interface {
 	NodeTimeout(n message.NodeID) time.Duration
 }
 
-// This file delivers requests to the launcher through the nodes. In a request, Value is usually the node that it concerns, and
-// Size selects a variant of the operation. Length is message.WithoutLauncher once the client has found no launcher, which allows
-// a node to execute the request itself.
+// This file delivers requests to the launcher through the nodes. The client does not know whether the cluster has a launcher, so
+// it finds that out by making a pass over all nodes. A pass ends in one of three ways:
+//
+//   - A node returns the launcher's reply. That is the result.
+//   - Every node replies Unsupported, so there is no launcher. The request fails, unless the nodes can execute it themselves
+//     (changesDirectory, concernsFaults).
+//   - Some node has failed in another way, so a launcher may exist. The client makes another pass, up to relayRounds, unless
+//     the nodes may execute the request even then (changesDirectory).
+//
+// To have a node execute the request itself, the client sets the request's Length to message.WithoutLauncher, and starts over.
+// Two other general fields matter here: Value is usually the node that a request concerns, and Size selects a variant of the
+// operation.
 
 // relay sends requests to the launcher through the nodes. Only nodes that the launcher started can forward them, and any
 // node may be dead, paused or partitioned, so it tries one after another until the launcher replies.
@@ -78,10 +87,11 @@ func concernsFaults(m *message.Message) bool {
 	return m.Op == message.FAULT || m.Op == message.HEAL || listsFaults
 }
 
-// tryNodes tries the nodes until one has returned a final reply. It may modify m.
+// tryNodes makes passes over the nodes, as the top of this file describes, until one has returned a final reply. It may set
+// m.Length.
 func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Message, error) {
 	var (
-		lastErr    error
+		lastErr    error // from the last attempt that failed with anything but Unsupported
 		unanswered error // from the last attempt that got no reply, but may have arrived
 	)
 	for round := range relayRounds {
@@ -111,7 +121,7 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 			r.noLauncherAt.Store(time.Now().UnixNano())
 		}
 
-		// No node has reached a launcher. Start again if a node may execute the request in its place.
+		// No node has reached a launcher. Start over if a node may execute the request in its place, and has not been told so yet.
 		nodeMayExecute := changesDirectory(m) || (noLauncher && concernsFaults(m))
 		if nodeMayExecute && m.Length != message.WithoutLauncher {
 			m.Length = message.WithoutLauncher
@@ -221,7 +231,7 @@ func describe(m *message.Message) string {
 	case message.CORRUPT:
 		return "corrupt the files of node " + n
 	}
-	return "report the state of node processes"
+	return "report the state of node processes" // STATUS, or FAULTS with AllProcesses
 }
 
 // expiredError returns the error for a request whose context has ended. Its outcome is unknown.

@@ -17,13 +17,26 @@ import (
 	"dmalloc/message"
 )
 
-// This file adds and removes nodes. In a clusterState, Added lists the nodes that were added after creation, Leaving those that
-// are being removed, and Gone those that have been removed.
+// This file adds and removes nodes. Both change the directory and the launcher's own state (l.state), and the launcher may die
+// between any two steps. To add a node, AddNode:
+//
+//  1. saves an admission, which is a host and a random key, but no node ID yet (prepareAdmission);
+//  2. has the directory assign an ID to that key (Registry.Admit), and saves the ID (recordAdmission);
+//  3. starts the process, and waits until it has joined (bringUp).
+//
+// To remove a node, the launcher:
+//
+//  1. checks that the others can take its data, and marks it as leaving in the directory (beginRemoval);
+//  2. saves that, and polls the directory in a goroutine while the cluster moves the data away (drainNode, drain);
+//  3. saves that the node is gone, and then stops its process and deletes its files (finishRemoval).
+//
+// In l.state, a clusterState, Added lists the nodes that were added after creation, Leaving those that are being removed, and
+// Gone those that have been removed. l.leaving has the progress of each removal, which drain writes and the waiting callers read.
 
 // history describes, for an error message, how many nodes were added and removed since creation. It returns "" if none were.
 func (k *clusterState) history() string {
-	foundersLeft := k.Settings.Nodes - k.removedFounders()
-	addedLeft := len(k.ids()) - foundersLeft
+	foundersLeft := k.Settings.Nodes - k.removedFounders() // the original nodes that remain
+	addedLeft := len(k.ids()) - foundersLeft               // the added nodes that remain
 	removed := len(k.Gone)
 	if addedLeft == 0 && removed == 0 {
 		return ""
@@ -338,8 +351,8 @@ const (
 
 // removal tracks a node that is being removed. Launcher.mu guards it.
 type removal struct {
-	state message.Removal
-	err   error // set if the removal has failed
+	state message.Removal // the progress that callers are shown
+	err   error           // set if the removal has failed
 }
 
 // RemoveNode drains a node and removes it: its companies and registers move to other nodes, and then its process is stopped and
@@ -437,7 +450,7 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 		}
 		running := l.running(ctx, d)
 		// Check that the other nodes can take over the node's data. If it fits only after memory is divided differently, needs has
-		// each company's requirement, and NEEDS records those in the directory.
+		// each company's requirement. The request NEEDS records those in the directory, and its result replaces that of the check.
 		needs, err := ring.CheckRemoval(d, id, running, admin.Usage(companies))
 		if needs != nil {
 			err = directory.Change(ctx, message.NEEDS, needs)

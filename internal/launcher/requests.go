@@ -11,6 +11,9 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves the requests of clients. handleRequest checks a request and takes a slot for it. execute then runs in a
+// goroutine of its own: it filters out duplicates (requestTable.once), and calls the operation's function in handlers.
+
 const (
 	maxActiveRequests = 64                     // further requests fail with Busy
 	maxCachedReplies  = 1024                   // for deduplication; the oldest is evicted first

@@ -12,6 +12,11 @@ import (
 	"dmalloc/message"
 )
 
+// A company's feed is the sequence of its changes. An owner buffers the recent ones, and a cursor is a position among them. A
+// long poll asks one owner for the changes after a cursor, and the owner holds the request until there are any. If it no longer
+// has all of them, its reply reports a gap, and the client must read its keys again. There are three kinds of feed: PlainFeed has
+// the changes in the log, LiveFeed those of live documents, and KeyFeed serves key watches.
+
 const (
 	// PollWait is how long an owner holds a long poll open.
 	PollWait = time.Second
@@ -71,10 +76,15 @@ type Stream struct {
 
 var errInterrupted = errors.New("the poll was interrupted")
 
-// Follow polls for changes until ctx ends. After a failure it tries the next owner.
+// Follow polls for changes until ctx ends. Each round chooses an owner, polls it, and acts on the outcome:
+//
+//	success       pass the reply to the stream, and stay with this owner
+//	interrupted   poll again at once, with the stream's new request
+//	NotLeader     note the leader that the reply names, and return to the first choice of Owners
+//	other error   poll the next owner; once all have failed, back off before each poll
 func (s *Source) Follow(ctx context.Context, stream Stream) {
 	working := message.NoNode   // the owner that answered the last successful poll
-	preferred := message.NoNode // the owner that was first in Owners at that time
+	preferred := message.NoNode // the first choice of Owners at that poll; it differs from working after a failover
 	failed := 0                 // consecutive failures; it also selects the owner to poll
 	standbys := standbys{}      // the requests that keep the other owners buffering (standby.go)
 	defer standbys.cancel()
@@ -88,21 +98,21 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			continue
 		}
 
-		// Stay with the owner that works, unless another owner has become the first choice. Going back to a dead one after each
-		// reply would be a busy loop. For a feed of keys, stay in any case: another owner may not have buffered the changes, and
+		// Stay with the working owner while the first choice is unchanged. That choice may be dead, and going back to it after
+		// each reply would be a busy loop. For a KeyFeed, stay in any case: another owner may not have buffered the changes, and
 		// the watchers would then have to read all keys again.
 		first := owners[0]
 		if first == preferred || q.Kind == message.KeyFeed {
 			moveToFront(owners, working)
 		}
 		to := owners[failed%len(owners)]
-		delay := PollWait
-		if failed > 0 { // find out quickly whether this owner works
+		delay := PollWait // how long the owner may hold the poll
+		if failed > 0 {   // find out quickly whether this owner works
 			delay = 0
 		}
 
 		a, err := s.poll(ctx, to, q, delay, stream.Interrupt)
-		// A gap means that the owner lacks some of the changes since the cursor. A third owner may still have them.
+		// If a new owner reports a gap, findBuffer asks the remaining owners, and returns the reply of one that has the changes.
 		gapAfterFailover := err == nil && a.FeedReply().Gap && to != working
 		if gapAfterFailover && q.Kind == message.KeyFeed {
 			to, a = s.findBuffer(ctx, q, to, a, working)
@@ -216,8 +226,8 @@ func (s *Source) poll(
 
 func ignoreReply(*message.Message, error) {}
 
-// Owners returns the nodes that can serve a request, in the order in which to try them: the home node if that is preferred and
-// the feed is not live, then the leader, then the others. It omits replicas that are still joining.
+// Owners returns the nodes that can serve a request, in the order in which to try them: s.Home if s.HomeFirst is set and the feed
+// is not a LiveFeed, then the leader, then the others. It omits replicas that are still joining.
 func (s *Source) Owners(q Request) (all []message.NodeID) {
 	if c := s.Caller.Directory().Company(q.Company); c != nil {
 		for _, o := range c.Owners {

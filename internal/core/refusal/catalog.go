@@ -7,6 +7,11 @@ import "dmalloc/message"
 //
 // A rule is reword(stored format, displayed format, parts...). Some refusals are built by passing one literal as an argument to
 // another. The parts then give those inner literals, in the order of the verbs, and arg stands for a verb that remains a real argument.
+// For example,
+//
+//	reword("%s is gone; %s", "%s was removed; try %d", arg, "use %d")
+//
+// matches the stored text "x is gone; use 7", and displays it as "x was removed; try 7".
 var catalog = [...][]rule{
 	message.InvalidArgument: invalidArguments,
 	message.NotAllocated: {

@@ -1,6 +1,10 @@
 package refusal
 
-// invalidArguments is the part of the catalog for message.InvalidArgument.
+// invalidArguments is the part of the catalog for message.InvalidArgument. Each rule is reword(stored format, displayed format,
+// parts...), and only the displayed format may be changed.
+//
+// Rules with the same stored format differ in their parts. A part is a literal that the state machine passes for the next verb of
+// that format, and arg skips a verb that remains a real argument. catalog.go has an example.
 var invalidArguments = []rule{
 	// Companies: memory.
 	reword("0 bytes cannot be allocated; ask for at least 1",

@@ -157,7 +157,7 @@ func (f format) match(s string) (args []string, ok bool) {
 			return nil, false
 		}
 		// If the separator before a occurs again, the text could also be split there (REFUSAL2). The search begins at the separator's
-		// second byte, so that it also finds an occurrence that overlaps the first.
+		// second byte, so that it also finds an occurrence that overlaps the first. f.text[i] is that separator.
 		if i > 0 {
 			if again, _ := scan(f.text[i][1:]+a, f.text[i]); again >= 0 {
 				return nil, false

@@ -49,7 +49,7 @@ func decimalOf(v any) (decimal, bool) {
 		return parseDecimal(strconv.FormatInt(v, 10)), true
 	case uint64:
 		return parseDecimal(strconv.FormatUint(v, 10)), true
-	case big.Int:
+	case big.Int: // the CBOR decoder returns this, not a pointer, for a Go value that exceeds 64 bits
 		return parseDecimal(v.String()), true
 	}
 	return decimal{}, false
@@ -98,8 +98,10 @@ func asInt64(v any) (int64, bool) {
 	return 0, false
 }
 
-// fitFloat converts a number for the type float, which has one zero and, like JSON, neither NaN nor infinities.
-// If it cannot, why has the reason; why is empty if v is not a number at all. Adding 0 to a float turns -0 into 0.
+// fitFloat converts a number for the type float, which has one zero and, like JSON, neither NaN nor infinities. Adding 0 to a
+// float turns -0 into 0.
+//
+// why matters only if ok is false. It is then the reason why the number cannot be stored, or empty if v is not a number at all.
 func fitFloat(v any) (f float64, why string, ok bool) {
 	if f, ok := v.(float64); ok {
 		finite := !math.IsNaN(f) && !math.IsInf(f, 0)
@@ -133,7 +135,8 @@ func fitNumber(v any) (x any, why string, ok bool) {
 		return int64(f), "", true
 	}
 
-	// A whole number may also be written with a fraction or an exponent, such as 1.0 or 1e3.
+	// A whole number may also be written with a fraction or an exponent, such as 1.0 or 1e3. n becomes an int64, which is used at
+	// once, or a uint64, which is the last resort after float64.
 	var n any
 	var isInteger bool
 	if d, ok := decimalOf(v); ok {

@@ -124,7 +124,7 @@ func (p *adversary) showOther(r *replica, q *signed.Request, say func(signed.Rep
 
 // showElsewhere replies with a record of the other register.
 func (p *adversary) showElsewhere(r *replica, q *signed.Request, say func(signed.Reply)) {
-	say(r.judge().Shown(q, p.anyRecord(1-q.Register.Address)))
+	say(r.judge().Shown(q, p.anyRecord(1-q.Register.Address))) // the only registers are 0 and 1
 }
 
 // impersonate sends a reply in the name of every replica.
@@ -147,7 +147,7 @@ func (p *adversary) replay(r *replica, q *signed.Request, say func(signed.Reply)
 
 // end runs the last phase of a history, which checks LIARS3 on register 0. The Byzantine client hoards certified writes, and its
 // key is revoked. Its accomplices then store the writes one by one, and the honest client c reads the register after each.
-// w.Left counts how many of them took effect.
+// w.Left counts how many of them took effect. In the calls below, the argument 0 is the register.
 func (p *adversary) end(c *client) {
 	w := p.w
 	readRegister := func() (r signed.Record) {
@@ -171,7 +171,7 @@ func (p *adversary) end(c *client) {
 	// Store the hoarded writes in the order of their tags, and count those that change what the honest client reads.
 	seen := readRegister()
 	slices.SortFunc(p.reserve[0], func(a, b signed.Record) int { return a.Tag.Compare(b.Tag) })
-	i := 0
+	i := 0     // the next write of the reserve to store
 	tries := 2 // attempts to hoard more, with the revoked key, once the reserve is used up
 	for w.Err == nil && (i < len(p.reserve[0]) || tries > 0) {
 		if i == len(p.reserve[0]) {

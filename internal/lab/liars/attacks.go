@@ -9,6 +9,11 @@ import (
 	"dmalloc/message"
 )
 
+// An honest write has three rounds: it finds the newest record (REGSHOW), collects permits for the next tag (REGPERMIT), and
+// stores the certified record (REGSTORE). The methods next, certify and store perform those rounds for the Byzantine client. An
+// attack calls them, but falsifies the attempt in between, or leaves a round out. Throughout, number is the register, and share
+// is the percentage of honest replicas that a request reaches.
+
 // attacks returns the Byzantine client's attacks on a register. One that is listed twice is drawn twice as often. The client's
 // messages reach the replicas without delay.
 func attacks() []func(p *adversary, number int) {
@@ -146,7 +151,8 @@ func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	}
 
 	w.trace("the lying client obtains a certificate for %q with tag %s in register %d", r.Value, r.Tag, number)
-	// Two certificates for one tag are allowed only once a greater tag is on a quorum, which a replica records as its Floor.
+	// Check LIARS6. A second certificate for one tag is allowed only once a greater tag is on a quorum. A replica that knows of such
+	// a tag records it as its Floor.
 	outdated := func(x *replica) bool { return x.promises[number].Floor.Compare(r.Tag) > 0 }
 	sameTag := func(o signed.Record) bool { return o.Tag == r.Tag }
 	if slices.ContainsFunc(p.reserve[number], sameTag) && !slices.ContainsFunc(w.replicas, outdated) {

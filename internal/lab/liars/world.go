@@ -233,7 +233,7 @@ func (w *world) after(ticks int, do func()) {
 	w.queue.Push(int64(w.now+ticks), do)
 }
 
-// deliver delivers a message promptly, late, twice or never.
+// deliver delivers a message promptly (68%), late (20%), twice (3%) or never (9%).
 func (w *world) deliver(arrive func()) {
 	luck := w.rng.IntN(100)
 	switch {

@@ -16,15 +16,27 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the model's steps for the keys of a table. The model keeps a copy of a few keys that nobody else uses, in m.keys.
+// A step draws a random request, predicts its answer from the copy (want), and sends it with m.ask, which reports a finding if
+// the answer differs. If the request should have changed a key, m.apply makes the same change in the copy.
+//
+// The cluster chooses versions, so the model cannot predict them. It learns a key's version from the first answer that shows it,
+// and requires that it then stays the same until the next change, and grows with that change.
+//
+// The table's key has two columns, a text and an integer. m.id is the prefix of this model's keys, and m.tx is the transaction
+// through which its requests currently go, or nil.
+
 // ttlUnit is the unit of the model's TTLs. It is so long that rounding to it hides the elapsed time and any clock error.
 const ttlUnit = 3 * longTTL
 
 // modelKey is the model's copy of a key.
 type modelKey struct {
-	exists            bool
-	value             int64
-	ttl               time.Duration
-	version, outdated uint64 // the current version and an earlier one; each is 0 if no answer has shown it
+	exists bool
+	value  int64
+	ttl    time.Duration
+	// version is the current version. It is 0 from a change until an answer shows it. outdated is the last version that was
+	// known before that change, or 0.
+	version, outdated uint64
 }
 
 // check predicts the result of a change under the condition when, which is a version or one of package client's special values.
@@ -150,8 +162,9 @@ func (m *model) sendChange(x client.TxChange, when uint64) {
 	}
 
 	q := m.keyRequest("change a key", &cell{name: x.Key}, history.Op{}, x, when)
-	// needsNoSpace takes a PUT with the header "If-Match" for one that must succeed on a full heap, but these keys may grow.
-	// Writing the header in lower case hides it from that function, and makes no difference to HTTP.
+	// The sender requires some requests to succeed even on a full heap. It recognizes them with request.needsNoSpace, which includes
+	// a PUT with the header "If-Match". But these keys may grow, so write the header's name in lower case. That hides it from
+	// needsNoSpace, and makes no difference to HTTP.
 	q.viaHTTP.header[0] = strings.ToLower(q.viaHTTP.header[0])
 	a := m.ask(history.Write, q.name, []any{changeJSON(x), when}, want, q.viaHTTP, q.viaGo)
 	if want.code == message.Done {
@@ -290,6 +303,7 @@ func (m *model) removeKeys() {
 		_, err := m.slow.TableRemovePrefix(ctx, m.table, m.id+".")
 		done <- err
 	})
+	// Put the key up to 8 times, for as long as the removal runs.
 	for i := 0; i < 8 && len(done) == 0 && wait.Sleep(ctx, longestPause/4); i++ {
 		m.sendChange(put, client.AnyVersion)
 	}
@@ -324,12 +338,13 @@ func (m *model) startWatch() {
 // watchKeys watches a prefix or a key. The watcher often disconnects, even within a burst of events, and resumes from its last
 // position.
 //
-// await returns when the watcher's copy agrees with the table. If a rollback has ended the scenario, await first waits for the
-// end of the rollback. The model writes nothing meanwhile, so no later event can repair a wrong copy.
+// The result, await, returns when the watcher's copy agrees with the table, and reports a finding if ctx ends first. If a
+// rollback is in progress, await first waits for its end. The model writes nothing meanwhile, so no later event can repair a
+// wrong copy.
 func (m *model) watchKeys(ctx context.Context, h *client.Heap, o client.WatchOptions) (await func()) {
 	w := &watcher{name: fmt.Sprint("watcher of ", o), contents: map[string]string{}, last: map[string]event{}}
 	rng := m.newRNG()
-	resumed := o
+	resumed := o // the options of the next connection, with the last position
 	m.servers.Go(func() {
 		for ok := true; ok; ok = wait.Sleep(ctx, retryPause/10) {
 			for e := range h.WatchTable(ctx, m.table, resumed) {

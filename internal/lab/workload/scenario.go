@@ -112,8 +112,9 @@ func (s *scenario) discard(format string, args ...any) {
 }
 
 // keyFor returns the idempotency key for a request. All distinct requests of a scenario get the same key, to check that the
-// cluster does not mistake one for a retry of another. It returns "", which means a new key, for a request that the scenario has
-// sent before, and in older formats, which cannot tell all requests apart.
+// cluster does not mistake one for a retry of another. The result "" makes the sender choose a new key. That is necessary for a
+// request that the scenario has sent before, which would count as a retry, and in older formats, which cannot tell all requests
+// apart.
 func (s *scenario) keyFor(q httpRequest) string {
 	_, sentBefore := s.sent.LoadOrStore(fmt.Sprint(q.route, q.header, q.body), true)
 	if sentBefore || s.settings.Version < message.DocumentConditionsFormat {
@@ -124,8 +125,9 @@ func (s *scenario) keyFor(q httpRequest) string {
 
 // exchange sends a request until it is answered, and returns the response and its code. If that fails, the scenario ends.
 func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
-	// The request layer returns only a reply, so capture the whole response through a callback. It is atomic, because later
-	// repeats of the request call the callback too. The reply has the fields on which those repeats must agree.
+	// s.do returns only a reply, which is a summary of the response. So capture the whole response through the callback answered.
+	// last is atomic, because later repeats of the request call the callback too. x.outcome is the part of the response on which
+	// those repeats must agree.
 	var last atomic.Pointer[response]
 	last.Store(new(response))
 	via.answered = last.Store

@@ -15,6 +15,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the workloads of tables, in which each cell is a key. Functions such as makeKeys set a workload up. Functions
+// with the parameters (run, cell, rng) are builders, and return nil if their request is not possible now. A request's refusals
+// say what each error proves:
+//
+//	absent    the key did not exist
+//	mismatch  the key did not have the value that the swap expected
+//	noEffect  only that the request has changed nothing
+
 const (
 	keysPerTable  = 12
 	recreateEvery = 2 * time.Second // the shortest time between two drops of a table
@@ -34,7 +42,8 @@ func makeKeys(ctx context.Context, r *run) error {
 func makeCrowded(ctx context.Context, r *run) error {
 	err := makeKeys(ctx, r)
 	for _, c := range r.cells {
-		err = cmp.Or(err, r.putNeighbors(ctx, c.name+"-", 80, 0), r.preset(ctx, putKey(r, c, nil))) // 80 keys without a TTL
+		// Put 80 neighbors without a TTL, and then the cell's first value.
+		err = cmp.Or(err, r.putNeighbors(ctx, c.name+"-", 80, 0), r.preset(ctx, putKey(r, c, nil)))
 	}
 	return err
 }
@@ -164,7 +173,7 @@ func keyOverHTTP(x client.TxChange, when uint64) httpRequest {
 		return q.withHeader("If-Match", "*")
 	}
 	forms := []string{`"%d"`, `W/"%d"`, `"other", "%d"`} // a strong ETag, a weak one, and a list, which the node evaluates itself
-	form := forms[when%uint64(len(forms))]
+	form := forms[when%uint64(len(forms))]               // an arbitrary choice, so that all forms get used
 	return q.withHeader("If-Match", fmt.Sprintf(form, when))
 }
 
@@ -256,6 +265,7 @@ func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 			if err := h.DropTable(ctx, r.object); err != nil && message.CodeOf(err) != message.Missing {
 				return reply{}, err
 			}
+			// ofLaterCall marks the error as one of the second call, by which time the drop may have taken effect.
 			return reply{}, ofLaterCall(makeTable(ctx, h, r.object, "text", "int"))
 		},
 	}

@@ -12,9 +12,14 @@ import (
 )
 
 // Some faults and operations suspend a guarantee: for example, a recovery may lose acknowledged changes. The user of a Set
-// announces each of them as a window in time. When the window ends, its effect on each cell joins that cell's history as an
-// operation, such as Discard for a possible loss. The other checks ask whether a window overlaps a request before they report a
-// finding.
+// announces each of them as a window in time, by calling a method such as MayLose before it, and the returned function after it.
+// A window is used in two ways:
+//
+//   - When it ends, its effect on each cell joins that cell's history, as an operation that lasted as long as the window. The
+//     operation Discard tells the checker that the cell may have lost changes.
+//   - The checks that use no history ask whether a window overlaps a request (announced, forgotten) before they report a finding.
+//
+// For example, if a window with a Discard overlaps the write of 5, a later read may return the value from before that write.
 
 // cause is why a window was announced.
 type cause int
@@ -31,11 +36,11 @@ const (
 // window is the period of an operation or a fault that changes what the cluster guarantees.
 type window struct {
 	cause     cause
-	ops       map[*cell]history.Op // what it does to cells; they join the histories when it ends
+	ops       map[*cell]history.Op // what it does to each cell that it affects; set by announce, and extended by admit
 	call, end int64                // the stamps of its start and end; end is history.Forever while it is open
-	skew      time.Duration        // the additional difference between clocks
-	restores  *Saved               // nil if it is not a restore
-	repeats   int                  // how often the restore was repeated
+	skew      time.Duration        // for wrongClocks: the additional difference between clocks
+	restores  *Saved               // for a rollback: the snapshot that it restores; nil for a recovery
+	repeats   int                  // for a restore: how often it was repeated
 }
 
 func (w *window) isOpen() bool { return w.end == history.Forever }
@@ -80,7 +85,7 @@ func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end fu
 	}
 }
 
-// end ends a window if it is open. s.mu is held.
+// end ends a window if it is open, and adds its operations to the histories of their cells. s.mu is held.
 func (s *Set) end(w *window) {
 	if !w.isOpen() {
 		return
@@ -91,7 +96,7 @@ func (s *Set) end(w *window) {
 		op.Call = w.call
 		op.Return = w.end
 		if !op.Unknown && op.Do != history.Discard {
-			// A concurrent loss may have changed what the window saved or restored.
+			// The window saves or restores the cell. If a possible loss overlaps it, the value that it saved or restored is unknown.
 			op.Unknown = len(s.overlapping(c, op, history.Discard)) > 0
 		}
 		c.ops = append(c.ops, op)
@@ -125,8 +130,8 @@ func (s *Set) MaySkew(by time.Duration) (end func()) {
 	})
 }
 
-// widen extends the period in which a call's value may expire by the window's skew, in both directions. The value cannot expire
-// early before the window has begun, though.
+// widen accounts for a wrongClocks window in a write with a TTL. op.Expires has the earliest and the latest stamp at which the
+// written value may expire, and widen moves them apart by the window's skew.
 func (w *window) widen(op *history.Op) {
 	earliest, latest := op.Expires[0], op.Expires[1]
 	skew := int64(w.skew)
@@ -136,8 +141,8 @@ func (w *window) widen(op *history.Op) {
 	if w.end < op.Call || w.call-skew > latest { // the window misses its lifetime
 		return
 	}
-	op.Expires[0] = max(earliest-skew, min(earliest, w.call))
-	op.Expires[1] = min(latest, history.Forever-skew) + skew
+	op.Expires[0] = max(earliest-skew, min(earliest, w.call)) // a wrong clock cannot make it expire before the window has begun
+	op.Expires[1] = min(latest, history.Forever-skew) + skew  // latest+skew, but at most Forever
 }
 
 // MayLoseLeader announces a fault that may depose a leader, which loses the latest changes of live documents, or cut off the
@@ -160,9 +165,11 @@ func (s *Set) flushed(c *cell) bool {
 	return !slices.ContainsFunc(c.ops, isRecentChange)
 }
 
-// admit reports whether a request may start while leaders may be lost, and records that the open leaderLoss windows may lose its
-// changes. A live cell that was already flushed when such a window began must lose nothing, and reads can show that only while
-// the cell stays unchanged. So admit refuses changes of such a cell, unless demand is set. s.mu is held.
+// admit reports whether a request may start now. It refuses only changes of live cells, during a leaderLoss window.
+//
+// A live cell that was flushed when the window began must lose nothing. Reads can verify that only while the cell stays
+// unchanged, because a new change might be lost. So admit refuses to change such a cell, unless the caller insists by setting
+// demand. It then records in the window that the cell may lose changes after all. s.mu is held.
 func (s *Set) admit(q *request, demand bool) bool {
 	mayChange := q.changes() || q.script != nil
 	for _, w := range s.windows {

@@ -59,20 +59,32 @@ const LeaveTime = 30 * time.Second
 
 // Activator implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
 // cluster without programs pays nothing for it.
+//
+// Its main goroutine (run) alternates between two states:
+//
+//	awaitProgram   no mapd runs; wait for a pending connection, but leave it for mapd to accept
+//	control        mapd runs, and has inherited the socket; send it each change of the Config, until it exits
+//
+// If Listen has adopted a mapd, the goroutine begins in control. Meanwhile another goroutine reads mapd's standard output
+// (follow). The node ends the Activator in one of three ways:
+//
+//	Close      mapd stops, and the socket is removed; a preceding Leave waits until mapd has saved its pages
+//	Detach     mapd keeps running as an orphan, and keeps the socket
+//	HandOver   asks mapd to leave, and then does Close if mapd is no longer needed, or else Detach
 type Activator struct {
 	path     string         // of the control socket
 	lock     *os.File       // its lock file (CTLSOCK2)
 	alias    alias          // the second socket (CTLSOCK7); its listener is in config
 	listener *os.File       // the control socket; mapd accepts its connections, and the Activator only watches for them
-	changed  chan struct{}  // capacity 1; the Config has changed
-	dialed   chan struct{}  // capacity 1; a connection may be pending
+	changed  chan struct{}  // capacity 1; from Update to control: the Config has changed
+	dialed   chan struct{}  // capacity 1; from watch to awaitProgram: a connection may be pending
 	quit     chan struct{}  // closed by Close or Detach
 	running  sync.WaitGroup // the Activator's goroutines
-	closing  sync.Once
+	closing  sync.Once      // for the method close
 
 	mu     sync.Mutex // guards what follows
-	config Config
-	latest *process // nil if no mapd has run
+	config Config     // what mapd should have now; changed through Update
+	latest *process   // the last mapd that was started or adopted, which may have exited; nil if none has run
 }
 
 // process is a mapd that an Activator has started or adopted.
@@ -109,7 +121,7 @@ func Listen(b Config) (*Activator, error) {
 		}
 	}
 
-	// From now on, notice the programs that connect. restoreAlias creates the second socket, and maintain keeps both in place.
+	// From now on, notice the programs that connect. restoreAlias creates the alias, and maintain keeps both sockets in place.
 	p.config.Socket = p.path
 	_ = os.Remove(linkPath(p.path)) // if the path was an alias before, its link to a main socket is now wrong
 	p.watch(p.listener)
@@ -173,8 +185,8 @@ func (p *Activator) create(name string) (err error) {
 		if err = p.createAt(filepath.Join(dir, name)); err == nil {
 			return nil
 		}
-		// If the lock is taken, a copy of this node is running. Programs search all of these directories, so they could not tell
-		// the two apart. Only a different XDG_RUNTIME_DIR can.
+		// If the lock is taken, a copy of this node is running. Do not try the next directory: programs search all of them, so they
+		// could not tell the two copies apart. That leaves the alias's path, which differs if the copy has another XDG_RUNTIME_DIR.
 		if errors.Is(err, unix.EAGAIN) {
 			break
 		}
@@ -383,8 +395,11 @@ func (p *Activator) follow(output *os.File) *process {
 }
 
 // control sends every change of the Config to mapd, until mapd exits or the Activator is closed. It then closes in, which tells mapd
-// to stop, unless Config.Outlive is set. ended means that mapd has exited, and detached that it is meant to keep running. If both
-// are false, mapd should have stopped, but has not done so within LeaveTime.
+// to stop, unless Config.Outlive is set. At most one of its results is true:
+//
+//	ended      mapd has exited
+//	detached   mapd is meant to keep running
+//	neither    mapd should have stopped, but has not done so within LeaveTime
 func (p *Activator) control(m *process, in *ConfigWriter) (ended, detached bool) {
 	defer in.Close()
 

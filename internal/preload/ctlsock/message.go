@@ -28,6 +28,9 @@ import (
 //	board     the table of the threads that use locks, which a node's programs share with mapd
 //	owner ID  identifies a thread that uses a lock, across the whole cluster
 //	session   a random number that identifies one run of mapd's supervisor
+//	handle    a descriptor that has a memory's attributes, such as its mode, but not its pages
+//	arena     the part of a parallel program's heap that is in one company
+//	data      Message.Data. A descriptor, such as a userfaultfd, a file or the board, travels in Message.FDs
 
 // The operations. Those from Watch to Accept start with four arguments, shown as "…": the address of a shared memory, a
 // claim, an offset and a size. The C library uses the same numbers, so only append to the list.

@@ -53,7 +53,7 @@ func (r *run) snapshot() snapshot {
 // withoutSnapshots keeps overlapping operations from taking or restoring snapshots until end is called. A snapshot would be
 // unusable meanwhile, for example because the cluster lacks the objects of some workloads.
 func (r *run) withoutSnapshots() (end func()) {
-	r.incomplete = true // meanwhile reads it when it chooses an overlapping operation
+	r.incomplete = true // run.meanwhile then chooses no operation of the family backups
 	return func() { r.incomplete = false }
 }
 
@@ -181,6 +181,7 @@ func scheduleSnapshots(r *run) {
 	}
 	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error { return c.Schedule(ctx, schedule) })
 
+	// Poll until the schedule has replaced both a snapshot and a file.
 	var seen, files []string     // all scheduled snapshots so far, and the backup files that exist now
 	written := map[string]bool{} // all backup files so far
 	r.await("wait for the schedule", func(context.Context) error {

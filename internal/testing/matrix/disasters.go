@@ -30,12 +30,13 @@ func recoverable(d *message.Directory) bool {
 	return fewReplicas && unchangedByOutage && d.Format() >= message.LostPrepareFormat
 }
 
-// recover loses two owners of a company, and recovers every company that has lost its majority with them, one after the other. With
-// stale, the third owner has been down for a while, and has missed both changes and slot moves.
+// recover loses two of a company's three owners, and recovers every company that has lost its majority with them, one after the
+// other. The third owner is the survivor. With stale, it is killed first, and returns only after the loss, so that the recovery
+// starts from a replica that has missed both changes and slot moves.
 func (r *run) recover(stale bool) {
 	d := r.directory()
 	c := d.Company(r.someCompany())
-	owners := r.owners(c)
+	owners := r.owners(c) // in random order
 	survivor, lost := owners[0], owners[1:]
 	if stale {
 		r.fault("kill node %s", survivor)

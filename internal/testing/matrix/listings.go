@@ -32,9 +32,12 @@ type listing struct {
 	Snapshots   []client.KeptSnapshot
 }
 
-// list runs a listing command, and reports whether it has listed something. needs says which companies the command reads. The
-// listing must name those that it cannot read. It may fail altogether only while the state of some company is uncertain, or to
-// say that it has reached another cluster.
+// list runs a listing command, and reports whether it has listed something. needs says which companies the command reads. Three
+// outcomes are acceptable:
+//
+//   - The command says that another cluster answers, if that may be true.
+//   - It fails without naming a company, if the state of some company is uncertain: neither available nor unavailable throughout.
+//   - It lists what it can, and names the companies that it could not read.
 func (l *look) list(command string, needs func(message.CompanyID) bool) (x listing, ok bool) {
 	if !l.ask(command, listingLimit, &x) {
 		return x, false
@@ -46,7 +49,8 @@ func (l *look) list(command string, needs func(message.CompanyID) bool) (x listi
 		l.claim(true, false, neverReplaced, "another cluster answers")
 		return x, false
 	}
-	// The command has failed without naming a company. A leader that was waiting for the directory all the time is no excuse.
+	// The command has failed without naming a company. A company whose leader was waiting all the time for the directory to record
+	// its start does not count as uncertain, so it does not excuse the failure.
 	if x.Error != nil && len(x.Missing) == 0 {
 		uncertain := func(c message.Company) bool {
 			if l.available(c.ID) || l.unavailable(c.ID) {
@@ -87,6 +91,7 @@ func (l *look) allocations() {
 	for _, c := range l.recent[0].directory.Companies {
 		const churn = 2 // the factor by which the count may change between two samples; compareFigures makes an exact check
 		tooFew := l.during.always(func(m *moment) bool { return m.leader(c.ID).Count > churn*(listed[c.ID]+1) })
+		// The listing implies the statement if the command worked and the company was available. tooFew disproves it.
 		l.claim(ok && l.available(c.ID), false, tooFew, "company %s has only %d allocations", c.ID, listed[c.ID])
 	}
 	// The rows are not checked. The query matters because from its first one on, a node maintains its SQL database.

@@ -49,6 +49,9 @@ func FixedCells() (all []Config) {
 }
 
 // commonOperations lists those that CI runs both with and without an ordinary fault.
+//
+// Two wrappers recur. outage(f) tells the workloads that f may depose leaders. r.whileCompacting(f) first leaves gaps between
+// values, so that the companies compact them while f runs. An operation without a family runs only as a fixed cell.
 func commonOperations() []Operation {
 	fault := func(name string, perform func(*run)) Operation {
 		return Operation{Name: name, perform: outage(perform), family: outages, overlaps: true}

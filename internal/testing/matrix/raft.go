@@ -16,6 +16,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file tests the commands that show Raft at work: `trace`, `raft` and `leaders`. The last two are looks. l.ask runs the
+// command and decodes its JSON, and l.require records a finding unless its condition holds. l.available and l.reachable, and
+// their opposites, report only what is certain, so both of a pair may be false.
+
 // traceKill kills nodes while all nodes record their events, and then merges the events as the shell's `trace` does. The trace
 // must show the restart.
 func traceKill(r *run) {
@@ -65,8 +69,8 @@ func (l *look) raft() {
 			}
 		}
 
-		first := l.recent[0].replica(c, x.Node)
-		last := l.recent.last().replica(c, x.Node)
+		first := l.recent[0].replica(c, x.Node)    // the replica's true state before the command
+		last := l.recent.last().replica(c, x.Node) // and after it
 		// The remaining checks need a replica that has answered, and has had the same leader throughout. SinceMS is for how long
 		// it has had that leader.
 		if !x.Answered() || last.SinceMS <= time.Since(l.recent[0].at).Milliseconds() {
@@ -131,6 +135,10 @@ func (l *look) leaders() {
 
 // checkTerms compares the terms that `leaders` reports for company c with the timeline p, at one time. It returns an error if
 // they show a leader that cannot have led then, or omit one that did.
+//
+// terms is in order of time, and each lasts from FromMS to ToMS, which is 0 if it has not ended. GapMS is the time without a
+// leader that precedes a term. The reported times are inexact, so only what was true throughout a margin around at counts as the
+// truth.
 func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.Time) error {
 	// The nodes note the times by their own clocks, and sample their leaders twice a second.
 	margin := 600*time.Millisecond + 2*p.last().skew
@@ -152,10 +160,12 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 
 	leader, led := near.leader(c)                                    // the true leader, if there was one throughout the margin
 	shown := t.Term != 0 && (t.ToMS == 0 || t.ToMS > at.UnixMilli()) // the view shows a leader at that time
-	inGap := !shown && t.Term != 0 && next.FromMS > t.ToMS
+	inGap := !shown && t.Term != 0 && next.FromMS > t.ToMS           // the view shows that time as a gap between t and next
 	// A node that has stopped still looks alive if a fault has held up its last messages.
 	mayLookAlive := func(m *moment) bool { return m.nodes[t.Leader] != nil || m.delays(t.Leader) }
 	hasMajority := func(m *moment) bool { return m.spare(c) >= 0 } // spare: the failures that it still tolerates
+
+	// The first three cases find impossible statements, and the last two accept the view.
 	switch {
 	case shown && near.never(mayLookAlive):
 		return fmt.Errorf("node %s was not running", t.Leader)
@@ -169,7 +179,8 @@ func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.
 		return nil
 	}
 
-	// The view omits a leader. That is allowed only if its replica has been lost since, and with it the record.
+	// The view omits the true leader. That is allowed only if the leader's replica has been lost since, and with it the record of
+	// its term, and if the view does not pretend to know what happened then.
 	keptReplica := func(m *moment) bool { return m.replica(c, *leader.Leader).Replica == leader.Replica }
 	forgotten := !p.around(at, 0, time.Since(at)).always(keptReplica)
 	admitsIgnorance := t.Term == 0 || t.EndSeenBy == elections.ByNobody || next.Cause == elections.Unknown

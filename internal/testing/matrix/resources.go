@@ -21,7 +21,7 @@ const fillerTable = "filler"
 // changeMemory restarts the nodes with more or less memory than they have.
 func changeMemory(r *run) {
 	r.Memory = uint64(48+r.dice.IntN(80)) << 20 // the --memory of the nodes that start from now on
-	if r.dice.IntN(2) == 0 {
+	if r.dice.IntN(2) == 0 {                    // in half of the runs, shrink the memory while one large block is allocated
 		r.Memory = 40 << 20
 		var block message.Allocation
 		r.await("allocate more than a third of the new memory", func(ctx context.Context) (err error) {

@@ -73,7 +73,7 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 		w.sites = sites{hosts: 6, zones: 3, together: 1}
 		w.options = append(w.options, testcluster.Companies(6))
 	}
-	// At this level, only some of a lost zone's replicas fit on the other nodes.
+	// With the heap this full, only some of a lost zone's replicas fit on the other nodes.
 	w.fill = 64
 	if op.resizes && seed/2%2 == 1 { // the second bit, because the lowest one chooses the rounds with faults
 		w.options = append(w.options, testcluster.Learn)
@@ -140,7 +140,7 @@ func (w *world) drawCluster(dice *rand.Rand) message.Settings {
 func drawSettings(seed uint64) testcluster.Option {
 	return func(s *message.Settings) {
 		dice := rand.New(rand.NewPCG(seed, 0))
-		formats := append(slices.Repeat([]int{message.LatestFormat}, 16), 8, 5, 6, 7)
+		formats := append(slices.Repeat([]int{message.LatestFormat}, 16), 8, 5, 6, 7) // an older format in one of five clusters
 		s.Version = oneOf(dice, formats...)
 		s.Replicas = min(s.Nodes, oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 5))
 		s.RegisterReplicas = min(s.Nodes, oneOf(dice, 3, 3, 5))

@@ -10,6 +10,24 @@ import (
 	"dmalloc/message"
 )
 
+// A company stores the reply to each request, so that a retry gets that reply instead of being applied again. The table of
+// replies is bounded, though. When a retry finds no reply, the company must decide whether the request is new, or its reply is
+// gone. A Set has two kinds of evidence for that:
+//
+//   - A horizon is a time. Every reply that was last used after it is still there. So a request that was first sent after the
+//     horizon is new, and one that was sent earlier is refused. This costs one number, but works only if the retry states its
+//     age.
+//   - A tombstone is a small record of one attempt whose replies were evicted. It refuses all other attempts with the same
+//     idempotency key, whether or not they state an age.
+//
+// The table calls Add when it evicts replies. For a request without a reply, it asks Refuses, and also RefusesClient for old
+// senders, and MayHaveLost for replies that a recovery has lost.
+//
+// An attempt's ID has 32 bits:
+//
+//	upper 24 bits   random, or all ones (the constant several)
+//	low byte        the hash of the caller (CallerOf), or Timed; ID%callers extracts it, and it selects the tombstone's queue
+
 const (
 	// MaxTombstones bounds a Set to about 12 MiB.
 	MaxTombstones = 1 << 18
@@ -68,10 +86,11 @@ func NewID(random uint32, caller uint8) uint32 {
 	return number*callers | uint32(caller)
 }
 
-// Join returns what a table must remember of a client under which both attempts have stored replies: the idempotency key, and the
-// attempt's ID. If the two IDs differ, the ID becomes several, so that the tombstone later refuses both attempts.
+// Join combines two attempts that have stored replies under the same client ID. The table remembers only one Attempt for each
+// client, and passes it to Add when it evicts that client. first is what it remembers so far, and next is the new attempt. If
+// their IDs differ, the result has the ID several, so that its tombstone refuses both.
 func Join(first, next message.Attempt) message.Attempt {
-	next.Age = 0
+	next.Age = 0 // only the key and the ID are remembered
 	switch {
 	case next.Key == 0:
 		return first
@@ -81,7 +100,7 @@ func Join(first, next message.Attempt) message.Attempt {
 	return next
 }
 
-// Horizon is 1 more than the time at which an evicted reply was last used. It is 0 if none was evicted.
+// Horizon is the latest time at which any evicted reply was used, plus 1. The offset leaves 0 to mean that none was evicted.
 type Horizon uint64
 
 // Window returns for how many milliseconds replies are known to be kept: the time since the horizon, and at most their lifetime.
@@ -94,23 +113,26 @@ func (h Horizon) Window(clock uint64) uint64 {
 
 // tombstone records that the replies of an attempt with an idempotency key were evicted.
 type tombstone struct {
-	key     uint64
+	key     uint64 // the attempt's Attempt.Key
 	used    uint64 // when the replies were last used
 	attempt uint32 // the attempt's ID, whose low byte is its caller
 }
 
-// tally summarizes the tombstones of a key. attempts is the XOR of their IDs, so with a count of 1 it is the ID of the only attempt.
+// tally summarizes the tombstones of one key. attempts is the XOR of their IDs, which can be updated when one is added or
+// removed. So tally{1, id} means that the key has exactly one tombstone, that of the attempt id.
 type tally struct{ count, attempts uint32 }
 
 // Set is what is known about the evicted replies of one table. The zero value is empty.
 type Set struct {
-	Replies  Horizon // of the replies that the table has evicted
-	Keys     Horizon // of the tombstones that were removed in turn, except the Timed ones
-	Recovery Horizon // of the replies that the last recovery may have lost
+	Replies  Horizon // of the replies that the table has evicted; Add advances it
+	Keys     Horizon // of the tombstones that have been evicted or have expired, except the Timed ones; pop advances it
+	Recovery Horizon // of the replies that the last recovery may have lost; the company sets it when it is recovered
 
-	queues [][]tombstone // by caller, oldest first; only appended to and cut at the front, so clones share the arrays
-	byKey  map[uint64]tally
-	count  int
+	// queues has the tombstones of each caller, oldest first. A queue is only appended to and cut at the front, so clones can
+	// share its array. queues and byKey are nil while there are no tombstones.
+	queues [][]tombstone
+	byKey  map[uint64]tally // an index of the same tombstones
+	count  int              // the number of tombstones in all queues
 }
 
 // Add notes that the replies of an attempt were evicted. They were last used at the given time.
@@ -144,6 +166,7 @@ func (s *Set) callerToEvict() int {
 	return busiest
 }
 
+// push adds a tombstone as the newest of its caller.
 func (s *Set) push(x tombstone) {
 	if s.byKey == nil {
 		s.queues = make([][]tombstone, callers)
@@ -183,6 +206,7 @@ func (s *Set) pop(caller int) {
 // Expire removes the tombstones that are older than message.ClientExpiry.
 func (s *Set) Expire(clock uint64) {
 	for i := 0; i < len(s.queues); i++ {
+		// If pop removes the last tombstone, it sets s.queues to nil, so s.count must be tested first.
 		for s.count > 0 && len(s.queues[i]) > 0 && clock-s.queues[i][0].used > lifetime {
 			s.pop(i)
 		}
@@ -193,8 +217,8 @@ func (s *Set) Expire(clock uint64) {
 // is s.Replies if the table does not have the request's client, and otherwise the value that s.Replies had when the client was
 // added.
 func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
-	// since-1 is when the newest evicted reply was last used. A request that was first sent no later may have had its reply evicted.
-	// An Age of 0 means that the request states none.
+	// clock-(since-1) is how long ago the newest evicted reply was last used. A request that is at least that old may have had its
+	// reply evicted. An Age of 0 means that the request states none.
 	if a.Age != 0 && since != 0 && uint64(a.Age)+transit >= clock-uint64(since-1) { // EVICTED1
 		return true
 	}
@@ -209,8 +233,11 @@ func OfClient(id message.ClientID) message.Attempt {
 	return message.Attempt{Key: KeyOf(id), ID: several | uint32(CallerOf(""))}
 }
 
-// RefusesClient reports whether m may have an idempotency key, and its client ID has a tombstone (EVICTED6). A request with a key never
-// acknowledges a reply, so its Low stays 1.
+// RefusesClient is the check for the tombstones of OfClient, which are keyed by client ID (EVICTED6). It reports whether m may
+// have an idempotency key, and its client ID has such a tombstone.
+//
+// A sender from before format 7 does not say whether it uses a key, so that is inferred from m.Low, with which a client
+// acknowledges the replies to all lower request numbers. A request with a key never acknowledges any, so its Low stays 1.
 func (s *Set) RefusesClient(m *message.Message) bool {
 	mayBeOldSender := m.Attempt == (message.Attempt{}) && m.Low == 1 // a sender from before format 7 states no key
 	keyed := m.Attempt.Key != 0 || (mayBeOldSender && AtMostOnce(m.Op))
@@ -224,11 +251,11 @@ func (s *Set) MayHaveLost(m *message.Message, clock uint64) bool {
 	return s.predatesRecovery(m.Attempt, clock) && leavesCompany(m)
 }
 
-// MayHaveLostPrepare is MayHaveLost for the PREPARE and the allocations of a request with an idempotency key.
+// MayHaveLostPrepare is MayHaveLost for two more kinds of request, if they have an idempotency key:
 //
-// The retry of such a transaction prepares again even if the home has committed it. If that PREPARE met a conflict, the client would go
-// on to a new attempt, and the home would apply the transaction twice. The lost reply to an allocation may have referred the client to
-// another company, where the allocation still exists.
+//   - A PREPARE. The retry of a transaction prepares again, even if its home company, which decides it, has committed it. If that
+//     PREPARE met a conflict, the client would go on to a new attempt, and the home would apply the transaction twice.
+//   - An allocation. Its lost reply may have referred the client to another company, where the allocation still exists.
 func (s *Set) MayHaveLostPrepare(m *message.Message, clock uint64) bool {
 	return (m.Op == message.PREPARE || Allocates(m)) && m.Attempt.Key != 0 && s.predatesRecovery(m.Attempt, clock)
 }
@@ -244,7 +271,7 @@ func (s *Set) predatesRecovery(a message.Attempt, clock uint64) bool {
 // again.
 func leavesCompany(m *message.Message) bool {
 	if m.Op != message.CHANGE {
-		return m.Op == message.BATCH && m.Value == uint64(message.CHANGE)
+		return m.Op == message.BATCH && m.Value == uint64(message.CHANGE) // a batch of changes of keys
 	}
 	items, _ := message.ParseItems(m.Data) // the company refuses invalid items anyway
 	isMovableKey := func(x message.Item) bool {

@@ -222,8 +222,8 @@ func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
 	return c, err
 }
 
-// inPlace compares an allocation that has the same blocks in both snapshots. It reads only the differing pages that the
-// allocation does not cover entirely.
+// inPlace compares an allocation that has the same blocks in both snapshots, and returns a Change with only Pages and Differ set.
+// It reads only the differing pages that the allocation does not cover entirely.
 func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 	for _, k := range b.Blocks {
 		differing, err := d.differing(k.Company)
@@ -234,7 +234,7 @@ func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
 		off := uint64(k.Behind - k.Company.Base()) // where the block is in its company's memory
 		firstPage := off / message.PageSize
 		endPage := (off+k.Size-1)/message.PageSize + 1
-		i, _ := slices.BinarySearch(differing, firstPage)
+		i, _ := slices.BinarySearch(differing, firstPage) // differing[i:j] are those within the block
 		j, _ := slices.BinarySearch(differing, endPage)
 		c.Pages += endPage - firstPage
 
@@ -302,7 +302,7 @@ func (d *differ) byPages(a, b message.Allocation) (c Change, err error) {
 	return c, nil
 }
 
-// differing returns the pages of a company that differ between the snapshots.
+// differing returns the sorted numbers of a company's pages that differ between the snapshots.
 func (d *differ) differing(id message.CompanyID) ([]uint64, error) {
 	if all, known := d.pages[id]; known {
 		return all, nil

@@ -25,7 +25,7 @@ import (
 // readBatch is how many bytes of adjacent values Diff reads at once.
 const readBatch = 1 << 20
 
-// cell is a key and the location of its value.
+// cell is a key's entry: the key and the location of its value. It has no version, so that equal entries compare as ==.
 type cell struct {
 	Key      string
 	Address  message.Addr // 0 if the value is empty
@@ -159,7 +159,8 @@ func (d *differ) compareValues(all []*tableDiff) error {
 		return k.from.size == k.to.size || isDocument
 	}
 
-	// Hash the values that may be equal. A value that is not hashed keeps a zero sum, so two such values compare as equal below.
+	// Hash the values that may be equal. Empty values and those of content-addressed tables need no hash. They keep a zero sum, and
+	// so compare as equal below.
 	var from, to []*value
 	for _, t := range all {
 		if t.either().Key == "content" { // in a content-addressed table, equal keys imply equal values
@@ -183,7 +184,7 @@ func (d *differ) compareValues(all []*tableDiff) error {
 		differing := t.keys[:0]
 		for _, k := range t.keys {
 			sameValue := mayBeEqual(t, k) && k.from.sum == k.to.sum
-			switch {
+			switch { // the first case that matches applies; if none does, the key is kept without a detail
 			case sameValue && k.from.deadline == k.to.deadline:
 				continue
 			case k.from != nil && k.from.deadline != 0 && int64(k.from.deadline) <= d.to.Record.TakenMS:

@@ -142,7 +142,7 @@ func (h *Heap) ReadAt(b []byte, a message.Addr) error {
 		if err != nil {
 			return err
 		}
-		off := uint64(k.Behind + (begin - k.Address) - k.Company.Base())
+		off := uint64(k.Behind + (begin - k.Address) - k.Company.Base()) // the offset of begin in that company's memory
 		if err := p.read(h.src, b[begin-a:end-a], off); err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func (h *Heap) Table(from message.Addr) iter.Seq2[message.Allocation, error] {
 	}
 }
 
-// tableOf lists the allocations whose home is one company.
+// tableOf lists the allocations whose home is one company. An allocation's home is the company that has its first block.
 func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[message.Allocation, error] {
 	return func(yield func(message.Allocation, error) bool) {
 		state, err := h.state(id)

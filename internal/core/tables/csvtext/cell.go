@@ -11,6 +11,14 @@ import (
 	"dmalloc/internal/core/tables"
 )
 
+// Text passes through two independent layers on its way into a file. The inner one may put an apostrophe in front, and CellText
+// undoes it. The outer one is CSV's usual quoting, which the Scanner undoes.
+//
+//	form      when                                        text   before quoting
+//	plain     usually                                     abc    abc
+//	guard     a spreadsheet would run it as a formula     =1+1   '=1+1
+//	literal   it would not read back otherwise            a CR   '"\r"
+
 // formulaStarts has the characters that make a spreadsheet treat a cell as a formula, in their ASCII and full-width forms.
 const formulaStarts = "-=+@－＝＋＠"
 

@@ -10,7 +10,25 @@ import (
 	"dmalloc/message"
 )
 
-// This file chooses the delimiter and the header's row. It uses these properties of a sampled row (sample.go):
+// This file guesses how a CSV file is laid out. Real files often have lines above the header:
+//
+//	# exported on Monday     a comment
+//	Sales report             a title
+//	                         a gap
+//	city;price               the header, which is the table's first row
+//	Oslo;1,50
+//
+// The delimiter and the first row depend on each other: with a comma as the delimiter, "city;price" would be one more title. So
+// Guess takes three steps:
+//
+//  1. For each delimiter, newCandidate finds the first row (skipComments, skipTitles), and rates how well the rows below fit it.
+//  2. chooseDelimiter compares those candidates in pairs (excludes), and expects one to remain.
+//  3. Guess checks that the first row of the winner looks like a header, and that no other row does.
+//
+// The rules are heuristics. Where they leave two readings, the result is a Doubt, an error that asks the user to set an option.
+// Step 1 only notes its doubts in the candidate (others, titled), because they matter only if that candidate wins.
+//
+// The rules use these properties of a sampled row (sample.go):
 //
 //	width   the number of its cells; len(cells) is less if the last ones are blank
 //	hash    it begins with #, so it may be a comment
@@ -18,16 +36,22 @@ import (
 //	bare    an unquoted cell contains a quote
 //	quoted  its first cell is quoted
 //
-// judge(i) says whether row i looks like a header or like data, by comparing it with the rows below. below(i) returns those rows.
-// isShort(i) means that row i has one cell fewer than all of them, like the header that R writes above a column of row names.
+// They also use these methods of a sample:
+//
+//	below(i)     the rows below row i
+//	judge(i)     likeHeader, likeData or undecided, from a comparison of row i with those rows
+//	isShort(i)   row i has one cell fewer than all of them, like the header that R writes above a column of row names
+//	isExport(i)  row i looks like the header of one of dmalloc's own exports
+//
+// In Options, "" means that the user has not set an option. Header is otherwise None (the file has no header) or a line number.
 
 // candidate is a way to read a file: a dialect, and the row at which the table begins.
 type candidate struct {
 	sample
-	at     int   // the index in rows of the table's first row, which is usually the header
-	others []int // the indexes of other rows that may be the header instead; if there are any, the user is asked
-	titled bool  // a line of one cell was skipped directly above, so the file may instead be a table of one column
-	fit    Fit
+	at     int   // the index in rows of the table's first row, which is usually the header; the skip methods advance it
+	others []int // the indexes of other rows that may be the header instead; if there are any, Guess returns a Doubt
+	titled bool  // skipTitles has skipped a line of one cell directly above, so the file may instead be a table of one column
+	fit    Fit   // how well the rows below match the first row; set by newCandidate
 }
 
 // Fit is how well a candidate explains the rows of the sample.
@@ -38,13 +62,13 @@ const (
 	Unrelated Fit = iota // even the row directly below the first one is Broken
 	Broken               // some row has too many cells, a single cell, or invalid quotes
 	Loose                // some row is short, or has a quote inside an unquoted cell
-	Exact
+	Exact                // every row matches
 )
 
 // first returns the first row of the table.
 func (c candidate) first() sampledRow { return c.rows[c.at] }
 
-// newCandidate skips the comments and titles of a sample. It returns false if nothing remains.
+// newCandidate skips the comments and titles of a sample, and rates the fit of the rest. It returns false if the sample is empty.
 func newCandidate(s sample, o Options) (c candidate, ok bool) {
 	c.sample = s
 	if len(s.rows) == 0 {
@@ -80,7 +104,8 @@ func newCandidate(s sample, o Options) (c candidate, ok bool) {
 	return c, true
 }
 
-// skipComments moves past the lines that begin with #, unless they may be the header or rows.
+// skipComments moves past the lines that begin with #, unless they may be the header or rows. "# note" is a comment, but
+// "#id,name" may be a header, and "#ff0000,red" may be a row.
 func (c *candidate) skipComments() {
 	next := slices.IndexFunc(c.rows, func(r sampledRow) bool { return !r.hash }) // the first row without a #
 	if next < 0 {                                                                // every row begins with #
@@ -97,7 +122,8 @@ func (c *candidate) skipComments() {
 		return
 	}
 
-	// The lines directly above have as many cells as the table, so they belong to it unless a space follows their #.
+	// Move back over the lines directly above that have as many cells as the table. They belong to it unless a space follows their
+	// #.
 	for c.at > 0 && c.rows[c.at-1].width == width && !SpacedHash.MatchString(c.rows[c.at-1].text) {
 		c.at--
 	}
@@ -105,7 +131,8 @@ func (c *candidate) skipComments() {
 		return
 	}
 
-	// The last line with a # may be either a comment or the header, so record both readings.
+	// Record both readings if the last line with a # may be either a comment or the header. That is so if it was skipped although it
+	// is as wide as the table, or if it is the only such line that was kept, and does not look like a header.
 	allSkipped := c.at == next
 	keptOneNonHeader := c.at == next-1 && c.judge(c.at) != likeHeader
 	if allSkipped || keptOneNonHeader {
@@ -113,8 +140,8 @@ func (c *candidate) skipComments() {
 	}
 }
 
-// skipTitles moves past the titles above the table. It moves to the first row of several cells, and then to a wider row that
-// follows a gap or looks like a header. If the result is in doubt, it sets c.titled or adds to c.others.
+// skipTitles moves past the titles above the table, in two steps. It moves to the first row that isTitle rejects, and then lets
+// skipToWiderHeader skip titles that have several cells. If the result is in doubt, it sets c.titled or adds to c.others.
 func (c *candidate) skipTitles(o Options) {
 	from := c.at
 	limit := min(len(c.rows), from+MaxTitleRows)
@@ -128,7 +155,8 @@ func (c *candidate) skipTitles(o Options) {
 		return
 	}
 
-	// The new first row does not look like a header, so a skipped row may be one. Only a single cell is certainly a title.
+	// The new first row does not look like a header, so a skipped row may be one. Note the first skipped row that has several cells,
+	// unless it is a comment or a padded title.
 	c.titled = !c.first().gap && c.rows[c.at-1].width == 1
 	for i := from; i < c.at; i++ {
 		r := c.rows[i]
@@ -148,15 +176,18 @@ func (r sampledRow) isTitle(o Options) bool {
 	if r.width <= 1 || r.isComment() {
 		return true
 	}
-	// A spreadsheet pads a title with empty cells. But ",x" is the header of a pandas Series.
+	// A spreadsheet pads a title with empty cells, so one filled cell among empty ones is a title too. There are two exceptions. In
+	// a file without a header, such a row is taken for data. And ",x" is the header that pandas writes for a single column.
 	if o.Header == None || filled(r.cells) != 1 {
 		return false
 	}
 	return r.cells[0] != "" || r.width > 2
 }
 
-// skipToWiderHeader moves to each row before limit that has more cells than those above it, if it may begin the table. That takes
-// two of three signs: a blank line precedes the row, it is within nearRows of the current first row, and it looks like a header.
+// skipToWiderHeader skips titles of several cells, such as "Report,2024" above a table of five columns. It moves to each row
+// before limit that has more cells than those above it, if that row may begin the table. That takes two of three signs: a blank
+// line precedes the row, it is within nearRows of the current first row, and it looks like a header. The first two suffice only
+// if the row is also wider than the current first row with its blank cells.
 func (c *candidate) skipToWiderHeader(limit int) {
 	const nearRows = 3
 	widest := len(c.first().cells)
@@ -213,7 +244,7 @@ func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 	switch {
 	case len(rivals) == 0: // no delimiter gives several columns
 		return all[0], in.checkSingleColumn(all[0], o)
-	case len(rivals) > 1 && rivals[0].fit > Broken:
+	case len(rivals) > 1 && rivals[0].fit > Broken: // if the first rival is Broken too, it is returned as the likeliest
 		first := rivals[0].first()
 		doubt := &Doubt{
 			Problem: fmt.Sprintf("line %d: more than one delimiter fits %s and the lines below it",
@@ -294,7 +325,11 @@ func (c candidate) splitsByChance() bool {
 	return onlyLastLine || (rareDelimiter && c.fit < Loose)
 }
 
-// excludes reports whether candidate a rules out candidate b.
+// excludes reports whether candidate a rules out candidate b. If they begin at different lines, the earlier one is preferred,
+// because it skips less of the file. The later one wins only if all of these hold:
+//
+//   - It fits (Loose or Exact), and the earlier one does not.
+//   - Its first row looks like a header. Or else the earlier one is Unrelated, and the later one is not titled.
 func excludes(a, b candidate) bool {
 	aFits := a.fit >= Loose
 	bFits := b.fit >= Loose
@@ -302,15 +337,15 @@ func excludes(a, b candidate) bool {
 	bLine := b.first().line
 	switch {
 	case aLine < bLine:
-		// b would skip a's first lines. That needs evidence: b must fit where a does not.
+		// a is the earlier one, so it wins unless b meets both conditions.
 		if aFits || !bFits {
 			return true
 		}
-		// Only b fits. a still wins if b's first row is not clearly a header, and either a fits in part or b may have one column.
+		// Only b fits. This is the negation of the second condition.
 		return b.judge(b.at) != likeHeader && (a.fit == Broken || b.titled)
 
 	case aLine > bLine:
-		// a would skip b's first lines. It needs the same evidence, and the result is the opposite of the case above.
+		// a is the later one, so it must meet both conditions.
 		if !aFits || bFits {
 			return false
 		}
@@ -384,13 +419,14 @@ func (in Start) Guess(o Options) (h Header, err error) {
 	// The first row must not look like data.
 	judged := c.judgeNames(h.Names)
 	hasMoreRows := c.at+1 < len(c.rows) || !in.Whole
-	h.Assumed = judged == undecided && hasMoreRows
+	h.Assumed = judged == undecided && hasMoreRows // it counts as the header only because most files have one
 	if judged == likeData {
 		return h, c.dataDoubt()
 	}
 
 	// No other row may be a plausible header. The rivals are the next row, and the first row that follows a blank line.
 	next := c.at + 1
+	// A short first row is in doubt unless c.header has explained it by adding an empty name for a column of row names.
 	if next < len(c.rows) && c.isShort(c.at) && len(h.Names) == first.width {
 		const problem = "has one cell fewer than the rows, so it may be a header above row names, or a title"
 		return h, c.headerDoubt(problem, []int{c.at, next})

@@ -11,6 +11,12 @@ import (
 	"strings"
 )
 
+// This file splits the beginning of a file into rows, once in each possible dialect. dialect.go then chooses among those samples.
+// Rows are indexed from 0, and the file's lines are numbered from 1. The two differ further, because a sample omits blank lines,
+// and because a quoted cell may span lines.
+//
+// In Options, "" means that the user has not set an option, and None that the file has no header, no quoting or no comments.
+
 const (
 	// sampleRows is how many rows decide the delimiter and the header. Reading the file then checks the decision on all rows.
 	sampleRows = 200
@@ -150,11 +156,13 @@ func (in Start) samples(o Options) []sample {
 }
 
 // split fills s.rows from text, without its first skip lines. whole says that text is the whole file.
+//
+// Each round of the loop reads one row. skip is then the number of the file's lines that precede that row, and the round begins
+// by cutting lines from text until it starts there.
 func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 	scan := Scanner{Dialect: s.Dialect, In: bufio.NewReader(nil), Limit: len(text)}
-	// In the loop, skip is the number of lines of the file that precede the next row.
 	gap := false // the previous row was blank
-	passed := 0  // the lines that were cut from text
+	passed := 0  // the lines that have been cut from text so far
 	for range sampleLines {
 		for ; passed < skip && len(text) > 0; passed++ {
 			_, text, _ = bytes.Cut(text, []byte("\n"))
@@ -186,7 +194,7 @@ func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 		// After an error, continue at the next line, because a title need not be valid CSV.
 		row.err = scan.Split(line)
 		if row.err == nil {
-			skip = scan.Line
+			skip = scan.Line // the row may have taken several lines
 			row.setCells(&scan)
 		} else if _, err := scan.In.Peek(1); !whole && errors.Is(err, io.EOF) {
 			return // the cell may end after the sample

@@ -33,8 +33,9 @@ type Scanner struct {
 	crlf bool   // that line ended with CR and LF
 	long []byte // a line that exceeds the buffer of In
 
-	Start int    // the first line of the current row
-	size  int    // the bytes of the current row so far
+	// The current row. NextLine begins it, and Split fills in its cells.
+	Start int    // its first line
+	size  int    // the bytes of its lines so far, which Limit bounds
 	text  []byte // the contents of its cells, one after the other
 	Cells []string
 	Spans []Span // one for each cell

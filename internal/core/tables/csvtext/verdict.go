@@ -36,11 +36,17 @@ const numberShape = "0"
 
 const maxName = 16 << 10 // a longer name fits into no table's type
 
-// shape returns what a cell, which must not be blank, has in common with others of its kind. All numbers have one shape, as do all
-// other cells that begin with a digit (dates and times), all booleans, all addresses, and all cells such as #ff0000. In any other
-// cell each run of digits becomes 0, so a1 and a23 have one shape, and the shape of a word is the word.
+// shape returns what a cell, which must not be blank, has in common with others of its kind. value reports whether that shape is
+// typical of data, as opposed to names. The first line that matches applies:
 //
-// value is true for the shapes that are typical of data: all but plain words, and cells that begin with #.
+//	cell                                shape      value
+//	a number                            0          yes
+//	begins with a digit, as dates do    0…         yes
+//	true, false                         true       yes
+//	an email address or a URL           @          yes
+//	#ff0000                             #…         no
+//	has digits, such as a1 or a23       a0         yes
+//	any other word                      the word   no
 func shape(cell string) (s string, value bool) {
 	cell = strings.TrimSpace(cell)
 	switch {
@@ -81,7 +87,7 @@ func (s sample) judge(at int) verdict {
 			return likeData
 		}
 
-		own, isCode := shape(cell) // a code is a cell that is typical of data without being a number, such as a1 or a date
+		own, isCode := shape(cell) // numbers are set aside below, so a code is any other cell that is typical of data: a1, a date
 		if own == numberShape {
 			numbers = append(numbers, i)
 			continue
@@ -145,8 +151,12 @@ func columnOf(rows []sampledRow, i int) (cells []string) {
 	return cells
 }
 
-// numbersAreNames reports whether the numbers in some columns of a row name those columns. They must be in order, and be years
-// above other numbers, or count the columns. named says that other cells of the row look like names.
+// numbersAreNames reports whether the numbers in a row name their columns, instead of being data. cells is the row, columns lists
+// the positions of its numbers, and rows are the rows below. named says that other cells of the row look like names. Two kinds of
+// header have numbers:
+//
+//	country,2019,2020,2021   years in order, above numbers that are not similar years
+//	,0,1,2                   column numbers, as pandas writes them
 func numbersAreNames(cells []string, columns []int, rows []sampledRow, named bool) bool {
 	const (
 		lifetime    = 80 // years that are closer than this may be values of one column

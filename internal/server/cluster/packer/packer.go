@@ -16,6 +16,13 @@ import (
 	"dmalloc/message"
 )
 
+// In a packed cluster, several companies have the same owners, and clients fill them one after another. The service does two
+// independent things for that:
+//
+//   - It adds hints to the replies to allocations (Answered). The hooks applied and learn collect them beforehand.
+//   - It watches the load (tick, load). If one leader is the bottleneck, it widens the cluster: it has the directory put one more
+//     company of each set of owners to use, so that allocations spread over more leaders.
+
 const (
 	measureEvery = time.Second
 	widenTimeout = 3 * time.Second // less than packing.Sustained measurements, so that requests do not pile up
@@ -27,11 +34,11 @@ type Service struct {
 	readCPU func() cgroup.CPU // may be nil
 
 	companies [message.MaxCompany + 1]tally
-	widened   atomic.Pointer[message.Directory] // the first known directory with the current value of Widened: see learn
+	widened   atomic.Pointer[message.Directory] // the first directory that showed the latest widening, or nil; set by learn
 
 	// Only tick uses these.
-	measured time.Time
-	cpu      cgroup.CPU // at that time; zero if no company was busy
+	measured time.Time  // when the last measurement was taken
+	cpu      cgroup.CPU // the processors' times at that measurement; zero if no company was busy
 }
 
 // tally is what the service keeps for one company.
@@ -40,7 +47,7 @@ type tally struct {
 	requests atomic.Uint64 // served since the last measurement
 
 	// Only tick uses these.
-	applying time.Duration // Replica.Applying at the last measurement
+	applying time.Duration // the total time that the replica had spent applying entries at the last measurement
 	limited  int           // consecutive measurements in which this leader limited throughput
 }
 
@@ -147,8 +154,8 @@ func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU
 		return packing.Load{}
 	}
 
-	// Add the cores that this process has used, that were idle, and that it may use. Apart says that no other owner shares its
-	// host.
+	// Complete the load. Own, Idle and Allowed count cores: those that this process has used, that were idle, and that it may use.
+	// Apart says that no other owner of the company is on this node's host.
 	l.Own, l.Idle = s.cpu.Since(before, elapsed)
 	l.Allowed = min(s.cpu.Limit(), float64(runtime.GOMAXPROCS(0)))
 	self := d.Node(s.host.ID())

@@ -32,6 +32,9 @@ import (
 //	Seal       takes a Raft snapshot and compacts the start of the log. Only then may other replicas join, because one
 //	           that replayed the log from its first entry would miss the initial state.
 //
+// Package node drives the steps. This file has WriteInitialState, loadInitialState for Start, and Seal. File names and error
+// texts call the initial state a seed.
+//
 // After a crash, the node resumes from the previous step. That is safe because a file with its final name is complete, and
 // because loading the initial state again before a snapshot yields the same state.
 
@@ -155,7 +158,7 @@ func (h *Host) loadInitialState(assignment Assignment, state Machine) error {
 			}
 			// A recovery may have lost recent replies, so the company must not assume that it knows every earlier request. A
 			// restore does not need this, because it rolls back every company.
-			heap.NoteLostReplies() // a restore does not need this, because it rolls back every company
+			heap.NoteLostReplies()
 		}
 		return nil
 	})

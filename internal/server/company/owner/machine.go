@@ -94,11 +94,15 @@ type Observer interface {
 	Restored(id message.CompanyID) // the whole state was replaced
 }
 
-// machine adapts a Machine to Dragonboat's state machine interface. It also holds the state of the features that follow the
-// applied entries, each of which has a file of its own. Its receiver is called c, for company.
+// machine adapts a Machine to Dragonboat's state machine interface. Dragonboat calls Update with committed entries,
+// PrepareSnapshot and then SaveSnapshot to take a snapshot, and RecoverFromSnapshot to load one.
+//
+// Three fields are central: Update applies an entry to state, advances applied, and hands the results to the proposal worker in
+// waiting. Most other fields belong to features that follow the applied entries. Each of those has a file of its own, and this
+// file only notifies it. The receiver is called c, for company.
 type machine struct {
 	id     message.CompanyID
-	origin uint64 // identifies the batches that this process proposed, and must reply to
+	origin uint64 // the Origin of the batches that this process proposes; it must reply only to those
 	// The company's generation. The state sees only global indexes (see globalIndex), never Raft's own.
 	generation      uint64
 	observer        Observer
@@ -113,25 +117,33 @@ type machine struct {
 
 	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
 	state   Machine
-	retired bool // the company has a new generation, so no more entries of this group are applied
+	retired bool // retire has handed the state to a new generation, so no more entries of this group are applied
 	// snapshotted is the Raft index of the newest snapshot that was taken or loaded. It exceeds applied if the snapshot ends with
 	// entries that the state never sees, such as membership changes.
 	snapshotted uint64
 
-	applied         atomic.Uint64   // the Raft index of the last applied entry
-	snapshotPending atomic.Bool     // a snapshot was requested and has not finished
-	lastSnapshotEnd atomic.Int64    // when the last requested snapshot finished, in Unix nanoseconds
-	changes         atomic.Uint64   // messages applied since the process started
-	applying        atomic.Int64    // nanoseconds spent in Update
-	configVersion   atomic.Uint64   // counts gaps in the applied indexes, each of which may be a membership change
-	recent          recentSizes     // the sizes of the latest entries; under mu
-	log             retention       // decides when to take a snapshot; under mu
-	progress        progress        // when recent entries were applied; under mu
-	snapshotGap     time.Duration   // equals the constant snapshotGap, unless a test overrides it
-	reloadEntries   int             // 0 except in tests, where reload runs once in this many entries on average
-	idleTimer       *time.Timer     // calls compactIfIdle; may be nil
-	saving          activeSnapshots // the snapshots that are being written; under mu
+	// applied is the Raft index of the last applied entry. Update and RecoverFromSnapshot write it, and anyone may read it.
+	applied atomic.Uint64
 
+	// The requests for snapshots (compact.go).
+	snapshotPending atomic.Bool  // a snapshot was requested and has not finished
+	lastSnapshotEnd atomic.Int64 // when the last requested snapshot finished, in Unix nanoseconds
+
+	// Statistics that Update keeps for other files.
+	changes       atomic.Uint64 // messages applied since the process started
+	applying      atomic.Int64  // nanoseconds spent in Update
+	configVersion atomic.Uint64 // counts gaps in the applied indexes, each of which may be a membership change
+	recent        recentSizes   // the sizes of the latest entries; under mu
+	log           retention     // compares the log's size with the state's, to decide when to take a snapshot; under mu
+	progress      progress      // when recent entries were applied; under mu
+
+	// More about snapshots.
+	snapshotGap   time.Duration   // equals the constant snapshotGap, unless a test overrides it
+	reloadEntries int             // 0 except in tests, where reload runs once in this many entries on average
+	idleTimer     *time.Timer     // calls compactIfIdle; may be nil
+	saving        activeSnapshots // the snapshots that are being written; under mu
+
+	// The expiry of keys (expiry.go). noteDeadline updates deadline from the state.
 	deadline atomic.Uint64 // the earliest expiry time of any key, in Unix milliseconds, or 0; written under mu
 	expiry   expiry        // the reads that wait for the removal of overdue keys
 
@@ -139,8 +151,9 @@ type machine struct {
 	checksums    checksums    // for VERIFY
 	space        spaceCache   // the last result of Replica.Space
 
-	batches message.BatchReader // used only by Update, which never runs concurrently
-	output  company.Applied     // likewise
+	// Buffers that Update reuses for each entry. They need no lock, because Update never runs concurrently with itself.
+	batches message.BatchReader // decodes the entry
+	output  company.Applied     // receives what applying it has produced
 
 	waitMu  sync.Mutex
 	waiting map[uint64]chan []company.Result // the proposal workers that wait for results, by batch number; under waitMu
@@ -176,8 +189,8 @@ func (c *machine) deliver(number uint64, results []company.Result) {
 // resultPool holds *[]company.Result. A slice is in use from when its entry is applied until the replies are sent.
 var resultPool sync.Pool
 
-// acquireResults gives Update a separate slice for the results of an entry that this process proposed. The proposal worker will
-// own that slice.
+// acquireResults gives c.output a slice of its own for the results of an entry that this process proposed. The proposal worker
+// will own that slice, and return it with releaseResults.
 func (c *machine) acquireResults() {
 	if r, ok := resultPool.Get().(*[]company.Result); ok {
 		c.output.Results = *r

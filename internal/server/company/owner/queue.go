@@ -24,34 +24,43 @@ type request struct {
 	stallMark stall.Moment // when it was queued, by the clock of Config.Stalls; 0 for a read
 }
 
-// queue implements group commit: it collects requests until a worker takes them as one batch.
+// queue implements group commit: it collects requests until a worker takes them as one batch, which becomes one Raft entry.
 //
-// batchPolicy decides when a worker may do so, but requests that fill an entry are never delayed. A batch is "in flight" from
-// take until done. If the majority is far away, the queue pipelines: it starts further workers, and hands out a batch at fixed
-// intervals (the spacing) without waiting for those in flight.
+//	put ──▶ queued (items) ──take──▶ in flight ──done──▶ answered
+//
+// A replica has one queue for writes and one for reads. Its workers wait in take until the method due lets them go. When that is
+// depends on the queue's mode, of which the first that applies counts:
+//
+//	stopped    never: paused is set, or gathering is not 0
+//	held       at once, because under `raft hold` the entries in flight may never finish
+//	pipelined  a fixed time (the spacing) after the last batch, because the majority is too far away to wait for its replies
+//	normal     when batchPolicy says so, which may wait for more clients; at once if urgent is set or the requests fill an entry
+//
+// Each batch in flight occupies a worker. The normal mode has at most proposalWorkers batches in flight. The held and pipelined
+// modes start further workers as they need them, up to maxEntries in all.
 type queue struct {
-	mu           sync.Mutex
-	ready        sync.Cond // wakes a worker that waits in take
-	items        []request
+	mu           sync.Mutex  // guards all fields
+	ready        sync.Cond   // wakes a worker that waits in take
+	items        []request   // the queued requests, oldest first
 	bytes        int         // of the data in items
-	inFlight     int         // requests that workers have taken and not yet finished
-	urgent       bool        // do not delay the next batch, for example because it has a SNAP, which writers of all companies wait for
-	policy       batchPolicy // its estimate of clients stays 0 if delayTimer is nil
-	delayTimer   *time.Timer // ends a delay or a spacing; nil if the queue does not wait for clients
-	delayElapsed bool        // delayTimer has fired
-	paused       bool        // the proposal workers take no requests: see Replica.HandOver
-	gathering    int         // calls of Replica.Together in progress, during which the workers take no requests either
-	held         bool        // the replica is under `raft hold`, so a request does not wait for the entries in flight
+	inFlight     int         // the requests in all batches in flight; entries counts those batches
+	urgent       bool        // do not delay the next batch, for example because it has a SNAP; take clears it
+	policy       batchPolicy // decides in the normal mode; it never delays a batch if delayTimer is nil
+	delayTimer   *time.Timer // ends the wait for clients (started by done) or a spacing (by extendPipeline); nil for reads
+	delayElapsed bool        // delayTimer has fired since done last started it
+	paused       bool        // the leadership is being transferred: see Replica.HandOver
+	gathering    int         // calls of Replica.Together in progress
+	held         bool        // the replica is under `raft hold`
 	closed       bool
-	nodeBytes    *atomic.Int64 // bytes in all queues of the node
+	nodeBytes    *atomic.Int64 // the sum of bytes over all queues of the node, which share this counter
 
 	// For pipelining, which is off if roundTrip is nil:
 	roundTrip     func() time.Duration // to a majority
 	addWorker     func()               // starts a worker in addition to the first proposalWorkers
-	addedWorkers  int
-	inFlightBytes *atomic.Int64 // Replica.inFlightBytes
-	entries       int           // batches in flight
-	lastTake      time.Time     // when the last pipelined batch was taken
+	addedWorkers  int                  // calls of addWorker so far
+	inFlightBytes *atomic.Int64        // Replica.inFlightBytes, the size of the entries in flight; the queue only reads it
+	entries       int                  // batches in flight, in any mode
+	lastTake      time.Time            // when the last pipelined batch was taken; the spacing counts from then
 }
 
 // newQueue returns a queue that does not wait for further clients, as is used for reads.
@@ -94,7 +103,7 @@ func (q *queue) put(r request) bool {
 
 	q.items = append(q.items, r)
 	q.bytes += len(r.m.Data)
-	q.urgent = q.urgent || r.m.Op == message.SNAP // a SNAP is a step of taking a heap snapshot
+	q.urgent = q.urgent || r.m.Op == message.SNAP // a step of taking a heap snapshot, which the writers of all companies wait for
 	if q.delayTimer != nil {
 		q.policy.noteEnqueue(len(q.items), q.inFlight)
 	}
@@ -102,7 +111,7 @@ func (q *queue) put(r request) bool {
 	return true
 }
 
-// due reports whether a worker may take the queued requests. q.mu is held.
+// due reports whether a worker may take the queued requests. It tests the modes in the order of the table above. q.mu is held.
 func (q *queue) due() bool {
 	if q.paused || q.gathering > 0 || len(q.items) == 0 {
 		return false
@@ -114,7 +123,7 @@ func (q *queue) due() bool {
 	if spacing, pipelined := q.spacing(); pipelined {
 		return time.Since(q.lastTake) >= spacing
 	}
-	if q.addedWorkers > 0 && q.entries >= proposalWorkers { // the added workers are only for a pipeline
+	if q.addedWorkers > 0 && q.entries >= proposalWorkers { // workers that an earlier mode has added must stay idle in this one
 		return false
 	}
 
@@ -181,8 +190,8 @@ func (q *queue) setHeld(on bool) {
 	q.signalIfDue()
 }
 
-// isSettledWith reports whether exactly the given number of batches is in flight, and no worker is about to take another. Under
-// `raft hold`, a step waits for that.
+// isSettledWith reports whether exactly the given number of batches is in flight, and no worker is about to take another, because
+// none is due or all possible workers are busy. Under `raft hold`, a step waits for that.
 func (q *queue) isSettledWith(entries int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -264,6 +273,7 @@ func (q *queue) nextBatch() (n, bytes int) {
 	entrySize := 0
 	for n < len(q.items) && n < message.MaxMessages {
 		m := q.items[n].m
+		// Estimate the encoded size, with 40 bytes for each block.
 		entrySize += messageOverhead + len(m.Data) + len(m.Blocks)*40 + len(m.NameChecks)*message.NameCheckSize
 		if n > 0 && entrySize > message.MaxBatch {
 			break

@@ -17,6 +17,18 @@ import (
 	"dmalloc/message"
 )
 
+// This file reads a replica's state from the files of a stopped node, for a salvage. The state is the newest intact Raft
+// snapshot, plus the log entries that follow it without a gap.
+//
+// The log files are a sequence of records, each of which is a pb.Update with a run of entries. Files are only appended to. When a
+// new leader overwrites entries, a later record simply has the same indexes again. With a snapshot at index 4, for example:
+//
+//	record 1   entries 3 4 5 6 7   only 5 and 6 count: the snapshot covers 3 and 4, and record 2 overwrites 7
+//	record 2   entries 7 8         both count
+//
+// So the files are read twice. Stored.scan finds out which entries of each record count, and notes them as spans. Stored.Load
+// then applies exactly those.
+
 // Stored is a replica in the data directory of a stopped node. It is read without Dragonboat, which writes to what it opens.
 type Stored struct {
 	Cluster    string
@@ -37,8 +49,8 @@ type Stored struct {
 
 // span says which entries of a log record are still part of the log. A later leader may have overwritten the others.
 type span struct {
-	log, record int // positions in Stored.logs, and in that file
-	first, last uint64
+	log, record int    // the file's index in Stored.logs, and the record's number in that file
+	first, last uint64 // the Raft indexes of the entries that count, inclusive
 }
 
 // ReadStored finds the replicas in a data directory, and how far each can be read. It modifies nothing. hasJournal says that the
@@ -110,8 +122,10 @@ func (s *Stored) scan() (damage error) {
 			return nil
 		})
 		damage = cmp.Or(damage, err)
-		if err != nil && s.Index > scan.base { // without entries after the snapshot so far, the damage may precede it
-			break // the lost records may have overwritten entries, so later files need not continue these
+		// After damage, stop if entries have been found. The lost records may have overwritten them, so later files need not
+		// continue them. If none have been found yet, go on, because the snapshot may cover all that was lost.
+		if err != nil && s.Index > scan.base {
+			break
 		}
 	}
 
@@ -124,9 +138,9 @@ func (s *Stored) scan() (damage error) {
 // logScan is the state of Stored.scan, which updates the spans, Term and Index for one record after another.
 type logScan struct {
 	*Stored
-	base     uint64 // the index of the snapshot
+	base     uint64 // the index of the last entry that the snapshot covers; 0 without a snapshot
 	baseTerm uint64 // the term of that entry; 0 until a record shows it
-	reached  uint64 // the end of the log, with or without gaps
+	reached  uint64 // the last index that the records claim; it exceeds Index if there is a gap before it
 }
 
 // addSnapshot processes the snapshot in a record, which is empty for most records. Only the record of the snapshot that Load
@@ -137,8 +151,10 @@ func (s *logScan) addSnapshot(snapshot *pb.Snapshot) {
 		return
 	}
 
-	conflicts := s.baseTerm != 0 && s.baseTerm != snapshot.Term // a leader's snapshot replaces a conflicting log
-	if s.Index == s.base || conflicts {
+	// If the log had another term at the snapshot's index, the snapshot came from a leader and replaced that log, including the
+	// entries that have been found after it.
+	conflicts := s.baseTerm != 0 && s.baseTerm != snapshot.Term
+	if s.Index == s.base || conflicts { // the first test means that no entry follows the snapshot so far
 		s.truncate(s.base)
 		s.Term = snapshot.Term
 		s.reached = s.base
@@ -162,7 +178,7 @@ func (s *logScan) addEntries(log, record int, entries []pb.Entry) {
 	if first.Index <= s.base && s.base <= last.Index {
 		s.baseTerm = entries[s.base-first.Index].Term
 	}
-	s.Term = s.baseTerm
+	s.Term = s.baseTerm // stands only if none of the entries follows the snapshot
 	if last.Index > s.base {
 		s.spans = append(s.spans, span{log: log, record: record, first: s.Index + 1, last: last.Index})
 		s.Term, s.Index = last.Term, last.Index

@@ -42,7 +42,14 @@ type Config struct {
 	Full func(error)
 }
 
-// File is the scratch file from which a node's companies allocate pages.
+// File is the scratch file from which a node's companies allocate pages. It is divided into blocks, each in one of three states:
+//
+//	hole ──grow──▶ empty ──Take──▶ in use
+//	     ◀─shrink─       ◀──Give──
+//
+// An empty block has disk space, but no allocated page. A hole has a freeCount of 0, so that nothing is allocated from it.
+//
+// The stacks listed and spares are only hints. A block stays in them when its state changes, so whoever pops one checks it again.
 type File struct {
 	cfg    Config
 	file   *os.File
@@ -53,12 +60,12 @@ type File struct {
 
 	mu        sync.Mutex // guards what follows
 	blocks    []block    // all blocks of the file
-	listed    []int      // a stack of blocks that may have free pages; the method next checks whether they still do
-	holes     []int      // blocks that use no disk space
-	empty     int        // preallocated blocks that are entirely free
+	listed    []int      // blocks that may have free pages; pushed by list, and popped by next
+	holes     []int      // exactly the blocks that use no disk space; pushed by shrink, and popped by grow
+	empty     int        // the number of empty blocks; above maxSpare, Give starts shrink
 	allocated int        // pages in use
 	full      bool       // the last attempt to get a block failed, and Config.Full has been called
-	spares    []int      // blocks that have become entirely free; shrink checks whether they still are
+	spares    []int      // blocks that may be empty; pushed by Give, and popped by shrink
 
 	shrinking bool           // shrink is running
 	tasks     sync.WaitGroup // the goroutine of shrink, which ends by itself
@@ -70,7 +77,7 @@ type block struct {
 	untouched [words]bool   // for each word of free: none of its 64 pages has been allocated since the block got its disk space
 	freeCount int           // the number of bits set in free
 	listed    bool          // it is in File.listed
-	spare     bool          // it is in spares
+	spare     bool          // it is in File.spares
 }
 
 // Open creates a scratch file in cfg.Dir, and creates that directory if necessary.

@@ -25,14 +25,18 @@ import (
 //  1. resumes the thread at once if the node has the page with the required permission;
 //  2. otherwise requests the page, and registers a waiter, which resumes the thread when the page arrives;
 //  3. prefetches the pages that the program is likely to need next.
+//
+// Pages are numbered from the start of the memory. m.want requests pages from other nodes without waiting, m.usable reports
+// whether the node has one with a given permission, and m.allow maps it into a program. A waiter and a pin are explained in
+// wait.go. All state of a memory is guarded by one lock, which m.do takes.
 
 const (
-	maxClaims   = 4096 // per memory
-	sweepLimit  = 64   // a routine sweep stops after finding this many claims in use
-	maxWindow   = 128  // the most pages that readAhead prefetches at a time
-	busyWindow  = 32   // replaces maxWindow while other nodes take pages, because reading far ahead would take pages that they use
-	minBlock    = 16   // the smallest block of pages that prefetchAround and extendsWrites consider
-	maxPrefetch = 4 * coherence.MaxRun
+	maxClaims   = 4096                 // per memory
+	sweepLimit  = 64                   // a routine sweep stops after finding this many claims in use
+	maxWindow   = 128                  // the most pages that readAhead prefetches at a time
+	busyWindow  = 32                   // replaces maxWindow while other nodes take pages, so as not to take those that they use
+	minBlock    = 16                   // the smallest block of pages that prefetchAround and extendsWrites consider
+	maxPrefetch = 4 * coherence.MaxRun // the largest block for prefetchAround; MaxRun is the most pages in one message
 )
 
 // claimRecord is the part of a claim that the supervisor saves for the next worker.
@@ -40,11 +44,12 @@ type claimRecord struct {
 	ID     uint64 // the offset of the locked byte in the file (MAPD3)
 	Memory message.Addr
 	Pid    int
-	Handle bool // the lock is on the memory's inode file instead
-	Inode  bool // this is not a claim: the record only passes the inode file to the next worker
+	Handle bool // the program has opened a handle, so the lock is on the memory's inode file instead of its pages file
+	Inode  bool // this is not a claim: the record only passes the inode file to the next worker, in place of a userfaultfd
 
+	// The rest is zero until the program has mapped the memory, and has sent its userfaultfd.
 	Start        uint64        // the address of the program's mapping
-	First, Pages int           // the mapped pages; none without a userfaultfd
+	First, Pages int           // the first mapped page, and the number of them
 	Watched      time.Duration // when the program mapped them
 	Poisoned     []int         // lost pages, whose accesses raise SIGBUS
 }
@@ -52,11 +57,11 @@ type claimRecord struct {
 // claim is a program's reference to a shared memory: its open file, and its mapping of that file.
 type claim struct {
 	claimRecord
-	uffd    uffd.FD
-	unroute func() // stops the delivery of its faults; nil until the program has mapped the memory
+	uffd    uffd.FD // the program's userfaultfd, through which mapd resolves its faults
+	unroute func()  // stops the delivery of its faults; nil until the program has mapped the memory
 
 	reads, writes readahead.Tracker     // detect sequential scans
-	nextWrite     int                   // if the last scan writes, the page whose fault starts its next prefetch; otherwise 0
+	nextWrite     int                   // the trigger of the last prefetch (see readAhead) if that was for writing; otherwise 0
 	waited        map[int]time.Duration // the time spent in faults, for each part of the memory of ctlsock.WaitUnit bytes
 }
 
@@ -209,6 +214,10 @@ func (m *memory) programs() (all []message.Program) {
 }
 
 // fault handles a page fault. It resumes the thread immediately, or when the page has arrived.
+//
+// If nodes compete for a page, it could be taken away again before the thread has run. So a contended page is pinned for
+// stat.PinTime once it arrives. If a thread keeps losing neighboring pages (it is thrashing), fault fetches and pins all n of
+// them together. Usually n is 1 and stat.PinTime is 0, and nothing is pinned.
 func (m *memory) fault(c *claim, f uffd.Fault) {
 	page := c.First + int((f.Address-c.Start)/pageSize)
 	if !m.has(page) { // truncated since the fault; when the thread retries, the kernel raises SIGBUS
@@ -226,7 +235,9 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		return // a signal interrupted the thread, or another thread waits for the same page
 	}
 
-	if page > 0 && page == c.nextWrite { // the scan reads each page and then writes it, which would take two transfers
+	// A scan that reads each page and then writes it faults on its trigger with a read. Ask for write access at once, which saves a
+	// second transfer.
+	if page > 0 && page == c.nextWrite {
 		f.Write = true
 	}
 	if len(m.links) == 0 { // no other node uses the memory
@@ -282,8 +293,11 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 }
 
 // readAhead prefetches the pages that follow a fault, if the fault is part of a scan (a series of faults at a constant
-// distance). Write faults have a separate tracker. If a program writes pages that were prefetched for reading, that tracker
-// requests write access to them in large batches.
+// distance). It leaves out one of those pages, the trigger. mapd sees only faults, so it is the fault on the trigger that shows
+// how far the program has come, and starts the next prefetch.
+//
+// Write faults have a separate tracker. If a program writes pages that were prefetched for reading, that tracker requests write
+// access to them in large batches.
 func (m *memory) readAhead(c *claim, page int, write bool) {
 	scans := &c.reads
 	if write {
@@ -309,12 +323,12 @@ func (m *memory) readAhead(c *claim, page int, write bool) {
 		}
 	}
 
-	// Request the planned pages except for p.Trigger. The program's fault on that page starts the next prefetch.
+	// Request the planned pages except for the trigger. Adjacent pages are requested as two ranges, one on each side of it.
 	switch p.Stride {
 	case 1:
 		m.want(p.First, p.Trigger-p.First, write)
 		m.want(p.Trigger+1, p.First+p.Count-p.Trigger-1, write)
-	case -1:
+	case -1: // the scan runs backward, so p.First is the highest page
 		m.want(p.Trigger+1, p.First-p.Trigger, write)
 		m.want(p.First-p.Count+1, p.Trigger-(p.First-p.Count+1), write)
 	default: // Pages omits the trigger

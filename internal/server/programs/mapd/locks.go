@@ -28,8 +28,20 @@ import (
 //     its node.
 //   - It fences (kills) this node's holders when the node has been cut off for so long that others may take their locks (MAPD6).
 //
-// A robust mutex is one that the next thread takes over, with EOWNERDEAD, if its holder has died. m.fencing is true while a
-// member whose lease has expired may still have live holders.
+// A robust mutex is one that the next thread takes over, with EOWNERDEAD, if its holder has died. That must not happen while the
+// holder still runs on a node that is merely cut off. So both sides wait for fenceTime (MAPD6):
+//
+//	the node that is cut off   kills its holders fenceTime after it sent its last successful RENEW (fenceIfOverdue)
+//	the other nodes            treat its locks as held until fenceTime after its lease has expired; m.fencing is true meanwhile
+//
+// The holder's node may also have taken the newest version of some pages with it. A thread that takes over a robust mutex then
+// makes the cluster accept that loss (acceptLoss). These fields of a memory are involved:
+//
+//	m.robust      programs on some node keep robust mutexes in the memory
+//	m.accepting   this node's request to accept a loss is in progress
+//	m.accepted    the mapping's Accepted, which changes whenever a loss is accepted; 0 if none ever was
+//	m.renewed     when this node sent its last successful RENEW
+//	m.until       when this node's lease ends; 0 once the memory is frozen
 
 const fenceTime = message.FenceTime * time.Millisecond
 
@@ -46,8 +58,8 @@ type question struct {
 	what    int            // askThread, askExclusive or askAnyLock
 	owner   uint64         // for askThread
 	missing int            // answers that have yet to arrive
-	yes     bool           // the answer so far
-	done    func(error)
+	yes     bool           // the answer so far; one yes decides the question
+	done    func(error)    // wakes the request that waits in ask
 }
 
 // locks answers three requests. UseLocks announces that a program keeps locks in the memory, and gets it the board. ProbeFlock
@@ -63,7 +75,9 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 		// expired member is still alive. Wait until that member must have killed its holders, but not forever.
 		_ = r.until(2*fenceTime, func() bool { return !robust || m.accepted == 0 || !m.fencing })
 
-		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)} // Args[0] is set under the lock
+		// The results are m.accepted, which is filled in under the lock, the board's Changes, the session and the node. The
+		// descriptor is that of the board.
+		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)}
 		m.do(func() {
 			a.Args[0] = m.accepted
 			m.locked = true            // programs of this node keep locks in the memory
@@ -116,7 +130,7 @@ func (r request) ask(node message.NodeID, what int, owner uint64) (yes bool, err
 		q.done = done
 		m.questions[id] = q
 		m.expire()                            // freezes the memory if its lease has run out
-		if m.epoch != 0 && m.holder.Begun() { // otherwise begun sends it when the next epoch begins
+		if m.epoch != 0 && m.holder.Begun() { // an epoch is running; otherwise memory.begun sends it when the next one begins
 			m.sendQuestion(id, q)
 		}
 	})
@@ -146,7 +160,7 @@ func (m *memory) sendQuestion(id uint64, q *question) {
 		}
 	}
 
-	// While an expired member may still hold locks, a question that no current member can settle is answered with yes.
+	// While an expired member may still hold locks, answer yes if the question concerns all nodes, or a node that is not a member.
 	q.yes = m.fencing && (q.node == message.NoNode || q.missing == 0)
 	if q.yes || q.missing == 0 {
 		m.answered(id)
@@ -199,6 +213,8 @@ func (m *memory) broadcast(x coherence.Message) {
 //   - Notify asks to wake the threads that wait at an offset. The program has already woken those on this node.
 //   - Asleep says that a thread has gone to sleep on a lock. The lock's holder needs the lock's page to release it, so mapd ends
 //     the sleeper's pins, and tells the holder's node to fetch the page.
+//
+// Both have the memory's address in Args[0], and an offset in Args[1].
 func (w *worker) Waiting(q *ctlsock.Message) {
 	switch m := w.memory(message.Addr(q.Args[0])); {
 	case m == nil:

@@ -17,6 +17,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves Open and Unlink. Opening a shared memory has three steps:
+//
+//  1. openOnce finds the address of the allocation, by looking up its name or by creating it.
+//  2. join makes this node a member of the mapping, and creates the node's memory for it, unless that exists already.
+//  3. attach waits until that memory is usable, and gives the program a claim on it.
+//
+// The arguments of Open are an address, a token, a size and flags. The address and the token are 0 if the program does not know
+// them.
+
 // pollInterval is how often a request checks for a change that needs a round trip to the company's leader.
 const pollInterval = time.Millisecond
 
@@ -127,7 +136,8 @@ func (g *programConn) attach(
 				superseded := record.Token > m.Token
 				maybeSuperseded := record.Token == 0 && !m.joined && len(m.claims) == 0
 
-				// A case that neither fails nor claims the memory leads to another attempt.
+				// The first case that matches applies. An empty case, or no match, leads to another attempt after pollInterval. m.view
+				// is the node's copy of the mapping, and is nil until the first RENEW has returned it.
 				switch {
 				case m.leaving, superseded, maybeSuperseded: // m is about to close, or a newer object may have its address
 				case record.Token != 0 && record.Token != m.Token:

@@ -34,8 +34,8 @@ func (w *waiter) covers(page int) bool { return uint(page-w.first) < uint(w.n) }
 
 // pagePin keeps pages on this node for a limited time.
 type pagePin struct {
-	first, n int
-	write    bool
+	first, n int         // the pinned pages; while the pin is growing, n counts only those that have arrived
+	write    bool        // they are pinned for writing, so other nodes may not even read them
 	copied   bool        // a program works on a copy, so other local programs must not write
 	growing  bool        // its waiter does not have all its pages yet
 	thread   int         // the thread that just got the page, and may not have run yet
@@ -83,7 +83,7 @@ func (m *memory) try(w *waiter) bool {
 
 	if w.pin != nil && !slices.Contains(m.pins, w.pin) { // the pin is new or has expired, so start from the first page
 		w.done = 0
-		w.pin.n = 0
+		w.pin.n = 0 // it grows with w.done
 		m.pins = append(m.pins, w.pin)
 	}
 	for w.done < w.n && m.usable(w.first+w.done, w.write) {
@@ -93,14 +93,15 @@ func (m *memory) try(w *waiter) bool {
 		w.pin.n = w.done
 	}
 
+	// The order of the cases matters. If none returns, the waiter stays queued.
 	switch page := w.first + w.done; { // the first page that is missing
 	case w.done == w.n:
 		w.then(nil)
 		return true
 	case !m.lost[page]:
 		m.want(page, min(w.n-w.done, maxPrefetch), w.write)
-	// The page is lost. Its member gets until lostDeadline to return, and then the waiter fails, unless the loss is being
-	// accepted.
+	// The page is lost. The failed member that has it gets until lostDeadline to return. Then the waiter fails, unless the loss is
+	// being accepted, which will provide an older version of the page.
 	case time.Now().After(m.lostDeadline) && !m.recovers(w.claim, page):
 		w.then(coherence.LostPageError(m.view, m.Name, page, time.Now().UnixMilli()))
 		return true
@@ -125,7 +126,8 @@ func (m *memory) pin(h *pagePin, d time.Duration) {
 func (m *memory) blockedByPin(x coherence.Message) (blocked bool) {
 	for _, h := range m.pins {
 		overlaps := h.n > 0 && h.touches(x.First, x.Pages)
-		conflicts := h.write || x.Write || x.Kind == coherence.Drop // only two readers can share the pages
+		// x.Write means that another node wants to write. The pages can be shared only if both sides merely read.
+		conflicts := h.write || x.Write || x.Kind == coherence.Drop
 		if overlaps && conflicts {
 			blocked = true
 			if h.growing && h.timer == nil {

@@ -19,8 +19,18 @@ import (
 )
 
 // A client sends JOB to any node. That node ranks the nodes by how much of the job's data they hold, and runs the job itself or
-// forwards it with JOBRUN. If the chosen node fails, it tries the next one, but only if the job cannot have written anything. To
-// make that certain, a job pauses before its first write, and continues only when it gets a permit (see doc.go).
+// forwards it with JOBRUN:
+//
+//	JOB ────▶ serve ──▶ runWithFailover ──▶ runLocally, or forward to the next node in the ranking
+//	JOBRUN ─▶ serve ──▶ runLocally
+//
+// If the chosen node fails, runWithFailover tries the next one, but only if the job cannot have written anything. To make that
+// certain, a job pauses before its first write, and its node replies with a token. The job continues only when it gets a permit,
+// which is a second request with that token (see doc.go).
+//
+// Two flags describe a failed job. run.mayHaveWritten is set once it is allowed to write, and forbids any failover. The weaker
+// one, the result begun, says that it may have started to run. If it has not, any error leads to the next node, while time
+// remains.
 
 const (
 	jobTimeout      = 35 * time.Second // for a whole request, unless the client sets a shorter one
@@ -139,7 +149,7 @@ func (s *Dispatcher) runWithFailover(
 			return out, begun, err
 		}
 
-		if begun && message.CodeOf(err) != message.Busy {
+		if begun && message.CodeOf(err) != message.Busy { // of the two errors that canFailOver accepts, this leaves "unreachable"
 			lost++
 		}
 		if lost == message.MaxJobLost {
@@ -266,8 +276,8 @@ func (s *Dispatcher) forward(
 		err = nil // refusals are handled below
 	}
 
-	wrote := "nothing was changed"
-	paused := err == nil && a.Flags&message.AskFirst != 0
+	wrote := "nothing was changed"                        // what the errors below say about the job's effects
+	paused := err == nil && a.Flags&message.AskFirst != 0 // in a reply, the flag means that the job waits for a permit
 	if paused {
 		run.mayHaveWritten = true
 		if run.m.Flags&message.AskFirst != 0 {
@@ -339,7 +349,7 @@ func (s *Dispatcher) runLocally(
 	begin := time.Now()
 	heap := s.cfg.Near()
 	data := &jobData{heap: heap, readRegister: heap.ReadRegister, beforeWrite: run.awaitPermit}
-	result, read, err := s.cfg.Runner.Run(ctx, q, module, data)
+	result, read, err := s.cfg.Runner.Run(ctx, q, module, data) // read has the bytes that the job has read from each address
 	begun = begun || data.touched
 	if err != nil {
 		return message.JobResult{}, begun, err
