@@ -31,9 +31,13 @@ const (
 	AskRecord  = 1
 )
 
-// Ballot is a vote request or a vote that a node sent or received. A request counts as the candidate's vote for itself, so its
-// For (the candidate) and By (the voter) are the same node. Trial marks a pre-vote: Raft's non-binding poll, which a candidate
+// Ballot is a message of an election that a node sent or received. The fields of its Vote say what kind it is. For is the
+// candidate, By is the voter, and Yes is false in a refusal. Trial marks a pre-vote: Raft's non-binding poll, which a candidate
 // must win before it starts a real election.
+//
+//	            Trial                     not Trial
+//	For == By   request for a pre-vote    request for votes, which also counts as the candidate's own vote
+//	For != By   reply to that request     vote
 type Ballot struct {
 	message.Vote
 	// The remaining fields are set in a request, from what the observing node knows.
@@ -61,9 +65,11 @@ type Record struct {
 	Campaigns []Campaign       `json:"campaigns"`
 }
 
-// Count records a ballot seen at the time at, and reports whether it began a campaign or added a vote to one. A node that cannot
-// win a pre-vote repeats it with the same term. The requests count as one campaign unless they pause for longer than pauseMS, or
-// the candidate hears a leader between them.
+// Count records a ballot seen at the time at, and reports whether it began a campaign or added a vote to one.
+//
+// The history has one campaign for each term and candidate. But a node that cannot win a pre-vote does not raise its term, so it
+// may stand for the same term again much later. Its new campaign then replaces the old one. supersededBy tells the two apart, for
+// example by a pause of more than pauseMS between the requests.
 func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 	request := b.For == b.By
 	preVoteReply := b.Trial && !request
@@ -113,7 +119,8 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (changed bool) {
 	return changed
 }
 
-// supersededBy reports whether a request of the same candidate in the same term begins a new campaign, which replaces c.
+// supersededBy reports whether a request of the same candidate in the same term begins a new campaign, which replaces c. It does
+// if c never got past the pre-vote, and there is evidence that the candidate had given c up.
 func (c *Campaign) supersededBy(request Ballot, at, pauseMS int64) bool {
 	if len(c.Votes) > 0 {
 		return false // c got past the pre-vote

@@ -25,7 +25,17 @@ const (
 	ByNobody   = "nobody"   // the end is only a time at which the leader still led
 )
 
-// In this file, a tenure whose ToMS is 0 is open: it has not ended. A sign is evidence that its leader still led at some time.
+// A History has two inputs, because Raft alone notices a dead leader too late, after an election timeout:
+//
+//	Observe  what Raft says: who leads in which term. It begins and ends tenures.
+//	Heard    the time of the last sign, which is evidence that the leader still led. A long silence ends the tenure at that time.
+//
+// So a company is in one of three states. A tenure is open while its ToMS is 0.
+//
+//	state                                   led     last tenure   leaderlessSince
+//	the leader is heard                     true    open          0
+//	Raft names a leader, but it is silent   true    ended         the end of that tenure
+//	Raft names no leader                    false   ended         the end of that tenure, or the first observation
 
 // History records the elections that one node has observed.
 type History struct {
@@ -34,16 +44,16 @@ type History struct {
 	companies    map[message.CompanyID]*companyHistory
 }
 
-// companyHistory is the history of one company.
+// companyHistory is the history of one company. Its times are Unix milliseconds.
 type companyHistory struct {
-	term            uint64 // the highest term seen; at least that of the last tenure
-	last            int64  // time of the last event
-	leaderlessSince int64  // 0 while there is a leader, or while nothing is known
-	led             bool   // Raft's last report named a leader; even so, the tenure ends if that leader is silent
-	heard           int64  // the last sign that the leader of the last tenure led
-	witness         string // ByLeader or ByFollower: this node's part in the last tenure
-	tenures         []message.Tenure
-	campaigns       []Campaign // in the order in which they were first seen
+	term            uint64           // the highest term seen; at least that of the last tenure
+	last            int64            // the time of the last change; Observe raises earlier times to it (ELECTION4)
+	leaderlessSince int64            // the start of the present gap; 0 while a tenure is open, or while nothing is known
+	led             bool             // Raft's last report named a leader, that of the last tenure
+	heard           int64            // the time of the last sign of that leader; End makes it the end of the tenure
+	witness         string           // set by Heard: ByLeader if this node is that leader, and otherwise ByFollower
+	tenures         []message.Tenure // oldest first
+	campaigns       []Campaign       // in the order in which they were first seen
 }
 
 // New returns an empty history.
@@ -100,9 +110,9 @@ func (h *History) Heard(company message.CompanyID, witness string, at, now int64
 	w := h.companies[company]
 	w.witness = witness
 
+	// Undo the effect of a clock that jumped ahead and has been corrected. The jump looked like a silence, and so split the term
+	// into two tenures, of which the second now begins in the future. Delete that one, and reopen the first.
 	if n := len(w.tenures); n > 1 && w.tenures[n-2].Term == term && now < w.tenures[n-1].FromMS {
-		// The last tenure begins in the future, so the clock had jumped ahead and has been corrected. That jump looked like
-		// a pause, and split the term. Reopen the tenure before it.
 		w.tenures = w.tenures[:n-1]
 		t := &w.tenures[n-2]
 		t.ToMS = 0
@@ -112,7 +122,8 @@ func (h *History) Heard(company message.CompanyID, witness string, at, now int64
 		w.heard = max(at, t.FromMS)
 	}
 
-	// A long silence between the previous sign (w.heard) and this one interrupts the tenure.
+	// The rest follows the time line: the previous sign (w.heard), this sign (at), and the present (now).
+	// A long silence between the two signs interrupts the tenure.
 	if at-w.heard > h.MaxSilenceMS {
 		h.End(company, witness)
 	}

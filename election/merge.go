@@ -8,6 +8,23 @@ import (
 	"dmalloc/message"
 )
 
+// Each node sees a tenure from its own position: it may learn of it late, lose contact, or crash before the end. One node's
+// record of a tenure is an observation. Merging turns a company's observations into one sequence of tenures:
+//
+//  1. Group them by term (mergeCompany).
+//  2. Within a term, group those that overlap in time. Each group is one tenure (splitTerm).
+//  3. A tenure begins with its earliest observation. Its end depends on which observers can be trusted (tenureEnd).
+//
+// For example, nodes A and B follow a leader that crashes at time 50, and B is cut off from time 20 on:
+//
+//	A        0 ────────────── 50        53 ───────▶
+//	B         1 ── 20                       60 ───▶
+//	merged   0 ────────────── 50  gap   53 ───────▶
+//
+// An observation is open, with a ToMS of 0, if its observer believes that the tenure still lasts. Otherwise EndSeenBy says what its
+// end means: ByLeader, the leader's own last contact with a majority; ByFollower, the last message that a follower got; ByNobody,
+// only a lower bound, because the observer stopped watching.
+
 // resolutionMS is the shortest interruption of a term that Merge reports, and also the shortest continuation. A node that was paused
 // receives old heartbeats when it resumes, which look like a brief return of their sender.
 const resolutionMS = 1000
@@ -17,7 +34,7 @@ const resolutionMS = 1000
 // A tenure begins at its earliest observation, and lasts while any node hears its leader (tenureEnd has the exact rules). It
 // never ends after the next one begins, and the last tenure is open (its ToMS is 0) if any node has it open.
 //
-// If the histories name two leaders for one term, which Raft rules out, the one that more nodes report wins, and the lower ID
+// If the histories name two leaders for one term, which Raft rules out, the one with more observations wins, and the lower ID
 // breaks a tie. Tenures that contradict the others are omitted.
 func Merge(histories ...[]message.Tenure) []message.Tenure {
 	var all []observation
@@ -149,14 +166,16 @@ func splitTerm(all []observation, nextTermMS int64, lastTerm bool) (tenures [][]
 	return tenures
 }
 
-// tenureEnd returns when a tenure ended, and who saw that. tenure has its observations, and next has those of the following
-// tenure, which begins at nextMS. The successor is the node that first observed that next tenure.
+// tenureEnd returns when a tenure ended, and the EndSeenBy for that end. tenure has its observations. The following tenure begins
+// at nextMS, and next has its observations, or is nil. The successor is the node that first observed that next tenure, which is
+// normally its leader. The first of these rules that applies decides:
 //
-//   - If the leader saw the end itself, only its record and the successor's count. A minority of followers may still have
-//     heard the leader after it had lost its majority.
-//   - Otherwise, as when the leader crashed, the end is its last sign on any node.
-//   - Older versions left EndSeenBy empty, and recorded when they learned of the end. That time is reliable only on the
-//     successor, so the other such records are used only if there is nothing else.
+//  1. If the leader saw the end itself, the end is the later of its own and the successor's. Other followers do not count,
+//     because a minority may still have heard the leader after it had lost its majority.
+//  2. Otherwise, as when the leader crashed, the end is the latest that the successor, a follower or a ByNobody record has. It
+//     is certain (ByFollower) only if it comes from a follower, and enough followers saw the tenure end.
+//  3. If there is none of these, the records are from older versions, which left EndSeenBy empty. They have the time at which
+//     the node learned of the end, which is reliable only on the successor. The latest of them is used.
 func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy string) {
 	last := map[int]observation{} // each observer's last observation that has a usable end
 	for _, o := range tenure {
@@ -177,21 +196,20 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 		latest[o.EndSeenBy] = max(latest[o.EndSeenBy], o.ToMS)
 	}
 
-	var successor int64 // the end according to the node that first observed the next tenure
+	var successor int64 // the end according to the successor, or 0; if several nodes tie for that role, the earliest end
 	for _, n := range next {
 		if o, ok := last[n.observer]; ok && n.FromMS == next[0].FromMS {
 			successor = min(o.ToMS, cmp.Or(successor, o.ToMS))
 		}
 	}
 
-	// Choose the end by the rules above. Followers count as its witnesses only if there are several, and they are at least half
-	// of the observers.
+	// Choose the end by the rules above. There are enough followers if they are several, and at least half of the observers.
 	end = max(successor, latest[ByFollower], latest[ByNobody])
 	enoughFollowers := followers > 1 && 2*followers >= len(last) // fewer may just have been isolated
 	switch {
-	case latest[ByLeader] != 0:
+	case latest[ByLeader] != 0: // rule 1
 		return max(successor, latest[ByLeader]), ByLeader
-	case end == 0: // there are only records of older versions
+	case end == 0: // rule 3; the remaining cases are rule 2
 		return latest[""], ""
 	case end == latest[ByFollower] && enoughFollowers:
 		return end, ByFollower
@@ -201,7 +219,7 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 	return end, "" // the end comes from the successor's record
 }
 
-// mostReportedLeader returns the observations of the leader that most nodes report for a term. all must be sorted by leader.
+// mostReportedLeader returns the observations of the leader that has the most in a term. all must be sorted by leader.
 func mostReportedLeader(all []observation) []observation {
 	best := all[:0]
 	for rest := all; len(rest) > 0; {

@@ -73,7 +73,8 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 			c = Campaign{Cause: Resumed}
 		}
 		// If the launcher knows that the current leader is down, end its tenure, although its followers have not noticed yet.
-		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS { // a ToMS of 0 marks the current tenure
+		// downSince returns 0 for a leader that is up, and a ToMS of 0 marks the current tenure.
+		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS {
 			t.ToMS = at
 		}
 		r.Terms = append(r.Terms, Term{
@@ -153,6 +154,7 @@ func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) s
 	faults := []string{}
 	for _, e := range events {
 		onLeader := e.Node != nil && *e.Node == old.Leader && e.AtMS >= old.FromMS
+		// The order matters: the two cases with an empty body skip an event for all the cases below them.
 		switch {
 		case e.AtMS > atMS: // after the campaign began
 		case e.What == message.FaultBegan:

@@ -16,6 +16,21 @@ import (
 	"dmalloc/message"
 )
 
+// An acquisition sends one kind of request: a CHANGE that sets the lock's key if that is absent. The value includes an ID of the
+// acquisition, so a read of the lock shows whether a request without a reply has taken it. The functions form layers:
+//
+//	runKeyed         only with an idempotency key: stores the outcome of run, so that a retry gets the same one
+//	run              waits for the lock, and makes one last try when the wait is over
+//	wait (queue.go)  calls try whenever it is this caller's turn, and the lock may be free
+//	try              sends the request and, if it is refused, reads who holds the lock
+//
+// An attempt is one of the calls of AcquireLock that have the same idempotency key. Each attempt numbers its requests from the
+// same start, and the company answers a number that it has seen before with its stored reply. An attempt therefore first gets
+// the replies to the earlier attempts again (replays), and only then sends requests that are new.
+//
+// There are two ways to give up. withdraw makes the other attempts fail as this one has. abandon cleans up in the background
+// after a request that may still be queued at the leader, or may have taken a lock that no caller knows of.
+
 const (
 	maxCleanups    = 1024             // abandoned acquisitions that are being undone; further ones are left to expire
 	cleanupTimeout = 10 * time.Second // for undoing an acquisition, and for all of Close; it outlasts an election
@@ -66,11 +81,11 @@ type acquisition struct {
 	shared  *shared
 	store   *kv.Store
 	name    string
-	request uint64        // stored with the lock, so that the acquisition can recognize its own lock if the reply is lost
-	keyed   bool          // other attempts at the same request may run, on any node
-	begin   time.Duration // on the clock of package boottime
-	since   uint64        // the log index of its first read, set by mayBeReplay
-	heldBy  Info          // the last holder that it saw
+	request uint64        // the acquisition's ID, which is stored in the lock; random, or taken from the idempotency key
+	keyed   bool          // it has an idempotency key, so other attempts may run, on any node
+	begin   time.Duration // the uptime at which AcquireLock was called
+	since   uint64        // the log index at which try first read the lock, or 0; set by mayBeReplay
+	heldBy  Info          // the last holder that try saw, for the stored outcome of a refusal
 	// sawFree is set by wait when the change feed has reported a release. The next request then allows no delay, so that it goes
 	// ahead of the requests that the leader has queued.
 	sawFree bool
@@ -97,11 +112,12 @@ type outcome struct {
 // The company's stored replies cannot do that alone, because the number of requests that an attempt sends depends on when the
 // lock is released.
 func (a *acquisition) runKeyed(ctx context.Context) (Info, error) {
-	a.store = idempotency.Subkey(a.store, "lock")
+	a.store = idempotency.Subkey(a.store, "lock") // gives the requests below a sequence of numbers of their own
 	a.keyed = true
 	a.request = binary.LittleEndian.Uint64(a.store.Key().ID[:]) // the same in all attempts, so each recognizes the others' lock
 
-	// first is the outcome that counts: the one that is already stored, or else the one that PinResult stores or finds.
+	// first is the outcome of the attempt that finished first. Recall looks for it in the directory. If there is none, PinResult
+	// runs this attempt and stores its outcome, unless another attempt has been faster; it returns the one that is stored.
 	first, found, err := idempotency.Recall[outcome](ctx, a.store, idempotency.ResultLabel)
 	if !found && err == nil {
 		var won uint64 // the token that this attempt has got, if any
@@ -145,6 +161,7 @@ func (a *acquisition) withdraw(ctx context.Context) (Info, error) {
 	absent := keyOf("")                                                        // no lock has the empty name
 	alwaysFails := message.Item{Kind: message.CheckKey, Key: absent, Value: 1} // the key does not exist, so it is not at version 1
 	for {
+		// The CHANGE has two checks: that the key is absent, which passes, and then alwaysFails, at position withdrawalCheck.
 		reply, ok, err := change(ctx, a.store, absent, kv.NoVersion, alwaysFails)
 		switch {
 		case err != nil:
@@ -158,7 +175,8 @@ func (a *acquisition) withdraw(ctx context.Context) (Info, error) {
 	}
 }
 
-// try acquires the lock or returns a *HeldError. onRefusal, which may be nil, is called before it reads who holds the lock.
+// try acquires the lock or returns a *HeldError. It repeats its request until it gets the lock, or sees another holder.
+// onRefusal, which may be nil, is called after each refusal, before try reads who holds the lock.
 func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 	key := keyOf(a.name)
 	set := message.Item{
@@ -179,7 +197,7 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 		if err != nil {
 			return a.handleFailure(ctx, reply, err, delay)
 		}
-		if reply.CheckFailure().Check == withdrawalCheck {
+		if reply.CheckFailure().Check == withdrawalCheck { // a replay: another attempt has used this number to withdraw
 			return Info{}, errWithdrawn
 		}
 
@@ -195,7 +213,7 @@ func (a *acquisition) try(ctx context.Context, onRefusal func()) (Info, error) {
 		case r.request == a.request: // an earlier attempt at this request has taken it
 			return a.won(r.Token, a.begin), nil
 		case a.mayBeReplay(reply, r.index):
-			// The refusal may be an earlier attempt's, which may have won with a later request number. So send the next one too.
+			// That attempt may have gone on, and won or withdrawn with a later request number. Send the next one to find out.
 		default:
 			a.heldBy = r.Info
 			return Info{}, &HeldError{r.Info}
@@ -217,7 +235,8 @@ func (a *acquisition) handleFailure(ctx context.Context, reply *message.Message,
 		return Info{}, err
 	}
 
-	// A keyed request leaves the lock for its retry, so it only has to be removed from the leader's queue.
+	// Without a reply, the request may have taken the lock, or may still be queued at the leader and take it later. An unkeyed
+	// acquisition must undo both. A keyed one leaves the lock for its retry, and only has to get out of the leader's queue.
 	outcomeUnknown := reply == nil
 	mayBeQueued := delay > 0
 	if outcomeUnknown && (!a.keyed || mayBeQueued) {
@@ -276,10 +295,12 @@ func (a *acquisition) noSpace(ctx context.Context, refusal error) error {
 }
 
 // mayBeReplay reports whether a refusal may be the stored reply to an earlier attempt. readAt is the log index of the read that
-// followed it.
+// followed it. The first call records that index in a.since.
 //
-// A stored reply has the index of the entry that produced it, so a refusal from after this attempt's first read is new. The
-// repeated request also takes a log entry of its own, so a refusal from the very last entry is new too.
+// refusal.Index is the log entry that first produced the refusal. It counts as new in two cases:
+//
+//   - It is above a.since, so the refusal was produced while this attempt was running.
+//   - It has reached readAt. A repeated request takes a log entry of its own, so a replay is always older than the next read.
 func (a *acquisition) mayBeReplay(refusal *message.Message, readAt uint64) bool {
 	a.since = cmp.Or(a.since, readAt)
 	return a.keyed && refusal.Index <= a.since && refusal.Index < readAt

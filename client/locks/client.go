@@ -24,7 +24,7 @@ type LockClient struct {
 	shared *shared
 }
 
-// Config is what package client provides.
+// Config is what package client provides to New.
 type Config struct {
 	Store   *kv.Store
 	Watches *keywatch.Hub
@@ -142,8 +142,13 @@ func (lc LockClient) supported(ctx context.Context) error {
 	return rpc.Supports(scope.Without(ctx), lc.store, directory.CanLock) // RequireLock calls this inside a transaction
 }
 
-// change sends a CHANGE of one lock. ok is false if the lock's version is not the expected one, where 0 means that it is free. If
-// there is no reply, the outcome is unknown.
+// change sends a CHANGE that applies the items in do if the lock's key has the expected version. kv.NoVersion expects a free lock.
+// The results are:
+//
+//	ok                          the items were applied
+//	!ok, err == nil             a check failed; reply says which one
+//	err != nil, reply != nil    the company refused the request for another reason
+//	err != nil, reply == nil    the outcome is unknown
 func change(
 	ctx context.Context, st *kv.Store, key []byte, expected uint64, do ...message.Item,
 ) (reply *message.Message, ok bool, err error) {

@@ -13,6 +13,14 @@ import (
 	"dmalloc/message"
 )
 
+// A Handle must stop its user before the cluster lets the lock expire. The cluster counts the TTL from when it applies a
+// request. The Handle counts it from when the request was sent, which is earlier, and so errs on the safe side:
+//
+//	sent             the last successful acquisition or renewal was sent
+//	sent + TTL/3     the next renewal is due; it is repeated until it succeeds, which starts this schedule again
+//	sent + TTL*9/10  the Handle's context ends, and the lock counts as lost
+//	sent + TTL       Handle.expiry: from now on, the cluster may give the lock to someone else
+
 const (
 	renewalsPerTTL = 3
 	// marginShare is the part of the TTL by which a Handle's context ends early: a tenth. It covers timers that fire late and
@@ -35,11 +43,11 @@ type Handle struct {
 	mu sync.Mutex // guards what follows; taken after shared.mu
 	// expiry is the uptime at which the last successful request was sent, plus the TTL. The cluster's deadline is no earlier.
 	expiry   time.Duration
-	timer    *time.Timer // starts the next renewal, or ends ctx in time while that hangs
-	renewing bool
+	timer    *time.Timer // calls wake when the next renewal is due or, during a renewal, when ctx must end
+	renewing bool        // renewOnce is running
 
 	unlocking sync.Mutex // serializes Unlock, and guards unlocked
-	unlocked  bool
+	unlocked  bool       // the lock was released or found lost, so Unlock has nothing left to do
 }
 
 // Hold acquires a lock and keeps renewing it. See Heap.Lock.
@@ -110,7 +118,7 @@ func (h *Handle) start(sent time.Duration, renew func(context.Context) error) er
 // now returns the uptime.
 func (h *Handle) now() time.Duration { return h.client.shared.uptime.Exact() }
 
-// safeFor returns how long the context may still last. The caller holds h.mu.
+// safeFor returns the time until the lock's context must end, unless a renewal succeeds. The caller holds h.mu.
 func (h *Handle) safeFor() time.Duration { return h.expiry - h.ttl/marginShare - h.now() }
 
 // checkLocked ends the context if its time is up, and reports whether it still lasts. The caller holds h.mu.
@@ -168,7 +176,7 @@ func (h *Handle) renewOnce() {
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err == nil && h.checkLocked() {
+	if err == nil && h.checkLocked() { // a renewal that succeeds too late cannot revive the context
 		h.expiry = sent + h.ttl
 	}
 	h.renewing = false

@@ -134,7 +134,8 @@ var defaultHolder = sync.OnceValue(func() string {
 	return fmt.Sprintf("%.200s:%d", host, os.Getpid())
 })
 
-// schema is the system table of the locks. Companies counts the directory too, so with 2 all keys are in company 1.
+// schema is the system table of the locks. A table's keys are spread over the companies 1 to Companies-1, so all locks are in
+// company 1.
 var schema = &kv.Schema{
 	Table:  message.Table{Name: "locks", ID: hex.EncodeToString([]byte(message.LockTable)), Companies: 2},
 	Prefix: message.LockTable,

@@ -12,15 +12,22 @@ import (
 	"dmalloc/message"
 )
 
+// The acquisitions of one client that wait for the same lock form a queue, and only the first of them sends requests:
+//
+//  1. A waiter joins the queue, and sleeps until it is the first.
+//  2. It tries to take the lock (compete). The leader may delay that request briefly, in case the lock is released.
+//  3. If the lock is held, it subscribes to the lock's change feed, and returns to step 2 after each change.
+//  4. It leaves when it has the lock or gives up. The next waiter takes over the subscription.
+//
+// A keyed waiter can also succeed without its turn, because another attempt at the same acquisition may have taken the lock.
+// checkHolder finds that out by reading the lock.
+
 // The client nearest to the leader would win every race for a busy lock. So after longestStreak hand-overs among its own waiters,
-// a client lets the others go first.
+// a client pauses for yieldTime, to let the others go first.
 const (
 	longestStreak = 16
 	yieldTime     = 2 * time.Millisecond
 )
-
-// The waiters of one client for one lock form a queue, and only the first of them sends requests. When it finds the lock held, it
-// subscribes to the lock's changes, and tries again after each one.
 
 // errWaitOver means that Options.Wait has passed.
 var errWaitOver = errors.New("the wait is over")
@@ -39,8 +46,8 @@ type queue struct {
 
 // waiter is an acquisition in a queue.
 type waiter struct {
-	request uint64
-	place   *list.Element
+	request uint64        // the acquisition's ID, which the lock stores if this acquisition holds it
+	place   *list.Element // in queue.waiters
 	first   chan struct{} // closed when it becomes the first
 	granted chan uint64   // receives the token if another attempt at its keyed request gets the lock; nil without a key
 }

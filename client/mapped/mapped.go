@@ -129,7 +129,7 @@ func (mc MapClient) Unmap(ctx context.Context, a message.Addr) error {
 	return mc.mapStepIfMapped(ctx, a, message.MapClose)
 }
 
-// unsavedUnits counts the units of the mapping at a that have yet to be saved.
+// unsavedUnits counts the units of the mapping at a that have yet to be saved. ok is false if the company did not list them.
 func (mc MapClient) unsavedUnits(ctx context.Context, a message.Addr) (n int, ok bool) {
 	c, _ := a.Company()
 	all, err := mc.listMappings(ctx, c)
@@ -158,8 +158,9 @@ func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step ui
 	return err
 }
 
-// MapStep logs one transition of a mapping. step selects it, such as message.MapOpen, and s has its arguments. Of x, only the
-// address, the token and the epoch are sent. The mapping that MapStep returns has neither members nor units.
+// MapStep logs one transition of a mapping. step selects it, such as message.MapOpen, and s has its arguments. Of x, only three
+// fields are sent: the address; the token, which tells the mapping from others that have had that address, or 0 for any; and
+// the epoch, which grows when the members change. The mapping that MapStep returns has neither members nor units.
 //
 // Closing (MapClose) and resizing (MapChange) first save the modified pages, and the company replies Leased until that is done.
 // It may take longer than one request may wait, so MapStep tries again for as long as the number of unsaved units decreases. If
@@ -241,8 +242,8 @@ func (mc MapClient) listMappings(ctx context.Context, c message.CompanyID) (all 
 	return all, nil
 }
 
-// Save writes the dirty pages of the companies' mappings to the log. A snapshot calls it when that takes longer than the
-// snapshot may wait. Save reports whether there were mappings and all of them were saved.
+// Save writes the unsaved units of the companies' mappings to the log. A heap snapshot needs them saved too, but can wait only
+// briefly, so its client calls Save if that wait was not enough. Save reports whether there were mappings and all were saved.
 func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) {
 	for _, c := range of {
 		listCtx, cancel := rpc.WithTimeout(ctx, mc.b, time.Second)
@@ -326,8 +327,8 @@ func Mapds(ctx context.Context, mc MapClient) map[message.NodeID]message.MapdRep
 // Maps lists the shared memories by address, followed by the private heaps. It omits the programs on unreachable nodes.
 func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 	all := []message.Mapped{}
-	indexOf := map[message.Addr]int{} // in all
-	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] {
+	indexOf := map[message.Addr]int{}                                 // in all
+	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] { // company 0 is the directory, which has no memory
 		mappings, err := mc.listMappings(ctx, c.ID)
 		if err != nil && !listing.From(ctx).Skip(c.ID) {
 			return nil, err

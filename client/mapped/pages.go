@@ -11,18 +11,24 @@ import (
 	"dmalloc/message"
 )
 
-// SharedPage combines the nodes' reports on one page of a shared memory.
+// SharedPage combines the nodes' reports on one page of a shared memory. Its State is one of these:
+//
+//	exclusive  one node has the page, and may write to it
+//	shared     the Holders have copies for reading
+//	lost       its latest contents may be on a node that is gone
+//	logged     no node has it, so its contents are those in the company's log
+//	moving     no node had it at the moment of its report, but it keeps changing hands
 type SharedPage struct {
 	Address message.Addr      `json:"address"`
-	Memory  string            `json:"memory"`
+	Memory  string            `json:"memory"` // the name of the shared memory
 	Home    message.NodeID    `json:"home"`
-	State   string            `json:"state"` // exclusive, shared, lost, logged; or moving, if no node had it when asked
+	State   string            `json:"state"`
 	Holders []message.NodeID  `json:"holders"`
-	Version uint64            `json:"version"`
-	Faults  uint64            `json:"faults"`
-	Rate    uint64            `json:"handovers_per_second"`
-	WaitUS  int64             `json:"wait_p50_us"` // at the node that waits longest
-	Uses    []message.PageUse `json:"nodes"`
+	Version uint64            `json:"version"`              // the highest reported; it grows when the page moves
+	Faults  uint64            `json:"faults"`               // summed over the nodes
+	Rate    uint64            `json:"handovers_per_second"` // summed over the nodes
+	WaitUS  int64             `json:"wait_p50_us"`          // the median wait of a fault, at the node that waits longest
+	Uses    []message.PageUse `json:"nodes"`                // the reports themselves
 }
 
 // describePage combines the nodes' reports (uses) on the page at a, which belongs to the mapping x.
@@ -45,7 +51,8 @@ func describePage(x *message.Mapping, name string, uses []message.PageUse, a mes
 		p.Rate += u.Rate
 		p.WaitUS = max(p.WaitUS, u.WaitUS)
 
-		// The reports are from different moments, so they may conflict. The one with the newest version wins.
+		// The reports are from different moments, so they may conflict. The first case that matches applies: a loss is taken over,
+		// a further shared copy is added, and otherwise the node with the newest version becomes the only holder.
 		newest := len(p.Holders) == 0 || u.Version > p.Version
 		switch {
 		case u.State == "lost":

@@ -35,16 +35,17 @@ const (
 type Region struct {
 	socket   string // the path of the local control socket
 	address  message.Addr
-	token    uint64 // identifies the mapping, because an address can be reused
-	claim    uint64 // from the reply to Open; each later request carries it
-	bytes    []byte
+	token    uint64  // identifies the mapping, because an address can be reused
+	claim    uint64  // the node's number for this process's reference to the memory; requests after Open carry it
+	bytes    []byte  // the mapped memory; set by attach
 	file     int     // the descriptor of the memory that backs the region
-	faults   uffd.FD // stays open: once its last descriptor is closed, missing pages would read as zeros
-	explicit error   // see Explicit
+	faults   uffd.FD // the userfaultfd; it stays open, because without it missing pages would read as zeros
+	explicit error   // nil if mapd serves the page faults; otherwise why it cannot, and the region is explicit
 	opens    int     // the calls of Open that have not been closed; guarded by regions
 
-	acquireSlot chan struct{}    // allows one Acquire at a time (MEM2)
-	copied      chan copiedRange // passes that Acquire's range to Release; both are used only if the region is explicit
+	// Only an explicit region uses these two channels. Each has a capacity of 1.
+	acquireSlot chan struct{}    // full from Acquire until Release, so that there is one Acquire at a time (MEM2)
+	copied      chan copiedRange // passes that Acquire's range to Release
 }
 
 // copiedRange is a range that an explicit Acquire has copied into this process.
@@ -159,8 +160,8 @@ func (r *Region) Bytes() []byte { return r.bytes }
 // Explicit returns the reason why the region needs Acquire and Release on this machine, or nil if it does not.
 func (r *Region) Explicit() error { return r.explicit }
 
-// request returns a request of the control socket about size bytes at an offset. The meaning of value depends on op. The last
-// argument is the timeout of ctlsock.Wait, and is always -1, for none.
+// request builds a message for the control socket about size bytes at an offset. value has the flags of Get and Pin, the
+// expected word of Wait, or the count of Wake. The message's last argument is the timeout of Wait, and is always -1, for none.
 func (r *Region) request(op uint32, offset, size, value uint64) ctlsock.Message {
 	return ctlsock.Message{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
 }

@@ -114,8 +114,9 @@ func (pc ProofClient) checkpoint(
 	}
 }
 
-// cosignCheckpoint collects signatures in two rounds. Each owner first signs the tree that it has. Those that lag are then
-// asked to sign the newest of these trees.
+// cosignCheckpoint gets a majority of the owners to sign the same tree, which covers the company's log up to entry index. The
+// owners apply the log at different speeds, so that takes two rounds. Each owner first signs the tree that it has. The others are
+// then asked to sign the newest of these trees. The results are those of checkpoint.
 func (pc ProofClient) cosignCheckpoint(
 	ctx context.Context,
 	c *message.Company,
@@ -161,12 +162,12 @@ func (pc ProofClient) cosignCheckpoint(
 	return signed, s, err
 }
 
-// signature is a checkpoint that one owner has signed, with the index of the last log entry that it had applied.
+// signature is one owner's reply to SIGN.
 type signature struct {
-	translog.Checkpoint
-	node  message.NodeID
-	text  []byte
-	index uint64
+	translog.Checkpoint                // the tree that it has signed
+	node                message.NodeID // the owner
+	text                []byte         // the checkpoint as text, with this one signature
+	index               uint64         // the last log entry that the owner had applied
 }
 
 // combineSignatures joins signatures of the same checkpoint into one signed note.

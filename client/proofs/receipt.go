@@ -143,7 +143,8 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		return Receipt{}, err
 	}
 
-	// Have the owners sign the smallest tree that includes the leaf.
+	// Have the owners sign the smallest tree that includes the leaf. Every failure is retried until ctx ends, because an owner that
+	// lacks the leaf may only be behind.
 	m := message.New(message.SIGN)
 	m.Company = of.Company
 	message.Set(m, message.TreeRequest{Generation: of.Generation, Size: of.Number + 1})

@@ -22,24 +22,32 @@ const (
 	initialBufferSize = 2 << 10  // used until traffic fills it; most pairs of nodes exchange only gossip
 )
 
-// conn is a connection that has completed its handshake. It has a reader goroutine and a writer goroutine.
+// conn is a connection that has completed its handshake. It has a reader goroutine, which dispatches the incoming frames, and a
+// writer goroutine, which sends the frames in queue. A sender may also write the queue to the socket itself, to save waking the
+// writer.
 type conn struct {
-	t           *Transport
-	nc          net.Conn
+	t  *Transport
+	nc net.Conn
+
+	// The fields from node to credential do not change once the connection runs.
 	node        message.NodeID // the peer; NoNode for a client
 	role        Role           // a client's role; on a node's connection, each frame determines the role
 	user        message.Caller // the peer's Unix user; set only for an accepted connection, in a cluster without credentials
-	incarnation uint64
-	class       class
-	link        *link // nil for a client
-	queue       *queue
-	address     string
-	credential  string       // see Peer.Credential
-	numProxied  atomic.Int32 // this client's proxied requests in flight
-	release     *Release     // whether a client is from before format 6; nil until it has been probed; owned by the reader
-	layouts     *LayoutProbe // finds out whether a client is from before format 8; nil unless the peer is a client
-	gotReply    bool         // set by dispatch if the current batch of incoming frames included a reply; owned by the reader
-	since       atomic.Int64 // a stall.Moment before which no unread request arrived; set only for accepted connections
+	incarnation uint64         // the peer's, from its hello
+	class       class          // message, Raft or bulk
+	link        *link          // this side's state for the peer; nil if the peer is a client
+	queue       *queue         // the frames that wait to be sent
+	address     string         // the peer's host:port
+	credential  string         // names the peer's token or certificate
+
+	numProxied atomic.Int32 // this client's proxied requests in flight
+
+	// A hello does not show how old a client's program is, so a node finds that out by probing the client when it matters.
+	release *Release     // whether a client is from before format 6; nil until it has been probed; owned by the reader
+	layouts *LayoutProbe // whether it is from before format 8, and lacks register layouts; nil unless the peer is a client
+
+	gotReply bool         // set by dispatch if the current batch of incoming frames included a reply; owned by the reader
+	since    atomic.Int64 // a stall.Moment: every unread request arrived after it (TRANSPORT9); only for accepted connections
 
 	// A client uses these fields for a connection through which a node relays its requests (fallback.go).
 	roundTrip   time.Duration // how long ping took
@@ -283,8 +291,8 @@ func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 	switch result {
 	case putOK:
 		c.t.count(framesOut)
-		// During BatchReplies, deferFlush arranges for the queue to be flushed at the end of the batch. Otherwise wake the
-		// writer, and also if more has accumulated than that flush would write.
+		// Normally, wake the writer. During BatchReplies, deferFlush instead has the queue written directly at the end of the
+		// batch. That write is limited in size, so the writer is still needed if the queue holds more.
 		deferred := c.t.batch.deferFlush(c.queue)
 		if !deferred || c.queue.exceedsDirectWrite() {
 			c.queue.notify()

@@ -23,6 +23,9 @@ import (
 //  2. While a connection is relayed, superviseRelay checks that it still works, and keeps trying the node's own address.
 //  3. Once the own address has worked, connect uses only that. If it keeps failing, recheckSeeds tries the seeds in the
 //     background.
+//
+// The client has one dialer for each node, named o below. It remembers in o.reach what has worked, and o.queue is the send queue of
+// its current connection. Comparing queues thus tells whether a connection is still the current one.
 
 const (
 	seedAttempts  = 3                      // dials for one connection; a load balancer may send each to a different node
@@ -33,14 +36,14 @@ const (
 // a failover to finish.
 var recheckBackoff = backoff.Exponential{First: time.Second, Max: 30 * time.Second}
 
-// reach says how a client has last reached a node.
+// reach says how a client has last reached a node, which decides what the next dial tries.
 type reach uint8
 
 const (
-	reachUnknown reach = iota // the node has not been reached yet
-	reachDirect               // at its own address
-	reachAssumed              // treated like reachDirect, although only the addresses of other nodes have worked
-	reachSeed                 // through a seed
+	reachUnknown reach = iota // not at all yet; try its own address and the seeds
+	reachDirect               // at its own address; try only that
+	reachAssumed              // not at all, but other nodes' addresses work, so it is probably down; try only its address
+	reachSeed                 // through a seed; try its own address and the seeds
 )
 
 // isDirect reports whether the node's own address is believed to work.
@@ -134,7 +137,8 @@ func (o *dialer) setReach(r reach) {
 	o.recheckAfter = recheckBackoff.First
 }
 
-// chooseSeeds returns the seed that has worked last, and then random others. It repeats them if there are too few.
+// chooseSeeds returns seedAttempts seeds: the one that has worked last, and then random others. It repeats them if there are too
+// few.
 func (t *Transport) chooseSeeds() []string {
 	all := slices.Clone(*t.seeds.Load())
 	others := all[1:]
@@ -233,7 +237,7 @@ func (o *dialer) recheckDue() bool {
 // To retire it means to send no more requests through it, and to close it when those in flight have finished.
 func (o *dialer) superviseRelay(ctx context.Context, c *conn) {
 	// Until one of the two happens, keep dialing the node's own address in the background, and keep checking the relay.
-	current, retire := context.WithCancel(ctx)
+	current, retire := context.WithCancel(ctx) // current lasts while c is the connection to use
 	var direct sync.WaitGroup
 	direct.Go(func() {
 		defer retire()

@@ -27,7 +27,7 @@ type link struct {
 	replied    atomic.Int64               // timestamp of its last reply to this node; 0 if none
 	peer       atomic.Pointer[Peer]       // nil if no address is known
 	conditions atomic.Pointer[conditions] // nil if there is no fault and no latency
-	dialers    [numClasses]dialer
+	dialers    [numClasses]dialer         // by class, each maintains the connection that this side dials
 	// accepted is the latest message connection that the node dialed to this one, or nil if that has closed.
 	accepted atomic.Pointer[conn]
 

@@ -12,22 +12,24 @@ import (
 	"dmalloc/message"
 )
 
-// Peer describes the other side: a node in SetPeers, or the sender of a request in Config.Handle.
+// Peer describes the other side. It has two uses. SetPeers takes one for each node, with only Address and Incarnation.
+// Config.Handle gets one for the sender of each request, and only there are the other exported fields set.
 type Peer struct {
 	Address     string // host:port
 	Incarnation uint64
-	Role        Role // set for Handle: the role of the original sender, even if a node relayed the request
-	// Since is set for Handle. It is the earliest time at which the request can have arrived (TRANSPORT9).
+
+	Role Role // the role of the original sender, even if a node relayed the request
+	// Since is the earliest time at which the request can have arrived (TRANSPORT9).
 	Since stall.Moment
-	// Release is set for Handle if the sender is a directly connected client that has used tables or snapshots. It tells whether
-	// that client is from before format 6.
+	// Release tells whether the sender's program is from before format 6. It is nil unless the sender is a directly connected client
+	// that has used tables or snapshots.
 	Release *Release
-	// Layouts is set for Handle if the sender is a directly connected client. It can find out whether that is from before format
-	// 8.
+	// Layouts can find out whether the sender's program is from before format 8, and so lacks register layouts. It is nil unless the
+	// sender is a directly connected client.
 	Layouts *LayoutProbe
-	// Credential is set for Handle. It names the token or certificate of the peer at Address, and contains no secret.
+	// Credential names the token or certificate of the peer at Address, and contains no secret.
 	Credential string
-	// Caller is set for Handle, and replaces the one in the request (TRANSPORT17).
+	// Caller is the user for whom the request is sent. It replaces the one that the request states (TRANSPORT17).
 	Caller message.Caller
 
 	seed bool // Address was given to Enter, and need not be the node's own
@@ -84,8 +86,10 @@ type Config struct {
 	// Refused, if not nil, is called when a peer's credentials are not accepted, or do not permit a request. It must not block.
 	Refused func(from Peer, request string, why error)
 
-	Keys  []auth.Key // used, with the keys of Guard, to answer a listener's challenge
-	Realm string     // distinguishes a listener from a node with the same id; both sides must agree on it
+	Keys []auth.Key // used, with the keys of Guard, to answer a listener's challenge
+	// Realm is part of what a proof of a key covers, so both sides must agree on it. It tells the launcher's port
+	// (LauncherRealm) from node 0, which has the same ID.
+	Realm string
 }
 
 // Limits bounds the resources and waiting times of a Transport. A zero field selects the default, given in parentheses.
@@ -130,22 +134,25 @@ func (l *Limits) queueSize(c class) int {
 
 // Transport sends frames to other nodes and receives theirs. It is safe for concurrent use.
 type Transport struct {
-	oldClients  oldClients // the connected clients from before format 6
-	cfg         Config
-	epoch       time.Time // timestamps in this package are monotonic nanoseconds since epoch
-	ctx         context.Context
-	cancel      context.CancelFunc
-	pending     *pendingTable
-	handshakes  auth.Pending               // accepted connections whose handshake is in progress
-	keys        atomic.Pointer[[]auth.Key] // besides those of the Guard, which may change
-	onlyCluster atomic.Uint64              // the only cluster that a client connects to; 0 means any
-	seeds       atomic.Pointer[[]string]   // see SetSeeds; nil if there are none
-	inside      atomic.Bool                // some node has been reached at its own address, rather than through a seed
-	batch       replyBatch                 // see BatchReplies
-	numAccepted atomic.Int32               // accepted connections past the handshake
+	oldClients oldClients // the connected clients from before format 6
+	cfg        Config
+	epoch      time.Time       // timestamps in this package are monotonic nanoseconds since epoch
+	ctx        context.Context // ends at Close
+	cancel     context.CancelFunc
+	pending    *pendingTable              // this side's requests that wait for a reply, by ID
+	handshakes auth.Pending               // accepted connections whose handshake is in progress
+	keys       atomic.Pointer[[]auth.Key] // the keys that this side can prove, besides those of the Guard
+
+	// Only a client uses these three.
+	onlyCluster atomic.Uint64            // the only cluster that it connects to; 0 means any
+	seeds       atomic.Pointer[[]string] // see SetSeeds; nil if there are none
+	inside      atomic.Bool              // some node has been reached at its own address, rather than through a seed
+
+	batch       replyBatch   // see BatchReplies
+	numAccepted atomic.Int32 // accepted connections past the handshake, for Limits.Connections
 	counters    counterValues
-	links       [message.MaxNodes]atomic.Pointer[link]
-	routes      atomic.Pointer[routes]
+	links       [message.MaxNodes]atomic.Pointer[link] // by node ID; nil until first used
+	routes      atomic.Pointer[routes]                 // reroute computes them from nodes, edges and down
 
 	mu      sync.Mutex              // guards what follows
 	inbound map[*conn]struct{}      // accepted message connections
@@ -155,7 +162,7 @@ type Transport struct {
 
 	closeMu sync.RWMutex // guards closed; held for reading while a goroutine is started
 	closed  bool
-	tasks   sync.WaitGroup
+	tasks   sync.WaitGroup // the goroutines of spawn
 }
 
 // New returns a Transport. If cfg has a listener, it starts accepting connections.

@@ -35,9 +35,11 @@ func (Config) checkBatch(m *message.Message) *Result {
 	return nil
 }
 
-// batch applies the elements of a BATCH in order. The reply lists the applied elements as ranges: consecutive elements whose results
-// (addresses or versions) are consecutive too. It stops when the reply has no space for another range. r.Value counts the elements
-// that were examined.
+// batch applies the elements of a BATCH in order. r.Value counts the elements that were examined.
+//
+// To keep the reply short, it lists the applied elements as ranges: consecutive elements whose results (addresses or versions)
+// are consecutive too. If five puts get the versions 70, 71, none (skipped), 72 and 73, the ranges are {First: 0, Count: 2,
+// Result: 70} and {First: 3, Count: 2, Result: 72}. batch stops early when the reply has no space for another range.
 func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 	single := message.Message{ // the request that each element stands for
 		Op:    message.Op(m.Value),
@@ -68,7 +70,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 			one = c.element(e, &single, &x)
 			result = uint64(one.Address)
 			step = block.Footprint(one.Size)
-		default:
+		default: // FREE and WRITE have no result, so only a skipped element ends their range
 			one = c.element(e, &single, &x)
 		}
 		e.Log = e.Log[:logLines] // one log line covers the whole batch
@@ -76,7 +78,8 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 			continue
 		}
 
-		// The batch gets the strongest acks setting among its applied elements. The first one replaces the zero value.
+		// The batch gets the strongest acks setting among its applied elements. It starts with that of the first, because the zero
+		// value, AcksDefault, is not the weakest.
 		total += one.Size
 		if len(r.Blocks) == 0 {
 			r.Acks = one.Acks
@@ -183,7 +186,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	return Result{Size: uint64(len(x.Data))}
 }
 
-// gather serves a GATHER as Read does, which has no clock and so also returns keys whose deadline has passed. See GatherAt.
+// gather serves a GATHER for Read. It has no clock, and so also returns keys whose deadline has passed. GatherAt skips those.
 func (c *Company) gather(m *message.Message) *message.Message {
 	return c.gatherWith(m, func(single *message.Message) *message.Message {
 		if single.Op == message.GET {

@@ -14,9 +14,18 @@ import (
 	"dmalloc/message"
 )
 
-// This file implements transactions (section 17 of package message). Within one company, a transaction is a single CHANGE. Across
-// companies it uses two-phase commit: PREPARE prepares each participant, CHANGE at the home (the coordinator) is the commit point,
-// COMMITPREPARED commits or ABORT aborts each participant, and FINISH lets the home forget its decision.
+// This file implements transactions (section 17 of package message). A transaction is a list of items, which are checks and
+// changes. An item whose Length is 0 refers to keys, and any other to bytes. Within one company, a transaction is a single CHANGE.
+// Across companies it uses two-phase commit, which one of them coordinates, its home:
+//
+//	request          sent to        effect                                             the transaction is then in
+//	PREPARE          participants   validates their items, and locks the data          c.prepared
+//	CHANGE           the home       validates and applies its own: the commit point    c.decided
+//	COMMITPREPARED   participants   applies their items, and unlocks                   c.ended
+//	FINISH           the home       forgets the decision                               c.ended
+//
+// Before the commit point, ABORT ends the transaction instead. ABORT and FINISH are in spanning.go. LOOK only reads: it validates
+// checks, or reports on transactions. The file ends with the loading of this state from a Raft snapshot, and its verification.
 //
 //	CHANGE1  A transaction's checks pass and its changes are applied in one entry, or it has no effect.
 //	CHANGE2  Data locked by a prepared transaction stays as it was checked until the transaction ends here: it is not written,
@@ -39,8 +48,8 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		if c.ended.has(m.Txn) || c.fromOtherGeneration(e, m) {
 			return txnEnded(m)
 		}
-		// If the transaction is also prepared here, its locks do not block its own CHANGE. That CHANGE could remove a value that
-		// the prepared part plans to overwrite where it is (inPlace), so the combination is refused.
+		// A transaction should not be prepared at its own home. If it is, its locks do not block this CHANGE, which could then
+		// remove a value that the prepared items plan to overwrite at its present address (inPlace). That case is refused.
 		if p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn}); prepared && slices.Contains(p.places, inPlace) {
 			return *wrong("transaction %s is prepared in company %s and cannot be decided there; its home is company %s",
 				m.Txn, c.cfg.ID, p.home)
@@ -347,8 +356,8 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 	return acks
 }
 
-// strongerAcks returns the setting that requires at least as many owners as the other, whatever the cluster's default is. From the
-// weakest to the strongest, the settings are AcksMajority, AcksDefault (which may mean either of the others) and AcksAll.
+// strongerAcks returns whichever of a and b makes a reply wait for more owners. From the weakest to the strongest, the settings
+// are AcksMajority, AcksDefault (the cluster's setting, which may be either of the others) and AcksAll.
 func strongerAcks(a, b message.Acks) message.Acks {
 	if a == message.AcksAll || b == message.AcksMajority {
 		return a
@@ -356,8 +365,11 @@ func strongerAcks(a, b message.Acks) message.Acks {
 	return b
 }
 
-// validateBlock validates a TakeBlock or FreeBlock. A block to allocate was reserved earlier, under a separate transaction whose home
-// is here, so that it is reclaimed if this one never commits. x.Of names that separate transaction.
+// validateBlock validates a TakeBlock, which allocates a block in a transaction, or a FreeBlock, which frees one.
+//
+// A client needs a new block's address before it commits. So it first reserves the block with RESERVE, under a separate
+// transaction ID, x.Of, whose home is this company. TakeBlock turns that reservation into an allocation. If it never comes, the
+// reservation is reclaimed.
 func (c *Company) validateBlock(format int, m *message.Message, x *message.Item) *Result {
 	r, ok := c.recordContaining(x.Address)
 	exists := ok && c.addr(r.at) == x.Address && r.size == x.Size
@@ -366,8 +378,8 @@ func (c *Company) validateBlock(format int, m *message.Message, x *message.Item)
 		return &refused
 	}
 
-	// A block of a run can be freed here only while it is open (live), which is when its node may have handed it out. Every mark
-	// except unconfirmed, which is for a block that waits for its name, says that the block belongs to a run.
+	// A FreeBlock may name a block that was preallocated for a node (run.go). Such a block exists for clients only while it is open
+	// (live), which means that the node may have handed it out. Of the marks, only unconfirmed is not one of a run.
 	inRun := r.mark != noMark && r.mark != unconfirmed
 	freesRunBlock := x.Kind == message.FreeBlock && inRun && format >= message.RunTransactionsFormat
 	if !exists || (freesRunBlock && !r.live()) {

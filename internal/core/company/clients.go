@@ -11,8 +11,13 @@ import (
 // stores the reply to each until the client acknowledges it, by sending a later request whose Low is greater than that number.
 //
 // The table is bounded, so it evicts whole clients. A late retry of an evicted request would then be applied twice. From format 7 on,
-// package evicted remembers enough to refuse it instead. For that, a request has a message.Attempt, which states its age and a hash
-// of its idempotency key.
+// package evicted remembers enough to refuse it instead. For that, a request has a message.Attempt: its age, a hash of its
+// idempotency key (Key), and a random ID for this attempt at it. An eviction leaves two traces:
+//
+//   - The horizon is the time at which the newest evicted reply was last used. A retry that was first sent no later is refused.
+//   - A tombstone holds the Key and the ID of the evicted client's attempt. Any other attempt with that Key is refused.
+//
+// A sender from before format 7 states no Attempt. From format 8 on, the tombstone of such a sender holds its client ID instead.
 
 const (
 	// MaxWindow is how many requests a client may have outstanding. Further ones are refused with Busy.
@@ -29,10 +34,11 @@ type client struct {
 	lastSeen uint64 // the company's clock at its last request
 	w        *replyWindow
 
-	// since is the table's eviction horizon (when the newest evicted reply was last used) at the time that this client was added.
-	// Later evictions have removed none of this client's replies, so mayHaveEvicted judges its retries by this older horizon.
-	since   evicted.Horizon
-	attempt message.Attempt // the attempt that stored the replies
+	// since is the table's horizon at the time that this client was added. Later evictions have removed none of this client's
+	// replies, so mayHaveEvicted judges its retries by this older horizon.
+	since evicted.Horizon
+	// attempt is what the client's tombstone will hold. noteAttempt sets it.
+	attempt message.Attempt
 }
 
 // replyWindow holds a client's stored replies. It is copied on write: one with an older gen is shared with a snapshot.
@@ -47,7 +53,7 @@ func (w *replyWindow) covers(seq uint64) bool { return seq >= w.low && seq-w.low
 
 // clients is the deduplication table.
 type clients struct {
-	gen        uint64                             // incremented by each snapshot
+	gen        uint64                             // counts the snapshots, to tell which windows they share
 	byID       map[message.ClientID]*list.Element // of *client
 	lru        *list.List                         // least recently used first
 	replyCount int                                // over all clients
@@ -55,8 +61,8 @@ type clients struct {
 	// ApplyTo sets format7 and byClient from the format of each entry.
 	format7  bool        // an entry of format 7 was applied, so evictions are recorded
 	limit    int         // the configured number of clients, which applies from format 7 on if it is below MaxClients
-	byClient bool        // evicting a client that sent no Attempt leaves a tombstone for its client ID: EVICTED6
-	evicted  evicted.Set // the horizons, and the tombstones: hashes of the idempotency keys whose replies were evicted
+	byClient bool        // format 8: a sender that states no Attempt can leave a tombstone for its client ID (EVICTED6)
+	evicted  evicted.Set // the tombstones and, in its field Replies, the horizon
 }
 
 func newClients(limit int) clients {
@@ -93,7 +99,7 @@ func (s *clients) advanceLow(w *replyWindow, low uint64) {
 	w.low = low
 }
 
-// noteAttempt records an attempt that may store a reply for the client that was touched last.
+// noteAttempt records the Attempt of a request that is about to be applied, for the client that was touched last.
 func (s *clients) noteAttempt(a message.Attempt) {
 	c := s.lru.Back().Value.(*client)
 	if !s.format7 {
@@ -101,8 +107,8 @@ func (s *clients) noteAttempt(a message.Attempt) {
 	}
 
 	c.attempt = evicted.Join(c.attempt, a) // keeps the key, and notes whether more than one attempt has used it
-	// Join ignores an attempt without an idempotency key. Keep its ID anyway: evict can then tell the client from an older
-	// sender, whose Attempt is empty, and leaves no tombstone for it.
+	// Join ignores an attempt without an idempotency key, which needs no tombstone. Keep its ID anyway. Otherwise c.attempt would
+	// stay empty, and evict would take the client for a sender from before format 7.
 	if s.byClient && c.attempt.ID == 0 {
 		c.attempt.ID = a.ID
 	}

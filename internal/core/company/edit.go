@@ -50,9 +50,12 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	}
 
 	version, stored := c.valueOf(x.Key)
-	// The report of an edit, which is its reply, has a hash of the document. A client with an idempotency key never acknowledges a
-	// reply, so its Low stays 1. It may ask for the reply again much later, so its stored reply keeps the hash. For other clients, an
-	// owner at which nobody waits for the reply saves the time of computing it.
+	// The reply to an edit is a report, which includes a hash of the document. A stored reply omits the report, and restoreReport
+	// rebuilds it for a retry. The hash costs time, so it is computed only if it is needed:
+	//
+	//   - A client with an idempotency key may retry much later, so its stored reply keeps the hash. Such a client never
+	//     acknowledges a reply, and is recognized by a Low of 1.
+	//   - For any other client, only the owner that sends the reply needs the hash. At the others, e.NoWaiter is set.
 	keepHash := e.format >= message.DedupFormat && m.Low == 1
 	skipHash := e.NoWaiter && !keepHash
 
@@ -88,10 +91,11 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	x.Kind = message.SetKey
 	x.Data = next
 
-	// Each edit adds to the document's history, so even a removal can make the stored document larger. A full company accepts such an
-	// edit if the content does not grow: noNewContent tells placeNow so. The pages for that come from the reserve, a margin
-	// beyond the capacity. Locks may exceed even the reserve (KEYS5). Once it is exceeded, edits lose their exemption, so that
-	// history cannot fill the space that was opened for locks.
+	// Each edit adds to the document's history, so even a removal can make the stored document larger. A full company must still
+	// let users remove content. So an edit is exempt from the capacity if noNewContent says that only the history grows.
+	//
+	// Exempt edits use the reserve, a margin beyond the capacity. Locks may go beyond even that (KEYS5). While the reserve is
+	// exceeded, edits lose their exemption, so that history cannot fill the space that was opened for locks.
 	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
 	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) {
 		noNewContent = nil

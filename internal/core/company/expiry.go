@@ -59,9 +59,10 @@ func (c *Company) extendKey(x *message.Item) {
 	}
 }
 
-// expiryBlocker returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3. A listing of keys locks its range
-// only to exclude writers (readsNothing). That lock does not count, because it relies on no key, and the listing's own reads wait
-// until expired keys are removed.
+// expiryBlocker returns a prepared transaction that keeps a key from expiring, or nil: EXPIRY3.
+//
+// It ignores range locks that are marked readsNothing. A listing of keys takes such a lock only to keep writers out. It does not
+// rely on any key staying, and its own reads wait until the overdue keys are removed.
 func (c *Company) expiryBlocker(key string) (p *preparedTxn) {
 	// Look among the locks on single keys first, and then among the locks on ranges, which are ordered by their start.
 	ordered.AscendRange(c.tables.locks, keyLock{from: key}, keyLock{from: key + "\x00"}, func(l keyLock) bool {
@@ -204,13 +205,13 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 // prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 	maxKeys := limit * c.reapBatch()
-	// A company that is frozen for a snapshot refuses REAP, so there is no point in sending one, unless the freeze has a
-	// deadline.
+	// A company that is frozen for a snapshot refuses REAP (freeze.go). If the freeze has a deadline, send one key anyway. Only
+	// log entries advance the company's clock, so without any, an abandoned freeze would never end (HOLD4).
 	if c.freeze.token != 0 {
 		if c.freeze.until == 0 {
 			return nil
 		}
-		maxKeys = 1 // it will be refused, but only entries advance the clock that ends an abandoned freeze (HOLD4)
+		maxKeys = 1
 	}
 
 	n := 0

@@ -113,8 +113,9 @@ func (s *Snapshot) forHeapSnapshot() *Snapshot {
 		return &p
 	}
 
-	// The runs are gone, so their open blocks, which a node may have handed out, become ordinary allocations. The blocks before
-	// x.next already are. Those from x.end on were never opened and are freed, as are those that a client has freed (dropped).
+	// The copy has no runs (run.go), so their unclaimed blocks, x.blocks[x.next:], must be resolved. Those before x.end are open: a
+	// node may have handed them out, so they become ordinary allocations, unless a client has freed them already (dropped).
+	// Those from x.end on cannot have an owner, and are freed.
 	p.records = ordered.Clone(p.records)
 	ordered.Ascend(s.runs, func(x *run) bool {
 		for i, at := range x.blocks[x.next:] {

@@ -31,7 +31,8 @@ func pagesOf(off, n uint64) (first, pages uint64) {
 	return first, (off+n-1)/message.PageSize + 1 - first
 }
 
-// checkWritable refuses a change of n bytes at off that a mapping, a prepared transaction or a lease forbids: LEASE2, LEASE3.
+// checkWritable refuses a change of n bytes at off that a mapping, a prepared transaction or a lease forbids: LEASE2, LEASE3. The
+// last argument of checkLoans, here and below, is the strongest loan that the request tolerates.
 func (c *Company) checkWritable(m *message.Message, off, n uint64) *Result {
 	if refused := c.checkLoans(m.Op, off, n, message.NotLent); refused != nil { // programs may not even have a copy
 		return refused
@@ -133,8 +134,9 @@ func (c *Company) checkTerm(m *message.Message) *Result {
 	return &r
 }
 
-// grant applies LEASE. It gives node Final, in its session Value, a lease on the pages of Size bytes at Address. The bytes must be
-// within one block, so every leased page has live data. Size 0 means the rest of the block.
+// grant applies LEASE, which asks for the pages of m.Size bytes at m.Address. The bytes must be within one block, so every leased
+// page has live data. Size 0 means the rest of the block. m.Final is the node that will hold the lease, m.Value is its session,
+// and m.Length is the duration in milliseconds.
 func (c *Company) grant(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
@@ -222,8 +224,8 @@ func (c *Company) leaseRefusal(m *message.Message, want leases.Lease, out leases
 		l.Node, l.Token, c.pageText(l.First, l.Pages))
 }
 
-// release applies RELEASE. It ends the lease Token, which must belong to node Final if that is set. Without a token, it ends all
-// leases of that node's sessions up to Value. Releasing a lease that has already ended succeeds.
+// release applies RELEASE, which has two forms. With m.Token, it ends that lease, which must belong to node m.Final if that is
+// set. Without, it ends all leases that node m.Final holds in sessions up to m.Value. Releasing an ended lease succeeds.
 func (c *Company) release(e *entry, m *message.Message) Result {
 	if m.Token != 0 {
 		if l, ok := c.leases.Get(m.Token); ok && m.Final != message.NoNode && m.Final != l.Node {

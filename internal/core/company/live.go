@@ -13,6 +13,10 @@ import (
 // log. If the leader fails, the changes that it had not written back are lost. The company remembers the range of versions that may
 // be affected, a gap, so that watchers can learn that they have seen lost changes.
 //
+// For example, a leader reserves the versions 101 to 200, issues 101 to 130, and writes back all changes up to 120. The gap is then
+// 121 to 200, because the company cannot know how many of them were issued. It is open while that leader may still write back
+// more, and counts as lost from the first PAGEOUT of the next leader.
+//
 //	PAGEOUT1  A written-back document gets the version that its readers saw, and replaces only the version that it was based on.
 //	PAGEOUT2  The versions that a leader issues are reserved for it, and those of a later leader are greater.
 
@@ -52,7 +56,7 @@ func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved me
 	}
 
 	// The gap shrinks from below as the leader writes back, and grows above as it reserves more.
-	l.open.Before = max(l.open.Before, min(q.Written, reserved.After))
+	l.open.Before = max(l.open.Before, min(q.Written, reserved.After)) // the min keeps the new reservation inside the gap
 	if q.Reserve > 0 {
 		l.open.Version = reserved.Last + 1
 	}
@@ -77,9 +81,13 @@ func (c *Company) AppendGaps(rows []byte) []byte {
 	return rows
 }
 
-// pageOut applies PAGEOUT. Each row writes back a document or, if its key is only a table ID, renews the versions of that table.
-// The reply has one outcome for each row, followed by the renewed keys. A new leader begins by renewing versions, because it cannot
-// know which ones its predecessor issued.
+// pageOut applies PAGEOUT, which has a list of rows, and may also reserve versions. There are two kinds of rows:
+//
+//   - A row with a document's key writes that document back.
+//   - A row whose key is only a table ID gives all keys of that table new versions. A new leader begins with this renewal, because
+//     it cannot know which versions its predecessor issued.
+//
+// The reply's Data has one byte for the outcome of each row, followed by rows that list the renewed keys.
 func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	if refused := c.checkTerm(m); refused != nil {
 		return *refused
@@ -111,7 +119,7 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 	q := m.PageOutRequest()
 	reserved := message.PageOutReply{After: c.tables.newest, Last: c.tables.newest}
 	if q.Reserve > 0 {
-		reserved.After = max(c.tables.newest, e.index)
+		reserved.After = max(c.tables.newest, e.index) // new versions are never below the index of their entry
 		c.tables.newest = reserved.After + q.Reserve
 		reserved.Last = c.tables.newest
 	}

@@ -12,9 +12,13 @@ import (
 // Load reads a snapshot that WriteTo wrote, and verifies its structure. cfg must match the snapshot, because an owner with a
 // different configuration would compute different results than the others.
 //
-// WriteTo describes the sections. It uses the lowest version that can represent the state, so Load rejects versions 3 to 7 if the
-// section that the version introduced is empty. The versions are named for what they lack (snapshot.go): version > beforeLeases means
-// that the snapshot has leases, and version == beforeMaps that its newest section is the one that precedes mappings.
+// A snapshot is a sequence of sections, which WriteTo describes. Each version of the encoding has added sections, and its constant
+// is named for the next feature, the first that it lacks (snapshot.go). So the two kinds of comparisons in this file mean:
+//
+//	version > beforeMaps    the snapshot has the section of mappings
+//	version == beforeMaps   its newest section is the one that was added just before mappings: that of tables and transactions
+//
+// WriteTo uses the lowest version that can represent the state. So in versions 3 to 7, an empty newest section is corrupt.
 //
 // The reader keeps its first error, and then returns zeros, so most steps need not check for errors. The arguments of r.num are
 // the largest valid value and a name for error messages.

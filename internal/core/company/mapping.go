@@ -16,6 +16,9 @@ import (
 // the member that grants pages to the others, so here the word means a node, not a company. The company lends pages in groups called
 // units. A unit's loan says whether programs may have copies of it (LentToRead), or newer data than the company (LentToWrite).
 //
+// Mapping.Token tells a mapping from earlier ones at the same address. Mapping.Epoch grows when its members change, which makes
+// the steps of a former home fail. A member whose lease has expired is absent, and the mapping awaits its return.
+//
 //	MAP1  Only the mapping's home may read a unit that is lent for writing, or change a unit that is lent at all.
 //	MAP2  A loan conflicts with leases and prepared transactions in the same way as a lease.
 //	MAP3  An allocation is not freed while a member of its mapping is present.
@@ -131,9 +134,11 @@ func parseMapStep(e *entry, m *message.Message, s *message.MapStep) bool {
 	return len(m.Data) <= maxStep && json.Unmarshal(m.Data, s) == nil
 }
 
-// mapStep applies MAP. Its Value is the step: a member joins or leaves, its lease expires, units are lent or returned, written
-// pages are saved, or the mapping is opened, closed or unlinked. MapAccept accepts the loss of the pages that absent members
-// held.
+// mapStep applies MAP. Its Value is the step. The steps are numbered in this order, on which the comparisons in this file rely:
+//
+//   - Users open a mapping (MapOpen, the first), close or unlink it, or accept the loss of the pages that absent members held.
+//   - Members join and leave, borrow and return units, and save written pages. The leader expires a member (MapExpire, the last).
+//   - MapCreate and MapChange create and modify shared memory objects. file.go applies them.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
 	if !parseMapStep(e, m, &s) {
@@ -212,14 +217,15 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	return coherence.Open(c.addr(r.at), r.size, e.index, s.Member.Node), nil
 }
 
-// checkMapStep refuses a step that conflicts with the company's term, prepared transactions, leases or the mapping's users.
+// checkMapStep refuses a step that conflicts with the company's term, prepared transactions, leases or the mapping's users. x is
+// the mapping before the step. The three cases of closing depend on their order: Discards is a special kind of MapClose.
 func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message.MapStep) *Result {
 	off := c.off(x.Address)
 	switch {
 	case m.Value == message.MapExpire:
 		return c.checkTerm(m) // a leader decides that a lease has expired, so it must still be the leader
-	case m.Value == message.MapJoin && !x.Attended(): // a transaction may be about to free it
-		return c.checkByteLocks(m, off, x.Size, false)
+	case m.Value == message.MapJoin && !x.Attended(): // without members, a prepared transaction may be about to free it
+		return c.checkByteLocks(m, off, x.Size, false) // false: joining conflicts with locks as a read does
 	case coherence.Discards(x, m.Value, s): // the heap of a job is closed without being saved, so its loans do not matter
 		return nil
 	case m.Value == message.MapClose && x.Attended():
@@ -264,9 +270,12 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 	return Result{Address: a, Size: uint64(len(data)), Acks: r.acks}
 }
 
-// endMapping removes a mapping that has no member present. It keeps the mapping if a member is awaited, which means that it may
-// return. It also keeps it to remember the pages that were never saved, or the attributes of a shared memory object (File). If a
-// program has unlinked the mapping, these last two do not count, and the allocation is freed too.
+// endMapping is called when a mapping has no member present. The first of these cases that applies decides what becomes of it:
+//
+//   - A member is awaited, and may return: the mapping stays.
+//   - A program has unlinked it: the allocation is freed, and the mapping with it.
+//   - It has pages that were never saved, or the attributes of a shared memory object (File): it stays, to remember them.
+//   - Otherwise it is removed, and the allocation remains.
 func (c *Company) endMapping(e *entry, x *message.Mapping) {
 	if len(x.Awaited) > 0 {
 		return

@@ -42,9 +42,9 @@ func (Config) checkOutbound(m *message.Message) *Result {
 // stampMove returns the encoded items to store in a prepared transaction. Unless the transaction is a move, that is a copy of
 // data.
 //
-// In a move, it stamps each MoveKeys with an upper bound on the versions issued so far: it sets the item's Value to the company's
-// newest version or its index, whichever is greater. The lock on the range takes the stamp as keyLock.newest, for absentVersion.
-// The stamp is stored in the items so that it survives in snapshots.
+// In a move, it sets the Value of each MoveKeys, in items too, to an upper bound on the versions issued so far: the company's
+// newest version or its index, whichever is greater. The lock on the range copies that stamp into keyLock.newest, for
+// absentVersion. A snapshot stores items but no locks, which is why the stamp is in the items.
 func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)
@@ -63,8 +63,10 @@ func (c *Company) stampMove(data []byte, items []message.Item) []byte {
 }
 
 // absentVersion returns the version and the index that a GET reports for an absent key. A watcher ignores the key's later changes
-// unless their versions exceed both. Normally these are the company's current numbers. If a move has locked the key's range, they are
-// capped at the numbers from the time of that lock, because the key's next company may know no later ones (SLOTS3).
+// unless their versions exceed both. Normally these are the company's current numbers.
+//
+// While the key's range is moving, those could be too high. The target company is only sure to issue versions above the stamp of
+// the move, so the watcher could ignore the key's creation there. Both numbers are therefore capped at that stamp (SLOTS3).
 func (c *Company) absentVersion(key []byte) (version, index uint64) {
 	version, index = c.tables.newest, c.index
 	c.rangeLocks(string(key), string(key)+"\x00", func(l keyLock) bool {

@@ -13,6 +13,10 @@ import (
 // tables.placements holds in parsed form. It says which company owns each slot, and a company refuses a request for a key that it does
 // not own with a redirect, which names the company to ask. In this file, "record" always means such a record, not an extent.
 // internal/core/tables/slots states the invariants, SLOTS1 to SLOTS6.
+//
+// A key's original company is the one that had its slot when the table was created. An item's Route says how the client chose this
+// company. For a single key, it is the original company if a redirect led the client here. For an item about a whole table, it is
+// the number of companies that the client asks. In both cases, 0 means that the client knows of no move.
 
 // placementOf returns the record of the table that a key belongs to, or nil.
 func (c *Company) placementOf(key []byte) *slots.Record {
@@ -114,7 +118,8 @@ func (c *Company) missesCompanies(x *message.Item) bool {
 }
 
 // redirect refuses items that belong to other companies, and returns nil if there are none. The refusal's Blocks say, for the items
-// that have moved, which company to ask: see slots.AppendRedirect.
+// that have moved, which company to ask: see slots.AppendRedirect. Each item takes the first case that matches, and a case with an
+// empty body accepts it.
 func (c *Company) redirect(op message.Op, items []message.Item) *Result {
 	var blocks []message.Block
 	for i := range items {

@@ -18,18 +18,24 @@ import (
 //	SETTLE  ends a run, or all runs of a node's session, and frees the blocks that were not handed out.
 //
 // In all three, the message's Final is the node. A block is claimed once the node has reported handing it out, and the messages
-// call the number of such blocks Allocated. The blocks of a run are thus in three groups: claimed, open, and not yet opened
-// (closed).
+// call the number of such blocks Allocated. The blocks of a run are thus in three groups, which their records' marks show too:
+//
+//	             claimed       open              closed
+//	run.blocks   [:next]       [next:end]        [end:]
+//	mark         noMark        open or dropped   preallocated
+//
+// The company cannot tell whether an open block has an owner, so it treats the block as allocated. Opening only a few at a time
+// bounds what leaks if the node dies without a last report.
 
 // mark is the state of a block of a run. Ordinary records have noMark.
 type mark uint8
 
 const (
-	noMark       mark = iota
-	preallocated      // zero and without an owner: the node may not hand it out yet
-	open              // the node may have handed it out, so every operation but FREE treats it as allocated
-	dropped           // freed while open; its address becomes free when it is claimed or the run ends
-	lastMark     = dropped
+	noMark       mark      = iota
+	preallocated           // zero and without an owner: the node may not hand it out yet
+	open                   // the node may have handed it out, so every operation but FREE treats it as allocated
+	dropped                // freed while open; its address becomes free when it is claimed or the run ends
+	lastMark     = dropped // the highest mark that a snapshot stores in a record
 	// unconfirmed is an allocation that waits for its name (TAG2). It belongs to no run, and snapshots store it with the tags.
 	unconfirmed = lastMark + 1
 )
@@ -40,8 +46,8 @@ const runSilenceTimeout = 1000
 // run is a set of blocks preallocated for a node. It is immutable, because snapshots share it.
 type run struct {
 	node       message.NodeID
-	number     uint64
-	session    uint64
+	number     uint64   // identifies the run; from Company.lastRun
+	session    uint64   // the node's process that hands out the blocks
 	size       uint64   // the size of each block
 	blocks     []uint32 // their positions, in the order in which they are handed out
 	next       int      // blocks[:next] are claimed, and no longer part of the run
@@ -254,7 +260,8 @@ func (c *Company) claim(e *entry, m *message.Message) Result {
 	return c.runResult(advanced)
 }
 
-// advanceRun marks the blocks below n as claimed, opens those in [n, end), and closes the rest.
+// advanceRun marks the blocks below n as claimed, opens those in [n, end), and closes the rest. It stores and returns a new run,
+// and leaves x unchanged.
 func (c *Company) advanceRun(e *entry, m *message.Message, x *run, n, end int) (*run, *Result) {
 	// Claims cannot be taken back, and at most message.MaxOpen blocks may be open: RUN3.
 	n = max(n, x.next)
@@ -369,12 +376,12 @@ func (c *Company) settleSessions(e *entry, m *message.Message) Result {
 	for _, b := range m.Blocks {
 		reported[b.RunCount().Run] = b.RunCount().Allocated
 	}
-	// allocated returns how many blocks of a run count as handed out. q.Counted says that the request has the counts, which cover
-	// only the runs of q.Session.
+	// allocated returns how many blocks of a run count as handed out. If q.Counted is set, the request has a count for each run
+	// that the session q.Session knew of. It never has counts for earlier sessions.
 	allocated := func(x *run) int {
 		n, ok := reported[x.number]
 		switch {
-		case !q.Counted || x.session < q.Session: // without a counter, assume that all open blocks were handed out: RUN5
+		case !q.Counted || x.session < q.Session: // without a count, assume that all open blocks were handed out: RUN5
 			return x.end
 		case ok:
 			return x.clampAllocated(n)

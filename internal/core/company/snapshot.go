@@ -13,21 +13,21 @@ import (
 
 const magic = "dmalloc company\n"
 
-// The versions of the snapshot encoding. They are not the cluster's data formats. Each is named for the first feature that it lacks,
-// and a company writes the lowest one for which the condition on its line and those above it hold. So a test such as
-// version > beforeRuns means that the encoding has the section for runs.
+// The versions of the snapshot encoding. They are not the cluster's data formats. Each version has all sections of the one below,
+// and adds what its comment says. Its name gives the next feature, the first that it lacks. So version > beforeRuns means that the
+// encoding has the section for runs. A company writes the lowest version that can represent its state (Snapshot.version).
 const (
-	snapshotVersion = 8
-	beforeFormat7   = 7 // the company has applied no entry of format 7
-	beforeFormat6   = 6 // and has none of the state that format 6 added
-	beforeMaps      = 5 // and has no mappings
-	beforeChanges   = 4 // and has no tables, receipts, prepared transactions or decisions
-	beforeFreezes   = 3 // and is not frozen, and has never had custom acks
-	beforeRuns      = 2 // and has never had a run
-	beforeLeases    = 1 // the version without leases, which is read but no longer written
+	snapshotVersion = 8 // adds the state of data format 7: the traces of evicted replies, and the gaps of live documents
+	beforeFormat7   = 7 // adds the state of data format 6: tags, and deadlines of keys
+	beforeFormat6   = 6 // adds mappings
+	beforeMaps      = 5 // adds tables, receipts, prepared transactions and decisions
+	beforeChanges   = 4 // adds the freeze, and the acks settings of single allocations (custom acks)
+	beforeFreezes   = 3 // adds runs
+	beforeRuns      = 2 // adds leases
+	beforeLeases    = 1 // the first version, which is read but no longer written
 )
 
-// Snapshot is the state of a company at one instant.
+// Snapshot is the state of a company at one instant. A field without a comment is a copy of the Company's field of that name.
 type Snapshot struct {
 	cfg        Config
 	index      uint64
@@ -36,8 +36,8 @@ type Snapshot struct {
 	highWater  message.Addr // the end of the highest extent that was ever allocated
 	records    ordered.Tree[record]
 	links      ordered.Tree[*txnLink]
-	clients    []client
-	ended      ordered.Tree[endedTxn] // by age
+	clients    []client               // the deduplication table, least recently used first
+	ended      ordered.Tree[endedTxn] // the transactions that are over, by age
 	leases     *leases.Table
 	maps       ordered.Tree[*message.Mapping]
 	runs       ordered.Tree[*run]
@@ -46,14 +46,14 @@ type Snapshot struct {
 	freeze     writeFreeze
 	tags       tags
 	customAcks bool
-	keys       *keytree.Tree
-	newest     uint64 // the newest version of any key
-	expires    bool   // a key has a deadline, or a prepared transaction will set one
+	keys       *keytree.Tree // the index of the tables' keys
+	newest     uint64        // the newest version of any key
+	expires    bool          // a key has a deadline, or a prepared transaction will set one
 	prepared   ordered.Tree[*preparedTxn]
 	decided    ordered.Tree[*decision]
 	receipts   receiptTree
 	pages      *pagestore.Snapshot
-	evicted    *evicted.Set // nil before format 7
+	evicted    *evicted.Set // the traces of evicted replies (clients.go); nil before format 7
 	live       liveLog
 	// oneStream selects the heap snapshot layout of format 5, so that replicas that still run that release compute the same tree.
 	oneStream bool
@@ -205,7 +205,8 @@ func boolToUint(b bool) uint64 {
 	return 0
 }
 
-// version returns the lowest snapshot version that can represent the state, so that older binaries can read it.
+// version returns the lowest snapshot version that can represent the state, so that older binaries can read it. The cases look for
+// the newest feature in use, and return the version that added it, whose name is that of the feature after it.
 func (s *Snapshot) version() uint64 {
 	switch {
 	case s.evicted != nil:

@@ -172,8 +172,8 @@ func (c *Company) freeTxnExtent(e *entry, m *message.Message, r record) Result {
 	return Result{Address: a, Size: r.size, Txn: m.Txn}
 }
 
-// outcome applies OUTCOME at a transaction's home. Value is 1 if it has committed. Otherwise the query aborts it, so that the reply
-// stays true.
+// outcome applies OUTCOME at a transaction's home, and reports whether the transaction has committed. If it has not, the query
+// aborts it, so that the reply stays true.
 func (c *Company) outcome(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
@@ -188,8 +188,9 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	}
 
 	r, _ := c.recordAt(t.at)
-	// A transaction that allocates a block first reserves it, with this company as the home, and then takes it with a TakeBlock item.
-	// If that has not happened yet, the query aborts the reservation.
+	// A reservation whose home is this company itself is not for a spanning allocation. It is a block that a transaction
+	// of change.go will allocate with a TakeBlock item. That has not happened, because it would have removed the link, so abort
+	// the reservation.
 	if !r.isHome && t.company == c.cfg.ID {
 		return c.freeTxnExtent(e, m, r)
 	}

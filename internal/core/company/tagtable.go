@@ -50,9 +50,9 @@ type pendingTag struct {
 
 // tagTable holds the tags of a company.
 type tagTable struct {
-	tags    ordered.Tree[nameTag]    // pending and live, by address
-	pending ordered.Tree[pendingTag] // by request
-	ended   ordered.Tree[nameTag]    // by ID
+	tags    ordered.Tree[nameTag]    // the pending and the live tags, by address
+	pending ordered.Tree[pendingTag] // the pending ones again, by request, so that a retry finds its tag
+	ended   ordered.Tree[nameTag]    // the ended tags, by ID
 }
 
 // newTagTable returns an empty table.

@@ -60,9 +60,14 @@ func defect(format string, args ...any) error {
 
 // verifyRecords checks COMPANY1 and COMPANY2.
 func (c *Company) verifyRecords() (err error) {
-	// Compute the company's counters used, charged and count again from the records: the requested bytes that are backed here,
-	// their footprints, and the allocations. taken is the sum of the footprints of whole extents, arenas is the part of charged
-	// that arenas take, and held is the bytes of the pages that hold backed bytes.
+	// Compute the company's counters again from the records:
+	//
+	//	taken    the footprints of whole extents, including the addresses that other companies back
+	//	used     the requested bytes that are backed here
+	//	charged  the footprints of those bytes
+	//	arenas   the part of charged that holds the values of keys
+	//	count    the allocations
+	//	held     the size of the pages that backed bytes touch
 	var taken, used, charged, arenas, count, held uint64
 	paged := c.cfg.firstAddr() // the end of the last page that was counted
 	last := c.cfg.firstAddr()  // the end of the previous record

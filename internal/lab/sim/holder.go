@@ -25,11 +25,11 @@ type holder struct {
 	n         *node
 	cache     *cache.Cache
 	session   uint64                                 // identifies the node's process to the companies; see node.session
-	maxIndex  map[message.CompanyID]uint64           // the highest log index in any reply
-	running   map[requestID][]func(*message.Message) // reply functions of a running request and its duplicates
+	maxIndex  map[message.CompanyID]uint64           // by company, the highest log index in any reply
+	running   map[requestID][]func(*message.Message) // for each write in progress, its reply function and those of its duplicates
 	tried     map[requestID]bool                     // has each write that was offered to the cache; true if the cache absorbed it
 	releasing []pendingRelease                       // leases to release once their dirty data is written back
-	syncing   []pendingSync                          // syncs that wait for a write-back
+	syncing   []pendingSync                          // clients' requests to write a cell back, which wait until it is clean
 	released  []message.Lease                        // released leases, whose writes must not be lost any more
 	ticked    time.Duration                          // when tick was last called; only a planted bug uses it
 	ticks     int                                    // calls of tick
@@ -211,7 +211,8 @@ func (w *world) checkLeaseExclusion(n *node, l message.Lease) {
 	}
 }
 
-// handle serves a client's request for a cell that the node may hold a lease on. writeBack allows it to cache a write.
+// handle serves a client's request for a cell that the node may hold a lease on. A write is either absorbed, which means that it
+// is only stored in the cache for now, or written through to the log. writeBack allows the former.
 func (h *holder) handle(x *cell, m *message.Message, writeBack bool, reply func(*message.Message)) {
 	if m.Op == message.READ {
 		h.read(x, m, reply)

@@ -11,26 +11,34 @@ import (
 // bankTxn is a client's optimistic transaction. It follows the steps of Heap.Atomically, and the client may crash between any two.
 //
 // It reads its accounts, and then commits with checks that they are unchanged. After a conflict it starts again. If several
-// companies take part, the one with the lowest ID is the home, whose log records the commit decision.
+// companies take part, the one with the lowest ID is the home, whose log records the commit decision. Each step calls the next
+// from the callback of its request:
+//
+//	begin ─▶ read ─▶ commit ─┬─ one company ─────────▶ a single CHANGE or LOOK
+//	                         ├─ several, read-only ──▶ validateReads, which may fall back to twoPhaseCommit
+//	                         └─ several, changes ────▶ twoPhaseCommit ─▶ decide ─▶ committed, or abort
+//
+// A conflict leads through refused and retry back to begin. A transaction that has committed, or may have, is added to the bank's
+// history (record), which is checked for serializability (SIM15).
 type bankTxn struct {
 	c                *client
-	s                *session
-	ops              []accountOp
-	singleRead       bool      // it reads one account and commits nothing
-	hasCheckOnlyKey  bool      // it changes one key and only checks another
-	deadline         int64     // simulated time after which the client stops retrying
-	callStamp        int64     // the start of the current attempt, for the history
-	mayHaveCommitted bool      // the deciding request was sent to the home
-	end              func()    // ends the client's operation
-	outcome          outcome   // what the client knows: notApplied, maybeApplied or applied
-	allocs           txnAllocs // what it allocates and frees besides (txnalloc.go)
+	s                *session    // the client's session when the transaction started
+	ops              []accountOp // one for each account that it uses
+	singleRead       bool        // it reads one account and commits nothing
+	hasCheckOnlyKey  bool        // it changes one key and only checks another
+	deadline         int64       // simulated time after which the client stops retrying
+	callStamp        int64       // the start of the current attempt, for the history
+	mayHaveCommitted bool        // the request that would commit it may have been sent, and its outcome is not known yet
+	end              func()      // ends the client's operation
+	outcome          outcome     // what the client knows: notApplied, maybeApplied or applied
+	allocs           txnAllocs   // what it allocates and frees besides (txnalloc.go)
 
-	txn   message.Txn
+	txn   message.Txn                  // the ID of the current attempt; set only for two-phase commit
 	parts map[message.CompanyID][]byte // the encoded checks and changes, by company
 	order []message.CompanyID          // participants; the home is first
 }
 
-// accountOp is what a transaction does with one account.
+// accountOp is what a transaction does with one account. An account is either a word of the heap or, if its address is 0, a key.
 type accountOp struct {
 	x            *account
 	reads        bool   // the transaction reads the account, and checks at the commit that it is unchanged

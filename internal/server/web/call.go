@@ -37,11 +37,12 @@ type Call struct {
 	began      time.Time
 	Undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
 
+	// The remaining fields record what the request holds of the server's limited resources (pool.go).
 	request   request     // what the pools know of this call
 	slot      *share      // its slot in the pool of open requests or of streams; nil if the route does not count
-	memory    *share      // nil until it needs a large buffer
+	memory    *share      // its share of the memory for large buffers; nil until it needs one
 	streaming bool        // the request counts as a stream
-	unwatch   func() bool // of a stream: stops watching for the revocation of its token
+	unwatch   func() bool // for a stream: stops watching for the revocation of its token
 }
 
 // parseQuery parses the query string, and refuses unknown and repeated parameters.
@@ -130,7 +131,7 @@ func (c *Call) context(total, step time.Duration) (context.Context, context.Canc
 	if step > 0 {
 		ctx = wait.WithStepTimeout(ctx, step)
 	}
-	return withCallerCheck(ctx, cancel), cancel
+	return withCallerCheck(ctx, cancel), cancel // lets the work detect at once that the caller has closed its connection
 }
 
 // Multistep declares that the request makes several calls to the heap. From now on, those calls fail if a snapshot is restored

@@ -44,7 +44,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// A failure after the header was sent truncates the response. If it is then shorter than its Content-Length, net/http closes the
 	// connection, and the client notices. Without a Content-Length it would look complete, so abort the connection. Event streams
 	// are exempt, because their clients reconnect.
-	cut := err != nil && a.Status != 0
+	cut := err != nil && a.Status != 0 // Status is 0 until the header is sent
 	if err != nil && !cut {
 		s.fail(a, err)
 	}
@@ -60,9 +60,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // serve validates a request and runs its handler. It returns the route, or nil if there is none, and sets caller once it has
 // accepted a token. A caller without a token does not learn which routes exist.
 func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Route, error) {
-	method, preflight := s.isPreflight(r)
-	rt, vars, allowed := s.find(method, r.URL)
-	if err := s.sameSite(a, r, rt); err != nil {
+	method, preflight := s.isPreflight(r)        // in a CORS preflight, method is the one that the browser asks about
+	rt, vars, allowed := s.find(method, r.URL)   // if rt is nil, allowed has the methods that the path does accept
+	if err := s.sameSite(a, r, rt); err != nil { // WEB5
 		return nil, err
 	}
 	if err := checkHeaderSize(r); err != nil {
@@ -171,7 +171,8 @@ func (s *Server) run(c *Call) (err error) {
 		s.cfg.Report(err, debug.Stack())
 	}()
 
-	// If the outcome of a change is unknown, the error gets advice on retrying. InDoubt shows whether this request caused that.
+	// If the outcome of a change is unknown, the error gets advice on retrying. InDoubt identifies the heap's last such change, so
+	// WithRetryHint compares it with the value from before the handler.
 	before := s.cfg.Heap.InDoubt()
 	err = c.Route.Handler.serve(c)
 	err = c.WithRetryHint(before, err)

@@ -89,7 +89,7 @@ type Config struct {
 	Observer Heap            // sees the whole cluster during an injected partition; nil means Heap
 	Control  client.Launcher // nil: kill, revive, pause and resume are unsupported
 
-	Graph func(ctx context.Context, what string) (string, error) // nil: unsupported
+	Graph func(ctx context.Context, what string) (string, error) // draws the named diagram of the cluster; nil: unsupported
 
 	UnderReplicated func() []UnderReplicated // companies with fewer live owners than they should have; may be nil
 	Ready           func() error             // nil error: ready; otherwise which company has no leader
@@ -110,8 +110,8 @@ type Config struct {
 	Debug   bool                          // serve /debug/pprof/ and show internal errors to clients
 	Report  func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
 	Audit   *audit.Log                    // receives administrative, destructive and refused requests; may be nil
-	Node    message.NodeID
-	Cluster string // the cluster's ID; a request that names another is refused
+	Node    message.NodeID                // the node that this server belongs to
+	Cluster string                        // the cluster's ID; a request that names another is refused
 	// FirstFormat is the data format in which the cluster was created.
 	FirstFormat int
 	// Allowance, if not nil, returns the time that a slow cluster adds to default timeouts.

@@ -12,10 +12,15 @@ import (
 // A client that gets no reply sends its request again, and the directory must not apply it twice. So the directory stores its
 // replies to recent requests, by client ID and sequence number, and answers a duplicate with the stored reply. These replies
 // form the deduplication window. When a reply is evicted, package evicted keeps a small trace of it, so that a late duplicate is
-// refused instead of being applied again.
+// refused instead of being applied again. For that, a request has a message.Attempt, which states its age and a hash of its
+// idempotency key. A request thus meets one of three fates (applyOnce):
 //
-// A client can also store a reply of its own choice, with RECORD. It does so for a request with an idempotency key, to keep the
-// outcome or the result of a lookup for the request's retries.
+//	its reply is stored               it gets that reply
+//	its reply may have been evicted   it is refused with TooOld
+//	it is new                         it is applied, and its reply is stored
+//
+// RECORD lets a client use the window as storage: its only effect is the stored reply, whose contents the client chooses. A
+// request with an idempotency key keeps its outcome there, or the result of a lookup, so that its retries get the same one.
 
 const (
 	// The bounds of the deduplication window. When one is exceeded, the oldest reply is evicted.
@@ -35,18 +40,24 @@ type requestID struct {
 
 // storedReply is the directory's reply to a request. It is immutable, because snapshots share it.
 type storedReply struct {
-	Client  message.ClientID `json:"client"`
-	Seq     uint64           `json:"seq"`
-	Clock   uint64           `json:"clock"` // when the reply was stored
-	Index   uint64           `json:"index"`
-	Code    uint8            `json:"code,omitempty"`
-	Value   uint64           `json:"value,omitempty"`
-	Token   uint64           `json:"token,omitempty"`
-	Text    []byte           `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
-	Data    []byte           `json:"data,omitempty"`
-	Basis   basis            `json:"basis,omitzero"`
-	Key     uint64           `json:"key,omitempty"` // Key and Attempt identify the message.Attempt that was applied
-	Attempt uint32           `json:"attempt,omitempty"`
+	// Client and Seq identify the request.
+	Client message.ClientID `json:"client"`
+	Seq    uint64           `json:"seq"`
+	Clock  uint64           `json:"clock"` // window.Clock when the reply was stored
+
+	// These are the fields of the company.Result.
+	Index uint64 `json:"index"`
+	Code  uint8  `json:"code,omitempty"`
+	Value uint64 `json:"value,omitempty"`
+	Token uint64 `json:"token,omitempty"`
+	Text  []byte `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
+	Data  []byte `json:"data,omitempty"`
+
+	Basis basis `json:"basis,omitzero"` // set only for a stored lookup
+
+	// These are the Key and the ID of the request's message.Attempt, from which evict makes the trace.
+	Key     uint64 `json:"key,omitempty"`
+	Attempt uint32 `json:"attempt,omitempty"`
 }
 
 // basis records which companies a stored lookup depends on: those from First to Last. A stored lookup is a reply in which a
@@ -99,9 +110,9 @@ type window struct {
 // Low, that it has received it. The directory ignores Low, because its changes are rare and most clients send only one.
 type dedup struct {
 	window
-	byID    map[requestID]*storedReply
-	size    int // total size of the replies
-	garbage int // size of the evicted replies that the backing array of Answers still holds
+	byID    map[requestID]*storedReply // an index of Answers
+	size    int                        // total size of the replies in Answers
+	garbage int                        // size of the evicted replies that the backing array of Answers still holds
 
 	// State.Apply sets extended and byClient from the cluster's data format.
 	extended bool        // the data format is 7 or newer, so evictions are recorded
@@ -182,7 +193,8 @@ func (x *dedup) refusesAsEvicted(m *message.Message) bool {
 // applyOnce applies m, or returns the stored result if m is a duplicate.
 func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
 	hasID := m.Client != (message.ClientID{}) && m.Seq != 0
-	if s.d.Format() < message.DedupFormat || !hasID || leaderStep(m) { // a leader's steps for names are safe to repeat
+	// Nothing is stored before DedupFormat, without an ID, or for the steps of NAME that are safe to repeat (namesteps.go).
+	if s.d.Format() < message.DedupFormat || !hasID || leaderStep(m) {
 		return apply()
 	}
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
@@ -204,8 +216,8 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 		if r.Code == message.Busy || r.Code == message.Stale || r.Code == message.Retry {
 			return r // nothing was done, and the same request may succeed later
 		}
-		// Attempts with the same idempotency key may differ. A request that has a Token gets back the token and the data of the
-		// attempt that was applied.
+		// Two attempts with the same idempotency key may carry different data, and only the first is applied. A client that must
+		// know which one that was sets a Token. The reply then repeats the token and the data of the applied attempt.
 		if m.Token != 0 && r.Code == message.Done {
 			r.Token, r.Data = m.Token, m.Data
 		}
@@ -240,9 +252,13 @@ func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
 }
 
-// record returns the reply that a RECORD asks to store, and the companies that this reply depends on. The request's step says
-// what is stored: the result in m.Data, a refusal with that text, the present description of the table that m.Data names, or the
-// result of a lookup. Its Subject is the error code for RecordRefusal, and the company that was asked for RecordLookup.
+// record returns the reply that a RECORD asks to store, and the companies that this reply depends on:
+//
+//	step            stored reply                                         depends on
+//	RecordResult    m.Data                                               nothing
+//	RecordRefusal   the error code Subject, with the text m.Data         nothing
+//	RecordTable     the present description of the table named m.Data    the table's companies
+//	RecordLookup    m.Data, which the client got from company Subject    that company, in the generation that the client saw
 func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
 	q := m.RecordRequest()
 	switch code := message.Code(q.Subject); q.Step {

@@ -59,11 +59,11 @@ func (x *nameIndex) list(from string, limit int) (all []message.Name) {
 	return all
 }
 
-// publish updates Directory.Names after a change of the index, and reports whether the directory value has changed
-// (DIRECTORY22).
+// publish updates Directory.Names, the short list of names, after a change of the index. It reports whether it has replaced the
+// directory value (DIRECTORY22).
 //
-// Its cost is bounded by message.MaxListedNames. With more names than that, the list gains no entries, so it changes only if the
-// index entry of a listed name does.
+// While all names fit, the list is a copy of the index. Once they do not, it gains no entries, and only follows the changes of
+// those that it has. So the cost is bounded by message.MaxListedNames, and most changes of a large index leave the value alone.
 func (s *State) publish() bool {
 	x := &s.names
 	d := *s.d // a copy, because the current value is immutable
@@ -121,7 +121,8 @@ func hasSpace(d message.Directory) bool {
 	return size+len(message.JSON(&d)) <= maxUserSize
 }
 
-// reindex updates the index after a change that raised the format or started new generations.
+// reindex updates the index after m has raised the format, or has started new generations. before is the directory value as it
+// was before m. Only RECOVER keeps the present index; an upgrade and a restore start again from the short list.
 func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
 	case !HasTags(s.d): // this format has no index

@@ -26,12 +26,13 @@ import (
 //	NameLoad    adds a company's entries again after a restore or a recovery, while the company is marked Unindexed
 //
 // A fence keeps a delayed NameClaim from adding an entry whose tag has ended and been purged. It has the last tag that the
-// company had issued, and those that were still pending. No other tag up to that one may claim a name.
+// company had issued, and those that were still pending. No other tag up to that one may claim a name. For example, after the
+// fence {Last: 9, Pending: [7]}, only tag 7 and the tags from 10 on may.
 
 // leaderStep reports whether m is a step that leaders may repeat freely, which is any of the above except NameSelect. Its reply
 // is not stored, because a burst of new names would push other requests out of the deduplication window.
 func leaderStep(m *message.Message) bool {
-	// The steps up to NameRemove are those of format 5, and the ones above follow them.
+	// NameSet and NameRemove, the steps of format 5, have the lowest numbers. All steps in the list above have higher ones.
 	return m.Op == message.NAME && m.Value > message.NameRemove && m.Value != message.NameSelect
 }
 
@@ -99,7 +100,8 @@ func (s *State) changeEntry(m *message.Message) company.Result {
 	return refuse(message.InvalidArgument, "NAME has step %d, which is not defined", m.Value)
 }
 
-// claim adds the entry of a pending tag (DIRECTORY12). If another entry has the name, the refusal's data is that entry.
+// claim adds the entry of a pending tag (DIRECTORY12). If another entry has the name, the refusal's data is that entry. The order
+// of the cases matters: a duplicate must succeed even if a fence has passed its tag since.
 func (s *State) claim(home message.CompanyID, n message.Name) company.Result {
 	old, taken := s.names.get(n.Name)
 	switch fence := s.names.fences[home]; {

@@ -10,9 +10,18 @@ import (
 	"dmalloc/message"
 )
 
-// A change of a company's owners takes two log entries. MOVE lists a new replica as Joining, or marks one as Leaving. The
-// company's leader then changes the Raft membership to match (ring.NextStep), and reports the result with REPLACE. A joining
-// owner's field Instead names the replica that it replaces. Company.Next is the next unused replica ID.
+// A change of a company's owners takes two entries in the directory's log. MOVE announces it by marking an entry of
+// Company.Owners. The company's leader then changes the Raft membership to match (ring.NextStep), and reports the result with
+// REPLACE. An owner without a mark is a voter.
+//
+//	change           after MOVE                                       after REPLACE
+//	add              a new owner is Joining                           it is a voter
+//	replace          a new owner is Joining, Instead of an old one    it is a voter, and the old one is unlisted
+//	remove           the owner is Leaving                             it is unlisted
+//	cancel a join    the owner is both Joining and Leaving            it is unlisted
+//
+// An owner is identified by its replica ID, which is never reused; Company.Next is the next unused one. A node that has lost its
+// disk therefore returns as a new, joining replica (RETIRE), and is listed twice until Raft has removed the lost one.
 
 // retire gives a node that lost its disk a new incarnation and joining replicas (DIRECTORY2, DIRECTORY4). It does not re-create
 // replicas that were about to leave the node.
@@ -144,9 +153,11 @@ func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) 
 	return company.Result{}
 }
 
-// finishOwnerChange applies REPLACE. Either the joining replica move.Replica has become a voter, or it was removed without a
-// replacement. move.Voters has the replicas that Raft now counts as voters, as the company's leader reports them. A new voter
-// takes the list position of the replica that it replaces. The first owner is the preferred leader, so it can inherit that role.
+// finishOwnerChange applies REPLACE. move.Replica has become a voter on move.Node or, if that is NoNode, was removed without a
+// replacement. move.Voters has the replicas that Raft now counts as voters, as the company's leader reports them.
+//
+// A new voter takes the list position of the replica that it replaces. That matters because the first owner is the
+// preferred leader.
 func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 	c := d.Company(move.Company)
 	if c == nil {

@@ -108,10 +108,11 @@ func createTable(d *message.Directory, at int, req message.Table, t *tables.Type
 		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]} // the default kind
 	}
 
-	// Choose the companies that the table starts in. req.Companies becomes their number, including the directory. A packed table
-	// starts only in those that are in use, and a re-created namespace gets its original ones (DIRECTORY16).
-	clearPlacement(&req)                                     // a new table has not moved, whatever the request says
-	pack := req.Companies == message.PackTable && CanPack(d) // in the request, Companies can only ask for packing
+	// Choose the companies that the table starts in. The field Companies changes its meaning here. In the request, it can only ask
+	// for packing. In the stored table, it says that the keys start in the companies 1 to Companies-1. Normally those are all. A
+	// packed table starts only in those that are in use, and a re-created namespace gets its original ones (DIRECTORY16).
+	clearPlacement(&req) // a new table has not moved, whatever the request says
+	pack := req.Companies == message.PackTable && CanPack(d)
 	req.Companies = len(d.Companies)
 	if pack {
 		req.Companies = int(slices.Max(packing.InUse(d))) + 1
@@ -186,7 +187,8 @@ func dropTable(d *message.Directory, data []byte, newest uint64) company.Result 
 	if !found || d.Tables[at].ID != req.ID {
 		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(req.Name))
 	}
-	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // keys have moved that the client does not know of (DIRECTORY21)
+	// A table has a Span once a move of its keys has begun. The client must have seen all moves, or it has left keys behind.
+	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // DIRECTORY21
 		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
 	}
 	// Generations is the sum of the companies' generations as the client saw it. Older clients send none.

@@ -154,7 +154,8 @@ func (f *FileReader) byte() byte {
 	return b[0]
 }
 
-// Next returns the next chunk, whose body is valid until the next call. It returns io.EOF at the end of a complete file.
+// Next returns the next chunk, whose body is valid until the next call. It returns io.EOF at the end of a complete file. In the
+// file, a chunk is a byte with its kind, its length, and its body.
 func (f *FileReader) Next() (Name, Piece, error) {
 	if f.err == nil && len(f.frame) == 0 {
 		f.nextFrame()

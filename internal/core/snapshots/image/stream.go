@@ -12,9 +12,9 @@ import (
 // remains.
 type Stream struct {
 	sink    Sink
-	buf     []byte
+	buf     []byte   // the bytes that are not yet in a stored chunk
 	element int      // offset in buf of the current element
-	lists   [][]Name // by level, the names that are not yet in a stored list
+	lists   [][]Name // by level, the open list: the names that are not yet in a stored list; level 0 names the Bytes chunks
 	err     error
 }
 
@@ -139,7 +139,7 @@ func read(src Source, p Piece, f func([]byte) error, depth int) error {
 		return corrupt("unexpected record in a chunk stream: %s", message.Quote(string(l.Text)))
 	}
 
-	for begin := 0; begin < len(l.Names); begin += width {
+	for begin := 0; begin < len(l.Names); begin += width { // fetch the children 32 at a time
 		batch := l.Names[begin:min(begin+width, len(l.Names))]
 		got, err := src.Get(batch)
 		if err != nil {

@@ -110,7 +110,9 @@ func (s *Service) handleUpgrade(m *message.Message, reply service.Reply) {
 	s.checkUpgrade(m, reply, func() { s.host.Submit(m, reply) })
 }
 
-// checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal.
+// checkUpgrade calls allowed if all members support the format in m.Value. Otherwise it replies with a refusal. It does not block,
+// so its steps are callbacks, which run in this order: r.Read confirms that this node leads the directory, Slow runs
+// surveyFormats in a query slot, and decide acts on the verdict.
 func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed func()) {
 	r := s.host.Replica(0) // company 0 is the directory
 	m.Company = 0
@@ -130,8 +132,8 @@ func (s *Service) checkUpgrade(m *message.Message, reply service.Reply, allowed 
 	// A read of the directory succeeds only on its leader, and only the leader is sure to know all members.
 	read := *m
 	read.Op = message.DIRECTORY
-	r.Read(&read, func(a *message.Message) { // otherwise a redirects the client
-		if a.Status != message.Done {
+	r.Read(&read, func(a *message.Message) {
+		if a.Status != message.Done { // on a follower, this reply redirects the client to the leader
 			reply(a)
 			return
 		}
@@ -167,7 +169,7 @@ func (s *Service) surveyFormats(ctx context.Context, r *owner.Replica, m *messag
 	blockers := make([]string, len(members))
 	var wg sync.WaitGroup
 	for i, x := range members {
-		if !neverStarted(&x) { // the others are checked when they send BOOT
+		if !neverStarted(&x) { // a node that has never started is checked when it sends BOOT
 			wg.Go(func() { blockers[i] = s.upgradeBlocker(ctx, x.ID, programs[x.ID], format) })
 		}
 	}

@@ -22,9 +22,9 @@ const handOverPoll = 500 * time.Microsecond
 // such data until release is called. release is never nil, even with an error.
 type FlushFunc func(ctx context.Context, id message.CompanyID) (release func(), err error)
 
-// HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
-// this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
-// than two election timeouts. cause is for the election history.
+// HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if this replica
+// no longer leads. Writes are not paused at all if the successor does not respond, and never for longer than two election
+// timeouts. cause is for the election history. flush runs before the pause.
 func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, flush FlushFunc) error {
 	if r.Held() {
 		return ErrHeld
@@ -72,7 +72,7 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, 
 	}
 	vote, cancel := context.WithTimeout(context.WithoutCancel(ctx), election) // a transfer cannot be called off
 	defer cancel()
-	poll(vote, func() bool {
+	poll(vote, func() bool { // r.lead gets a new value at each change, but the first may only say that there is no leader
 		now := r.lead.Load()
 		return now != l && now.known
 	})

@@ -12,13 +12,22 @@ import (
 	"dmalloc/message"
 )
 
+// This file serves reads on a leader. A leader may have been replaced without knowing it, so a read needs one of two proofs:
+//
+//   - A ReadIndex (confirmLeadership) costs a round trip to a majority. When it succeeds, it also grants a lease.
+//   - A lease costs only a look at the clock. That look comes after the data was read, because the process may pause in between.
+//
+// A lease is renewed by another ReadIndex, which renewLoop runs in the background once half of the lease has passed. Normally only
+// a read triggers that, so an idle leader lets its lease expire. If the majority is far away, the next read would then wait for a
+// slow round trip, so such a leader keeps renewing for a while.
+
 // leaderLease allows a leader to serve reads without contacting a majority. leaseguard.go explains why that is safe.
 type leaderLease struct {
 	leadership    *leadership   // the leadership for which it was granted
 	memberChanges uint64        // Replica.memberChanges when the ReadIndex began; a later change ends the lease (OWNER22)
 	until         time.Duration // when it expires, by Host.clock
 	length        time.Duration // its full duration
-	used          atomic.Bool   // a read has relied on it
+	used          atomic.Bool   // renewIfDue has already told renewLoop of a read under this lease
 }
 
 // keepLeaseFor is how long a leader keeps renewing its lease after the last read, if its majority is far away. Without a lease,
@@ -158,12 +167,12 @@ func (r *Replica) renewLoop() {
 		}
 
 		due = nil
-		leased := untilDue() > 0
+		leased := untilDue() > 0 // more than half of the lease is left
 		if !leased {
 			leased = r.confirmLeadership(r.lead.Load())
 		}
 		if leased && r.host.scheduler.majorityIsFar() && time.Since(lastRead) < keepLeaseFor {
-			due = time.After(max(untilDue(), minDistance))
+			due = time.After(max(untilDue(), minDistance)) // minDistance, 5 ms, only keeps the loop from spinning
 		}
 	}
 }
@@ -182,13 +191,13 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 
 	begin := r.host.clock.Now() // the lease counts from before the followers make their promises
 	memberChanges := r.memberChanges.Load()
-	// The followers' replies may offer a longer lease than the configured one. stopOffers returns the shortest offer (OWNER20).
-	// It may be called twice.
-	stopOffers := r.offers.collect(r.host.guard.wanted(r.shard())) // the followers' replies may offer a longer lease (OWNER20)
+	// The followers' replies may offer a longer lease than the configured one, r.host.lease. stopOffers ends their collection, and
+	// returns the shortest offer (OWNER20). It may be called twice.
+	stopOffers := r.offers.collect(r.host.guard.wanted(r.shard()))
 	defer stopOffers()
 
-	r.beginRequest()
-	defer r.endRequest(false)
+	r.beginRequest()          // an idle replica gets no ticks, which the request needs
+	defer r.endRequest(false) // false: the request is not heavy, so the replica need not stay active for longer
 	state, err := r.host.nh.ReadIndex(r.shard(), r.host.scheduler.timeout(entryTimeout))
 	if err != nil {
 		return false
@@ -209,7 +218,7 @@ func (r *Replica) confirmLeadership(l *leadership) bool {
 			r.host.observeReadIndex(r.host.clock.Now() - begin)
 		}
 		return ok
-	case <-l.over:
+	case <-l.over: // the leadership has changed
 	case <-holdBegins: // without ticks, the ReadIndex would not time out
 	case <-r.stopped:
 	}

@@ -20,13 +20,13 @@ const (
 // are active, or one writes in a loop, another entry is almost certain, so a notice is sent only if none follows in time. To Raft,
 // this looks like a delayed or lost message.
 type commitNotices struct {
-	mu        sync.Mutex // guards the fields below
-	deferring bool       // set by setDeferNotices
-	deferred  []commitNotice
-	timer     *time.Timer // calls flushNotices
-	closed    bool
-	streak    int // the number of entries in quick succession: see inStreak
-	lastEntry time.Time
+	mu        sync.Mutex     // guards the fields below
+	deferring bool           // set by setDeferNotices
+	deferred  []commitNotice // at most one for each follower
+	timer     *time.Timer    // calls flushNotices
+	closed    bool           // the replica has stopped, so nothing is deferred any more
+	streak    int            // the number of entries in quick succession: see inStreak
+	lastEntry time.Time      // when inStreak was last called
 }
 
 // commitNotice is a deferred message and its recipient.

@@ -4,7 +4,15 @@ import "time"
 
 // A Raft log grows until a snapshot of the state replaces it. Snapshots are expensive, so this file decides when one is worth
 // taking. It compares the size of the state with the cost of the log, which is the log's size plus a charge for each entry.
-// docs/design/durability.md derives the bound on disk use from these rules.
+// docs/design/durability.md derives the bound on disk use from these rules. There are three reasons for a snapshot:
+//
+//	reason        meaning                                             the snapshot normally waits for
+//	excessive     the log or the files are too large for the state    snapshotGap after the last snapshot or bulk deletion
+//	grown         a large state has grown by half, in a bulk load     the end of the load
+//	slow replay   a small state loads faster than its log replays     the replica to become idle
+//
+// A leader may also postpone a snapshot while a follower still needs the log that it would replace (neededByFollowers).
+
 const (
 	entryLookupCost = 4 << 10  // the charge for each entry: looking one up takes as long as sending this many bytes
 	logMultiple     = 2        // a log's cost may reach this multiple of the state's size; bounds write amplification
@@ -39,19 +47,20 @@ type retention struct {
 	applied        time.Time // when the last of them was applied
 	began          time.Time // when the last snapshot began or, before the first, when the replica started
 
-	// The next three fields detect the end of a bulk load.
-	period   time.Time // when the current period of at least snapshotGap began
+	// add maintains these three fields, which detect the end of a bulk load. It divides time into periods of at least snapshotGap.
+	period   time.Time // when the current period began
 	inPeriod uint64    // bytes applied in it
-	calm     bool      // the previous period added little to the log
+	calm     bool      // both the previous period and, so far, the current one have added little to the log
 
-	// The next two detect a bulk deletion.
+	// observe maintains these two, which detect a bulk deletion.
 	peak   uint64    // the largest estimate since the time in shrank
 	shrank time.Time // when the state last fell more than minLog below its peak
 
-	previous  uint64 // bytes in the older log file that the last snapshot could not delete
-	estimated uint64 // the estimate when the last snapshot began
-	stored    uint64 // the size of the last complete snapshot
-	uncounted uint64 // by how much stored exceeded its estimate
+	// begin and complete maintain these four, which describe the last snapshot.
+	previous  uint64 // the bytes of log from before it that are still on disk, in a file that it could not delete
+	estimated uint64 // the estimate when it began
+	stored    uint64 // its actual size
+	uncounted uint64 // by how much stored exceeded estimated; size adds that to later estimates
 
 	// Tests set these, to get snapshots that are not worth their cost.
 	maxEntries uint64 // a snapshot is due after this many entries, unless it is 0
@@ -96,7 +105,7 @@ func (r *retention) excessive(estimate uint64) bool {
 	limit := max(minLog, logMultiple*size)
 	outgrown := r.cost() > limit
 	onDisk := r.bytes + r.previous + r.stored
-	leftOver := onDisk > 2*limit+size
+	leftOver := onDisk > 2*limit+size // more than a snapshot of the present state, and two logs at their limit
 	return r.entries > 0 && (outgrown || leftOver)
 }
 
@@ -139,7 +148,7 @@ func (r *retention) due(estimate uint64, gap time.Duration) bool {
 
 // begin records the start of a snapshot.
 func (r *retention) begin(estimate uint64, now time.Time) {
-	r.previous = min(r.bytes, tanFileSize)
+	r.previous = min(r.bytes, tanFileSize) // the log is deleted in whole files, so up to one file stays
 	r.estimated = estimate
 	r.bytes = 0
 	r.entries = 0
@@ -162,7 +171,7 @@ func (r *Replica) neededByFollowers(applied uint64) (entries uint64, postpone bo
 	log := c.log
 	c.mu.RUnlock()
 
-	loadTime := time.Duration(size/slowestSave) * time.Second
+	loadTime := time.Duration(size/slowestSave) * time.Second  // for a follower to load a snapshot
 	entries = c.lagging.Lag(applied, catchUpPatience+loadTime) // how far the slowest follower is behind
 
 	// The followers get no protection once the log has exceeded its limits.

@@ -16,8 +16,13 @@ import (
 // replication state, an offline.Copy, which this file calls the copy. A copy has the document's last known remote state, and the
 // local edits that the remote side has yet to get. The keeper stores it in a note, next to the document that users edit.
 //
-// Users edit the document directly, and do not update the note. So before each step, the keeper compares the document with the
-// note, and turns any difference into a step of its own.
+// Users edit the document directly, and do not update the note. The note has the hash that the document had at the last step, so
+// a different hash shows such an edit. Each step is therefore one transaction that does the following:
+//
+//  1. It reads the document and its note.
+//  2. If users have changed the document, it adds the difference to the copy as a local edit.
+//  3. It applies the requested step to the copy, such as a change from the remote side.
+//  4. It stores the document as the copy now shows it, and the new note.
 type keeper struct {
 	ctx     context.Context //nolint:containedctx // it lives as long as the mirror
 	heap    client.ForNodes
@@ -138,9 +143,9 @@ func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 	switch {
 	case d == nil: // a user has removed the document
 		return &offline.Step{Kind: offline.Dropped}
-	// Two cases need the whole document instead of a list of changes. Gone means that it was removed remotely while local edits
-	// were unsent, and editing it then restores it. Or the copy has no document yet (!There), and the new one is Keyed, which
-	// means that its entries are a set sorted by ID. Only Put passes that property on.
+	// Two cases need the whole document (Put) instead of a list of changes:
+	//   - x.Gone: it was removed remotely while local edits were unsent. Editing it then restores it.
+	//   - The document is new (!There) and Keyed, which means that its entries are a set sorted by ID. Only Put passes that on.
 	case x.Gone, !x.There() && d.Keyed:
 		return &offline.Step{Kind: offline.Put, Document: d, When: now}
 	}

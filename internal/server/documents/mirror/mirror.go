@@ -26,7 +26,7 @@ type Config struct {
 	Dial    Dialer // connects to Hosts; nil means TCP
 	Log     *slog.Logger
 	// Changed waits until keys of the table have changed in the company, and returns them. all means that any key may have
-	// changed. The first call sets it and does not wait.
+	// changed. The first call does not wait, and returns with all set.
 	Changed func(ctx context.Context) (keys [][]byte, all bool, err error)
 	// Sought delivers the keys of documents that local clients watch. Those that do not exist locally may exist remotely.
 	Sought <-chan [][]byte
@@ -94,7 +94,7 @@ func run(ctx context.Context, cfg *Config) error {
 				defer c.Close()
 				defer tasks.Wait()
 				defer cancel()
-				tasks.Go(func() { seek(ctx, cfg, c) })
+				tasks.Go(func() { seek(ctx, cfg, c) }) // serves cfg.Sought
 			}
 		}
 

@@ -34,8 +34,8 @@ type Guard struct {
 	stalls         *stall.Watch            // tells whether the process was paused while a request waited
 	catalog        atomic.Pointer[catalog] // cached; see tables
 
-	mu      sync.Mutex // guards what follows
-	repairs map[message.CompanyID]*repairs
+	mu      sync.Mutex                     // guards what follows
+	repairs map[message.CompanyID]*repairs // the state of the repairs of each company's tables (FENCE3)
 }
 
 // New returns a node's Guard. freshDirectory must read the directory linearizably and update the node's copy.
@@ -102,8 +102,8 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 }
 
 // recheck brings the directory and the replica up to date, and checks m again. It returns the reply to m, which is always a
-// refusal. If m now passes, the refusal has refreshedText, and the node serves m again. That is unless the process has been
-// paused since m was received, because its client may have given up.
+// refusal. If m now passes, the refusal has refreshedText, which makes the node serve m again. The exception is a process that has
+// been paused since m was received: the client may have given up, so RejectLate may leave it to the client to resend m.
 func (g *Guard) recheck(
 	ctx context.Context,
 	r *owner.Replica,
@@ -132,8 +132,8 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 	}
 	const replaced = "because the heap has been restored or rolled back; nothing was changed; try again, or connect again"
 
-	// Check each key that m uses. A batch has thousands of keys of one table, so keep what is known about the previous key's
-	// table.
+	// Check each key that m uses. A batch has thousands of keys of one table, so these three variables describe the table of the
+	// previous key, and are computed again only when the table changes.
 	var id []byte
 	var t *message.Table // nil if the directory does not list it
 	var surplus []int    // its slots that this company may have given away
@@ -151,7 +151,7 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 
 		switch {
 		case t == nil: // either refused above, or left to the company
-		case int(x.kind) > len(t.Types): // FENCE2: the row is written with a type that the table does not have
+		case int(x.kind) > len(t.Types): // FENCE2; x.kind is the version of the table's type with which a row is written
 			code, why = message.Missing, fmt.Sprintf("table %s has no type version %d, %s", t.Name, x.kind, replaced)
 		case len(surplus) > 0 && (x.touches(t, surplus) || delaysRepair(m, t, r.ID)): // FENCE3
 			g.repair(r, string(id), t)
