@@ -1,12 +1,27 @@
 package message
 
-// This file has the types of section 21: allocations that programs map into memory. Each node whose programs have mapped an
-// allocation is a member of the mapping, through its mapd. The company lends units of pages to one member, the home, which grants
-// pages to the others.
+// This file has the types of section 21: allocations that programs map into memory. While programs use such an allocation, its
+// newest data is in their memory, and not in the company. A Mapping is the company's record of who may have which pages.
+//
+// Each node whose programs have mapped the allocation is a member of the mapping, through its mapd. The company lends pages to
+// one member, the home, which grants them to the others:
+//
+//	company ── lends units (MapLend) ──▶ home ── grants pages ──▶ other members
+//	        ◀── MapSave, MapReturn ─────
 //
 // A unit is a group of consecutive pages. Its loan says whether programs may have copies of it, or even newer data than the
-// company. A recall asks the home to lower a loan, because another request needs the data. A scratch mapping is the heap of a
-// parallel program.
+// company. A recall asks the home to lower a loan, because another request needs the data.
+//
+// A member is in one of these states. Every change of the members starts a new epoch of the mapping.
+//
+//	present  it has joined, and keeps sending RENEW                   in Members, with Left 0
+//	absent   its lease has expired, but it may return with its pages  in Members, with Left set
+//	dead     it was absent, and a new mapd on its node has joined     the latest one is in Dead
+//
+// An absent or dead member is remembered only while it may have had changes that the company lacks. Those pages are lost unless
+// the member returns. A user can accept the loss (MapAccept), and the programs then continue with older versions of the pages.
+//
+// A scratch mapping is the heap of a parallel program. Package coherence has the rules that change a Mapping.
 
 const (
 	MaxMappings = 1024 // mappings in a company
@@ -23,20 +38,33 @@ const (
 
 // Mapping is a company's replicated state for a mapped allocation.
 type Mapping struct {
-	Address   Addr     `json:"address"`
-	Size      uint64   `json:"size"`
-	Token     uint64   `json:"token"`      // identifies this mapping of the allocation; never reused
-	Epoch     uint64   `json:"epoch"`      // increases whenever a member joins, leaves or restarts
-	Home      NodeID   `json:"home"`       // the member that grants pages
-	HomeSince uint64   `json:"home_since"` // the epoch in which Home was chosen
-	Members   []Mapper `json:"members,omitempty"`
-	Dead      *Mapper  `json:"dead,omitempty"`    // the latest member to leave that can never return
-	Awaited   []NodeID `json:"awaited,omitempty"` // members whose lease expired; the mapping stays for their programs
-	Units     []Unit   `json:"units,omitempty"`
-	Unlinked  string   `json:"unlinked,omitempty"` // the program that unlinked it; the allocation is freed with the mapping
-	File      *File    `json:"file,omitempty"`     // from format 6 on; a mapping that has one outlives its members
-	Accepted  uint64   `json:"accepted,omitempty"` // the log index at which the loss of a member's pages was last accepted
-	Reserve   uint64   `json:"reserve,omitempty"`  // from format 8 on, the size to which a scratch mapping can grow; otherwise 0
+	// The allocation.
+	Address Addr   `json:"address"`
+	Size    uint64 `json:"size"`
+	Token   uint64 `json:"token"` // identifies this mapping of the allocation; never reused
+
+	// The members.
+	Epoch     uint64   `json:"epoch"`             // increases whenever a member joins, leaves or restarts
+	Home      NodeID   `json:"home"`              // the member that grants pages
+	HomeSince uint64   `json:"home_since"`        // the epoch in which Home was chosen
+	Members   []Mapper `json:"members,omitempty"` // the present and the absent ones
+	Dead      *Mapper  `json:"dead,omitempty"`    // of the dead members, the one that left last; only Node and Left are set
+	// Awaited lists the nodes whose lease has expired, and that have not joined again. Their programs may still run, so the
+	// mapping does not end while any is listed, even if Members has forgotten it. MapClose clears the list.
+	Awaited []NodeID `json:"awaited,omitempty"`
+
+	Units []Unit `json:"units,omitempty"` // the loan of each unit, in address order
+
+	// Unlinked is the name of the program that has unlinked the mapping, or empty. If it is set, the allocation is freed when
+	// the mapping ends.
+	Unlinked string `json:"unlinked,omitempty"`
+	// File is set, from format 6 on, for a POSIX shared memory object. Its mapping outlives its members, unless it is unlinked.
+	File *File `json:"file,omitempty"`
+	// Accepted is the log index of the last MapAccept that gave up the pages of a member. A mapd compares it with the value that
+	// it saw before, to notice that a loss was accepted.
+	Accepted uint64 `json:"accepted,omitempty"`
+	// Reserve is, from format 8 on, the size to which a scratch mapping can grow. It is 0 for any other mapping.
+	Reserve uint64 `json:"reserve,omitempty"`
 }
 
 // Scratch reports whether the mapping is the heap of a parallel program (a job). Its pages are saved only on request, and heap
@@ -77,8 +105,8 @@ type Mapper struct {
 	Node    NodeID `json:"node"`
 	Session uint64 `json:"session"`           // stays the same for as long as the mapd has its pages
 	Listens string `json:"listens,omitempty"` // the address at which the other mapds reach it
-	Since   uint64 `json:"since,omitempty"`   // its first MapJoin
-	Joined  uint64 `json:"joined,omitempty"`  // its latest MapJoin
+	Since   uint64 `json:"since,omitempty"`   // its first MapJoin in this Session
+	Joined  uint64 `json:"joined,omitempty"`  // its latest MapJoin; a MapExpire that names an earlier one is ignored
 	Left    uint64 `json:"left,omitempty"`    // the first epoch without it; 0 while it is present
 }
 
@@ -93,10 +121,14 @@ const (
 
 // Unit is the state of a group of pages that the company lends together.
 type Unit struct {
-	Loan  Loan   `json:"loan,omitempty"`
-	Floor uint64 `json:"floor,omitempty"` // the page version (stamp) at which it was lent for writing
-	AtMS  int64  `json:"at_ms,omitempty"` // the wall-clock time of that loan, for display
-	Blank bool   `json:"blank,omitempty"` // lent for writing since it was added to a scratch mapping, so the company has only zeros
+	Loan Loan `json:"loan,omitempty"`
+	// Floor and AtMS say when the unit was lent for writing, and are 0 for any other loan. Floor is a stamp: the logical time,
+	// made of an epoch and a counter, that orders the versions of a page. The company's copy of the unit counts as that version.
+	Floor uint64 `json:"floor,omitempty"`
+	AtMS  int64  `json:"at_ms,omitempty"` // wall-clock time, for display
+	// Blank is set if the company has only zeros for the unit: it was added to a scratch mapping, lent for writing at once, and
+	// has not been saved since.
+	Blank bool `json:"blank,omitempty"`
 }
 
 // Pages returns the number of pages in the mapping.
@@ -139,7 +171,7 @@ func (m *Mapping) Attended() bool {
 	return home != nil && home.Left == 0
 }
 
-// Absent returns the members that have dropped out and may still hold pages.
+// Absent returns the absent members, and the dead one.
 func (m *Mapping) Absent() (all []Mapper) {
 	for _, x := range m.Members {
 		if x.Left != 0 {
@@ -181,8 +213,8 @@ type MapStep struct {
 	Member Mapper      `json:"member,omitzero"`
 	First  int         `json:"first,omitempty"` // the step covers the units [First, End)
 	End    int         `json:"end,omitempty"`
-	Unit   Unit        `json:"unit,omitzero"`
-	By     string      `json:"by,omitempty"` // MapUnlink: the program that unlinks the mapping; becomes Mapping.Unlinked
+	Unit   Unit        `json:"unit,omitzero"` // MapLend and MapReturn: the loan that those units get
+	By     string      `json:"by,omitempty"`  // MapUnlink: the program that unlinks the mapping; becomes Mapping.Unlinked
 	File   *FileChange `json:"file,omitempty"`
 	// Scratch says in MapJoin that the member can serve a scratch mapping. In MapClose, it discards one together with its members.
 	Scratch bool `json:"scratch,omitempty"`
@@ -198,10 +230,10 @@ type Renewal struct {
 
 // Renewed is the reply to RENEW.
 type Renewed struct {
-	Mapping *Mapping `json:"mapping,omitempty"` // set if its epoch differs from the member's
+	Mapping *Mapping `json:"mapping,omitempty"` // set if its epoch differs from the one in the request
 	Turn    uint64   `json:"turn"`              // the version of Recalls, which the member sends in its next Renewal
 	Recalls []Recall `json:"recalls,omitempty"`
-	Fencing bool     `json:"fencing,omitempty"` // a member may have expired less than FenceTime ago
+	Fencing bool     `json:"fencing,omitempty"` // a member may have expired less than FenceTime ago, and still hold locks
 }
 
 // Recall asks a mapping's home for what a blocked request needs: to lower the loan of the units [First, End) to Loan, or to close
@@ -233,8 +265,8 @@ type Mapped struct {
 	Address   Addr      `json:"address"`
 	Size      uint64    `json:"size"`
 	Home      NodeID    `json:"home"`
-	Here      uint64    `json:"here"` // at the home
-	Elsewhere uint64    `json:"elsewhere"`
+	Here      uint64    `json:"here"`      // stored on the node Home
+	Elsewhere uint64    `json:"elsewhere"` // stored on other nodes
 	Lost      uint64    `json:"lost"`
 	Copies    int       `json:"copies,omitempty"` // private memory: the minimum number of copies of any remote page
 	Unlinked  string    `json:"unlinked_by,omitempty"`
@@ -278,7 +310,8 @@ func (r MapdReport) Bytes() uint64 {
 	for _, m := range r.Memories {
 		sum += m.Here
 		if m.Kind == SharedMemory {
-			sum += m.Elsewhere // for shared memory, Elsewhere counts bytes on this machine if it is not the home
+			// A node reports its own copies of shared pages: as Here if it is the home, and otherwise as Elsewhere.
+			sum += m.Elsewhere
 		}
 	}
 	return sum

@@ -5,6 +5,17 @@ import (
 	"strings"
 )
 
+// This file has the types of section 15, on snapshots. A snapshot is stored as chunks: byte strings that are named by their
+// hashes. Each company is a tree of chunks, called its image. The snapshot's root chunk, the manifest, refers to all images, and
+// its hash is the snapshot's ID. A part is one company of a snapshot, or its registers. Several types describe a snapshot:
+//
+//	Snapshot        its entry in the directory's list
+//	SnapshotRecord  the text of its manifest
+//	Kept            one company's image, as an owner has written it for a new snapshot
+//	Copy            what one node stores of it
+//	Checked         what one node has found when it scrubbed its copy
+//	Restore         the plan for rolling the heap back to it
+
 // MaxSnapshots is the maximum number of snapshots in a cluster. Every node has a copy of the list.
 const MaxSnapshots = 256
 
@@ -34,7 +45,7 @@ type Snapshot struct {
 	Added       uint64 `json:"added"`                // new bytes that it stored, counting one copy of each company
 	Companies   int    `json:"companies"`            // the number of companies that it contains
 	Scheduled   bool   `json:"scheduled,omitempty"`  // taken by the schedule, which also deletes it
-	Undoes      string `json:"undoes,omitempty"`     // the ID of the snapshot before whose restore this one was taken
+	Undoes      string `json:"undoes,omitempty"`     // in an undo snapshot (Restore.Undo): the ID of the snapshot that was restored
 	Incomplete  bool   `json:"incomplete,omitempty"` // companies without a majority were left out
 	Registers   uint64 `json:"registers,omitempty"`  // the number of registers that it contains
 }
@@ -130,7 +141,7 @@ type Restored struct {
 	Company  CompanyID `json:"company"`
 	Image    string    `json:"image,omitempty"`
 	Founders []NodeID  `json:"founders"`
-	Tree     string    `json:"tree,omitempty"` // the current receipt tree; empty if there are no receipts
+	Tree     string    `json:"tree,omitempty"` // the company's Merkle tree of receipts just before the restore; empty if it has none
 	Need     uint64    `json:"need,omitempty"` // bytes of memory that the company needs; becomes Company.Need
 }
 

@@ -13,6 +13,16 @@ import (
 // This file makes the node's replicas match the directory. In each round of the reconcile loop, it deletes the replicas that
 // their companies have removed, and starts those that the directory assigns to this node. n.owners runs the replicas. n.identity
 // (the identity file) has a replicaRecord for each one, which is saved before the replica's files are created or deleted.
+//
+// A record passes through these states, so that the node can continue after a crash at any point:
+//
+//	no record ─▶ recorded   startReplica is about to create the replica's log
+//	          ─▶ Started    the log exists, and the replica must never be created again (markStarted)
+//	          ─▶ Removed    dropReplica is about to delete the files
+//	          ─▶ no record  identity.Dropped remembers the replica's ID, so that a stale directory cannot start it again
+//
+// Starting a replica needs only the directory's word. Deleting one also needs that of its company (checkMembership), unless a
+// restore or a recovery has replaced its whole generation.
 
 // dropTimeout limits one attempt to delete a replica. The next tick tries again.
 const dropTimeout = 3 * time.Second
@@ -93,9 +103,8 @@ func (n *Node) saveFormat(format int) {
 	}
 }
 
-// startAssigned starts an assigned replica, unless a replica of the same company is already running here. It returns nil both
-// when the replica runs and when there is nothing to do yet. If it fails to start the replica or to record the start, the caller
-// retries later, because the company is waiting for the replica.
+// startAssigned starts the assigned replica o of c, unless a replica of the same company is already running here. It returns nil
+// both when the replica runs and when there is nothing to do yet. After an error, the caller tries again later.
 func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	record := n.identity.find(c.ID, o.Replica)
 	if r := n.owners.Replica(c.ID); r != nil {
@@ -111,7 +120,8 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 
 	assignment := owner.Assignment{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
 	founder := n.recovery.Founder(c) // this node's entry among the founders of c's generation, or nil
-	// A replica starts either as a founder of the company's generation, or as a learner that joins an existing Raft group.
+	// A replica starts either as a founder of the company's generation, or as a learner that joins an existing Raft group. One
+	// that already has a log is not started here, but by openOwners when the node starts.
 	switch {
 	case record != nil && (record.Removed || record.Started): // it has run here before, and must not be created again
 		return nil

@@ -45,7 +45,8 @@ func (n *Node) openWeb() (err error) {
 		names = append(names, secure.Certificates[0].Leaf.DNSNames...)
 	}
 
-	// The observer sees the cluster as a client does, over connections of its own.
+	// The observer is a second client, with connections of its own. Injected network faults do not affect clients, so it sees
+	// the whole cluster even while this node is partitioned.
 	outside, err := observer.New(host{n}, n.control, transport.Config{
 		TLS:   client.Options{Certs: n.cfg.Certs}.TLS(),
 		Guard: n.cfg.Guard,
@@ -82,7 +83,7 @@ func (n *Node) openWeb() (err error) {
 		Directory: n.directorySince,
 
 		// What it needs of this node.
-		Ready:           n.unready,
+		Ready:           n.unready, // returns nil if the node is ready, and otherwise the reason
 		UnderReplicated: n.underReplicated,
 		Metrics:         n.writeMetrics,
 		DropReply:       n.dropsReply,

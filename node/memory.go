@@ -11,6 +11,12 @@ import (
 	"dmalloc/message"
 )
 
+// This file accounts for the node's memory, and derives three settings from its use (adjustMemory): the garbage collector's
+// memory limit, how much the Go heap may grow between collections, and the size of the cache of leased pages.
+//
+// "The heap" is the replicated heap, and "pages" are its contents. They are stored in the Go heap, or in a memory-mapped spill
+// file.
+
 // openSpill creates the spill file, if one is configured. It holds the pages of this node's companies in place of memory.
 func (n *Node) openSpill() (err error) {
 	dir := n.cfg.Spill
@@ -22,7 +28,7 @@ func (n *Node) openSpill() (err error) {
 	log := n.cfg.Log
 	n.spill, err = spill.Open(spill.Config{
 		Dir:     dir,
-		MinFree: logReserve,
+		MinFree: logReserve, // disk space that stays free for the Raft log
 		MaxSize: n.cfg.MaxSpill,
 		Full: func(err error) {
 			log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
@@ -82,9 +88,10 @@ func (n *Node) memoryUse() message.MemoryUse {
 	}
 
 	resident, mapped := platform.Resident() // the process's resident bytes, and how many of them are mapped files
-	if n.spill != nil {                     // mapped pages do not count, because the kernel evicts them as needed
+	if n.spill != nil {
 		_, u.Spill = n.spill.Use()
-		// offHeap bytes of the mapped memory are the executable and its libraries, which still count.
+		// The spill file's pages do not count as resident, because the kernel evicts them as needed. They are all mapped memory
+		// except the executable and its libraries, which take about offHeap bytes.
 		resident -= mapped - min(mapped, offHeap)
 	}
 	return u.WithLimits(n.memoryLimits()).WithResident(resident)
@@ -139,9 +146,12 @@ const (
 	loadingGCPercent = 15
 )
 
-// gcPercentFor returns the percentage by which the Go heap may grow between collections (GOGC). GOGC assumes that a collection
-// costs in proportion to the live heap, but pages and cached copies contain no pointers and cost almost nothing. The allowance for
-// garbage should therefore not grow with them, because the kernel has to allocate and zero every page of it.
+// gcPercentFor returns the percentage by which the Go heap may grow between collections (GOGC).
+//
+// Go's default lets the garbage grow as large as the live heap, on the assumption that a collection costs in proportion to that.
+// But pages and cached copies contain no pointers, so collecting them costs almost nothing. More garbage is not free either,
+// because the kernel has to allocate and zero its memory. So the garbage should grow only with the memory that the collector has
+// to scan.
 func gcPercentFor(u message.MemoryUse) int {
 	pointerFree := u.InMemory() + u.Cache
 	scanned := u.Tables + garbageAllowance // the allowance also estimates the rest of the Go heap

@@ -11,7 +11,13 @@ import (
 	"dmalloc/message"
 )
 
-// openLog opens the Raft log.
+// This file opens the Raft logs and starts replicas. When the node starts, openOwners starts those that the identity file lists.
+// Later, the reconcile loop starts those that the directory assigns (assignments.go). Both call startReplica.
+//
+// The initial directory is the one with which the cluster was created. Every node computes it from the settings, so it is known
+// before any replica runs. It lists only the first owners of the first companies.
+
+// openLog opens the Raft logs, and connects package owner to the rest of the node. It starts no replica.
 func (n *Node) openLog() (err error) {
 	owner.LogTo(n.cfg.Log)
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
@@ -69,9 +75,11 @@ func (n *Node) openLog() (err error) {
 	return err
 }
 
-// openOwners starts the replicas in the Raft log. On a new node, it starts the initial replicas.
+// openOwners starts the replicas that the identity file lists. On a new node, those are its replicas in the initial directory.
 func (n *Node) openOwners(initial *message.Directory) error {
-	if n.identity.journal() == owner.NewJournal { // record the journal before anything is written to it
+	// The Raft logs get a shared journal at the first start in a data format that permits one. Record that before
+	// anything is written to the journal, because later starts must refuse to run without it.
+	if n.identity.journal() == owner.NewJournal {
 		n.identity.Journal = true
 		if err := n.identity.save(n.cfg.Dir); err != nil {
 			return err
@@ -93,7 +101,7 @@ func (n *Node) openOwners(initial *message.Directory) error {
 	if err := n.owners.Prepare(all...); err != nil { // creates or opens all logs concurrently
 		return err
 	}
-	if n.founding.Load() { // one save instead of one in each markStarted
+	if n.founding.Load() { // a new cluster: all logs exist now, so record that with one save, instead of one in each markStarted
 		for _, s := range all {
 			n.identity.find(s.Company, s.Replica).Started = true
 		}
@@ -120,8 +128,8 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 		// A replica that has no log yet, and did not join an existing group, is about to found its company.
 		founds := !n.owners.HasLog(k.Company, k.Generation, k.Replica) && !k.Joined
 		if founds && (c == nil || k.Generation > 0) {
-			// The first directory does not list the other founders of this company or generation. Drop the record, and leave the
-			// start to reconcileAssignments, which has the current directory.
+			// The initial directory does not list the other founders of this company or generation. Drop the record, and leave
+			// the start to reconcileAssignments, which has the current directory.
 			n.identity.forget(k.Company, k.Replica)
 			continue
 		}
@@ -130,8 +138,8 @@ func (n *Node) storedAssignments(initial *message.Directory) (all []owner.Assign
 			Company:         k.Company,
 			Generation:      k.Generation,
 			Replica:         k.Replica,
-			Voting:          !k.Joined, // a replica that has joined always starts as a learner: see replicaRecord.Joined
-			Join:            k.Joined && !k.Started,
+			Voting:          !k.Joined,              // a replica that has joined always starts as a learner: see replicaRecord.Joined
+			Join:            k.Joined && !k.Started, // it was about to join when the node stopped
 			HasInitialState: k.HasInitialState,
 		}
 		if k.HasInitialState {

@@ -35,11 +35,11 @@ type collector struct {
 
 	firstPicture chan struct{} // closed by the first call of annotate; pollOccupancy waits for it
 
-	mu        sync.Mutex              // guards what follows
-	chronicle []message.LauncherEvent // these events and the elections below wait for the next call of annotate
-	elections []message.Tenure
-	leaders   []companyLeader // from the last picture; pollOccupancy asks these nodes
-	occupancy map[message.CompanyID]picture.Space
+	mu        sync.Mutex                          // guards what follows
+	chronicle []message.LauncherEvent             // appended by pollChronicle, and taken by the next call of annotate
+	elections []message.Tenure                    // set by pollElections, and taken by the next call of annotate
+	leaders   []companyLeader                     // set by annotate from the last picture; pollOccupancy asks these nodes
+	occupancy map[message.CompanyID]picture.Space // the latest answers to pollOccupancy; annotate adds them to every picture
 }
 
 // startCollector starts a collector, which runs until close. It calls wake, from any goroutine, when annotate has something

@@ -40,7 +40,7 @@ type Recovery struct {
 	// Registers is set if registers have lost their quorum too.
 	Registers *RegisterRecovery `json:"registers,omitempty"`
 
-	epoch   uint64 // of the directory on which the plan is based
+	epoch   uint64 // of the directory on which the plan is based; RECOVER fails with Stale if the directory has changed since
 	replica uint64 // the ID of the replica on Node
 }
 
@@ -158,7 +158,9 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 		epoch:      d.Epoch,
 	}
 
-	// Sort the owners into survivors and missing ones, and count the votes. An owner that answers counts only if it certainly votes.
+	// Sort the owners into survivors and missing ones, and count the votes. voters is the number of owners among which a
+	// majority is needed, and answering is how many of those have answered. An owner that answers counts only if it certainly
+	// votes.
 	voters, answering := 0, 0
 	var report *leaderReport
 	statuses := ac.replicaStatuses(ctx, c)
@@ -269,7 +271,8 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 // If yes is false, Recover changes nothing and returns an InvalidArgument error that says what may be lost. The error is
 // also InvalidArgument if the company still has a majority, and Unavailable if no owner that answers has any of its data.
 func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
-	// The requests must finish within one step. The waits for the nodes' work take as many steps of ctx as they need.
+	// step is one period of waiting (wait.Step), within which all requests must finish. The waits for the nodes' work get ctx
+	// instead, and take as many steps as they need.
 	step, cancel := wait.Step(ctx)
 	defer cancel()
 
@@ -292,7 +295,7 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 		move := message.Move{Company: company, Node: r.Node, From: r.replica, Epoch: r.epoch}
 		err = rpc.Change(step, ac.backend, message.RECOVER, move)
 		stale := message.CodeOf(err) == message.Stale // the directory has changed since the survey
-		if stale && ac.recoveryApplied(step, r) {
+		if stale && ac.recoveryApplied(step, r) {     // that change was this very recovery
 			err = nil
 		}
 		if err == nil {

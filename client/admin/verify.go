@@ -69,9 +69,9 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 
 // checksums holds, for one company, each owner's checksums or the reason why they are missing.
 type checksums struct {
-	sums    map[message.NodeID]message.Sums
-	missing map[message.NodeID]string
-	indexes []uint64 // the distinct indexes of the states that the owners have captured, finished or not
+	sums    map[message.NodeID]message.Sums // of the owners that have finished hashing
+	missing map[message.NodeID]string       // why an owner has failed; one that collectChecksums has stopped is in neither map
+	indexes []uint64                        // the distinct log indexes at which the owners have captured their state, hashed or not
 }
 
 // verifyCompany collects checksums until all owners that answer report the same log index, or the attempts run out, and
@@ -88,13 +88,15 @@ func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Ver
 			return ac.compareChecksums(ctx, c, got)
 		}
 
-		// Under load the owners are at different indexes, so request one that none has reached yet, but all will reach soon.
+		// Under load the owners are at different indexes, so request one that none has reached yet, but all will reach soon. An
+		// owner that has already passed the requested index, or does not reach it within applyWaitMS, captures its state at
+		// another one. The reported indexes therefore show whether ahead was too small or too large.
 		slices.Sort(got.indexes)
 		n := len(got.indexes)
 		highest, secondHighest := got.indexes[n-1], got.indexes[n-2]
 		switch {
 		case from == 0: // the first attempt says nothing about the distance
-		case secondHighest >= from: // an owner had already passed it
+		case secondHighest >= from: // two different indexes are at or after from, so an owner had already passed it
 			ahead *= 4
 		case highest < from: // none reached it
 			ahead = max(1, ahead/4)
@@ -103,7 +105,7 @@ func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Ver
 	}
 }
 
-// newestApplied returns the highest index that an owner has applied by now. It skips the owners that have just failed.
+// newestApplied returns the highest index that an owner has applied by now. It skips the owners that are in got.missing.
 func (ac AdminClient) newestApplied(ctx context.Context, c *message.Company, got checksums) (index uint64) {
 	var mu sync.Mutex
 	_ = wait.Each(c.OwnerNodes(), func(n message.NodeID) error {
@@ -146,7 +148,9 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 			continue
 		}
 		wg.Go(func() {
-			observe := func(progress *message.Message) error { // in a report, Value is the bytes hashed so far
+			// observe receives the owner's reports of progress. In each, Index is that of the captured state, and Value is the
+			// number of bytes hashed so far. An error from observe stops the owner's work.
+			observe := func(progress *message.Message) error {
 				mu.Lock()
 				defer mu.Unlock()
 				captured(progress.Index)
@@ -192,7 +196,8 @@ func (ac AdminClient) fetchChecksums(
 	m.Company = c
 	m.Index = index
 	message.Set(m, message.VerifyRequest{Level: level, WaitMS: applyWaitMS})
-	// The step timeout of ctx could be too short for this first request, because an older node reports no progress.
+	// Start the work. finishTask then polls for its result. The step timeout of ctx could be too short for this first request,
+	// because a node of an older release reports no progress.
 	reply, err := ac.backend.Call(ctx, node, m, stallTimeout)
 	reply, err = ac.finishTask(ctx, m, reply, err, observe)
 	if err == nil {

@@ -13,6 +13,14 @@ import (
 	"dmalloc/message"
 )
 
+// A job may run a second time only if it has not written anything. So that the client knows, a job takes up to two requests:
+//
+//	JOB with the flag AskFirst   runs the job. The reply is the result, or has AskFirst if the job waits to write
+//	JOB with that reply's Token  permits the writes. The reply is the result
+//
+// If the first request gets no reply, the client tries another node. If the second may have arrived and gets no reply, the
+// outcome is unknown.
+
 const runTimeout = 40 * time.Second // longer than any job may run
 
 // referencesOf returns the name lookups, recorded in ctx, that produced the input addresses of a job. With them, the cluster can
@@ -77,7 +85,8 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 				err = json.Unmarshal(reply.Data, &out)
 				return out, err
 			}
-			// JobAbandoned marks a failure after which the job may run again. Any other refusal is final.
+			// The Value JobAbandoned means that the node is stopping or has stalled, and that the job has written nothing. Any
+			// other refusal is final.
 			if reply.Value != message.JobAbandoned {
 				return out, reply.Err()
 			}
@@ -88,7 +97,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 			continue
 		}
 
-		// There was no reply. Unless the transport rules it out, the request may have arrived.
+		// There was no reply. The request may have arrived, unless the transport's error says that it was certainly not sent.
 		var link interface{ MaybeSent() bool }
 		maybeSent := !errors.As(err, &link) || link.MaybeSent()
 		switch {

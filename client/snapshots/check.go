@@ -40,7 +40,7 @@ func (c CheckResult) Finding() string {
 		}
 
 		switch {
-		case n.Anew: // the metadata of the node's store was damaged
+		case n.Anew: // the metadata of the node's store was damaged, so the node fetches everything anew
 			words = append(words, fmt.Sprintf("node %s had a corrupt copy and is fetching it again", n.Node))
 		case n.Mended == 1:
 			words = append(words, fmt.Sprintf("node %s had 1 corrupt chunk, repaired from %s", n.Node, source))
@@ -67,19 +67,22 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 		return c, err
 	}
 
-	p, err := sc.Past(ctx, id)
+	// Read the whole snapshot, with chunks from any node that has them.
+	reader, err := sc.Past(ctx, id)
 	if err != nil {
 		return c, err
 	}
 	var verifyErr error
-	c.Bytes, verifyErr = p.Verify()
+	c.Bytes, verifyErr = reader.Verify()
 	code := message.CodeOf(verifyErr)
-	if code != message.Missing && code != message.Corrupt {
+	if code != message.Missing && code != message.Corrupt { // it is intact (verifyErr is nil), or the error shows no loss
 		return c, verifyErr
 	}
 
-	// Some data is unreadable. That is no loss if the snapshot has been removed meanwhile, so check that it is still listed.
-	loss, lossErr := p.Lost() // finds out what is affected
+	// Some data is unreadable, so find out what is affected.
+	loss, lossErr := reader.Lost()
+	// Removing the snapshot also makes its data unreadable, which is no loss. So trust the result of Lost, even its error, only
+	// if the snapshot is still listed afterward.
 	if _, err := sc.FindSnapshot(ctx, id); err != nil {
 		return c, err
 	}
@@ -129,7 +132,8 @@ func (sc SnapshotClient) checkCopies(
 			case err == nil:
 				reports = append(reports, report)
 			case code == message.Corrupt || code == message.Busy || code == message.Forbidden:
-				// The node has answered, but has found damage or has refused the check. Any other error counts as silence.
+				// The node has answered, but its check has failed or it has refused it. That fails CheckSnapshot, which then
+				// does not read the snapshot. Any other error counts as silence.
 				failed = err
 			default:
 				silent = append(silent, n.ID)

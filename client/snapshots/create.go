@@ -23,6 +23,22 @@ import (
 	"dmalloc/message"
 )
 
+// This file takes a snapshot. The steps are those of the package comment:
+//
+//	create
+//	  captureRegisters     reads the registers, and uploads them to one node (registers.go)
+//	  cut, tryCut          takes the cut, and retries if a freeze has not lasted
+//	    broadcastStep      SNAP hold: freezes every company
+//	    settlePrepared     ends the prepared transactions
+//	    readMetadata       reads the names and tables
+//	    broadcastStep      SNAP cut: every company captures its state, and accepts writes again
+//	  persist
+//	    awaitImages        KEPT: waits until a majority of each company's owners has written its image
+//	    storeManifest      STORE
+//	  addToList            KEEP: the commit point
+//
+// A restore also calls cut and persist, for its undo snapshot. Its companies stay frozen after the cut.
+
 // CreateResult describes a snapshot that was just taken.
 type CreateResult struct {
 	message.Snapshot
@@ -74,7 +90,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		return CreateResult{}, err
 	}
 
-	// Read the registers first, because the nodes keep a cut only for a short time.
+	// Read the registers first, because the nodes keep a cut only for a short time. A snapshot that omits anything has none.
 	var registers capturedRegisters
 	var registersErr error
 	if len(without) == 0 {
@@ -83,6 +99,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	}
 
 	// If the registers have no quorum but were never used, the snapshot leaves them out, provided that its note can say so.
+	// Otherwise, a failure to read them is reported after the cut, and any other error at once.
 	note := strings.TrimSpace(row.Note + " " + UnusedRegisters)
 	if registers.unused && len(note) <= message.MaxNote {
 		row.Note = note
@@ -124,18 +141,24 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 
 // consistentCut identifies the state of all companies at one instant, except for those that the caller omitted.
 type consistentCut struct {
-	dir          *message.Directory
-	companies    []message.Company
-	names        []message.Name               // the names of allocations that the manifest lists; set by readMetadata
-	token        uint64                       // identifies the cut in all requests about it
-	at           time.Time                    // the instant
-	waited       time.Duration                // how long writes may have been blocked
-	unreachable  []string                     // companies that did not answer
-	inDoubt      []message.CompanyID          // companies with prepared transactions
-	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut; set by persist
-	tables       []message.Table              // those of dir that were not being dropped; set by persist
-	registers    capturedRegisters
-	stopPolls    func() // ends the polls that keep the freeze of a restore
+	// Set by tryCut.
+	dir       *message.Directory // readMetadata replaces it with one that is read during the freeze
+	companies []message.Company  // those in the cut: all but the directory and the omitted ones
+	names     []message.Name     // the names of allocations that the manifest lists; set by readMetadata
+	token     uint64             // identifies the cut in all requests about it
+	at        time.Time          // the instant
+	waited    time.Duration      // how long writes may have been blocked
+
+	// Set by broadcastStep.
+	unreachable []string            // the IDs of the companies that did not answer the freeze
+	inDoubt     []message.CompanyID // the companies that had prepared transactions at the latest step
+
+	// Set by persist.
+	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut
+	tables       []message.Table              // those of dir that were not being dropped
+
+	registers capturedRegisters // set by the caller of cut, before persist; they are not from the instant
+	stopPolls func()            // ends the polls that keep the freeze of a restore; does nothing for any other cut
 }
 
 // cut freezes (blocks writes in) all companies and, once all are frozen, has each capture its state. The states belong to one
@@ -201,8 +224,9 @@ func (sc SnapshotClient) tryCut(
 		return s, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	s.receiptTrees = map[message.CompanyID]string{}
-	// The token's lowest bit tells the nodes whether the freeze is irregular. The next bit is always set, so that the token is
-	// neither 0 nor one of those with which a restore pauses the directory (directory.PauseToken).
+	// The token is random, apart from its two lowest bits. Bit 0 tells the nodes whether the freeze is irregular. Bit 1 is
+	// always set, so that the token is neither 0 nor one of those with which a restore pauses the directory
+	// (directory.PauseToken).
 	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular
 	s.stopPolls = func() {}
 

@@ -23,6 +23,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file exports a snapshot to a file, and imports one. An export copies the chunks from the nodes, and the manifest last. An
+// import has these steps:
+//
+//  1. LoadSnapshot reads the file, and an uploader sends its chunks to a single node.
+//  2. commitImport stores the manifest on that node, and lists the snapshot in the directory (KEEP), which is the commit point.
+//  3. The other nodes fetch their parts by themselves. awaitReplication waits until a majority has each part.
+
 // File describes a snapshot that was exported to a file or imported from one.
 type File struct {
 	message.Snapshot
@@ -194,6 +201,8 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	}
 	defer u.close()
 
+	// ReadFile calls checkBase with the file's base snapshot, which is nil unless the file is incremental, and u.put with each
+	// chunk.
 	checkBase := func(base *image.Name) error {
 		if base == nil || isListed(d.Snapshots, base.String()) {
 			return nil
@@ -241,7 +250,8 @@ func isListed(all []message.Snapshot, id string) bool {
 }
 
 // commitImport makes a snapshot the last in the directory's list, after u has uploaded its chunks. It also stores a snapshot that
-// is already listed, because that one may have lost its copies, or be removed meanwhile.
+// is already listed, because that one may have lost its copies, or be removed meanwhile. file is what was read from the file,
+// and f is the result for the caller, which commitImport completes.
 func (sc SnapshotClient) commitImport(
 	ctx context.Context,
 	u *uploader,
@@ -310,7 +320,13 @@ func copyForEnd(all []message.Snapshot, file past.File) past.File {
 }
 
 // uploader sends chunks to one node, with one message in flight. The next batch is read while the node writes the previous
-// one.
+// one. Every message of an upload is a STORE with its token, and has one of these steps:
+//
+//	StoreChunks, no chunks sent before   opens the upload (newUploader)
+//	StoreChunks with data                adds a batch (send)
+//	StoreChunks without data             keeps the upload from expiring (keepAlive)
+//	StoreManifest                        makes the node retain the snapshot's chunks (storeManifest)
+//	StoreDiscard                         ends the upload, and discards all other chunks (close)
 type uploader struct {
 	sc    SnapshotClient
 	ctx   context.Context //nolint:containedctx // it lives for one call
@@ -364,7 +380,8 @@ func (u *uploader) keepAlive() {
 	for {
 		select {
 		case <-tick.C:
-			_ = u.notify(u.ctx, message.StoreChunks, 1, rpc.StatusTimeout) // any count but 0, which would open a new upload
+			// The 1 is the count of chunks sent before. Any count will do but 0, which would open a new upload.
+			_ = u.notify(u.ctx, message.StoreChunks, 1, rpc.StatusTimeout)
 		case <-u.ctx.Done():
 			return
 		case <-u.quit:

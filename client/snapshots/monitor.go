@@ -26,6 +26,9 @@ var errStalled = message.Errorf(message.Unavailable, "no progress for %v; run `s
 
 // monitor polls nodes whose work on a snapshot grows with the data. It lets requests wait for as long as their node makes progress,
 // reports that progress, and keeps the nodes from abandoning the snapshot, which they do if its client falls silent.
+//
+// Each waiting request has a timer of stallTimeout, which cancels it (whileAdvancing). One goroutine for each node polls the
+// node's work counter (poll), and restarts the timers of the requests to that node whenever the counter has grown (advance).
 type monitor struct {
 	backend Backend
 	cancel  context.CancelFunc

@@ -19,6 +19,13 @@ import (
 	"dmalloc/message"
 )
 
+// This file puts the registers into a snapshot, and writes them back in a restore. They have no log, so neither is atomic.
+//
+// Each value of a register has a tag, which begins with a timestamp, and a replica keeps the value with the greatest tag. A
+// restore must therefore write the old values under tags that exceed all present ones. It reads all registers for the undo
+// snapshot anyway (prepareRegisters), and puts a timestamp far above theirs into its plan (Restore.RegisterTS). Once the plan is
+// committed, RestoreRegisters writes the values with that timestamp.
+
 // Registers stands for the registers among the companies that SnapWithout omits.
 const Registers message.CompanyID = math.MaxUint32
 
@@ -57,12 +64,12 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 	deciding, cancel := sc.freezeContext(ctx) // nothing is frozen yet, but this read has the same time limit as a freeze
 	defer cancel()
 	d, err := sc.backend.Decided(deciding)
-	if err != nil || directory.CanSnapRegisters(d) != nil { // for an older format, err is nil, and so is the error returned
+	if err != nil || directory.CanSnapRegisters(d) != nil { // an older format is not an error: the result is empty, and err is nil
 		return c, explainFreezeTimeout(ctx, err, sc.freezeSlack())
 	}
 
 	addresses, err := sc.backend.RegisterAddresses(ctx)
-	if err != nil || len(addresses) == 0 {
+	if err != nil || len(addresses) == 0 { // without an error, there are simply no registers to capture
 		c.unused = message.CodeOf(err) == message.Unavailable && len(addresses) == 0 && d.RegistersUnused()
 		return c, unreadable(err)
 	}

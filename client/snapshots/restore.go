@@ -21,14 +21,24 @@ import (
 	"dmalloc/message"
 )
 
-// This file restores a snapshot. One attempt (tryRestore) has these steps:
+// This file restores a snapshot. A restore does not change the running companies. It replaces each with a new generation: a new
+// Raft group whose founders (initial replicas) load the company's image from their own copies of the snapshot. One entry in the
+// directory's log, the plan, starts all new generations at once. One attempt (tryRestore) has these steps:
 //
 //  1. Check that the snapshot can be restored, capture the current registers, and choose each company's founders (planRestore).
+//     Then save most of the undo snapshot in advance (preflush). Applications keep running.
 //  2. Pause changes of the directory, because any change would invalidate the plan.
-//  3. Freeze all companies, and save their state as the undo snapshot.
+//  3. Freeze all companies, and save their state as the undo snapshot. They stay frozen, so that no later write is lost.
 //  4. Commit the plan in the directory (commitRestore), and wait until the new generation of each company serves (awaitServing).
 //
 // finishRestore then writes the snapshot's registers.
+//
+// An attempt compares two numbers of the directory. Its epoch grows when the directory changes, and the plan is valid only for
+// the epoch that it was made in. Its fence grows only with a restore. An attempt that is overtaken fails with Stale, and
+// restoreWithRetry starts another.
+//
+// A company fails to start if an earlier restore has given it founders that cannot start their replicas (failedToStart). Such a
+// company has never served. A new restore must be possible then, so steps 1 and 3 leave it out of the undo snapshot.
 
 // RestoreResult is the result of Restore.
 type RestoreResult struct {
@@ -130,7 +140,7 @@ func (sc SnapshotClient) pauseDirectory(ctx context.Context, d *message.Director
 // tryRestore is one attempt at a restore, except for the registers. It leaves what it has committed in plan. After Stale, the
 // caller plans the restore again.
 func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, plan *message.Restore) (r RestoreResult, err error) {
-	// Check everything that can be checked while applications still run.
+	// Step 1. Check everything that can be checked while applications still run.
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return r, err
@@ -138,7 +148,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if err := checkRestorable(d, id); err != nil {
 		return r, err
 	}
-	heap, err := sc.Past(ctx, id)
+	heap, err := sc.Past(ctx, id) // a reader of the snapshot; heap.Record is its manifest
 	if err != nil {
 		return r, err
 	}
@@ -164,7 +174,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, err
 	}
 
-	// Any change of the directory invalidates the plan, so applications must make none from here to the commit.
+	// Step 2. Any change of the directory invalidates the plan, so applications must make none from here to the commit.
 	pause := sc.pauseDirectory(ctx, d)
 	defer pause.stop()
 	wait.Sleep(ctx, time.Duration(try-1)*retryBackoff) // a change from just before the pause may be slow to commit
@@ -183,12 +193,13 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	}
 
 	if heap.Record.Registers != nil {
-		// Choose the timestamp of the restored registers, well ahead of the greatest present one. The fence is added so that the
-		// timestamp also exceeds that of an earlier restore which has not written any register yet.
+		// Choose the timestamp of the restored registers, well ahead of the greatest present one. fence-1 is 0 before the first
+		// restore, and grows with each. Adding it makes the timestamp also exceed that of an earlier restore which has not
+		// written any register yet.
 		plan.RegisterTS = registers.maxTS + restoreLead + fence - 1
 	}
 
-	// Block all writes.
+	// Step 3. Block all writes.
 	begin := time.Now()
 	var irregular uint64
 	if try > regularAttempts {
@@ -208,7 +219,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	s.registers = registers
 	undo := message.Snapshot{Note: "before " + id[:8] + " was restored", Undoes: id, Incomplete: len(failed) > 0}
 	r.Undo, err = sc.persist(ctx, &s, undo)
-	if err == nil && len(failed) > 0 {
+	if err == nil && len(failed) > 0 { // those companies are not frozen, so one that has started may have accepted writes
 		stillFailed, _ := failedToStart(d, sc.nodeStatuses(ctx, d))
 		if !slices.Equal(stillFailed, failed) {
 			err = message.Errorf(message.Stale, "a failed company has started since this restore was planned; nothing was changed; try again")
@@ -226,7 +237,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, err
 	}
 
-	// Commit, and wait until the new generation serves.
+	// Step 4. Commit, and wait until the new generation serves. Each new generation continues its company's receipt tree.
 	for i := range plan.Companies {
 		plan.Companies[i].Tree = s.receiptTrees[plan.Companies[i].Company]
 	}
@@ -295,7 +306,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 		return nil
 	}
 
-	// The request may still be in flight. After the fence it can no longer commit, so the directory then shows the final
+	// The request may still be in flight. After fenceRestores it can no longer commit, so the directory then shows the final
 	// outcome.
 	var d *message.Directory
 	fenceErr := sc.fenceRestores(ctx, "")
@@ -319,15 +330,19 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 // awaitServing waits until every company has a leader in the new generation and no majority of the old generation is left.
 // Every later read sees the restored data. before is a directory from before the restore.
 //
-// Loading the data may take any time. The caller's step timeout limits only the time in which too few owners of a company answer.
-// The directory, which can lose its leader during a large load, is also awaited for as long as a majority of its owners answers.
+// Loading the data may take any time, so awaitServing gives up only if ctx ends, or in one of these cases:
+//
+//   - A company has failed to start for startFailureGrace.
+//   - The directory cannot be read, and a majority of its owners does not answer. If they do answer, it has only lost its
+//     leader, which can happen during a large load.
+//   - Too few owners of a company have answered for one step of ctx.
 func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
 	step, cancel := wait.Step(ctx)
 	defer func() { cancel() }()
 	begin := time.Now()
-	cause := ""          // why a company fails to start
-	lastHealthy := begin // when no company failed to start
-	d := before
+	cause := ""          // why a company fails to start; "" if none does
+	lastHealthy := begin // the last time at which cause was ""
+	d := before          // the newest directory that could be read
 	for {
 		decided, err := sc.backend.Decided(ctx)
 		if err == nil {
@@ -342,7 +357,7 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 			lastHealthy = time.Now()
 		}
 
-		// err is that of reading the directory. cause is "" unless some company fails to start.
+		// The first case that matches applies. err is that of reading the directory.
 		switch {
 		case cause != "" && (ctx.Err() != nil || time.Since(lastHealthy) >= startFailureGrace):
 			return message.Errorf(message.Unavailable, "the snapshot was restored, but %s", cause)
@@ -358,7 +373,8 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 
 		wait.Report(ctx, "loading the data, %d of %d companies ready", len(d.Companies)-1-len(pending), len(d.Companies)-1)
 		wait.Sleep(ctx, min(servingPoll+time.Since(begin)/50, foundersPoll)) // poll less often as the load goes on
-		if !blocked {                                                        // enough owners have answered, so restart the step timeout
+
+		if !blocked { // enough owners have answered, so restart the step timeout
 			cancel()
 			step, cancel = wait.Step(ctx)
 		}
@@ -460,7 +476,8 @@ func (sc SnapshotClient) planRestore(
 		}
 	}
 
-	// Wait for the nodes that are still fetching or verifying their copies, for as long as they make progress.
+	// Choose the founders again and again, until no node is awaited. A node is awaited while it is still fetching or verifying
+	// its copy. If the awaited nodes stop making progress, the last choice stands, or its error if some company has no founder.
 	wait.Report(ctx, "planning the restore")
 	work := map[message.NodeID]uint64{} // the latest work counter of each awaited node
 	advanced := time.Now()              // when one of them last changed
@@ -512,7 +529,7 @@ func (sc SnapshotClient) planRestore(
 
 // chooseFounders chooses the initial replicas of each company. awaited lists the reachable owners that are left out only because
 // they have yet to fetch their part. They are worth waiting for, because another node in their place would have to divide its
-// memory among more companies.
+// memory among more companies. inventory has each node's copy of the snapshot, by node ID, and nil if the node has not answered.
 func chooseFounders(
 	d *message.Directory,
 	heap *past.Heap,
@@ -566,7 +583,8 @@ func chooseFounders(
 			return nil, awaited, message.Errorf(message.Missing, "no reachable node has an intact copy of company %s of the snapshot; nothing was changed; "+
 				"revive a node that has one, or load the snapshot's file again; `snap check` lists what is lost", id)
 		}
-		// A new company has taken every candidate, so choose the wanted number, in different zones and hosts if possible.
+		// A company that the cluster does not have yet has taken every candidate that has its part. Keep only the wanted number
+		// of replicas, in different zones and hosts if possible.
 		x.Founders = ring.Spread(x.Founders, ring.Wanted(d, id), d.Site)
 		all = append(all, x)
 	}

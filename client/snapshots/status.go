@@ -100,7 +100,8 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 	return summarizeCopies(d, inventory), ctx.Err()
 }
 
-// summarizeCopies computes the status of each snapshot from the nodes' inventory.
+// summarizeCopies computes the status of each snapshot from the nodes' inventory. inventory lists the copies on each node, by
+// node ID, and has nil for a node that has not answered.
 func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status {
 	all := make([]Status, len(d.Snapshots))
 	silent := slices.DeleteFunc(d.Present(), func(n message.Node) bool { return inventory[n.ID] != nil })
@@ -143,7 +144,7 @@ func summarize(d *message.Directory, s message.Snapshot, inventory [][]message.C
 	}
 
 	// The total size is known if every part has been measured, or if the snapshot has nothing but allocations.
-	tablesCounted := len(copiesOfPart) > 0 && d.Format() >= tableCountFormat
+	tablesCounted := len(copiesOfPart) > 0 && d.Format() >= tableCountFormat // so a TableCount of zero means "no tables"
 	onlyAllocations := tablesCounted && status.TableCount == message.TableCount{} && s.Registers == 0
 	if len(valueSizes) >= parts || onlyAllocations {
 		status.TotalSize = new(s.Size)

@@ -29,10 +29,13 @@ const (
 
 // bulkWriter sets many keys of a table, in large batches that go to all companies in parallel. Each batch is atomic. Put and Close
 // must be called from one goroutine.
+//
+// Put adds each row to the batch of its company. flush hands a full batch to a goroutine, which runs send. A company has at most
+// one batch in flight, while the next one is being filled.
 type bulkWriter struct {
 	st           *kv.Store
-	schema       *kv.Schema
-	routes       *kv.Schema  // has the newest slot map; only Put uses it
+	schema       *kv.Schema  // as of the start of the import
+	routes       *kv.Schema  // the same, but with the newest slot map; only Put uses it
 	redirected   atomic.Bool // a batch was sent to the wrong company, so routes is outdated
 	ctx          context.Context
 	batchTimeout time.Duration
@@ -135,9 +138,9 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 	})
 }
 
-// countExisting returns how many keys of a batch exist, for Imported.Replaced. A company cannot tell that a key is absent if the key
-// has moved away, or if a prepared transaction may have created it. The count therefore holds only if the returned checks pass,
-// each of which requires that such a key does not exist.
+// countExisting returns how many keys of a batch exist, for Imported.Replaced. A key is in doubt if the company cannot tell
+// whether it exists, because it has moved away or a prepared transaction may have created it. Such a key counts as absent, and
+// gets a check that requires it to be absent. The count is right if the batch is applied together with those checks.
 func (w *bulkWriter) countExisting(
 	ctx context.Context,
 	c message.CompanyID,
@@ -173,7 +176,7 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []messa
 
 	// The first check makes the batch fail if the table has been dropped or made read-only.
 	items := slices.Concat([]message.Item{w.schema.MarkerCheck()}, checks, sets)
-	a, failed, err := w.st.ChangeChecked(ctx, c, w.schema, items)
+	a, failed, err := w.st.ChangeChecked(ctx, c, w.schema, items)      // failed is not 0 if a check other than the first has failed
 	if a != nil && (a.Company != c || a.Status == message.Elsewhere) { // keys have moved, so make Put update its slot map
 		w.redirected.Store(true)
 	}

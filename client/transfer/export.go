@@ -34,7 +34,7 @@ type Exported struct {
 // call, or from the snapshot if ctx comes from client.WithPast. Writers wait for a few round trips, however large the table is.
 //
 // The rows pass through a temporary file, and nothing is written to w until all have been read. ExportTable refuses a transaction,
-// and a content-addressed table that has a value of more than message.MaxValue bytes.
+// and a content-addressed table (whose keys are the hashes of its values) that has a value of more than message.MaxValue bytes.
 func (tc TransferClient) ExportTable(
 	ctx context.Context,
 	name string,
@@ -55,7 +55,7 @@ func (tc TransferClient) ExportTable(
 	if d.Table(name) == nil && kv.SnapshotOf(ctx) != nil {
 		return e, message.Errorf(message.Missing, "table %s does not exist in the snapshot", message.Quote(name))
 	}
-	s, err := st.FindAny(d, name)
+	s, err := st.FindAny(d, name) // the schema of a table or of a namespace
 	if err != nil {
 		return e, err
 	}
@@ -97,7 +97,7 @@ type collector struct {
 	progress  func(string)
 	sorter    spool.Sorter
 	count     uint64
-	deadlines bool // some row has a deadline
+	deadlines bool // some row has a deadline, so a CSV file needs a column for them
 }
 
 // Reset discards all rows.
@@ -111,8 +111,8 @@ func (c *collector) Reset() {
 func (c *collector) Add(rows []message.Row) error {
 	var head []byte
 	for _, r := range rows {
-		key := r.Key[message.TableID+1:]
-		if tables.IsChunked(r.Kind) {
+		key := r.Key[message.TableID+1:] // message.TableID is the length of the ID, and the key space takes one byte
+		if tables.IsChunked(r.Kind) {    // a value of more than message.MaxValue bytes, which is stored in several chunks
 			return message.Errorf(message.Unsupported,
 				"cannot export table %s: the value of key %x is larger than the limit of %d bytes for a row; "+
 					"save large values with `kv get`, or the whole heap with `snap save`", c.name, key, message.MaxValue)
@@ -135,7 +135,7 @@ func (c *collector) writeTo(out io.Writer, format string, s tablefile.Schema) er
 		return err
 	}
 
-	var p pacer
+	var p pacer // counts the rows, and says when a report of progress is due
 	err = c.sorter.Each(func(key, value []byte) error {
 		if p.due(len(value)) {
 			c.progress(fmt.Sprintf("%d of %d rows written", p.rows, c.count))

@@ -140,13 +140,21 @@ func (tc TransferClient) ImportTable(
 	return im.run()
 }
 
-// importer is the state of one import.
+// importer is the state of one import, which has these steps:
+//
+//  1. findTable looks up the table.
+//  2. check reads the whole file, and puts the encoded rows into sorter. If it ends with a Question, checkWithAnswers adds the
+//     answer to file, and checks again from the beginning.
+//  3. prepare creates the table if necessary. Nothing is changed in the cluster before this step.
+//  4. write (write.go) sends the rows of sorter to the cluster.
+//
+// run performs steps 2 to 4. Under an idempotency key, runIdempotent first looks for the result of an earlier attempt.
 type importer struct {
 	TransferClient
 	ctx     context.Context
 	name    string
 	options ImportOptions
-	file    tablefile.Options // with the answers to questions
+	file    tablefile.Options // how to read the file: the user's options, and the answers to questions so far
 	source  source            // the input, which its method pass reads from the beginning as often as needed
 
 	schema     *kv.Schema         // nil until the table exists
@@ -154,6 +162,7 @@ type importer struct {
 	planned    *message.Directory // the directory that schema was taken from; it tells which restores preceded the import
 	capacity   uint64             // of the whole heap, in bytes
 
+	// Set by check, which starts them afresh in each pass. prepare and write then add to result.
 	sorter    spool.Sorter // holds the encoded rows
 	rows      uint64       // the number of distinct keys in sorter
 	stored    uint64       // about how many bytes of the heap the rows will take
@@ -409,16 +418,17 @@ func (im *importer) findDuplicates(file *tablefile.File, key tables.Key) error {
 	var previous tablefile.Row  // the first row that has the current key
 	var duplicate tablefile.Row // the earliest row in the file that repeats a key
 	var originalLine int        // the line that duplicate repeats; 0 if there is no duplicate
-	var p pacer
+	var p pacer                 // says when it is time to check for cancellation
 
 	im.options.Progress("looking for duplicate keys")
+	// The sorter returns the rows in key order, so those with the same key follow each other.
 	err := im.sorter.Each(func(k, value []byte) error {
 		switch r := sortedRow(k, value); {
-		case im.rows == 0 || !bytes.Equal(k, previous.Key):
+		case im.rows == 0 || !bytes.Equal(k, previous.Key): // a new key
 			previous.Key = append(previous.Key[:0], k...)
 			previous.Line = r.Line
 			im.rows++
-		case !key.Content && (originalLine == 0 || r.Line < duplicate.Line):
+		case !key.Content && (originalLine == 0 || r.Line < duplicate.Line): // a duplicate, and the earliest so far
 			duplicate = tablefile.Row{Key: bytes.Clone(k), Line: r.Line, Column: r.Column}
 			originalLine = previous.Line
 		}

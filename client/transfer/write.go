@@ -59,12 +59,12 @@ func (im *importer) write() error {
 		w = newBulkWriter(im.ctx, im.store, im.schema, im.options.Timeout, &out)
 	}
 
-	var p pacer // counts the rows, and says when a report of progress is due
-	var previous []byte
-	stored := append([]byte(im.schema.Prefix), kv.SpaceKeys)
+	var p pacer                                              // counts the rows, and says when a report of progress is due
+	var previous []byte                                      // the last key, in a content-addressed table
+	stored := append([]byte(im.schema.Prefix), kv.SpaceKeys) // a buffer for the stored form of each key
 	now := time.Now().UnixMilli()
 	err := im.sorter.Each(func(key, value []byte) error {
-		if im.schema.KeyCodec.Content { // equal rows are written once
+		if im.schema.KeyCodec.Content { // in a content-addressed table, equal keys mean equal rows, which are written once
 			if bytes.Equal(key, previous) {
 				return nil
 			}

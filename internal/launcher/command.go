@@ -168,6 +168,10 @@ func (l *Launcher) changeRunState(
 
 // Revive restarts a dead node and waits until it has caught up. With wipe, the node's files are moved aside, and it returns as a
 // new incarnation that copies all its data from other nodes. If ctx ends first, the node continues to start. progress may be nil.
+//
+// It claims the node, completes any wipe (prepareRevive), starts the process (relaunch), and waits. l.mu is not held between
+// those steps, so the node may be killed or revived again meanwhile. A changed m.run shows that the node's state is no longer
+// this call's.
 func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error {
 	if progress == nil {
 		progress = func(string) {}
@@ -250,8 +254,16 @@ func (m *member) revivable() error {
 // prepareRevive makes sure that the node's host agent runs. If the node is being wiped or has lost its files, it also registers
 // the new incarnation in the directory, and returns fresh = true: the node starts without files.
 //
-// The new incarnation is saved before the files are moved aside. Otherwise, a launcher that died in between could later start an
-// empty node under the old incarnation, and that node could vote twice in a Raft term.
+// A wipe has four steps, whose order LAUNCHER4 requires:
+//
+//  1. Save the next incarnation in cluster.json, and add the node to the list Lost.
+//  2. Move the node's files aside.
+//  3. Record the new incarnation in the directory.
+//  4. Remove the node from Lost.
+//
+// If the node is still in Lost, the next revive repeats steps 2 to 4, even without wipe. Step 1 must come first. Otherwise, a
+// launcher that died after moving the files could later start an empty node under the old incarnation, and that node could vote
+// twice in a Raft term.
 func (l *Launcher) prepareRevive(
 	ctx context.Context,
 	m *member,
@@ -271,8 +283,7 @@ func (l *Launcher) prepareRevive(
 		}
 	}
 
-	// A wipe begins by saving the next incarnation, and that the node's files are lost. The directory may know a later
-	// incarnation than the launcher does, so the next one must exceed both.
+	// Step 1. The directory may know a later incarnation than the launcher does, so the next one must exceed both.
 	var recorded uint64
 	if wipe {
 		recorded = l.recordedIncarnation(ctx, m.id)
@@ -293,7 +304,7 @@ func (l *Launcher) prepareRevive(
 		return false, err
 	}
 
-	// The files are lost, through this wipe or an unfinished earlier one.
+	// Steps 2 and 3, for this wipe or an unfinished earlier one. The reply's Dir is where the files are now, if there were any.
 	r, err := a.call(ctx, agentRequest{Do: opAside, Node: m.id, Dir: m.dir})
 	if err != nil {
 		return false, fmt.Errorf("move aside the old files of node %s: %w", m.id, err)
@@ -308,7 +319,7 @@ func (l *Launcher) prepareRevive(
 		}
 	}
 
-	// The wipe is complete.
+	// Step 4.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.state.forgetLoss(m.id)

@@ -27,7 +27,7 @@ type Launcher struct {
 	// advertised is how others reach this machine, if Config.Listen has the nodes listen on all of its interfaces.
 	advertised string
 
-	mu            sync.Mutex
+	mu            sync.Mutex                  // guards this group of fields
 	state         clusterState                // the contents of cluster.json
 	faults        faults.Set                  // the active faults
 	leaving       map[message.NodeID]*removal // the nodes that are being removed
@@ -49,12 +49,15 @@ type Launcher struct {
 	tasks        sync.WaitGroup       // background goroutines; Close waits for them
 	stopping     context.Context      // ends when Close begins
 	stop         context.CancelFunc   // ends stopping
-	closed       sync.Once
-	closeErr     error
+	closed       sync.Once            // makes Close run only once
+	closeErr     error                // the result of that run
 }
 
 // Start launches a cluster and returns when all its nodes are ready. In a persistent cluster, a node whose files are corrupt or
 // missing stays dead, and a notice says so. Any other failure stops the whole cluster.
+//
+// The steps are: lock the data directory; plan the nodes, and save the plan in cluster.json; start the host agents; start the
+// nodes, and wait until each listens; send them each other's addresses, and wait until each is ready.
 func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 	cfg, err = cfg.withDefaults()
 	if err != nil {
@@ -80,7 +83,9 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 		changed:       make(chan struct{}),
 	}
 	l.stopping, l.stop = context.WithCancel(context.Background())
-	mayHaveData := found != nil // the nodes of a new cluster write nothing until they receive their peers
+	// A new cluster whose start fails is forgotten, unless its nodes may have written data. They write nothing until they
+	// receive their peers.
+	mayHaveData := found != nil
 	defer func() {
 		if err != nil {
 			if !mayHaveData {
@@ -285,7 +290,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	l.mu.Lock()
 	a := l.agents[host]
 	closing := l.closing
-	root := l.roots[host]
+	root := l.roots[host]                         // set if the host has had an agent before
 	fresh := l.state.Restoring && !l.state.Formed // a restore is starting, so the files of an unfinished one are moved aside
 	l.mu.Unlock()
 	if a != nil || closing {
@@ -411,10 +416,10 @@ func (l *Launcher) awaitAll(
 	stuck func(done map[message.NodeID]bool) error,
 	reached func(*member) bool,
 ) error {
-	done := map[message.NodeID]bool{}
-	idle := time.NewTimer(l.cfg.StartTimeout)
+	done := map[message.NodeID]bool{}         // the nodes that have reached the stage, or are dead and not needed
+	idle := time.NewTimer(l.cfg.StartTimeout) // fires when the wait has stalled
 	defer idle.Stop()
-	var lastAdvanced time.Time
+	var lastAdvanced time.Time // the value of advanced when idle was last reset
 	for {
 		l.mu.Lock()
 		arrived, notices, err := l.markDone(done, reached)

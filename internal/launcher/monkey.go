@@ -45,25 +45,35 @@ type Observer interface {
 type FaultPlanner func(q message.MonkeyRequest, round int, r health.Report) ([]PlannedFault, error)
 
 // monkey is the chaos monkey. It injects node and link faults into a cluster that is in use, one at a time, and heals each before
-// the next. It runs on a single goroutine.
+// the next. It runs on a single goroutine:
+//
+//	run           asks the FaultPlanner for one round of faults after another
+//	  runRound    waits until each fault is due, and takes faultLock
+//	    runFault  waits until the cluster has caught up, chooses a target, injects the fault, waits, heals it, and waits again
+//	  finish      compares the replicas a last time
+//
+// A user's fault and the monkey's must not overlap, because together they could cost a company its majority (CLUSTER14). Both
+// therefore take faultLock. A user who waits for it says so through waitingUsers and userArrived, and the monkey then heals its
+// fault early (preemptMonkey).
 type monkey struct {
 	l       *Launcher
 	witness Observer // a client of the cluster
 	request message.MonkeyRequest
-	stop    context.CancelFunc
-	done    chan struct{} // closed after the final healing and comparison
+	stop    context.CancelFunc // ends the context of run
+	done    chan struct{}      // closed after the final healing and comparison
 
+	// Only the monkey's goroutine changes these.
 	began        time.Time
 	lastDue      time.Time                    // when the last fault was due, even if it was skipped
-	lastInjected time.Time                    // when the last fault of the script began
+	lastInjected time.Time                    // when the last fault was injected, for the sleeps in the replay script
 	terms        map[message.CompanyID]uint64 // the latest term whose election has been counted
 
 	faultLock    chan struct{} // capacity 1; held by the monkey or by a user who injects a fault
 	waitingUsers atomic.Int32  // users waiting for faultLock
 	userArrived  chan struct{} // capacity 1; signaled when waitingUsers increases
 
-	mu     sync.Mutex // guards status
-	status message.Monkey
+	mu     sync.Mutex     // guards status
+	status message.Monkey // what users see; its Script has the shell commands that replay the faults
 }
 
 // Monkey starts, stops or queries the monkey, and returns its status.
@@ -357,7 +367,8 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	if !ok {
 		return
 	}
-	// words is the fault as a shell command, and Links is the topology. The status counts a skipped fault in Passed.
+	// words is the fault as a shell command, and victim is the node of a kill or pause. Links is the network topology. A skipped
+	// fault is counted in status.Passed.
 	words, victim, ok := p.choose(r, k.l.Directory().Links())
 	if !ok || !slices.Equal(states, k.l.fingerprint()) { // no safe target, or the cluster has changed since the status check
 		k.update(func(status *message.Monkey) { status.Passed++ })

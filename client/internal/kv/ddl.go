@@ -20,8 +20,21 @@ import (
 	"dmalloc/message"
 )
 
-// This file creates and drops tables. A drop has three steps: set the table's marker in each company, delete its keys there, and
-// remove its definition from the directory.
+// This file creates and drops tables. Creating one is a single change of the directory. A drop has three steps:
+//
+//  1. Set the table's marker in each company, so that no key can be added.
+//  2. Delete the table's keys in each company.
+//  3. Remove its definition from the directory (TABLEDROP).
+//
+// The steps are not atomic. If the client dies after step 1, the directory still lists the table, but listings omit it
+// (WithoutDropped). Anyone may repeat the steps to finish the drop (FinishDrop).
+//
+// Two numbers in the directory tell a drop that the data has been rolled back under it:
+//
+//	Generations  grows with each restore or recovery   deleted keys may be back, so the drop starts again
+//	Fence        grows with each restore               the restore may have brought the table back, so the drop fails
+//
+// Drop calls FinishDrop, which repeats dropOnce. That calls deleteAllKeys for steps 1 and 2 in each company.
 
 // MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable. If pack is set, a
 // cluster that fills its companies one after another (Settings.Packed) starts the table in only those that are in use.
@@ -57,8 +70,8 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 
 	req := t
 	req.Companies = 0 // the directory chooses the number
-	// A packed table grows by moving its keys. The nodes pause those moves while a client is connected that is too old to follow
-	// them, so the table would be limited to one company.
+	// A packed table starts in few companies, and grows by moving its keys to others. The nodes pause those moves while a client
+	// is connected that is too old to follow them. The table could then not grow, so do not pack it.
 	if pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) {
 		req.Companies = message.PackTable
 	}
@@ -104,7 +117,8 @@ func (st *Store) Drop(ctx context.Context, name string, find schemaFinder) error
 		return err
 	}
 
-	// Another client may finish an interrupted drop and create the table again. A retry must not drop that one.
+	// Pin the table's ID, so that a retry of a keyed request drops the same table. Another client may meanwhile have finished
+	// the drop and created a new table of that name.
 	id, err := idempotency.Pin(ctx, st, "table to drop", func() (string, error) {
 		s, err := find(d, name)
 		if err != nil {
@@ -144,7 +158,8 @@ func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id 
 	const state = "some of the data may be gone, so repeat the request" // replaces "nothing was changed" in errors
 	for d.Fence() == fence {
 		s, err := st.findSchema(d, name)
-		if err == nil && s.ID == id {
+		if err == nil && s.ID == id { // with another ID, the name belongs to a new table, and the drop is already complete
+			// multistep.At makes the requests fail after a restore that d does not know of.
 			err = st.dropOnce(multistep.At(ctx, d), s, d.Generations())
 		}
 
@@ -191,10 +206,10 @@ func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []mes
 	defer cancel()
 
 	var checks []byte
-	var widest Schema // only for CompanyIDs: the companies that may have keys of any of the tables
+	var widest Schema // not a real schema: it has the greatest reach of the tables, so its CompanyIDs may have keys of any of them
 	for _, t := range all {
 		checks = message.AppendItem(checks, &message.Item{Kind: message.CheckKey, Key: slots.MarkerOf(&t)})
-		widest.Span = max(widest.Span, t.Reach()) // Span sets the reach
+		widest.Span = max(widest.Span, t.Reach()) // a schema's reach is at least its Span
 	}
 
 	// One REFRESH checks the markers of all tables in a company. It returns the keys whose version is not 0, which are the
@@ -225,8 +240,9 @@ func (st *Store) WithoutDropped(ctx context.Context, all ...message.Table) []mes
 	})
 }
 
-// dropOnce is one attempt at Drop. It fails if a move has begun since s was read, or if a restore or a recovery
-// may have brought deleted keys back. generations is that of the directory that s is from.
+// dropOnce makes one attempt at the three steps of a drop. It fails if a move of slots has begun since s was read, or if a
+// restore or a recovery may have brought deleted keys back. generations is Directory.Generations of the directory that s is
+// from.
 func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) error {
 	err := st.Covering(ctx, s, func(s *Schema) error {
 		progress := new(dropProgress)

@@ -20,6 +20,13 @@ import (
 // client first scans without locks and validates the result like a read-only transaction. If writers changed the page
 // meanwhile, it locks the range in every company and scans again. So a listing writes nothing while the page is quiet, and
 // finishes however busy the page is. docs/design/transactions.md has the argument.
+//
+// Store.merge (scan.go) does the scanning. It returns the page, and a cursor for each company, which has the rows that the
+// company has returned. Page.checks turns each cursor into a check of the digest of those rows, and the validation sends those
+// checks.
+//
+// Companies have no operation that only locks a range. A lock is therefore a transaction that checks the range, and is prepared
+// but not yet committed. Like any prepared transaction, it must name another company as its home (coordinator).
 
 // LockBackoff is the longest pause between two attempts of a listing that waits for prepared transactions.
 const LockBackoff = 2 * time.Millisecond
@@ -107,12 +114,13 @@ func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListO
 
 	// The page has changed between the replies. Read a single reply into a new cursor.
 	cur := &cursor{company: cursors[0].company, resume: r.From}
-	if err := st.advance(ctx, s, cur, o.request(r, 1)); err != nil {
+	if err := st.advance(ctx, s, cur, o.request(r, 1)); err != nil { // 1: the number of companies that share the page
 		return Page{}, err
 	}
 	page = firstPage([]*cursor{cur}, o)
 	if page.Next == nil && cur.resume != nil {
-		// The reply stopped early, so it has at least two rows. The last one becomes the start of the next page.
+		// The range has more keys, but the page does not say where they begin. A reply that stops early has at least two rows,
+		// so the last one can become the start of the next page.
 		last := len(page.Rows) - 1
 		page = Page{Rows: page.Rows[:last], Next: page.Rows[last].Key}
 	}
@@ -178,7 +186,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 		homes[c] = companies[(i+1)%len(companies)]
 	}
 
-	// A check of zero keys always holds, but preparing it locks the whole range.
+	// Lock the range. A check that covers zero keys always holds, but preparing it locks the whole range.
 	emptyCheck := r.check(s, digest(nil), 0)
 	err = wait.Each(companies, func(c message.CompanyID) error {
 		return awaitPrepared(ctx, func() error {
@@ -210,6 +218,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 		// succeed while keys keep expiring.
 		_, err = read()
 	}
+	// Release the locks. That succeeds only if each was still held, which shows that it was held during the whole read.
 	if err == nil {
 		err = wait.Each(companies, func(c message.CompanyID) error { return st.ReleaseLock(ctx, c, locks[c]) })
 	}
@@ -218,7 +227,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 		return true, nil
 	}
 
-	// Release the locks even if ctx has ended. Those that cannot be released expire.
+	// Some step has failed. Abort the locks, even if ctx has ended. Those that cannot be aborted expire.
 	cleanup, cancel := rpc.WithTimeout(context.WithoutCancel(ctx), st, rpc.CleanupTimeout)
 	defer cancel()
 	_ = wait.Each(companies, func(c message.CompanyID) error { return st.AbortTx(cleanup, c, locks[c]) })

@@ -13,12 +13,20 @@ import (
 
 // A namespace with the pager readonly refuses changes. Each of its companies has a marker that every change checks. So once
 // MakeNamespace has returned, even a client with a stale directory cannot change a document. A namespace with a custom pager has
-// the same markers: see guarded.go.
+// the same markers: see guarded.go. slots.HasMarkers reports whether a pager needs them.
 //
-// The directory decides which pager a namespace has. If a client dies between its change of the directory and that of the markers,
-// the leader of each company makes its marker agree with the directory again.
-
-// In this file, a switch is a change of a namespace's pager. slots.HasMarkers reports whether a pager needs the markers.
+// A switch is a change of a namespace's pager. It changes both the directory and the markers, which cannot be done atomically.
+// MakeNamespace (package documents) takes these steps:
+//
+//	to a pager with markers      change the directory, then SetReadOnly
+//	to a pager without markers   ClearReadOnly, change the directory, then FinishSwitch in case a marker has come back
+//
+// The directory decides which pager a namespace has. If a client dies between the steps, the leader of each company makes its
+// marker agree with the directory again (FinishSwitchIn). That repair may run concurrently with another switch, so every change
+// of a marker is a compare-and-swap on its version (swapMarker). Two functions decide what to write:
+//
+//	updateMarker  the state that the caller asks for    for SetReadOnly and ClearReadOnly
+//	alignMarker   the state that the directory implies  for FinishSwitch and FinishSwitchIn
 
 // readOnlyError refuses a change, and says how to make the namespace writable.
 func (s *Schema) readOnlyError() error {
@@ -150,9 +158,11 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 		return false, err
 	}
 
-	// Once changed is true, lastWritten says whether this call has last set the marker (true) or removed it (false). The call
-	// never writes the same state twice in a row. If the marker has been changed back, a client is about to switch the pager, and
-	// the two could undo each other forever.
+	// Each round compares the marker with the current directory, and corrects the marker if they disagree.
+	//
+	// The call never writes the same state twice in a row. If someone has changed the marker back, that client is about to
+	// switch the pager, and the two could undo each other forever. Once changed is true, lastWritten says whether this call has
+	// last set the marker (true) or removed it (false).
 	var lastWritten bool
 	for {
 		d, err := st.Decided(ctx)
@@ -160,10 +170,10 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 			return changed, err
 		}
 		t := d.Table(s.Name)
-		if t == nil || t.ID != s.ID {
+		if t == nil || t.ID != s.ID { // the namespace has been removed
 			return changed, nil
 		}
-		marked := slots.HasMarkers(t.Pager)
+		marked := slots.HasMarkers(t.Pager) // whether the marker should exist
 		exists := version != NoVersion
 		alreadyWritten := changed && lastWritten == marked
 		if exists == marked || alreadyWritten {
@@ -188,7 +198,7 @@ func (st *Store) alignMarker(ctx context.Context, s *Schema, c message.CompanyID
 // readOnlyVersion returns the version of the read-only marker in a company, or NoVersion. It fails if the namespace is being
 // removed.
 func (st *Store) readOnlyVersion(ctx context.Context, s *Schema, c message.CompanyID) (uint64, error) {
-	check, err := st.ExpectMarker(ctx, s, c)
+	check, err := st.ExpectMarker(ctx, s, c) // a CheckKey item, whose Value is the marker's present version
 	return check.Value, err
 }
 

@@ -18,9 +18,21 @@ import (
 	"dmalloc/message"
 )
 
-// A schema says only where to ask for a key first. A company that does not own the key redirects the request, and the client
-// follows. It does not remember where a redirect led: a retry under an idempotency key has to start where the first attempt
-// did, and then gets the same redirects from the companies' stored replies. docs/design/slots.md has the design.
+// This file finds a key whose slot has moved. A schema says only which company to ask first. A company that does not own the key
+// redirects the request (the status Elsewhere), and the client follows. The client does not remember where a redirect led: a
+// retry under an idempotency key has to start where the first attempt did, and then gets the same redirects from the companies'
+// stored replies. docs/design/slots.md has the design.
+//
+// Each item tells the company, in Item.Route, what the client has assumed. The field has two meanings, and is 0 in both while
+// the table is as it was created:
+//
+//	item for            Route                                             set by    after Elsewhere
+//	one key             the key's base company, if another one is asked   RouteOf   follow, and Regroup for several keys
+//	a range or marker   the reach: how many companies the client covers   Coverage  Covering repeats with all companies
+//
+// A key's base company is the one that had its slot when the table was created. Computing it takes the table's layout, which
+// maps a key to its slot and its base company, and never changes. The type routes remembers the layouts of the tables that have
+// moved.
 
 const (
 	// refreshInterval is the least time between two reads of the directory that redirects cause.
@@ -29,8 +41,8 @@ const (
 	loopBackoff = 20 * time.Millisecond
 )
 
-// routes is what a client and the clients derived from it know about the tables whose slots have moved. A table's layout maps a
-// key to its slot and to its base company. A Store on which InitRoutes was not called has nil, and remembers nothing.
+// routes is what a client and the clients derived from it know about the tables whose slots have moved. A Store on which
+// InitRoutes was not called has nil, and remembers nothing.
 type routes struct {
 	layouts atomic.Pointer[map[string]slots.Layout] // by table ID; replaced, never changed
 
@@ -45,13 +57,13 @@ func (st *Store) InitRoutes() { st.routes = new(routes) }
 // ShareRoutes is InitRoutes for a client that is derived from the one of origin.
 func (st *Store) ShareRoutes(origin *Store) { st.routes = origin.routes }
 
-// layout returns the layout of a key's table, if that table is known to have moved.
+// layout returns the layout of a stored key's table, if that table is known to have moved.
 func (r *routes) layout(key []byte) (l slots.Layout, known bool) {
-	if r == nil || !slots.Placed(key) {
+	if r == nil || !slots.Placed(key) { // a key that is in no slot, such as a marker, exists in each company and never moves
 		return l, false
 	}
 	if all := r.layouts.Load(); all != nil {
-		l, known = (*all)[string(key[:message.TableID])]
+		l, known = (*all)[string(key[:message.TableID])] // message.TableID is the length of the table ID that begins a stored key
 	}
 	return l, known
 }
@@ -115,7 +127,7 @@ func (st *Store) AppendRouted(b []byte, c message.CompanyID, x *message.Item) []
 }
 
 // Trail is the redirects that one request has followed. The zero value is a request that has followed none.
-type Trail struct{ left map[departure]bool } // the companies that each key has left
+type Trail struct{ left map[departure]bool } // the set of redirects so far; a repeated one shows a circle
 
 // departure says that a company has redirected a key.
 type departure struct {
@@ -129,7 +141,7 @@ type departure struct {
 // Redirects lead in a circle only if the key is moving back, or if a recovery has rolled back its arrival in a company. The
 // client then tries to repair the table's placement, which fails if its role does not permit that.
 func (st *Store) follow(ctx context.Context, t *Trail, from message.CompanyID, key []byte) error {
-	ctx = scope.Without(ctx)
+	ctx = scope.Without(ctx) // the requests below are not part of the caller's transaction or snapshot
 	st.refreshSoon(ctx)
 	table := tableOf(st.Directory(), key)
 	if table != nil {
@@ -203,11 +215,11 @@ type Part struct {
 	Items   []message.Item
 }
 
-// newOwners returns the company to ask for each key that a redirect names. items are those of the request.
+// newOwners returns the company to ask for each key that the redirect a names. items are those of the request.
 func newOwners(a *message.Message, items []message.Item) map[string]message.CompanyID {
 	owners := map[string]message.CompanyID{}
 	for i, c := range slots.Targets(a, len(items)) {
-		if c != 0 {
+		if c != 0 { // 0 means that the item can stay
 			owners[string(items[i].Key)] = c
 		}
 	}
@@ -225,6 +237,7 @@ func Regroup(a *message.Message, items []message.Item) (parts []Part) {
 		return a.Company
 	}
 
+	// Only keys in a slot (slots.Placed) decide which companies get a part. The marker is in no slot, so every part keeps it.
 	var companies []message.CompanyID
 	for _, x := range items {
 		if c := companyOf(x); slots.Placed(x.Key) && !slices.Contains(companies, c) {
@@ -270,7 +283,7 @@ func (s *Schema) Coverage() uint8 {
 	return uint8(s.Reach())
 }
 
-// withoutHints returns a schema that ignores the slot map. It routes each key to its original company, which never changes.
+// withoutHints returns a schema that ignores the slot map. It routes each key to its base company, which never changes.
 func (s *Schema) withoutHints() *Schema {
 	if s.Slots == nil {
 		return s

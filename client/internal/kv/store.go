@@ -137,9 +137,12 @@ func (s *Schema) describes(t *message.Table) bool {
 	return slices.EqualFunc(s.Types, t.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) })
 }
 
-// WithTable calls f with the schema of a table. It starts with the cached directory. If f fails in a way that a stale schema
-// would explain, and the current directory has another definition, it calls f again. Under an idempotency key it uses the schema
-// that the first attempt saw.
+// WithTable calls f with the schema of a table. Where the schema comes from depends on the call:
+//
+//   - In a snapshot, it is the one that the snapshot has.
+//   - Under an idempotency key, it is the one that the first attempt saw and pinned, if the directory can store it.
+//   - Otherwise it is from the cached directory. If f fails in a way that a stale schema would explain, and the current
+//     directory has another definition, WithTable calls f again.
 func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) error) error {
 	canPin, err := idempotency.ConfirmCanPin(ctx, st) // the request is keyed, and the directory can store values for it
 	if err != nil {
@@ -162,7 +165,7 @@ func (st *Store) WithTable(ctx context.Context, name string, f func(s *Schema) e
 	return f(s)
 }
 
-// withSchema is WithTable without pinning.
+// withSchema is WithTable without pinning. find looks up the schema, and may refuse the wrong kind of table.
 func (st *Store) withSchema(ctx context.Context, name string, find schemaFinder, f func(s *Schema) error) error {
 	if st.InTx(ctx) {
 		if err := st.JoinTx(ctx); err != nil {

@@ -12,6 +12,11 @@ import (
 // This file produces the sentences that tell a user what a replica did in one step. It infers that by comparing the replica's
 // state before and after the step. Each text is the predicate of a sentence whose subject is the node, such as "grants the
 // vote".
+//
+// The switches in this file depend on their order: each case assumes that the earlier ones have not matched.
+//
+// Two counters of a Replica show a message that it has produced but not queued. Withheld counts those that would have broken a
+// promise to a leader that has a lease, and Overflow those that did not fit into the queue (Pending).
 
 // change is a replica before and after a step.
 type change struct {
@@ -124,7 +129,8 @@ func (c change) handled(m raftlog.Message) string {
 // voted explains the answer to a request for a vote or a pre-vote.
 func (c change) voted(m raftlog.Message, what string) string {
 	b := c.before
-	last, _ := b.Entry(b.Last)
+	last, _ := b.Entry(b.Last) // its last log entry
+	// The reply, if there is one, is c.sent[0]. The cases after the one that grants the vote find the reason for a refusal.
 	switch {
 	case c.after.Withheld > b.Withheld || c.after.Overflow > b.Overflow: // the reply was not queued, so its content is unknown
 		return "decides on the " + what
@@ -165,7 +171,8 @@ func (c change) counted(role, what string) string {
 
 // appended explains a follower's consistency check, and what it stored.
 func (c change) appended(m raftlog.Message) string {
-	previous := m.Index - m.Count // the entry that precedes those of the message
+	// m carries Count entries, of which the last has m.Index. previous is the entry before them, whose term is m.LogTerm.
+	previous := m.Index - m.Count
 	if slices.ContainsFunc(c.sent, func(x raftlog.Message) bool { return x.Rejected }) {
 		if own, ok := c.before.Entry(previous); ok {
 			return fmt.Sprintf("rejects it, because its entry %s has %s, not %s", message.IndexText(previous), term(own.Term), term(m.LogTerm))
@@ -173,8 +180,8 @@ func (c change) appended(m raftlog.Message) string {
 		return "rejects it, because it has no entry " + message.IndexText(previous)
 	}
 
-	// The log has become shorter, so entries were overwritten. A replica reports only its last entries, and if those do not
-	// reach back to the message's first, the place of the conflict is unknown.
+	// Entries were overwritten if the log has become shorter, or if an entry has another term than before. A replica reports
+	// only its last entries, however. If those do not reach back to the message's first, the place of the conflict is unknown.
 	reachesBack := func(e raftlog.Entry) bool { return e.Index <= previous+1 }
 	if c.after.Last < c.before.Last && !slices.ContainsFunc(c.before.Entries, reachesBack) {
 		return "discards the end of its log, and syncs up to entry " + message.IndexText(c.after.Last) + c.learned()
@@ -206,6 +213,8 @@ func (c change) learned() (text string) {
 
 // acknowledged explains what a leader concludes from a follower's reply.
 func (c change) acknowledged(m raftlog.Message) string {
+	// before and after are the leader's record of the sender. Match is the last entry that the follower is known to have, and
+	// Next is the next one to send to it.
 	before, _ := c.before.Follower(m.From)
 	after, member := c.after.Follower(m.From)
 	from := trace.Name(m.From)

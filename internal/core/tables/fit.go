@@ -68,7 +68,12 @@ func (m *mismatch) under(name string) *mismatch {
 	return m
 }
 
-// refusal returns the error that the user sees.
+// refusal returns the error that the user sees. Its form depends on the path and the reason:
+//
+//	the value must be an integer, not "x"
+//	element 2 must be an integer, not "x"
+//	field "tags.2" must be an integer, not "x"
+//	owner: unknown field "x"; ...
 func (m *mismatch) refusal() error {
 	slices.Reverse(m.path)
 	path := strings.Join(m.path, ".")
@@ -240,7 +245,7 @@ func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
 				return nil, mismatchf("unknown field %s; the type is %s", message.Quote(name), t.JSON())
 			case !f.optional:
 				required++
-			case x == nil:
+			case x == nil: // an optional field that is null
 				delete(all, name)
 				continue
 			}

@@ -33,8 +33,9 @@ const (
 // ParseType parses a type: a scalar type, "ref TABLE", [TYPE], {"NAME":TYPE} or {"*":TYPE}. A ? after a scalar type or a field
 // name makes the field optional. A type that is a single word needs no quotes.
 //
-// The directory calls ParseType, ParseKey and Extends when it applies its log, so neither what they accept nor the texts of
-// their refusals may change. New rules belong in CheckType.
+// The directory calls ParseType, ParseKey and Extends when it applies its log, and every replica must get the same result. So
+// what they accept and the texts of their refusals are frozen: neither may change. New rules belong in CheckType, which the
+// client calls.
 func ParseType(text []byte) (*Type, error) {
 	text = bytes.TrimSpace(text)
 	if string(bytes.Trim(text, `"`)) == message.TypeDocument { // never a part of another type
@@ -45,10 +46,10 @@ func ParseType(text []byte) (*Type, error) {
 	}
 
 	v, err := decodeJSON(text)
-	if e, ok := err.(loggedError); ok { // the error has a second, older text, which is the one that must not change
+	if e, ok := err.(loggedError); ok { // such an error has a text for users and a frozen one; return the frozen one
 		return nil, invalid("%s", e.logged)
 	}
-	if err != nil { // a syntax error, which cannot be in a log: the entry as a whole is JSON
+	if err != nil { // a syntax error; its text is not frozen, because a type in the log is part of an entry that is valid JSON
 		return nil, err
 	}
 	return parseType(v, maxDepth+1) // the innermost scalar takes a level too

@@ -13,15 +13,17 @@ import (
 type client struct {
 	w          *world
 	name       string
-	s          *session
-	freeSpace  []uint64 // the estimated free bytes, indexed by company
-	left       int      // operations still to start
-	busy       bool
-	abandon    func() // records the running operation's outcome if the client crashes
-	held       []*allocation
-	allocCount int
-	focus      int   // how many of its next operations use the cell leased, so that the lease is exercised
-	leased     *cell // the cell of the client's latest lease request
+	s          *session      // the current one; die replaces it
+	freeSpace  []uint64      // the estimated free bytes, indexed by company
+	left       int           // operations still to start
+	busy       bool          // an operation is running
+	abandon    func()        // records the running operation's outcome if the client crashes
+	held       []*allocation // its own allocations, which it has not asked to free
+	allocCount int           // how many allocations it has requested; numbers their names in the story
+
+	// After a lease request, the client concentrates on that cell for a while, so that the lease is exercised.
+	focus  int   // how many of its next operations use that cell
+	leased *cell // the cell of its latest lease request
 }
 
 // newClient adds a client that will perform ops operations once it is started with workSoon.
@@ -146,7 +148,7 @@ func (c *client) useRegister() {
 // register writes value to a register, or reads the register if value is 0.
 func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	w := c.w
-	r := record{about: id.String(), kind: opRead, call: w.stamp()}
+	r := record{about: id.String(), kind: opRead, call: w.stamp()} // the operation, for the check of linearizability (SIM1)
 	if value != 0 {
 		r.kind = opWrite
 		r.in = value
@@ -154,7 +156,8 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 
 	var run *quorumRun
 	recordUnknown := func() {
-		// A write first chooses its tag, which orders it among the register's writes. It cannot take effect before that.
+		// Only a write that may have taken effect needs a record. It first chooses its tag, which orders it among the register's
+		// writes, and it cannot take effect before that.
 		if run != nil && run.op.Chosen() && r.kind == opWrite {
 			w.addRecord(r)
 		}
@@ -177,7 +180,8 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	})
 }
 
-// useOwn allocates, writes, reads or frees one of the client's own allocations.
+// useOwn allocates, writes, reads or frees one of the client's own allocations. Here and below, the argument which selects an
+// edge of an allocation: 0 is its first word, and 1 its last.
 func (c *client) useOwn() {
 	w := c.w
 	if w.has(Wide) && w.oneIn(2) { // read an edge of any client's allocation instead
@@ -193,7 +197,7 @@ func (c *client) useOwn() {
 		return
 	}
 
-	h := c.held[w.rng.IntN(len(c.held))] // below, IntN(2) chooses its first or last word
+	h := c.held[w.rng.IntN(len(c.held))]
 	switch roll := w.rng.IntN(5); {
 	case w.has(Wide) && w.oneIn(2):
 		c.freeOwn(h)
@@ -249,8 +253,8 @@ func (c *client) freeOwn(h *allocation) {
 	c.free(h, c.timeout(), end)
 }
 
-// bytesAt returns the company and a request for the first (which is 0) or last 8 bytes of an allocation. No allocation is so small
-// that the two overlap.
+// bytesAt returns a request for an edge of an allocation, and the company that stores that edge. No allocation is so small that
+// its two edges overlap.
 func (h *allocation) bytesAt(which int, op message.Op) (message.CompanyID, *message.Message) {
 	m := message.New(op)
 	m.Size = 8
@@ -320,7 +324,7 @@ func (c *client) learnPlacement(a message.Addr, p span.Place, answer *message.Me
 	return again
 }
 
-// writeEdge writes a new value to the first (which is 0) or last word of an allocation.
+// writeEdge writes a new value to an edge of an allocation.
 func (c *client) writeEdge(h *allocation, which int) {
 	w := c.w
 	value := w.newValue()

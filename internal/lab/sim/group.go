@@ -22,22 +22,28 @@ const (
 //	                                                                                                   │
 //	every owner ◀── learns the commit index, each after its own delay ─────────────────────────────────┘
 type group struct {
-	w            *world
-	id           message.CompanyID
-	cfg          company.Config
-	owners       []*owner // including defunct ones, which have lost their data or were removed
-	entries      []*message.Batch
-	term         uint64
-	leader       *owner                    // of the current term; nil before the first election
-	leaderBoot   int                       // the leader's boot count; after a restart it cannot lead in the same term
-	resultHashes []uint64                  // per entry, from the first owner that applied it
+	w      *world
+	id     message.CompanyID
+	cfg    company.Config
+	owners []*owner // including defunct ones, which have lost their data or were removed
+
+	entries []*message.Batch // the log; entry i is entries[i-1]
+
+	// The true leadership. Each owner has its own idea of it, which may be out of date.
+	term       uint64
+	leader     *owner // of the current term; nil before the first election
+	leaderBoot int    // the leader's boot count at its election; after a restart it cannot lead in the same term
+
+	resultHashes []uint64                  // parallel to entries: the hash of the results on the first owner that applied each
 	loggedTerm   uint64                    // the highest term with a TERM entry in the log
 	token        uint64                    // the last lease token issued
 	learners     map[uint64]message.NodeID // non-voting replicas, by replica ID
 	gone         map[uint64]bool           // removed replicas, by replica ID
 	endedTokens  map[uint64]bool           // tokens of leases that have ended
-	newest       int64                     // the latest start time of any applied request, for SIM13
-	waited       map[uint64]bool           // indexes of entries that waited for a quorum, which SIM13 allows to follow newer ones
+
+	// For SIM13, which forbids applying an abandoned request after one that began later.
+	newest int64           // the latest start time of any applied request
+	waited map[uint64]bool // indexes of entries that waited for a quorum, and so may follow newer ones
 
 	truth *directory.State // directory group only: the state with every entry applied immediately
 }
@@ -141,8 +147,9 @@ func (g *group) lead(o *owner) {
 func (g *group) arrive(o *owner, boot int, b *message.Batch, try int) {
 	w := g.w
 	alive := o.boot == boot && o.up() // the proposer has not crashed since
-	deposed := b.Term != g.term
+	deposed := b.Term != g.term       // the batch was proposed in an earlier term
 
+	// The first case that matches decides. With the class Deposed, a deposed leader's batch may still reach the log.
 	switch {
 	case alive && o.n.cutOff, !alive && w.oneIn(2): // a proposer that crashed may or may not have sent the batch first
 		g.lose(b, "it reached no other node")

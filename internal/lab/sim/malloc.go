@@ -10,20 +10,30 @@ import (
 // mallocCall is an allocation in progress, modeled on package client's Malloc. It tries the companies in the order of their
 // estimated free space, and moves to the next only if the request certainly had no effect at the previous one. If none has room,
 // it refreshes the estimates. If that does not help, it spreads the allocation over several companies.
+//
+// Each method sends a request, and its callback calls the next method:
+//
+//	next              MALLOC in one company                 ─▶ finish, next, or refreshFreeSpace if no company is left
+//	refreshFreeSpace  asks every company for its space      ─▶ next or span
+//	span              divides the size among companies      ─▶ reserve, or finish if they have too little space
+//	reserve           RESERVE in each company but the home  ─▶ commit or abort
+//	commit            COMMIT in the home                    ─▶ confirm or abort
+//	abort             OUTCOME in the home                   ─▶ confirm if it did commit; otherwise refreshFreeSpace or finish
+//	confirm           CONFIRM in each company but the home  ─▶ finish
 type mallocCall struct {
 	c       *client
-	s       *session
+	s       *session // the client's session when the call began
 	size    uint64
 	tried   []message.CompanyID // the companies tried since the last refresh of the estimates
 	try     int                 // how often the estimates were refreshed
 	until   int64               // the deadline
-	unknown bool                // a request has an unknown outcome
-	retry   bool                // the estimate of free space was wrong, so another try may succeed
+	unknown bool                // a request has an unknown outcome, so the allocation may exist although the call fails
+	retry   bool                // a RESERVE or COMMIT has found less space than estimated, so abort may start again
 	end     func(a *allocation)
 
-	// For an allocation that spans companies.
+	// For an allocation that spans companies; set by span.
 	txn    message.Txn
-	blocks []message.Block
+	blocks []message.Block // one for each company; the first is the home's
 }
 
 // allocation is a client's record of an allocation.
@@ -41,7 +51,7 @@ type allocation struct {
 
 // edgeWord is what a client wrote to the first or last 8 bytes of its allocation.
 type edgeWord struct {
-	value uint64
+	value uint64   // of the last acknowledged write, or 0
 	tried []uint64 // every value that it tried to write
 	maybe []uint64 // those with an unknown outcome
 }
@@ -56,7 +66,7 @@ func (m *mallocCall) timeout() int64 { return m.until - m.c.w.now }
 
 // finish ends the call. h is nil if the client received no allocation.
 func (m *mallocCall) finish(h *allocation) {
-	if h == nil && m.unknown {
+	if h == nil && m.unknown { // the final audit must allow for an allocation that no client holds (SIM5)
 		m.c.w.lostMallocs = append(m.c.w.lostMallocs, &allocation{size: m.size})
 	}
 	m.end(h)
@@ -176,7 +186,7 @@ func (m *mallocCall) commit() {
 			m.c.freeSpace[home.Company] = a.AllocReply().Largest
 			m.retry = true
 			m.abort()
-		case a != nil && a.Status != message.Aborted: // an owner may have aborted a slow transaction
+		case a != nil && a.Status != message.Aborted: // Aborted is legal, because an owner may abort a slow transaction
 			m.c.w.fail("SIM9", m.c.w.companyName(home.Company), "the COMMIT of %s failed with %s: %s", m.txn, a.Status, a.Text)
 		default:
 			m.abort()
@@ -193,7 +203,7 @@ func (m *mallocCall) abort() {
 		switch {
 		case !succeeded(a):
 			m.unknown = true // the owners will resolve it
-		case a.OutcomeReply().Committed && m.c.w.cfg.planted != abortCommitted:
+		case a.OutcomeReply().Committed && m.c.w.cfg.planted != abortCommitted: // the planted bug aborts even then
 			m.confirm(a)
 			return
 		default:
@@ -218,7 +228,7 @@ func (m *mallocCall) confirm(a *message.Message) {
 	h := &allocation{size: m.size, at: a.Address, blocks: a.Blocks, txn: m.txn}
 	m.s.spans.Learn(a.Blocks, m.txn) // caches where its blocks are
 
-	left := len(h.blocks) - 1
+	left := len(h.blocks) - 1 // the CONFIRMs that have not ended yet
 	for _, b := range h.blocks {
 		m.c.debit(b.Company, b.Size)
 	}

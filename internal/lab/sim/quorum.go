@@ -24,14 +24,14 @@ type quorumRun struct {
 	s        *session
 	op       *registers.Operation
 	write    bool
-	until    int64
+	until    int64 // the deadline
 	finished bool
 	end      func(value uint64, ok bool) // ok is false when the client gave up
 }
 
 // runRegister writes value to a register, or reads the register if value is 0.
 func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64, end func(uint64, bool)) *quorumRun {
-	s.writes++
+	s.writes++ // numbers all of the session's register operations, including reads
 	call := registers.Call{
 		ID:       registers.OpID{Client: s.id, Seq: s.writes},
 		Register: id,
@@ -99,7 +99,7 @@ func (r *quorumRun) finish(value uint64, ok bool) {
 func (r *quorumRun) onReply(a registers.Reply) {
 	w := r.s.w
 	switch {
-	case r.finished || r.s.closed:
+	case r.finished || r.s.closed: // the run has ended or the client has crashed, so ignore the reply
 	case !a.Rejected:
 		_, before := r.op.Phase() // the phases are compared only for the statistics
 		out := r.op.Step(a)       // the next requests, if the reply has completed a phase
@@ -110,7 +110,7 @@ func (r *quorumRun) onReply(a registers.Reply) {
 		r.send(out)
 	case a.Config != nil: // the replica has sent its configuration, which may be newer
 		r.s.follow(*a.Config)
-	case a.Epoch < r.s.config.Epoch: // the replica's configuration is older
+	case a.Epoch < r.s.config.Epoch: // the replica's configuration is older, so send it the client's
 		c := r.s.config
 		w.sendTo(a.From.Node, func(n *node) { n.registers.adopt(c) })
 	}

@@ -152,6 +152,7 @@ func (w *world) story() []string {
 }
 
 // isRelevant reports whether a line belongs in the story of a failure. Both arguments are subjects, and "" matches any subject.
+// The first case that matches decides.
 func isRelevant(line, failure string) bool {
 	switch {
 	case failure == "", line == "", line == failure:
@@ -160,7 +161,7 @@ func isRelevant(line, failure string) bool {
 		return line == aboutRegisters
 	case line == aboutLeaders:
 		return true
-	case strings.HasPrefix(failure, "company "):
+	case strings.HasPrefix(failure, "company "): // any line may explain it, except those about registers and starts
 		return !strings.HasPrefix(line, "register") && line != aboutStarts
 	}
 	return false

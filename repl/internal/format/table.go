@@ -28,7 +28,12 @@ const (
 // are right-aligned. paint may add color to a cell; it gets the name of the cell's column, or "" for a cell of the header.
 //
 // If the table is too wide, it first wraps the text in the widest columns. If that is not enough, it stacks the table: each row
-// continues on indented lines.
+// continues on indented lines. A stacked table divides its columns into bands, each of which fits the width:
+//
+//	NODE  STATE  HOST      the header's first band
+//	    ADDRESS            and its second
+//	0     alive  alpha     the first row
+//	    10.0.0.2:7000
 func WriteTable(
 	w io.Writer, columns []string, rows [][]string, right []bool, width int, paint func(column, cell string) string,
 ) error {
@@ -36,7 +41,7 @@ func WriteTable(
 	for i, row := range rows {
 		safe[i] = make([]string, len(row)) // the writer keeps the slices it is given
 		for j, cell := range row {
-			safe[i][j] = Escape(cell, false)
+			safe[i][j] = Escape(cell, false) // false: escape newlines and tabs too
 		}
 	}
 	fit(columns, safe, width)
@@ -109,7 +114,8 @@ func writeAligned(w io.Writer, header []string, rows [][]string, right []bool) e
 	}
 
 	for line := range strings.Lines(b.String()) {
-		// The writer resets the color once more after the padding of a colored cell, which could then wrap around.
+		// Remove the padding at the end of the line, which could wrap around in the terminal. If the last cell is colored, the
+		// writer has put one more Reset after that padding.
 		line = strings.TrimSuffix(strings.TrimRight(line, " \n"), " "+Reset)
 		if _, err := io.WriteString(w, strings.TrimRight(line, " ")+"\n"); err != nil {
 			return err

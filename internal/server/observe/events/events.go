@@ -59,11 +59,10 @@ func NewRecorder(log *slog.Logger) *Recorder {
 // Observe logs what has changed since the last call.
 func (r *Recorder) Observe(v View) {
 	r.members(v)
-	// Compare the directories: their nodes, the owners of companies and registers, and the slots of tables.
-	if r.directory != nil && r.directory != v.Directory {
-		r.nodes(r.directory, v.Directory)
-		r.placement(r.directory, v.Directory)
-		r.moves(r.directory, v.Directory)
+	if r.directory != nil && r.directory != v.Directory { // log how the directory has changed
+		r.nodes(r.directory, v.Directory)     // its nodes
+		r.placement(r.directory, v.Directory) // the owners of companies and registers
+		r.moves(r.directory, v.Directory)     // the slots of tables
 	}
 	if r.directory != nil || v.Admitted { // EVENTS2
 		r.directory = v.Directory
@@ -100,7 +99,9 @@ func (r *Recorder) replicas(all []message.ReplicaStatus) {
 	next := make(map[message.CompanyID]condition, len(all))
 	for _, s := range all {
 		was := r.companies[s.Company]
-		noLeaderForLong := was.leaderless || s.SinceMS >= leaderlessAfter.Milliseconds() // SinceMS: since the leader last changed
+		// SinceMS is how long the replica has had its current leader, or none. It starts again with each term, even one
+		// without a leader, so a condition that has been logged lasts until there is a leader, whatever SinceMS says.
+		noLeaderForLong := was.leaderless || s.SinceMS >= leaderlessAfter.Milliseconds()
 		is := condition{leaderless: s.Leader == nil && noLeaderForLong}
 		if is.leaderless && !was.leaderless { // Elected logs the end
 			r.log.Warn("company has no leader", "company", s.Company)
@@ -124,7 +125,8 @@ func (r *Recorder) replicas(all []message.ReplicaStatus) {
 	r.companies = next
 }
 
-// diskReserve is the free space below which a large disk is nearly full. Snapshots stop at half of it.
+// A disk is nearly full when less than a tenth of it is free, but never while diskReserve bytes are. That is twice the space
+// that snapshots leave free for the Raft log.
 const diskReserve = 2 << 30
 
 // disk logs that the disk has become nearly full, or has free space again.

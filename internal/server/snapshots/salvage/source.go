@@ -17,6 +17,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file chooses the replica from which each company comes (choose), judges whether it has every acknowledged write (judge),
+// and loads it into memory (load).
+//
+// A restore or a recovery starts a new generation of a company: a new Raft group with an empty log, whose first replicas are its
+// founders. Until such a replica has a Raft snapshot, its log applies to an initial state that is stored elsewhere: in the
+// restored heap snapshot (the company's image), or in a file that the recovery wrote (loadInitialState).
+//
+// s.initial is the directory with which the cluster was created, and s.directory is the newest one that has survived.
+
 const noReplica = "no usable replica survives"
 
 // replica is a surviving replica of a company.
@@ -40,7 +49,7 @@ func (r replica) compare(o replica) int {
 type source struct {
 	id      message.CompanyID
 	replica *replica // nil if the company is missing
-	state   State
+	state   State    // Complete, Stale or Missing, as the report shows it; unrelated to the type state below
 
 	surveyed
 }
@@ -68,7 +77,7 @@ func (s *salvager) choose(id message.CompanyID, name string, all []replica, load
 		}
 	}
 
-	left := slices.Clone(all)
+	left := slices.Clone(all) // the replicas that have not been tried yet
 	for len(left) > 0 && src.replica == nil {
 		r := slices.MaxFunc(left, replica.compare)
 		left = slices.DeleteFunc(left, func(o replica) bool { return o == r })
@@ -97,7 +106,8 @@ func (s *salvager) choose(id message.CompanyID, name string, all []replica, load
 	return src, nil
 }
 
-// judge decides whether the chosen replica has every committed entry (SALVAGE3), and otherwise says why it may not.
+// judge decides whether the chosen replica has every committed entry (SALVAGE3). If it may not, the state is Stale, and the
+// string is the reason, to be appended to the company's line in the report.
 func (s *salvager) judge(chosen replica, all []replica) (State, string) {
 	c := s.directory.Company(chosen.Company)
 	switch {
@@ -137,7 +147,7 @@ func (s *salvager) judge(chosen replica, all []replica) (State, string) {
 // loadDirectory loads the cluster's directory (company 0).
 func (s *salvager) loadDirectory() error {
 	adopt := func(d *owner.Directory) {
-		s.index = d
+		s.index = d // the whole state machine, which also has the index of names
 		s.directory = d.Current().Clone()
 	}
 	adopt(owner.NewDirectory(s.initial)) // in case no replica can be read

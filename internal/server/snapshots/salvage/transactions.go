@@ -10,8 +10,14 @@ import (
 
 // A transaction that spans companies uses two-phase commit. Each participant applies a PREPARE. The coordinator, which is called
 // the home, then decides to commit by applying a CHANGE, and each participant applies a COMMITPREPARED. Finally, FINISH makes the
-// home forget its decision. Salvage collects what every company shows of these steps, and then ends the transactions that are
-// left.
+// home forget its decision.
+//
+// The surviving replicas of those companies may end at different steps. Salvage therefore makes two passes:
+//
+//  1. The survey collects the evidence. observe fills each company's witness from its log, and learnOutcomes merges all
+//     witnesses into the salvager's sets committed and aborted.
+//  2. Before a company is written, reportPartial warns of committed transactions that it has missed entirely, which cannot be
+//     repaired. endTransactions commits or aborts those that it has prepared.
 
 // transactions holds the outcomes that any company shows. A transaction's home (its coordinator) forgets the decision once all
 // participants have applied it, but the surviving replica of a participant may be older than that. So the logs count as
@@ -28,7 +34,9 @@ func newTransactions() transactions {
 type witness struct {
 	outcomes map[message.Txn]bool              // the transactions that ended in its log: true if they committed
 	homes    map[message.Txn]message.CompanyID // the home of each transaction that it has prepared with changes, and not ended
-	// shared lists, for each other company, the committed transactions in which that company took part, in log order.
+	// shared lists, for each other company, the committed transactions that this one has shared with it, in log order. A home
+	// knows all participants, but a participant knows only the home. reportPartial looks for these transactions in the other
+	// company.
 	shared map[message.CompanyID][]message.Txn
 	// unfinished has the transactions that it has committed as their home, but does not know to have been applied everywhere.
 	unfinished map[message.Txn]bool
@@ -83,9 +91,9 @@ func (w *witness) observe(b *message.Batch, a *company.Applied) {
 // learnOutcomes adds what a company shows to s.committed and s.aborted: the decisions that its state c still holds as a home, and
 // the outcomes that observe has found in its log.
 func (s *salvager) learnOutcomes(src *source, c *state) {
-	for _, p := range c.Pending() {
-		for _, other := range p.Others { // only a committed transaction whose home is c has Others
-			if !src.outcomes[p.Txn] { // it was decided before the Raft snapshot, so it precedes those in the log
+	for _, p := range c.Pending() { // the company's unfinished transactions
+		for _, other := range p.Others { // the participants; they are listed only if c is the home, and has decided to commit
+			if !src.outcomes[p.Txn] { // the log does not show the decision, so it precedes all that the log shows
 				src.shared[other] = slices.Insert(src.shared[other], 0, p.Txn)
 			}
 			src.unfinished[p.Txn] = true
@@ -105,8 +113,11 @@ func (s *salvager) learnOutcomes(src *source, c *state) {
 // reportPartial warns if a company lacks its part of transactions that others have applied.
 //
 // A company forgets ended transactions, oldest first, so a transaction that it does not know may be either missed or forgotten.
-// It counts as missed only if the company knows an earlier one, if the company's whole log survives, or if the home has not yet
-// seen all participants apply it.
+// It counts as missed only if the company cannot have forgotten it, for one of these reasons:
+//
+//   - The company still knows an earlier one.
+//   - The company's whole log survives.
+//   - The home has not yet seen all participants apply it.
 func (s *salvager) reportPartial(src *source, c *state) {
 	if src.state == Complete {
 		return
@@ -119,8 +130,9 @@ func (s *salvager) reportPartial(src *source, c *state) {
 
 	partial := map[message.Txn]bool{}
 	for _, other := range s.companies[1:] {
+		// all has the transactions that other shows src to have taken part in, in log order. Find the last one that src knows;
+		// all[known:] are those after it.
 		all := other.shared[src.id]
-		// all is in log order. Find the last transaction that src knows; all[known:] are those after it.
 		known := len(all)
 		for known > 0 && !knows(all[known-1]) {
 			known--
@@ -154,9 +166,10 @@ func (src *source) mayHaveForgotten() bool {
 func (s *salvager) endTransactions(src *source, c *state) error {
 	doubtful := 0
 	for _, p := range c.Pending() {
-		m := message.New(message.FINISH)
+		m := message.New(message.FINISH) // the cases below may change the operation
 		m.Txn = p.Txn
 		items, _ := c.PreparedItems(p.Txn)
+		// The first case that matches applies. The last two are for a transaction that this company has prepared.
 		switch {
 		case len(p.Others) > 0:
 			// This company is the home, and FINISH removes its decision.

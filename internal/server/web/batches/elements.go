@@ -25,6 +25,11 @@ const (
 )
 
 // batch is what the routes under /v1/batch share: parsing the elements, resolving their names, and encoding their results.
+//
+// An address may have the form NAME+OFFSET. To look up each name only once, such an address is completed in two steps. While the
+// elements are parsed, the method address returns only the offset, and records the name in names and uses. resolveNames then
+// adds the names' addresses. An element for which that fails goes to fails, and is not passed to the heap. An element therefore
+// has two indexes: one in the request, and one among those that the heap gets. respond merges the two kinds of results again.
 type batch struct {
 	c      *web.Call
 	heap   Heap
@@ -34,7 +39,7 @@ type batch struct {
 
 	names map[string]*batchName // the distinct allocation names in the elements' addresses
 	uses  []nameUse             // in the order of the elements
-	fails map[int]error         // the elements that were not passed to the heap, by index
+	fails map[int]error         // why an element was not passed to the heap, by its index in the request
 }
 
 // batchName is the result of looking up one name.
@@ -45,7 +50,7 @@ type batchName struct {
 
 // nameUse is an element whose address is an offset from a name.
 type nameUse struct {
-	element int
+	element int // its index in the request
 	name    *batchName
 }
 
@@ -159,8 +164,9 @@ func (b *batch) address(members input.Members) (message.Addr, error) {
 // returns a pointer to an element's address. An element whose name or offset is invalid goes to b.fails, and is left out of the
 // result.
 //
-// Every attempt of a keyed request must pass the same elements to the heap, or the heap would not recognize them. The result of a
-// lookup is stored for retries only if it finds the name, or finds that it does not exist. Any other outcome fails the whole request.
+// Every attempt of a keyed request must pass the same elements to the heap, or the heap would not recognize them. So an element
+// may be left out only for a reason that a retry finds too. A lookup that finds the name, or finds that it does not exist, is
+// stored for retries. Any other outcome, such as a timeout, is not stored, and therefore fails the whole request.
 func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E) *message.Addr) ([]E, error) {
 	if len(b.names) == 0 {
 		return all, nil
@@ -213,7 +219,7 @@ func (b *batch) lookUpNames(ctx context.Context) {
 // element was passed to the heap. appendResult is nil if results have no members. dataSize is the number of bytes of data in the
 // results, or noData.
 func (b *batch) respond(err error, dataSize int, appendResult func(out []byte, i int) []byte) error {
-	partial, _ := errors.AsType[*client.BatchError](err)
+	partial, _ := errors.AsType[*client.BatchError](err) // nil unless individual elements have failed
 	if err != nil && partial == nil {
 		return err
 	}
@@ -275,7 +281,8 @@ func (b *batch) isBug(err error) bool {
 
 // appendError appends the result of an element that has failed.
 func (b *batch) appendError(out []byte, err error) []byte {
-	f := b.c.Classify(b.c.WithRetryHint(0, err)) // 0: no earlier Heap.InDoubt is needed, because batch routes have no CheckWith
+	// Give it the code and text that a failed request would get. The 0 matters only to routes with CheckWith, which these lack.
+	f := b.c.Classify(b.c.WithRetryHint(0, err))
 	result := elementResult{Error: &elementError{Code: f.Code, Message: f.Text}}
 	return append(out, message.JSON(result)...)
 }

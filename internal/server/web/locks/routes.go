@@ -100,6 +100,8 @@ var (
 	}
 )
 
+// lockRoutes returns the routes. With web.ScopeFull, a route needs an access token that has at least its Role and is not limited
+// to scopes. Codes lists the errors that are particular to a route.
 func lockRoutes() []web.Route {
 	lost := []message.Code{message.Fenced, message.Unsupported} // Fenced: the token no longer holds the lock
 	return []web.Route{
@@ -210,7 +212,8 @@ func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions)
 	if o.Wait == 0 {
 		o.Wait = client.NoWait // to the client, 0 means "until the context ends"
 	} else {
-		// A waiter counts as a stream. Otherwise waiters could crowd out the request that releases their lock.
+		// A waiting request counts toward the limit of streams, and not that of requests. Otherwise waiters could crowd out the
+		// request that releases their lock.
 		if !c.BecomeStream() {
 			return acquiredLock{}, message.Errorf(message.Busy,
 				"this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node",

@@ -33,8 +33,8 @@ var (
 
 // Location identifies the mapd of a node.
 type Location struct {
-	Listens string
-	Session uint64
+	Listens string // its network address
+	Session uint64 // a new session has lost all pages (STASH2)
 }
 
 // PeerHost is what a Peer needs from mapd.
@@ -202,7 +202,7 @@ func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *co
 	if err == nil {
 		status, err = c.in.ReadByte()
 	}
-	if err == nil {
+	if err == nil { // only a get has pages in its reply; answer is empty otherwise
 		_, err = io.ReadFull(c.in, answer)
 	}
 	switch {

@@ -31,7 +31,8 @@ type ServerHost interface {
 	Full() bool
 	// HandingOver reports whether a node must move its pages elsewhere, because this one is about to stop.
 	HandingOver(message.NodeID) bool
-	// KeepStash hands a node's file to the supervisor, or takes it back if f is negative.
+	// KeepStash hands a node's file to mapd's supervisor process, which keeps it open if this worker process crashes (STASH2).
+	// If f is negative, the supervisor gives up the node's file instead.
 	KeepStash(n message.NodeID, session uint64, f memfile.File)
 }
 
@@ -46,11 +47,13 @@ type Server struct {
 
 // store has the pages of one client node.
 type store struct {
-	file        memfile.File // negative once the store is dropped
-	session     uint64
-	writer      uint64 // the number of the newest connection that has changed it: STASH1
-	lastRequest time.Time
-	needed      time.Time // when the client last showed that it needs the pages; zero once it has released them
+	file        memfile.File // slot i is at the offset i*pageSize; negative once the store is dropped
+	session     uint64       // of the client; its next session gets a new store
+	writer      uint64       // the number of the newest connection that has sent a put or drop; older ones may not: STASH1
+	lastRequest time.Time    // for Expire
+	// needed is when the client last showed that it needs the pages, or zero once it has released them. A handover waits for the
+	// client until handoverTimeout after that.
+	needed time.Time
 }
 
 // NewServer returns a Server without pages.
@@ -184,7 +187,8 @@ func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request
 		x.writer = connection
 	}
 
-	// Update x.needed, which decides how long a handover waits for this client (STASH3).
+	// Update x.needed, which decides how long a handover waits for this client (STASH3). Requests without slots are the signals
+	// that the package comment lists. During a handover, only the request for more time extends the wait.
 	leaving := s.host.HandingOver(from)
 	empty := len(q.slots) == 0
 	switch {
