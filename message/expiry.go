@@ -82,8 +82,13 @@ func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
 		return 0
 	}
-	// An item begins with its kind byte, whose high bits are the flags itemOf, itemTTL, itemMoved and itemRoute. Each flag
-	// announces optional fields, and kind.fields says which other fields follow (items.go).
+	// The encoding of an item is, in this order (items.go):
+	//
+	//	itemUpdate and one more byte    only in an increment, or with KeepDeadline
+	//	the kind byte                   its high bits are the flags itemRoute, itemOf, itemTTL and itemMoved
+	//	Route, Of.Client                of fixed length; each is present only with its flag
+	//	varints                         those that the flags announce, and then those of kind.fields
+	//	byte strings                    those of kind.fields
 
 	r := varintReader{rest: m.Data}
 	for n := 1; len(r.rest) > 0; n++ {
@@ -91,8 +96,8 @@ func (m *Message) ItemsFormat() (format int) {
 			return LargeTransactionsFormat
 		}
 
-		// The first bytes of an item decide which format it needs. UpdateFormat and DropKeysFormat are both 7, and the other two
-		// are both 6, so no assignment here lowers the result.
+		// The first bytes of an item decide which format it needs. UpdateFormat and DropKeysFormat are both 7, and ExpiryFormat
+		// and SlotMovesFormat are both 6, so no assignment here lowers the result.
 		if len(r.rest) > 2 && r.rest[0] == itemUpdate { // the two-byte prefix of an increment or of KeepDeadline
 			format = UpdateFormat
 			r.rest = r.rest[2:]
@@ -108,7 +113,7 @@ func (m *Message) ItemsFormat() (format int) {
 			format = max(format, ExpiryFormat, SlotMovesFormat)
 		}
 
-		// Skip the item: its bytes of fixed length, then its varints, and then its byte strings. Only the numbers of each matter.
+		// Skip the item. That only requires counting its bytes of fixed length, its varints and its byte strings.
 		skip := 1 // the kind byte
 		numbers := bits.OnesCount(uint(kind.fields() & (hasAddress | hasSize | hasValue)))
 		if flags&itemRoute != 0 {

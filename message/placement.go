@@ -5,14 +5,19 @@ import (
 	"slices"
 )
 
-// A table's keys are hashed into a fixed number of slots, and each slot is stored in one company. Each of the companies that the
-// table was created with starts with SlotsPerCompany consecutive slots. A key's hash first selects one of those companies, and then
-// one of its slots, so every key starts in the company in which it would be without slots. Slots can later move between companies.
-// The companies know which keys they own; the directory's map only tells clients where to ask first.
+// A table's keys are hashed into a fixed number of slots, and each slot is stored in one company. At first, the slots are divided
+// evenly among the companies that the table was created with, in consecutive ranges. With three such companies:
 //
-// Table.Companies and Table.Span count company 0, the directory, although it stores no keys. Hence the 1 that is subtracted or
-// added below. Companies is their number when the table was created, and Span is the number that it may use since its slots
-// moved.
+//	company   1       2         3
+//	slots     0–85    86–171    172–257
+//
+// A key's hash first selects one of those companies, and then one of its slots, so every key starts in the company in which it
+// would be without slots. Slots can later move, also to other companies, and Table.Slots then has the company of each. That map
+// only tells clients where to ask first; the companies themselves know which keys they own.
+//
+// Table.Companies is the number of companies that the table was created with, and Table.Span the number that it may use since its
+// first move. Both count company 0, the directory, although it stores no keys, so Companies is 4 in the example. Hence the 1 that
+// is subtracted or added below.
 
 // tableSlots is the minimum number of slots in a table.
 const tableSlots = 256
@@ -118,9 +123,10 @@ func (m *SlotMove) Has(slot int) bool {
 // Involves reports whether a company is the source or the target of a move, which may be nil.
 func (m *SlotMove) Involves(c CompanyID) bool { return m != nil && (m.From == c || m.To == c) }
 
-// NextGeneration returns the generation in which a company begins after a restore or a recovery. A moved key keeps its version,
-// so a company's versions may stem from another company's generation. Once keys have moved, the new generation therefore exceeds
-// that of every company, which makes its versions greater than all earlier ones.
+// NextGeneration returns the generation in which a company begins after a restore or a recovery. A key's version includes a
+// generation, and the company's new versions must be greater than all that its keys have had. Normally it suffices to add 1 to
+// the company's own generation. But a key that has moved keeps the version that it got in another company. Once any keys have
+// moved, the new generation therefore exceeds that of every company.
 func (d *Directory) NextGeneration(id CompanyID) (next uint64) {
 	for i := range d.Companies {
 		if c := &d.Companies[i]; c.ID == id || d.KeysMoved { // the company itself or, once any keys have moved, all companies

@@ -19,6 +19,15 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+// This file helps the user while a line is being typed, in two ways:
+//
+//   - Completion (completer.Do): Tab offers candidates for the word at the cursor.
+//   - A hint (hintFor) shows, in gray, the arguments that can still follow.
+//
+// Both parse the line so far, and look at the forms of its command that still fit. After `kill `, for example, the next token of
+// a form stands for a node. The hint shows that token, and completion offers its values, which are the nodes' numbers. Values
+// that come from the cluster go through nameCache, so that Tab never waits long.
+
 const (
 	cacheTTL       = 250 * time.Millisecond // how long fetched names are reused
 	lookupTimeout  = 200 * time.Millisecond // how long Tab waits for them
@@ -231,7 +240,7 @@ func (c *completer) candidates(before, prefix string) []string {
 	if _, value, ok := cmd.awaitedValue(); ok { // the last word is an option that needs its value
 		return c.values(value, &cmd, prefix)
 	}
-	for _, f := range cmd.candidates() {
+	for _, f := range cmd.candidates() { // the forms that the first argument selects
 		if t, ok := f.next(cmd.Args); ok {
 			offer(c.values(t, &cmd, prefix)...)
 		}
@@ -369,7 +378,7 @@ func hintFor(line string) string {
 	}
 
 	var hints []string
-	for _, f := range cmd.candidates() {
+	for _, f := range cmd.candidates() { // the forms that the first argument selects
 		if rest := cmd.remaining(f); rest != "" && !slices.Contains(hints, rest) {
 			hints = append(hints, rest)
 		}
@@ -379,6 +388,7 @@ func hintFor(line string) string {
 
 // remaining returns the part of a form that can still be typed; "" if the command does not fit the form.
 func (c *Command) remaining(f form) string {
+	// The form does not fit if it lacks an option that was given, or does not accept all the arguments.
 	if _, foreign := c.foreignOption([]form{f}); foreign || f.takes(c.Args) < len(c.Args) {
 		return ""
 	}
@@ -386,17 +396,18 @@ func (c *Command) remaining(f form) string {
 	var rest []string
 	i := 0 // index of the positional argument that the token takes
 	for _, t := range tokens(f.text) {
+		// The first case that matches decides. t.source is the token as the form shows it, such as [--for DURATION].
 		switch {
-		case t.isOption():
+		case t.isOption(): // it remains unless it was given, and takes no positional argument
 			if !c.Flag(t.text) {
 				rest = append(rest, t.source)
 			}
 			continue
-		case i >= len(c.Args):
+		case i >= len(c.Args): // its argument has not been typed yet
 			rest = append(rest, t.source)
-		case t.many:
+		case t.many: // it has an argument, and more may follow
 			rest = append(rest, "["+t.text+"...]")
-		case t.excludes(c.Args[i]):
+		case t.excludes(c.Args[i]): // the user means another form
 			return ""
 		}
 		i++

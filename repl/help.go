@@ -66,7 +66,7 @@ func (s *Shell) help(c *Call) (Result, error) {
 		return s.listCommands(overview), nil
 	}
 
-	found := matching(c.Args[0].Text)
+	found := matching(c.Args[0].Text) // the command with that name, or else all that the word abbreviates
 	isCommandName := len(found) == 1 && found[0].isNamed(subject)
 	if t := findTopic(subject, allTopics()); t != nil && !isCommandName {
 		return t.help(width), nil

@@ -19,27 +19,35 @@ import (
 )
 
 // terminal is the LineReader on top of chzyer/readline, which provides the line buffer, the Emacs keys, the kill buffer, and the
-// history with its search. The code around it works around these limitations:
+// history with its search. readline is used only to edit the line. The shell's own types come before and after it:
 //
-//   - Keys come from a keyboard, which decodes the sequences of all terminals and recognizes pastes.
-//   - The view does the drawing, because readline miscounts wide characters and takes quadratic time.
+//	in (bytes) ──▶ keys (events) ──▶ readline ──▶ pressed (corrects the result of each key) ──▶ view (draws the line)
+//
+// That works around these limitations:
+//
+//   - readline cannot handle every event, such as a paste or PageUp. The keyboard queues such an event, and sends readline the
+//     placeholder key carrier instead. When pressed sees that key, it takes the event from the queue and handles it.
+//   - readline miscounts wide characters and takes quadratic time to draw, so the view does the drawing.
 //   - Close hangs while readline is blocked in a read, so the input is stopped first.
 //   - readline creates world-readable history files and saves the answers to questions. The shell therefore keeps the
 //     history itself, and only passes the lines on.
+//
+// A paste of several lines waits in pasted, from which ReadLine returns one line at a time. Some input must not run after Ctrl-C
+// or a question (REPL10). Those lines go to dropped, from which the shell fetches them with takeDiscarded.
 type terminal struct {
 	rl         *readline.Instance
-	in         *input
-	keys       *keyboard
-	view       *view
-	modes      *modes
-	err        io.Writer   // of the shell
-	shellEnded func() bool // reports whether the shell's context has ended
-	signals    chan os.Signal
-	wait       sync.WaitGroup
-	quit       chan struct{}
+	in         *input         // reads the terminal's bytes; its reads can be canceled
+	keys       *keyboard      // decodes the key sequences of all terminals, and recognizes pastes
+	view       *view          // draws the line, with any output above it
+	modes      *modes         // switches the terminal between its original mode, editing a line, and running a command
+	err        io.Writer      // the shell's standard error
+	shellEnded func() bool    // reports whether the shell's context has ended
+	signals    chan os.Signal // read by the goroutine of watchSignals
+	wait       sync.WaitGroup // waits for that goroutine
+	quit       chan struct{}  // closed to end it
 
 	mu      sync.Mutex // guards what follows
-	past    []string   // the history, for PageUp and PageDown
+	past    []string   // the history, oldest first, for PageUp and PageDown
 	pasted  []string   // pasted lines that have not run yet
 	dropped []string   // lines that were discarded, until takeDiscarded
 
@@ -235,6 +243,7 @@ func (t *terminal) nextPasted() (string, bool) {
 	return line, true
 }
 
+// takeDiscarded returns and forgets the dropped lines. It returns none while pasted lines are still waiting to run.
 func (t *terminal) takeDiscarded() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -251,7 +260,8 @@ func (t *terminal) takeDiscarded() []string {
 // interrupted handles Ctrl-C during a command. The kernel has discarded the input that the shell has not read.
 func (t *terminal) interrupted() { t.drop(t.keys.drop()) }
 
-// discard also drains the terminal, which still has the rest of a paste that was not bracketed.
+// discard drops the waiting pasted lines and all type-ahead. Unlike interrupted, it also drains the terminal, which may still
+// have the rest of a paste that the terminal did not mark as one (that was not bracketed).
 func (t *terminal) discard() { t.drop(t.drain()) }
 
 // drain removes and returns all type-ahead, whether or not the shell has read it.
@@ -272,10 +282,11 @@ func (t *terminal) lend() (back func()) {
 	return func() { _ = t.modes.run() }
 }
 
-// pressed is called after readline has handled a key, and implements what readline lacks. line and pos are readline's result, and
-// old is the line before the key. If changed is true, readline adopts newLine and newPos.
+// pressed is called after readline has handled a key, and implements what readline lacks. line and pos are readline's result. If
+// changed is true, readline adopts newLine and newPos instead. A character on the screen may consist of several runes, such as a
+// letter and its accents. tty.Before and tty.After find the boundaries between characters.
 func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newPos int, changed bool) {
-	old := t.view.last()
+	old := t.view.last() // the line and the cursor before the key
 	isBackspace := key == readline.CharBackspace || key == readline.CharCtrlH
 	switch {
 	case key == 0: // editing starts; this call is not on readline's goroutine
@@ -296,7 +307,7 @@ func (t *terminal) pressed(line []rune, pos int, key rune) (newLine []rune, newP
 	default:
 		newLine, newPos = line, pos
 	}
-	if key != carrier {
+	if key != carrier { // an ordinary key ends a search with PageUp and PageDown
 		t.recalled = -1
 	}
 
@@ -363,7 +374,8 @@ func transpose(line []rune, pos int) ([]rune, int) {
 	return slices.Concat(line[:first], line[second:end], line[first:second], line[end:]), end
 }
 
-// recall searches the history, up or down, for a line that begins with the text before the cursor.
+// recall searches the history for a line that begins with the text before the cursor. step is -1 for older lines, and 1 for
+// newer.
 func (t *terminal) recall(line []rune, pos, step int) ([]rune, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

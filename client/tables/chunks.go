@@ -22,13 +22,18 @@ import (
 	"dmalloc/message"
 )
 
-// A content-addressed value that exceeds message.MaxValue is split into chunks, each stored under its upload ID and its index:
+// A value of a content-addressed table may be larger than one message (message.MaxValue). It is then split into chunks, and its
+// key holds a manifest, which says where the chunks are. An upload is one attempt to store such a value. It has a random ID, and
+// stores each chunk under that ID and the chunk's index:
 //
 //	TABLE/chunks/UPLOAD/0 ... TABLE/chunks/UPLOAD/n    written first
 //	TABLE/keys/SHA-256 of the value ──▶ manifest       written when all chunks are stored
 //
 // Uploads never share chunks, so deleting a value needs no reference counts. A failed upload can leave only chunks, which
 // TableTidy collects.
+//
+// TableLoad stores a value of any size, and calls putChunked for a large one. TableSend reads it back, with copyChunks.
+
 const (
 	chunkedFlag  = 1 << 16 // set in the type number of a chunked value
 	uploadIDSize = 16      // the start time in Unix milliseconds, and 8 random bytes
@@ -142,6 +147,7 @@ func (tc *TableClient) load(
 
 		t, kind := s.NewestType()
 		exceedsMessage := len(first) > message.MaxValue
+		// The first case that matches decides. What matches none is a value of bytes that is stored whole, after the switch.
 		switch {
 		case exceedsMessage && !t.IsBytes():
 			return message.Errorf(message.InvalidArgument,
@@ -178,14 +184,18 @@ func (tc *TableClient) load(
 	return row, err
 }
 
-// putChunked uploads a value in chunks, and then stores its manifest. key must be empty or the hash of the value.
+// putChunked uploads a value in chunks, and then stores its manifest. key must be empty or the hash of the value. The steps are:
 //
-// Two side concerns surround those steps:
+//  1. Read the stream, store each chunk, and hash the whole value. That hash is the value's key.
+//  2. Check that no chunk has been lost meanwhile, for example to a restore. The check reads only the probes (tidy.go): the first
+//     chunk that the upload has stored in each company, which must still have its version.
+//  3. Store the manifest. If the key exists, the same value is already stored, and the key normally keeps its manifest.
+//  4. Check the probes again, and remove the manifest if chunks were lost.
+//  5. Delete the upload's chunks, unless the key has, or may yet get, its manifest.
 //
-//   - Chunks can be lost during the upload, for example to a restore. To detect that, probes records the version of the first
-//     chunk in each company, and checks those versions before and after the manifest is stored (see tidy.go).
-//   - Under an idempotency key, every attempt uploads its own chunks, without that key. Only the outcome of storing the manifest
-//     is recorded, under a key derived from the value's hash, and a retry returns that outcome.
+// An idempotency key adds one concern: all attempts must return the same outcome. Each attempt uploads its own chunks, without
+// the idempotency key (idempotency.Unkeyed). The outcome of steps 2 to 4, or the refusal of a chunk, is recorded in the directory
+// under the value's hash. A later attempt finds it there after step 1, and returns it.
 func putChunked(
 	ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, ifVersion uint64,
 ) (row TableRow, err error) {
@@ -202,8 +212,8 @@ func putChunked(
 		return row, err
 	}
 
-	// On return, delete the chunks unless the key refers to them. Errors are ignored, because TableTidy collects what is left.
-	var stored []byte  // the key, once the whole value is read
+	// Step 5 runs on return. Its errors are ignored, because TableTidy collects what is left.
+	var stored []byte  // the value's stored key; nil until step 1 is complete
 	var chunkErr error // why a chunk could not be stored
 	probes := probes{}
 	defer func() {
@@ -219,7 +229,7 @@ func putChunked(
 		}
 	}()
 
-	// Store the chunks, and hash the whole value on the way.
+	// Step 1: store the chunks, and hash the whole value on the way.
 	valueHash := sha256.New()
 	chunk := make([]byte, chunkSize(st))
 	for more := true; more; {
@@ -252,8 +262,8 @@ func putChunked(
 				message.RoughSize(m.size-uint64(n)))
 		}
 		if chunkErr != nil {
-			// Without an idempotency key, fail at once. With one, a final refusal must be recorded, or give way to the result
-			// of an earlier attempt. Both happen below, and need the hash of the whole value.
+			// Normally, fail at once. But under an idempotency key, a final refusal must be recorded, unless an earlier attempt
+			// has recorded another outcome. Both need the value's hash, so the loop then reads the rest of the stream.
 			willRecord := idempotency.CanPin(st) && idempotency.IsFinal(chunkErr)
 			if !willRecord {
 				return row, chunkErr
@@ -271,7 +281,7 @@ func putChunked(
 	}
 	row = TableRow{Key: sum.String(), Type: kind, Size: m.size}
 
-	// A retry returns the recorded result of the earlier attempt. CanPin is false without an idempotency key.
+	// Return the outcome that an earlier attempt has recorded, if there is one. CanPin is false without an idempotency key.
 	keyed := idempotency.Subkey(st, row.Key)
 	if idempotency.CanPin(keyed) {
 		var found bool
@@ -281,8 +291,8 @@ func putChunked(
 		}
 	}
 
-	// Store the manifest, and check before and after that no chunk was lost. Under an idempotency key, PinResult records the
-	// outcome. multistep.Interrupted keeps the error of a later step from claiming that nothing was changed.
+	// Steps 2 to 4. PinResult runs the function and, under an idempotency key, records its outcome. multistep.Interrupted keeps
+	// an error that follows the put of the manifest from claiming that nothing was changed.
 	row.Version, err = idempotency.PinResult(ctx, keyed, func() (version uint64, err error) {
 		if chunkErr != nil {
 			return 0, chunkErr
@@ -294,6 +304,7 @@ func putChunked(
 		if ifVersion != kv.AnyVersion {
 			version, err = putManifestIf(ctx, keyed, s, stored, &m, kind, ifVersion)
 		} else {
+			// putContent stores the manifest only if the key is absent. Otherwise it returns the existing key's version.
 			version, err = putContent(ctx, keyed, s, stored, m.encode(), kind|chunkedFlag)
 			if err == nil {
 				version, err = replaceIncomplete(ctx, idempotency.Unkeyed(st), s, stored, &m, version)
@@ -464,8 +475,9 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 	return nil
 }
 
-// deleteUnreferencedChunks deletes the chunks of the upload m, unless the key stored has m as its manifest. It reads the key instead
-// of trusting the reply to a put: under an idempotency key, that may be the reply to another attempt, which had its own upload.
+// deleteUnreferencedChunks deletes the chunks of the upload m, unless m is the manifest under the value's key, stored. It reads
+// that key instead of trusting the reply to a put: under an idempotency key, that may be the reply to another attempt, which had
+// its own upload.
 func deleteUnreferencedChunks(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
 	k, err := st.ReadKey(ctx, s.CompanyOf(stored), stored)
 	if err != nil {

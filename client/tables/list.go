@@ -59,7 +59,7 @@ func (tc *TableClient) TableScan(
 			return err
 		}
 
-		var after []byte
+		var after []byte // the stored key that follows the page; nil at the end
 		rows, after, err = scanPage(ctx, tc.store, s, r, q)
 		if err != nil || after == nil {
 			next = ""
@@ -169,15 +169,15 @@ func iterate[T any](
 // listRange is Store.ListRange, but fails for a dropped table instead of returning an empty page.
 func listRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, o kv.ListOptions) (kv.Page, error) {
 	page, err := st.ListRange(ctx, s, r, o)
-	// A listing that tolerates outages may be empty just because it has skipped a company that is down. The Listing in ctx then
-	// has an error, and the empty page says nothing about the table.
+	// A caller can put a Listing into ctx, which lets a listing skip the companies that are down. If it has skipped one, the
+	// Listing has an error, and an empty page is no sign that the table was dropped.
 	if err == nil && len(page.Rows) == 0 && listing.From(ctx).Err() == nil {
 		err = st.CheckExists(ctx, s)
 	}
 	return page, err
 }
 
-// scanPage reads the first page of a range, and returns the stored key that follows it.
+// scanPage reads the first page of a range. next is the stored key that follows the page, or nil at the end of the range.
 func scanPage(
 	ctx context.Context,
 	st *kv.Store,

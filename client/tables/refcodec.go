@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// A Ref (ref.go) refers to an immutable object. It has the object's key, which is a SHA-256 hash, and the Content (the table)
+// from which it loads the object. Only the key is encoded, as text or as CBOR. After a value has been decoded, bindRefs therefore
+// finds the references in it by reflection, and gives each its Content again. That is called binding.
+
 // IsZero reports whether r is a null reference.
 func (r Ref[V]) IsZero() bool { return r.key.IsZero() }
 

@@ -40,8 +40,8 @@ func (f *upFlags) checkDetach(cmd *cobra.Command) error {
 
 // detach starts the launcher as a background process, and waits until its cluster is ready.
 func detach(s *sessionFlags) error {
-	// The background process cannot see whether the user's process is on a terminal, so it gets that as Child.Note, and uses it
-	// to choose between the default ports and free ones. report is the JSON that presence.serve sends back.
+	// The background process chooses between the default ports and free ones by whether the user is at a terminal. It cannot see
+	// that itself, so Start passes it on, as Child.Note. report is the JSON that presence.serve sends back.
 	report, err := background.Start(strconv.FormatBool(s.interactive()))
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok && failed.Exited() {
 		return exit{status: failed.ExitCode()} // it has printed its error
@@ -106,8 +106,8 @@ func (p *presence) publish(c *runningCluster, certs, tokenFile string) (withdraw
 		Certs:     reusablePath(certs),
 		TokenFile: reusablePath(tokenFile),
 	}
-	// The launcher calls this function whenever the nodes' addresses change. It has only one such callback, which so far was
-	// SetPeers, to give the addresses to this process's client. So the new callback must call SetPeers too.
+	// The launcher calls this function whenever the nodes' addresses change. It replaces the launcher's previous callback,
+	// SetPeers, which gives the addresses to this process's client. So it must call SetPeers too.
 	c.launcher.OnPeers(func(nodes []message.Node) {
 		c.conn.SetPeers(nodes)
 		r := common

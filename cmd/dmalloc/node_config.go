@@ -34,17 +34,25 @@ func variableOf(flag string) string {
 }
 
 // nodeConfig completes the flags of `dmalloc node` from the environment and from a file. The flag set is the only list of
-// settings, so a new flag needs no code here.
+// settings, so a new flag needs no code here. A node is configured in one of two ways:
+//
+//   - A launched node gets its configuration from its launcher, as JSON. nodeConfig only recognizes that case, and sets no flags.
+//   - A standalone node takes each setting from the first of three places that has it: the command line, the environment, and
+//     the file of --config, which has lines of NAME=value. In the last two, a flag is called by its variable (variableOf).
+//
+// The systemd unit loads the same file into the node's environment. So the file may have lines that are not settings, and a
+// setting may arrive by both ways.
 type nodeConfig struct {
 	flags *pflag.FlagSet
 	named map[string]*pflag.Flag // the flags, by the name of their variable, such as DMALLOC_LOG_LEVEL
 	env   map[string]string      // the whole environment
 
+	// load sets the remaining fields.
 	launched bool              // a launcher's JSON configures the node
 	json     []byte            // that JSON if it is in a file; nil if it is on standard input
-	file     string            // the path of the configuration file
+	file     string            // the value of --config: a path, "-" for standard input, or ""
 	values   map[string]string // by variable: its value in the file, until load overrides it with that in the environment
-	origins  map[string]string // by variable: where its value comes from, unless that is the command line
+	origins  map[string]string // by variable: "FILE:LINE" or "the environment", for errors; no entry if the command line wins
 }
 
 func newNodeConfig(flags *pflag.FlagSet, environ []string) *nodeConfig {
@@ -184,19 +192,19 @@ func readAtMost(path string, limit int64) (b []byte, err error) {
 	return b, err
 }
 
-// take records one line of the file, or returns a usage error for it. Lines that are meant only for systemd, which reads the same
-// file, are skipped. One of those is OPTIONS, which the systemd unit appends to the node's command line. The two cases that do
-// not return are those of a valid setting.
+// take records one line of the file in c.values and c.origins, skips it, or returns a usage error for it. It skips the lines that
+// are meant only for systemd. One of those is OPTIONS, which the systemd unit appends to the node's command line.
 func (c *nodeConfig) take(e envfile.Entry) error {
 	name := e.Name
 	at := fmt.Sprintf("%s:%d", c.file, e.Line)
 	_, inherited := c.env[name] // the variable is in the environment too, as it is when systemd has loaded the file
+	// The first case that matches decides. Only JOIN and a known setting reach the code after the switch, which records them.
 	switch {
 	case name == "JOIN": // for compatibility with the node.conf of earlier packages, which may repeat the line; the last one wins
 		name = variableOf("join")
 	case name == configVariable:
 		return usage("%s: %s cannot be set in a configuration file; remove the line", at, name)
-	case c.named[name] != nil || name == tokenVariable:
+	case c.named[name] != nil || name == tokenVariable: // a known setting; the token has a variable, but no flag
 		if earlier := c.origins[name]; earlier != "" {
 			return usage("%s: %s is already set at %s; remove one line, or separate the items of a list with commas", at, name, earlier)
 		}

@@ -92,8 +92,8 @@ func (l library) install(ctx context.Context) (string, error) {
 		err = fmt.Errorf("the path %q contains a space or a colon, which LD_PRELOAD does not allow", cache)
 	}
 	path := filepath.Join(cache, "dmalloc", l.fileName())
-	// err is about the cache directory, and is reported below.
-	if s, missing := os.Stat(path); err == nil && missing == nil && s.Size() > 0 {
+	// err says that there is no usable cache directory. It is reported below, like the errors of creating directories there.
+	if s, statErr := os.Stat(path); err == nil && statErr == nil && s.Size() > 0 {
 		return path, nil // it is installed already
 	}
 

@@ -127,7 +127,12 @@ func incompleteWatchError(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 		"the watch ended before it had read all of %s; allow more time with --for", message.Quote(p.name()))
 }
 
-// watchKeysInBackground starts a background watch. It returns when the initial keys have been printed, or after the shell's timeout.
+// watchKeysInBackground starts a goroutine that prints the events of a watch, and waits for the first of four outcomes:
+//
+//   - The initial keys have been printed. The watch continues.
+//   - The shell's timeout has passed. The watch continues too, and prints any later error itself.
+//   - The watch has failed, and the command returns its error.
+//   - The user has interrupted the command, which stops the watch.
 func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
 	// The watch outlives the command, and has no timeout, so that it survives outages.
 	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0))

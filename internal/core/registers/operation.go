@@ -13,14 +13,20 @@ import (
 //  2. It sends a Put. A write stores its value under a higher tag than any that it has seen. A read or a copy stores the newest
 //     value that it has seen, unless a quorum already has that value. This is called the write-back.
 //
+// The phases of each operation are therefore:
+//
+//	write   GetTag ──chooseTag──▶ Put
+//	read    Get ─────writeBack──▶ Put, or done at once, or Get again if the replies lack the newest value (see Call.Values)
+//	copy    like a read, but Get goes to the register's old replicas and Put to its new ones
+//
 // The methods whose names begin with "wrong" are test hooks for planted bugs (variant.go), and have no effect in production.
 
 // Call holds the parameters of an operation. WriteAll, Values and Inline are optional.
 type Call struct {
 	ID       OpID // client and sequence number; the operation increments Phase
 	Register message.RegisterID
-	Epoch    uint64
-	Groups   Groups // retained, so the caller must not modify it
+	Epoch    uint64 // of the configuration from which Groups was computed
+	Groups   Groups // the register's replicas: one group, or the old and the new; retained, so the caller must not modify it
 
 	// WriteAll makes the write quorum all replicas of each group (--acks all), so the operation waits while any of them is down.
 	// A read with WriteAll returns a value only once all replicas have it.
@@ -52,7 +58,7 @@ const (
 // Operation is the state machine for one read, write or copy of one register. It does no I/O and has no timers: Start, Step,
 // Resend and Restart return the requests to send. It is not safe for concurrent use.
 type Operation struct {
-	call    Call
+	call    Call // begin advances its ID.Phase, and Restart replaces its Epoch and Groups
 	purpose purpose
 	writer  message.ClientID // a write's Tag.Writer
 	op      uint64           // a write's Tag.Op
@@ -60,13 +66,13 @@ type Operation struct {
 	kind       Kind        // of the current phase; zero before Start
 	replies    []Reply     // accepted in the current phase, one per replica (REGISTER5)
 	replyBuf   [3]Reply    // initial storage for replies; few registers have more than three replicas
-	needValues bool        // ask every replica for the value, whatever its size
-	tag        message.Tag // what the operation has read, or is going to store
-	value      []byte      // the value that belongs to tag
-	chosen     bool        // tag is the write's final tag (REGISTER3)
-	rounds     int
-	done       bool
-	err        error
+	needValues bool        // writeBack has repeated the Get, and every replica must now send the value, whatever its size
+	tag        message.Tag // what the operation has read, or is going to store; set when the first phase ends
+	value      []byte      // the value that belongs to tag; a write has it from the start
+	chosen     bool        // tag is the write's final tag (REGISTER3); always false in a read or a copy
+	rounds     int         // the number of phases started
+	done       bool        // the operation has succeeded or failed
+	err        error       // why it has failed
 
 	planted   variants         // bugs that a test has injected (variant.go)
 	suspected []message.Member // used only by the variant quorumOfAlive
@@ -291,6 +297,7 @@ func (o *Operation) writeBack() []Request {
 		o.done = true
 		return nil
 	}
+	// The replicas that already have the newest tag count as having acknowledged the Put.
 	upToDate := slices.DeleteFunc(o.replies, func(r Reply) bool { return r.Tag != newest.Tag })
 	return o.beginWith(Put, upToDate)
 }

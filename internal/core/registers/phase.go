@@ -66,7 +66,7 @@ func (o *Operation) targets() []message.Member {
 }
 
 // missing returns the minimum number of further replies that a phase of kind k needs, considering only the replies for which
-// counts returns true.
+// counts returns true. Each group needs its own quorum, but a replica may be in both, so the result is the larger shortfall.
 func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 	maxMissing := 0
 	for i, group := range o.call.Groups {

@@ -67,7 +67,8 @@ func (c Command) damages(later []Step) bool {
 	return false
 }
 
-// targets reports whether the command's first node is w. Two victims are the same if their numbers are; 0 means a node ID.
+// targets reports whether the command's first node is w. Victims are compared by their numbers. A NodeRef whose Victim is 0 is
+// not a victim, and is compared by its node ID.
 func (c Command) targets(w NodeRef) bool {
 	if len(c.Nodes) == 0 {
 		return false
@@ -89,7 +90,7 @@ func (p *player) refuse(c Command, err error) {
 // kind returns the effective kind of the fault: a kill that lasted longer than replaceAfter counts as Replace.
 func (d Done) kind(replaceAfter time.Duration) Kind {
 	k := d.Command.Kind()
-	killsOneNode := k == Kill || (k == Power && !d.Command.blocks()) // the power failure that blocks is that of all nodes
+	killsOneNode := k == Kill || (k == Power && !d.Command.blocks()) // among power failures, blocks is true only for "kill all"
 	longEnough := replaceAfter > 0 && d.Until-d.At > replaceAfter
 	if killsOneNode && longEnough {
 		return Replace
@@ -147,8 +148,9 @@ func nodeList(nodes []message.NodeID) string {
 	return history.Join(nodes, ", ", message.NodeID.String)
 }
 
-// followMembership reconnects the client after a membership change. Its index selects one of the current nodes. If that is not
-// its home, the node that it is connected to, it dials the new one. w.retry is the earliest time for another attempt.
+// followMembership reconnects a worker after a membership change. The workers are spread over the current nodes by their indexes.
+// If this worker's node is no longer w.home, to which it is connected, it dials the new one. After a failure, it keeps the old
+// connection, and does not try again before w.retry.
 func (w *worker) followMembership(ctx context.Context) {
 	nodes := *w.work.nodes.Load()
 	n := nodes[w.index%len(nodes)]

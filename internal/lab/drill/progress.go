@@ -68,10 +68,11 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	instants = slices.DeleteFunc(instants, func(t time.Duration) bool { return t > end })
 	instants = slices.Compact(instants)
 
-	// state tracks the nodes that are out. lasting adds the faults that only slow a node down.
-	// Replay the commands, and keep each interval between two instants in which few enough nodes were impaired.
+	// Replay the commands, and keep each interval between two instants in which few enough nodes were impaired. Two records
+	// together tell which nodes those are: state has the nodes that are out, and lasting has the faults that state does not
+	// count, such as a slow link.
 	var periods []period
-	var lasting []Done // commands that have begun, and whose Until has not come
+	var lasting []Done // commands that have taken effect, and whose fault has not ended yet (Done.Until)
 	state := newState(c.IDs, c.Next)
 	next := 0 // the first command that has not taken effect
 	for i, now := range instants[:len(instants)-1] {
@@ -97,7 +98,8 @@ func (c Config) majorityPeriods(done []Done, end time.Duration) []period {
 	return periods
 }
 
-// impaired counts the nodes that are out, and those that the lasting faults may slow down without bound.
+// impaired counts the nodes that are out, together with those that a fault in lasting affects. Such a fault may stop its node,
+// or slow it down without bound. all lists the cluster's nodes, for a power failure of all of them.
 func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
 	for _, d := range lasting {
 		switch d.Command.Verb {

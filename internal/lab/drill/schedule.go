@@ -12,9 +12,14 @@ import (
 	"dmalloc/message"
 )
 
-// This file generates a plan: a script of random faults that depends only on its seed and parameters. Plan.Steps repeatedly
-// draws a duration and a kind of fault. If the fault would take too many nodes out (down, paused or cut off) together with the
-// ongoing faults, Steps advances the time and tries again. Otherwise the kind's method in schedule_kinds.go adds the commands.
+// This file generates a plan: a script of random faults that depends only on its seed and parameters. The planner runs nothing.
+// It has a simulated clock (planner.at) and a list of the faults that are ongoing at that time, and Plan.Steps repeats these
+// steps:
+//
+//  1. Draw a duration and a kind of fault.
+//  2. Check that the fault fits: together with the ongoing ones, it must not take too many nodes out (down, paused or cut off).
+//     If it does not fit, advance the clock and start again.
+//  3. Call the kind's method in schedule_kinds.go, which adds the commands, and advance the clock by a random gap.
 
 // Kind is a kind of fault, named as in --faults.
 type Kind string
@@ -197,14 +202,14 @@ func (p Plan) maxFaulty() int { return max(p.Minority(), p.Liars) }
 type planner struct {
 	Plan
 	rng     *rand.Rand
-	pace    pace          // scales the gaps and the durations to Plan.Pace
-	at      time.Duration // the current time in the plan
-	due     time.Duration // when the next fault would start if it did not have to wait
-	events  []event       // the commands so far, not yet sorted by time
-	ongoing []plannedFault
-	victims int           // victim numbers used so far
-	nodes   int           // cluster size after the steps so far
-	longCut time.Duration // the earliest time for the next long one-way cut
+	pace    pace           // scales the gaps and the durations to Plan.Pace
+	at      time.Duration  // the simulated clock: when the fault that is being planned starts
+	due     time.Duration  // with a Plan.Pace: where at would be if no fault had had to wait; next lets at catch up with it
+	events  []event        // the commands so far, not yet sorted by time
+	ongoing []plannedFault // each kind's method appends its fault, and fits removes those that are over
+	victims int            // victim numbers used so far
+	nodes   int            // cluster size after the steps so far; Plan.Nodes is the size at the start
+	longCut time.Duration  // the earliest time for the next long one-way cut
 }
 
 // event is a command at a planned time.
@@ -223,7 +228,7 @@ type plannedFault struct {
 
 // Steps generates the script (DRILL1). Its last step is a heal at the plan's length.
 func (p Plan) Steps() ([]Step, error) {
-	rows, err := p.specs()
+	specs, err := p.specs()
 	if err != nil {
 		return nil, err
 	}
@@ -231,7 +236,7 @@ func (p Plan) Steps() ([]Step, error) {
 	g := &planner{
 		Plan:  p,
 		nodes: p.Nodes,
-		pace:  p.pace(rows),
+		pace:  p.pace(specs),
 		rng:   rand.New(rand.NewPCG(p.Seed, 0x6472696c6c)), // "drill" in ASCII
 	}
 	// The first fault starts within a second.
@@ -251,33 +256,33 @@ func (p Plan) Steps() ([]Step, error) {
 			break
 		}
 
-		// Draw the kind.
-		row := rows[g.rng.IntN(len(rows))]
+		// Draw the kind. The draw is made even if again overrides it.
+		spec := specs[g.rng.IntN(len(specs))]
 		if again != nil {
-			row = *again
-		} else if row.kind == Power && (g.Minority() == 0 || g.rng.IntN(blackoutOneIn) == 0) {
-			row = blackoutSpec() // the power fails on all nodes
+			spec = *again
+		} else if spec.kind == Power && (g.Minority() == 0 || g.rng.IntN(blackoutOneIn) == 0) {
+			spec = blackoutSpec() // the power fails on all nodes
 		}
-		row = g.substitute(row) // Join for an impossible Leave, or the reverse
+		spec = g.substitute(spec) // Join for an impossible Leave, or the reverse
 
 		// If the fault cannot start now, advance the time and draw again. possible is about the cluster's size and the time that
 		// is left, and fits is about the ongoing faults.
-		if !g.possible(row) {
+		if !g.possible(spec) {
 			g.at += g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			again = nil
 			continue
 		}
-		if start, fits := g.fits(row); !fits {
+		if start, fits := g.fits(spec); !fits {
 			g.at = max(start, g.at) + g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			if p.Pace > 0 {
-				again = &row // keep its turn, or kinds that always fit would exceed their weight
+				again = &spec // keep its turn, or kinds that always fit would exceed their weight
 			}
 			continue
 		}
 
 		again = nil
-		row.plan(g, duration)
-		if row.revives { // the node counts as out until it has had time to catch up
+		spec.plan(g, duration)
+		if spec.revives { // the node counts as out until it has had time to catch up
 			g.ongoing[len(g.ongoing)-1].ends += g.pace.revive
 		}
 		g.next() // advances g.at by a random gap
@@ -313,7 +318,7 @@ func (p Plan) specs() ([]kindSpec, error) {
 		return nil, message.Errorf(message.InvalidArgument, "no fault kinds specified; choose from %s", kindList(Kinds()))
 	}
 
-	var rows []kindSpec
+	var specs []kindSpec
 	for _, r := range kindSpecs() {
 		n := weight(p.Kinds, r.kind)
 		if n == 0 {
@@ -334,18 +339,18 @@ func (p Plan) specs() ([]kindSpec, error) {
 		if err := p.checkMembershipKind(r.kind); err != nil {
 			return nil, err
 		}
-		rows = append(rows, slices.Repeat([]kindSpec{r}, n)...)
+		specs = append(specs, slices.Repeat([]kindSpec{r}, n)...)
 	}
 
-	if len(rows) != len(p.Kinds) {
+	if len(specs) != len(p.Kinds) {
 		return nil, message.Errorf(message.InvalidArgument,
 			"%s contains an unknown fault kind; choose from %s", message.Quote(kindList(p.Kinds)), kindList(Kinds()))
 	}
-	return rows, nil
+	return specs, nil
 }
 
 // fits reports whether the fault may start now and, if not, when to try again. It first forgets the faults that are over.
-func (g *planner) fits(row kindSpec) (start time.Duration, fits bool) {
+func (g *planner) fits(spec kindSpec) (start time.Duration, fits bool) {
 	g.ongoing = slices.DeleteFunc(g.ongoing, func(f plannedFault) bool { return f.ends+g.pace.margin <= g.at })
 
 	var (
@@ -367,15 +372,17 @@ func (g *planner) fits(row kindSpec) (start time.Duration, fits bool) {
 		if next == 0 || over < next {
 			next = over
 		}
-		if f.exclusive && (row.out > 0 || row.exclusive) {
+		if f.exclusive && (spec.out > 0 || spec.exclusive) {
 			return over, false
 		}
 	}
 
-	notAlone := row.exclusive && len(g.ongoing) > mild // some ongoing fault takes a node out
-	tooManyFaulty := row.out > 0 && out+row.out > g.maxFaulty()
-	breaksMajority := row.out > 0 && row.kind != Lie && out-lying+row.out > g.Minority()
-	tooManyMild := row.out == 0 && !row.exclusive && mild >= maxMildFaults
+	// There are four reasons to wait. A lying node counts toward maxFaulty, but not against a company's majority, because it
+	// still serves its companies.
+	notAlone := spec.exclusive && len(g.ongoing) > mild // some ongoing fault takes a node out
+	tooManyFaulty := spec.out > 0 && out+spec.out > g.maxFaulty()
+	breaksMajority := spec.out > 0 && spec.kind != Lie && out-lying+spec.out > g.Minority()
+	tooManyMild := spec.out == 0 && !spec.exclusive && mild >= maxMildFaults
 	if notAlone || tooManyFaulty || breaksMajority || tooManyMild {
 		return next, false
 	}

@@ -13,6 +13,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the targets, on which the workers make their calls. The checker searches each target's history for a legal order,
+// so no history may grow too long or have too many writes of unknown outcome. The hot targets, which all workers share, are
+// therefore replaced from time to time:
+//
+//	created by a worker ──put──▶ hot, in a slot of the keyPool ──done──▶ retired ──oldest──▶ removed from the pool
+//
+// The targets that are still in the pool at the end get the final reads. A private target is not in the pool.
+
 // shape is the type of a target, which determines the calls made to it.
 type shape uint8
 
@@ -34,7 +42,7 @@ const (
 // target is a key that clients operate on for a while: a register, or a cell (a range of bytes in the heap).
 type target struct {
 	shape  shape
-	key    history.Key
+	key    history.Key        // its name in the history
 	block  message.Allocation // the allocation that holds the cell; zero for a register
 	addr   message.Addr       // of the cell
 	mapped bool               // the cell is in shared memory
@@ -45,7 +53,7 @@ type target struct {
 
 	// Guarded by keyPool.mu. For a private target, only its client accesses them.
 	ops     int // calls so far
-	open    int // writes in flight
+	open    int // calls in flight that may write
 	unknown int // writes with an unknown outcome
 }
 

@@ -17,33 +17,52 @@ import (
 
 // cache is the write-back cache of one company's live documents. It serves requests only while this node leads the company.
 //
-// The cache gives each change a version from a range that it has reserved in the log with PAGEOUT. It is open while it has such
-// a range. A change that bypasses the cache goes through the log and gets a higher version there, so the cache then closes until
-// it has reserved a new range.
+// A document can change in two ways: in memory, or by a request that bypasses the cache and goes through the log. Versions must
+// increase across both. The cache therefore takes its versions from a range that it has reserved in the log, with a PAGEOUT. A
+// bypassing change gets a version above that range, so the cache must afterward reserve a new one. It has four states:
 //
-//	closed ──a request──▶ PAGEOUT reserves versions ──▶ open ──bypass, SuspendCache──▶ closed: everything is in the log
+//	state    test       a request that memory could serve       the state ends when
+//	unused   term == 0  sets term, if this node leads           that happens; the cache is then closed
+//	closed   !ready()   is queued, and starts a PAGEOUT         the PAGEOUT has reserved versions; the cache is then open
+//	open     ready()    is served                               a change bypasses the cache, or SuspendCache pauses it
+//	paused   paused()   is queued                               that change or suspension is over; the cache is then closed
+//
+// Paused takes precedence over closed and open. In any state, the end of this node's term as leader makes the cache unused again,
+// and loses its dirty documents (reset).
+//
+// The methods cacheFor and dropStaleCaches belong to the Service. Of the cache's own methods, mayCache, serve, tick and stop take
+// mu, confirmLeadership runs without it, and the others require it.
 type cache struct {
 	s *Service
-	r *owner.Replica
+	r *owner.Replica // the company's replica on this node
 
-	mu            sync.Mutex      // guards what follows; release it with unlock, and send nothing while holding it
-	set           live.Set        // the cached documents, and the range of reserved versions
-	bytes         int             // size of set, as counted in Service.cachedBytes
-	resets        int             // counts the calls of reset, so that a write-back notices one that happened while it was in flight
-	bypasses      int             // counts the changes that have begun to bypass the cache, for the same purpose
-	term          uint64          // the Raft term for which the cache is valid; 0 if this node does not lead
-	open          bool            // the cache may serve requests
-	renewed       map[string]bool // by table ID: the namespaces whose documents have been given new versions in this term
-	writing       bool            // a PAGEOUT is in flight
-	bypassing     int             // the bypassing changes that have not finished; the cache serves nothing meanwhile
-	flushWaiters  []flushWaiter   // callbacks that wait for a write-back; see afterFlush
-	queue         []*request      // requests that wait for the cache to open or resume; see retryQueued
-	retryAt       time.Time       // when to retry the flush and the queue; zero if an event will do that
-	flushAt       time.Time       // when the next write-back is due; zero if nothing is dirty
-	feed          *feed           // the changes of live documents, for watchers
-	renewals      []byte          // the versions that documents had before renewal, collected until the cache opens
-	renewalsUntil time.Time       // until then the feed tells watchers what the previous leader had written back
-	deferred      []func()        // run by unlock
+	mu    sync.Mutex // guards what follows; release it with unlock, and send nothing while holding it
+	set   live.Set   // the cached documents, and the range of reserved versions
+	bytes int        // the size of set that unlock has last added to Service.cachedBytes
+
+	// startWriteBack notes these two counters, and compares them when the reply to its PAGEOUT arrives.
+	resets   int // increases with each reset; the reply is then ignored
+	bypasses int // increases when a change begins to bypass the cache, or a suspension ends; the reply then does not open it
+
+	// The state.
+	term      uint64          // the Raft term for which set is valid; set by serve, and cleared by reset
+	open      bool            // the reserved versions may be used; set by finishWriteBack, and cleared by invalidate and reset
+	renewed   map[string]bool // by table ID: the namespaces that are renewed in this term; the cache serves only these
+	writing   bool            // a PAGEOUT is in flight
+	bypassing int             // the bypassing changes that have not finished; the cache is paused meanwhile
+
+	// What is waiting, and until when. tick checks the times, which are zero if they are not set.
+	flushWaiters []flushWaiter // callbacks that wait for a write-back; see afterFlush
+	queue        []*request    // requests that wait for the cache to open or resume; see retryQueued
+	retryAt      time.Time     // when to retry both of those, after a PAGEOUT has failed or had to be put off
+	flushAt      time.Time     // when to write the dirty documents back
+
+	// What watchers are told.
+	feed          *feed     // the changes of live documents
+	renewals      []byte    // the renewals from the replies to PAGEOUT, as encoded rows; feed gets them when the cache opens
+	renewalsUntil time.Time // when tick makes feed forget them
+
+	deferred []func() // what afterUnlock has collected for unlock to run
 }
 
 // request is a request to a cache. It may be queued and retried.
@@ -51,8 +70,9 @@ type request struct {
 	m       *message.Message
 	reply   service.Reply
 	items   []message.Item // the keys that m reads, checks or changes
-	changed int            // index of the item that changes a key
-	// fromMemory serves the request from the cache, and returns false if it needs the log. It is nil if it always does.
+	changed int            // in a change that memory can serve: the index in items of the one item that changes a key
+	// fromMemory serves the request from the cache, with mu held. It returns false if the request must bypass the cache after
+	// all. It is nil for a request that always must.
 	fromMemory func(*cache, *request) bool
 	arrived    stall.Moment // when the cache first saw the request
 	deadline   time.Time    // after which the request gets Retry
@@ -150,6 +170,7 @@ func (c *cache) serve(q *request) {
 		c.term = term
 	}
 
+	// The first case that matches decides, so each relies on those before it. Only the last serves from memory.
 	switch {
 	case time.Now().After(q.deadline):
 		c.afterUnlock(func() {
@@ -158,7 +179,9 @@ func (c *cache) serve(q *request) {
 		})
 	case q.fromMemory == nil:
 		c.bypass(q)
-	case q.tries > 0 && c.bypassing > 0: // q has already waited, and queuing it would make a full cache reopen for each request
+	// q has already waited for the lease or for memory, and another change is in the log now, so q goes there too. If it were
+	// queued, a cache that is out of memory would close and reopen for each request.
+	case q.tries > 0 && c.bypassing > 0:
 		c.bypass(q)
 	case c.paused():
 		c.enqueue(q)

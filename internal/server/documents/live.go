@@ -18,6 +18,10 @@ import (
 //   - A request that touches no live namespace takes the ordinary path, Host.Submit.
 //   - A simple read or change of live documents goes to the cache with a function, request.fromMemory, that serves it there.
 //   - Any other request about live documents goes to the cache without one. The cache writes its changes back, and passes it on.
+//
+// A namespace can become live while a change to it is on the ordinary path. The cache must not open before that change is applied
+// (DOCUMENTS1). So beginChange and endChange count every change on that path, and the cache asks hasEarlierChange before it
+// opens.
 
 const (
 	writeBackInterval = time.Second            // how long a document stays dirty before its write-back starts
@@ -33,9 +37,8 @@ const (
 	shutdownTimeout   = 2 * time.Second        // for the last write-back
 )
 
-// changeGroup is the key under which Service.inFlight counts the changes that are on their ordinary path to the log: their
-// company, and the namespaces that were live when they arrived. A cache consults these counts before it opens; see
-// hasEarlierChange.
+// changeGroup is the key under which Service.inFlight counts the changes on the ordinary path. It has their company, and the
+// namespaces that were live when they arrived. Such a change touches none of those, but may touch any that has become live since.
 type changeGroup struct {
 	company message.CompanyID
 	live    *namespaceSet
@@ -44,7 +47,7 @@ type changeGroup struct {
 // namespaceSet caches the IDs of the live namespaces in one directory.
 type namespaceSet struct {
 	directory *message.Directory
-	ids       map[string]bool
+	ids       map[string]bool // by table ID, in the binary form with which a key begins
 }
 
 // liveIDs returns the IDs of the live namespaces, or nil if there are none.
@@ -195,7 +198,7 @@ func (s *Service) Change(m *message.Message, reply service.Reply) {
 	q := &request{m: m, reply: reply, items: items}
 	// The cache can serve a request that changes exactly one document, and otherwise only checks versions. It must not be part of
 	// a transaction or ask for a receipt, both of which need the log.
-	at, changesOneKey := live.Change(items)
+	at, changesOneKey := live.Change(items) // at is the index of the item that changes it
 	plain := m.Op == message.CHANGE && m.Txn.IsZero() && m.Flags&message.Receipt == 0
 	if changesOneKey && plain && s.changesOnlyLiveDocuments(items) {
 		q.changed = at

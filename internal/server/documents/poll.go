@@ -16,7 +16,15 @@ import (
 
 // FEED is a long poll. The watcher sends a cursor, which is its position in the company's changes. The node replies with the
 // changes after that cursor as soon as there are any, together with the next cursor. The cursor is lost if the node no longer
-// has those changes. The reply then has Gap set, and the watcher must read its keys again.
+// those changes. The reply then has Gap set, and the watcher must read its keys again.
+//
+// A company has two feeds, so this file serves a poll in two ways:
+//
+//	the feed of                  a cursor is    who answers    code
+//	changes in the log           a log index    any replica    handleFeed, longPoll
+//	live documents (LiveFeed)    a version      the leader     handleLiveFeed, cache.serveFeed
+//
+// Both reply at once if they can. Otherwise a goroutine waits, and holds a place in the semaphore s.feeds.slots meanwhile.
 
 // handleFeed serves FEED. m.Data lists the IDs of the tables to watch, and is empty for all tables.
 func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
@@ -79,11 +87,11 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 // longPoll is a FEED request in progress.
 type longPoll struct {
 	host   service.Host
-	m      *message.Message
-	r      *owner.Replica
-	f      *feed
-	cursor uint64   // the watcher's cursor; try advances it past changes of other tables
-	tables []string // the IDs of the watched tables; empty for all
+	m      *message.Message // the request
+	r      *owner.Replica   // the company's replica on this node
+	f      *feed            // the buffer of that replica's recent changes
+	cursor uint64           // the watcher's cursor; try advances it past changes of other tables
+	tables []string         // the IDs of the watched tables; empty for all
 }
 
 // try returns a reply if there are changes or the cursor is lost. Otherwise it returns a channel that the next change closes.
@@ -91,12 +99,13 @@ func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
 	if q.cursor == 0 { // a new watcher only asks for its first cursor
 		q.f.mu.Lock()
 		defer q.f.mu.Unlock()
-		return q.response(nil, q.f.last, false), nil
+		return q.response(nil, q.f.last, false), nil // no changes, the feed's newest position, and not lost
 	}
 
 	values := q.m.FeedRequest().Kind == message.KeyFeed
 	rows, next, lost, more := q.f.collect(q.cursor, q.tables, values)
-	if lost && values { // one entry's changes may fit into a reply without their values
+	// collect also reports a lost cursor if the changes of one log entry exceed a reply. Without their values, they may fit.
+	if lost && values {
 		rows, next, lost, more = q.f.since(q.cursor, q.tables)
 	}
 	if lost || len(rows) > 0 {
@@ -155,7 +164,9 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 	if a, _ := q.try(); a != nil {
 		return a
 	}
-	applied := q.r.Status().Applied // less than the cursor only if the cluster has been rolled back
+	// Nothing has changed. The replica is now up to date, so it is behind the cursor only if the cluster has been rolled back,
+	// and the cursor is then lost.
+	applied := q.r.Status().Applied
 	return q.response(nil, min(q.cursor, applied), applied < q.cursor)
 }
 
@@ -171,6 +182,7 @@ func (c *cache) serveFeed(q *request) bool {
 	s := c.s
 	f := c.feed
 	poll := q.m.FeedRequest()
+	// answer and refuse, below, send the reply and return true, which is serveFeed's result.
 	answer := func(rows []byte, next uint64, lost bool) bool {
 		if lost || poll.Cursor == 0 { // tell the watcher which versions may have been lost with earlier leaders
 			service.View(c.r, func(x *company.Company) { rows = x.AppendGaps(slices.Clip(rows)) })
@@ -183,8 +195,8 @@ func (c *cache) serveFeed(q *request) bool {
 		return true
 	}
 
-	// A cursor from before this leader took over is lost, but the watcher can be told which version each document had at that
-	// time.
+	// A cursor from before this leader took over is lost. The watcher gets the renewals, which say what version each document had
+	// at that time, and the first cursor of this leader's feed.
 	if rows, first, ok := f.renewalsFor(poll.Cursor); ok {
 		return answer(rows, first, true)
 	}

@@ -18,23 +18,23 @@ import (
 type Service struct {
 	host    service.Host
 	cfg     Config
-	feeds   *feedTable
-	mirrors *mirrorManager
+	feeds   *feedTable     // the change feeds of the replicas' logs (feed.go)
+	mirrors *mirrorManager // runs the mirrors of namespaces that have an external pager
 
 	namespaces  atomic.Pointer[namespaceSet] // cached by liveNamespaces
 	wake        chan struct{}                // capacity 1; see kick
-	memoryLimit int64                        // for cachedBytes
-	cachedBytes atomic.Int64                 // size of all caches
-	stopping    atomic.Bool                  // set by BeginShutdown
-	used        atomic.Bool                  // a cache has been created
+	memoryLimit int64                        // the limit on cachedBytes
+	cachedBytes atomic.Int64                 // the size of all caches; cache.unlock updates it
+	stopping    atomic.Bool                  // set by BeginShutdown; it pauses all caches
+	used        atomic.Bool                  // a cache has been created since the node started; see idle
 	// suspensions counts the calls of SuspendCache by company. It is not in the cache, which may be created during a suspension.
 	suspensions [message.MaxCompany + 1]atomic.Int32
 
-	mu       sync.Mutex // guards what follows
-	caches   map[message.CompanyID]*cache
-	inFlight map[changeGroup]int          // changes on their way to the log that touch no live namespace
-	demand   map[message.CompanyID]uint64 // bytes that proposals in flight may allocate
-	stopped  map[message.NodeID]uint64    // the last session in which each node announced its shutdown
+	mu       sync.Mutex                   // guards what follows
+	caches   map[message.CompanyID]*cache // created on first use, by cacheFor
+	inFlight map[changeGroup]int          // counts the changes on their way to the log that touch no live namespace (live.go)
+	demand   map[message.CompanyID]uint64 // bytes that proposals in flight may allocate, which a cache must leave free (space.go)
+	stopped  map[message.NodeID]uint64    // the last Config.Session in which each node announced its shutdown (shutdown.go)
 }
 
 // Lessor is a request's next step on its way to the log. It recalls the leases that conflict with the request, and then

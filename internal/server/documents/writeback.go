@@ -16,6 +16,9 @@ import (
 //   - It reserves a range of versions, which the cache gives to later changes. The cache is open only while it has such a range.
 //   - After a change of leader, it renews namespaces: it gives all their documents new versions, above any that the previous
 //     leader may have issued. The reply lists the old and new versions, the renewals, for watchers.
+//
+// startWriteBack builds and proposes the PAGEOUT, and finishWriteBack handles its reply. A PAGEOUT is "opening" if the cache is
+// closed or has a namespace to renew. The cache then serves nothing until the reply. All methods here require c.mu.
 
 // flushWaiter waits until everything that was dirty at mark is in the log.
 type flushWaiter struct {
@@ -47,6 +50,7 @@ func (c *cache) startWriteBack() {
 	m.Source = c.s.host.ID()
 
 	// Decide whether to reserve versions and renew namespaces: to open the cache, or because its versions are running out.
+	// Opening is pointless while a change bypasses the cache, because the end of that change closes it again.
 	var q message.PageOutRequest
 	var renew []string // the namespaces whose documents need versions of this term
 	if !c.ready() && c.bypassing == 0 {
@@ -56,7 +60,8 @@ func (c *cache) startWriteBack() {
 				renew = append(renew, id)
 			}
 		}
-		if c.s.hasEarlierChange(c.r.ID, renew) { // the cache must not open before that change is applied (DOCUMENTS1)
+		// The cache must not open while a change from before a namespace became live is in flight (DOCUMENTS1). Try again soon.
+		if c.s.hasEarlierChange(c.r.ID, renew) {
 			q.Reserve = 0
 			renew = nil
 			c.retryAt = time.Now().Add(retryInterval)
@@ -73,11 +78,11 @@ func (c *cache) startWriteBack() {
 	if sent == 0 && q.Reserve == 0 {
 		return
 	}
-	// Written tells the company up to which version it has all changes. If this leader fails, only higher versions count as lost.
+	// Written tells the company up to which version it has all changes once it has applied this entry. If this leader fails, only
+	// higher versions count as lost. It is the latest version issued (Clock) if the entry has all dirty documents, and else 0.
 	q.Written = c.set.Written()
 	opening := !c.open || len(renew) > 0
-	// If this entry writes everything, and the cache acknowledges nothing until the reply, no version issued so far can be lost.
-	// Clock is the latest version issued.
+	// If the entry has all dirty documents and is opening, no change follows it until the reply. So no version at all is lost.
 	if opening && q.Written == c.set.Clock() {
 		q.Written = math.MaxUint64
 	}
@@ -134,7 +139,7 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		c.renewals = withoutVersions(c.renewals)
 	}
 
-	// Open the cache with the reserved versions, unless a change in the log may have taken greater ones meanwhile.
+	// Open the cache with the reserved versions, unless a bypassing change may have taken greater ones meanwhile.
 	opening := !c.open || len(renewed) > 0
 	if undisturbed && m.PageOutRequest().Reserve > 0 && opening {
 		c.open = true
@@ -142,7 +147,8 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 		c.renewals = nil
 		c.renewalsUntil = time.Now().Add(renewalRetention)
 	}
-	// The cache has dropped the lost documents, so watchers must read them again. Tick issues a version for each notice.
+	// The cache has dropped the lost documents, so tell the watchers to read them again. Each notice needs a position in the
+	// feed, so Tick issues a new version for it, which Clock then repeats.
 	for _, key := range lost {
 		c.feed.recordLive(&message.FeedRow{
 			Key:     []byte(key),
@@ -169,7 +175,8 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, undistu
 // releaseFlushWaiters runs the waiters whose documents are now in the log. again says that some rows of the last write-back must
 // be sent once more.
 func (c *cache) releaseFlushWaiters(again bool) {
-	// A waiter must also wait for the documents that were queued again, if they may still have changes from before its mark.
+	// WriteBackDone has queued the documents again that are still dirty. Extend moves a waiter's mark past them, if they may
+	// still have changes from before that mark.
 	for i := range c.flushWaiters {
 		c.set.Extend(&c.flushWaiters[i].mark, again)
 	}

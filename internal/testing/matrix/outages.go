@@ -8,10 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// This file has the operations that inject a fault and then heal it. Three helpers of other files recur:
+// This file has the operations that inject a fault and then heal it. Four helpers of other files recur:
 //
 //   - r.truth.begin(fault{kind, from, to}, set) records a fault in the timeline, and calls set(true) to inject it. Its result
 //     calls set(false), and records the end. For a fault of one node, from and to are both that node.
+//   - r.truth.sample().last() is the true state of the cluster now.
 //   - r.view(id) is the set of faults that a node injects into itself. Changes take effect at r.inject, which r.pass also calls.
 //   - r.burst, in a sequence, starts a burst of requests, so that the next action meets many of them in flight.
 
@@ -60,8 +61,9 @@ func stallDisk(r *run) {
 	}
 }
 
-// endure waits while a fault is in effect. Some faults last long enough that every view must show them, and endure then checks
-// all views. That is the usual case if a company has lost its majority.
+// endure waits while a fault is in effect. The wait is either short, or so long that every view must show the fault, and endure
+// then checks all views. A severe fault, which leaves some company without a majority, is long in three of four cases. Any other
+// is long in one of four.
 func (r *run) endure() {
 	defer r.burst()
 	now := r.truth.sample().last()

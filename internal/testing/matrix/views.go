@@ -32,10 +32,11 @@ type look struct {
 	company message.CompanyID // a random company, for the views that show only one
 	label   string            // says when and how it was taken, for findings
 
+	// observe sets the remaining fields. A period is a range of moments on the timeline.
 	name   string // of the view
 	said   string // its output
-	during period // while the command ran
-	recent period // the same, and the detection time before it
+	during period // the moments while the command ran
+	recent period // those, and the ones in the detection time before the command began, which the view may still reflect
 }
 
 // views returns the checks of all views.
@@ -128,6 +129,7 @@ func (l *look) observe(name string, limit time.Duration, view func(context.Conte
 	l.said = view(ctx)
 	all := l.sample()
 	took := time.Since(began)
+	// around selects the moments from its second argument before began until its third argument after began.
 	l.during = all.around(began, sampleInterval, took)
 	l.recent = all.around(began, detection, took)
 
@@ -193,6 +195,7 @@ func (l *look) available(c message.CompanyID) bool {
 		if m.awaitsDirectory(c) || m.leader(c).Announcing { // Announcing: it waits until all nodes know of a restore or recovery
 			return false
 		}
+		// Count the owners that have a vote, run the replica that the directory lists, and can be reached.
 		reached := countOf(m.owners(c), func(o message.Owner) bool {
 			return !o.Joining && m.replica(c, o.Node).Replica == o.Replica && m.reaches(l.from, o.Node)
 		})
@@ -209,10 +212,11 @@ func (m *moment) awaitsDirectory(c message.CompanyID) bool {
 
 // unavailable reports whether a company has certainly lacked a majority.
 func (l *look) unavailable(c message.CompanyID) bool {
-	return l.recent.always(func(m *moment) bool { return m.spare(c) < 0 })
+	return l.recent.always(func(m *moment) bool { return m.spare(c) < 0 }) // spare: the failures that it still tolerates
 }
 
-// leads checks the leader that a view names.
+// leads checks the leader that a view names, which is said, or nil for none. An available company must have its true leader
+// there, and an unavailable one must have none.
 func (l *look) leads(c message.CompanyID, said *message.NodeID) {
 	r, _ := l.recent.leader(c)
 	l.require(!l.available(c) || isNode(said, *r.Leader), "company %s is led by node %s", c, r.Leader)

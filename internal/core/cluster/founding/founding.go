@@ -12,6 +12,16 @@ import (
 	"dmalloc/message"
 )
 
+// Nodes with empty data directories must create exactly one cluster between them, or enter the one that exists. Each such node
+// repeats a survey, in which it asks every listed peer for a Report, and passes the answers to Next. For new nodes A, B and C,
+// of which A is the first in the list, that goes as follows:
+//
+//  1. B and C each find that all three are new. They Wait, and their reports now have the three nonces in Seen.
+//  2. A finds the same three nonces, and finds them in the Seen of B and of C. It creates the Record (Found).
+//  3. B and C find that A has a cluster, whose Record lists their nonces. They copy the Record (Adopt).
+//
+// A node whose nonce is not in the Record, such as one that has lost its disk, must Join instead.
+
 // Record says how a cluster was created. Every node computes the first directory from Settings and Hosts.
 type Record struct {
 	Settings message.Settings `json:"settings"`
@@ -28,15 +38,15 @@ type Founder struct {
 // Report is what a node says about itself in reply to PEER.
 type Report struct {
 	// A node that has no cluster yet sends these.
-	Nonce    uint64           `json:"nonce,omitempty"`
-	Peers    []string         `json:"peers,omitempty"`
+	Nonce    uint64           `json:"nonce,omitempty"`   // identifies its data directory
+	Peers    []string         `json:"peers,omitempty"`   // the addresses in its --peers
 	Settings message.Settings `json:"settings,omitzero"` // of the cluster that it would create
 	Seen     []uint64         `json:"seen,omitempty"`    // the nonces that it saw in its last survey: Step.Seen
-	Site     message.Site     `json:"site,omitzero"`
+	Site     message.Site     `json:"site,omitzero"`     // its zone and host
 
 	// A member of a cluster sends these. An older binary has no Record and no Known.
-	Cluster string         `json:"cluster,omitempty"`
-	Node    message.Node   `json:"node,omitzero"`
+	Cluster string         `json:"cluster,omitempty"` // the cluster's ID; it is empty if and only if the node is new
+	Node    message.Node   `json:"node,omitzero"`     // the member itself
 	Record  *Record        `json:"record,omitempty"`
 	Known   []message.Node `json:"known,omitempty"` // the other members, with their addresses
 	// Recorded has the last start of each node that the member's directory knows of.
@@ -78,6 +88,8 @@ type Step struct {
 // Next decides what a node does after the survey now. self is this node's report, and address is its own entry in self.Peers.
 // The caller must carry out the step before it starts the next survey.
 func Next(self Report, address string, now Survey) Step {
+	// Check that this node reaches itself, and sort out the peers that have a cluster and those that did not reply. A Step
+	// without an Action is Wait.
 	var members, silent []Answer
 	for _, a := range now {
 		switch {
@@ -112,8 +124,7 @@ func Next(self Report, address string, now Survey) Step {
 		}
 	}
 
-	// The first node creates the cluster, once every node has answered and has seen the same nonces. A Step without an Action is
-	// Wait.
+	// The first node creates the cluster, once every node has answered and has seen the same nonces.
 	switch {
 	case len(silent) > 0:
 		return Step{Why: "a new cluster needs all of its nodes, but " + unanswered(silent)}

@@ -51,17 +51,24 @@ type Entry struct {
 	Text  string `json:"text"`
 }
 
-// Replica is the Raft state of one owner. Numbers that are unknown are 0.
+// Replica is the Raft state of one owner. Numbers that are unknown are 0. It comes from one of three sources:
+//
+//	source                                        State                AgeMS   ReportedBy
+//	the owner's current answer                    "" or CutOff         0       nil
+//	its earlier answer, from the previous view    why it is missing    > 0     nil
+//	what another replica has heard from it        why it is missing    > 0     that replica
+//
+// If there is no source, Role is Unknown.
 type Replica struct {
 	Node    message.NodeID  `json:"node"`
 	Role    string          `json:"role"`
 	Term    uint64          `json:"term"`
-	Vote    *message.NodeID `json:"vote"`   // in Term; nil if it has not voted
-	Leader  *message.NodeID `json:"leader"` // nil if it knows none
-	Commit  uint64          `json:"commit"`
-	Applied uint64          `json:"applied"`
-	First   uint64          `json:"first"` // a snapshot has replaced the entries before this one
-	Last    uint64          `json:"last"`
+	Vote    *message.NodeID `json:"vote"`    // in Term; nil if it has not voted
+	Leader  *message.NodeID `json:"leader"`  // nil if it knows none
+	Commit  uint64          `json:"commit"`  // the last index that it knows to be committed
+	Applied uint64          `json:"applied"` // the last index that it has applied
+	First   uint64          `json:"first"`   // the first index of its log; a snapshot has replaced the entries before it
+	Last    uint64          `json:"last"`    // the last index of its log
 	Entries []Entry         `json:"entries"` // by index; there may be gaps
 
 	SilentMS    int64 `json:"silent_ms"`              // since it last heard from a leader or, as the leader, from a follower
@@ -125,6 +132,7 @@ func Assemble(company message.CompanyID, all []Replica, before View, nowMS, elec
 	leader := v.Leader()
 	for i := range v.Replicas {
 		r := &v.Replicas[i]
+		// Fill in a replica that did not report. Of those that did, mark the ones that are out of contact with the leader.
 		switch {
 		case !r.Answered():
 			known := lastKnown(r.Node, all, before.aged(company, r.Node, nowMS))
@@ -180,12 +188,12 @@ func (v View) aged(company message.CompanyID, node message.NodeID, nowMS int64) 
 	return Replica{Node: node, Role: Unknown}
 }
 
-// lastKnown returns the last known state of a node that did not report. The parameter known is its state from the previous view.
-// lastKnown returns that, unless another replica (a witness) has heard of later progress: a higher term, or a longer log. With
-// equal progress it prefers known, because a replica's own report says more.
+// lastKnown returns the last known state of a node that did not report. It starts with known, the node's state in the previous
+// view. It replaces that if another replica (a witness) has heard of later progress of the node: a higher term, or a longer log.
+// With equal progress it keeps known, because a replica's own report says more.
 func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
 	for _, witness := range all {
-		for _, p := range witness.Peers {
+		for _, p := range witness.Peers { // p is what the witness has heard of another replica
 			progress := cmp.Or(cmp.Compare(p.Term, known.Term), cmp.Compare(p.Last, known.Last))
 			if p.Node != node || progress <= 0 {
 				continue
@@ -221,7 +229,8 @@ func (v View) Indexes(limit int) (all []uint64) {
 		}
 	}
 
-	// Go back from all ends together, one entry at a time, but not beyond the first entry of a generation.
+	// Take every end, then the entry before each, and so on until the limit is reached. For the ends 9 and 5 and the limit 5,
+	// that is 9, 5, 8, 4 and 7. Do not go back beyond the first entry of a generation.
 	for back := range uint64(max(limit, 0)) {
 		for _, end := range ends {
 			inGeneration := end & (1<<message.IndexBits - 1) // the index without its generation

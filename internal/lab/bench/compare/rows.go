@@ -58,7 +58,7 @@ type Task struct {
 	Pause       time.Duration // mean of a client's random pause before each operation
 }
 
-// Row is one comparison.
+// Row is one comparison: a task on dmalloc, the task on a baseline that it is compared with, and what both need in order to run.
 type Row struct {
 	Name       string
 	Work       string // description for the table
@@ -90,7 +90,7 @@ const (
 	word = 16        // bytes of a small operation
 )
 
-// many and one return small operations with 256 in flight, and with one.
+// many and one return a task of small operations: with 256 in flight over 8 connections, and with one at a time.
 func many(system, work string) Task { return newTask(system, work, word, 8, 256) }
 func one(system, work string) Task  { return newTask(system, work, word, 1, 1) }
 
@@ -154,7 +154,14 @@ func newRow(name, work, against string, unit Unit, aim float64, ours, theirs Tas
 }
 
 // Rows returns all comparisons but NetworkRows. bulk is the size of the transferred file, and held is the size of the heap in the
-// snapshot rows.
+// snapshot rows. Each entry has this form:
+//
+//	newRow(name, description of the workload, description of the baseline, unit, aim,
+//		the task on dmalloc, the task on the baseline)
+//
+// The aim is a lower bound for a rate, and an upper bound for a time: "PerSecond, 10" asks for at least 10 times the baseline's
+// rate, and "Seconds, 0.5" for at most half of its time. The numbers of newTask are the size of an operation, the connections,
+// and the operations in flight.
 func Rows(bulk, held uint64) []Row {
 	size := message.SizeText(bulk)
 	rows := []Row{

@@ -309,7 +309,7 @@ func (s *Session) underLoad(
 			stalls++
 		}
 	}
-	r := bench.Sum(name, took, int(failed.Load()), 0, time.Since(begin))
+	r := bench.Sum(name, took, int(failed.Load()), 0, time.Since(begin)) // summarizes the latencies, in microseconds
 	if s.JSON {
 		return busy, json.NewEncoder(s.Out).Encode(map[string]any{
 			"operation":   name,

@@ -15,6 +15,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file has the snapshot rows of `bench compare`. They time a first snapshot, a next one after a small change, and the
+// removal of the oldest. snapshotState runs these tasks in the same way on dmalloc (heapSnapshotter) and on a backup tool
+// (fileSnapshotter). snapWait is separate: it measures how long a snapshot blocks writes.
+
 const (
 	snapPause    = 50 * time.Millisecond // between snapshots under load
 	maxSnapshots = 50                    // snapshots per measurement; a cluster keeps at most 256

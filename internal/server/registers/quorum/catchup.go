@@ -100,7 +100,8 @@ func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error)
 		return 0, err
 	}
 
-	// Compare again, to skip shards that are being written. Their replicas differ constantly, although no write was missed.
+	// Step 2: compare again, to skip shards that are being written. Their replicas differ constantly, although no write was
+	// missed.
 	differ, err = k.differingShards(ctx, peer, differ)
 	if err != nil || differ.empty() {
 		return 0, err
@@ -111,7 +112,7 @@ func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error)
 		ctx, cancel = wait.Within(ctx, signedExchangeTimeout)
 		defer cancel()
 	}
-	return k.pullShards(ctx, peer, differ)
+	return k.pullShards(ctx, peer, differ) // step 3
 }
 
 // pullShards pages through a peer's list of the given shards, and fetches every register that is newer there. It returns how many
@@ -155,8 +156,11 @@ func (k *Server) pullShards(ctx context.Context, peer message.Member, shards sha
 // digestPair holds the digest of every shard, on this node and on a peer.
 type digestPair struct{ own, theirs []uint64 }
 
-// differingShards returns the shards that this node and peer both replicate and whose digests differ. If among is not nil, it
-// considers only those shards, and omits any that change on either side during quietPeriod.
+// differingShards returns the shards that this node and peer both replicate and whose digests differ. It serves two steps:
+//
+//   - In step 1, among is nil. It compares all shards once.
+//   - In step 2, among is the result of step 1. It fetches the digests twice, quietPeriod apart, and returns only those of these
+//     shards that still differ and have changed on neither side.
 func (k *Server) differingShards(ctx context.Context, peer message.Member, among shardSet) (shardSet, error) {
 	var before digestPair
 	var err error
@@ -269,6 +273,7 @@ func (k *Server) pullRegister(
 	if err != nil {
 		return err
 	}
+	// A replica's tag never decreases, so a peer that returns a lower one than it has listed is lying.
 	if k.signing != nil && tag.Compare(listed) < 0 {
 		return message.Errorf(message.Forbidden, "node %s listed %s with tag %s, but returned tag %s", peer.Node, id, listed, tag)
 	}

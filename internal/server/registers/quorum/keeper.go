@@ -23,8 +23,16 @@ import (
 )
 
 // This file has the Server, which is one node's replica of the registers. Handle answers requests from the store on disk, but
-// only if they name the epoch of the Server's configuration. adopt switches to a newer configuration and saves it in the same
-// store. The sweeper then deletes the registers of the shards that have moved to other nodes.
+// only if they name the epoch of the Server's configuration. The hard part is a change of that configuration. A new one passes
+// three stages, each of which has its own epoch in the Server:
+//
+//	stage                 its epoch              from then on
+//	adopted, in memory    replica.Config.Epoch   requests of older epochs are rejected
+//	saved in the store    durableEpoch           requests of this epoch are answered, and so is the REGCONF that brought it
+//	seen in a directory   directoryEpoch         once it is also saved, the sweeper may delete the shards that have moved away
+//
+// adopt performs the first two stages. A configuration comes either from a peer (handleConfig) or from the directory (Learn), and
+// only Learn sets directoryEpoch. The receiver of the Server's methods is k throughout the package.
 
 // Transport sends a request to a node and waits for the reply. The node's transport implements it.
 type Transport interface {
@@ -33,12 +41,12 @@ type Transport interface {
 
 // Config configures a Server.
 type Config struct {
-	Self         message.Member
-	Cluster      string
-	Dir          string
-	MustExist    bool              // the node has stored registers before, so their files must exist
-	Registers    message.Registers // the initial configuration; a stored one of the same or a later epoch wins
-	Ask          Transport
+	Self         message.Member            // this node and its incarnation
+	Cluster      string                    // the cluster's ID
+	Dir          string                    // the directory of the store's files
+	MustExist    bool                      // the node has stored registers before, so their files must exist
+	Registers    message.Registers         // the initial configuration; a stored one of the same or a later epoch wins
+	Ask          Transport                 // reaches the other nodes
 	Refresh      func(ctx context.Context) // fetches the directory and then calls Learn; may be nil
 	Log          *slog.Logger
 	Synced       func(took time.Duration) // called with the duration of each fsync; may be nil
@@ -58,7 +66,7 @@ type Config struct {
 // Server is a node's register replica. Its methods are safe for concurrent use.
 type Server struct {
 	cfg     Config
-	store   *disk.Store
+	store   *disk.Store   // holds the registers and the configuration
 	stores  []*disk.Store // store and, with signed registers, the store of promises
 	signing *signingState // nil if registers are not signed
 	liar    liar          // the state of the injected fault `lie`
@@ -69,12 +77,12 @@ type Server struct {
 	replica registers.Replica // the current configuration, and the protocol's rules for requests
 	place   *ring.Placement   // the replicas of each shard, computed from that configuration
 
-	durableEpoch   atomic.Uint64 // the newest epoch that is on disk
-	directoryEpoch atomic.Uint64 // the newest epoch learned from the directory itself, not from a peer
-	confirmed      atomic.Bool   // Confirm has been called
+	durableEpoch   atomic.Uint64 // the newest epoch that is on disk; it lags behind replica's while adopt is saving
+	directoryEpoch atomic.Uint64 // the newest epoch that Learn has got from the directory itself, not from a peer
+	confirmed      atomic.Bool   // Confirm has been called, so the Server knows every earlier recovery (QUORUM7)
 	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
 	coordinating   atomic.Int64  // calls of cfg.Coordinate in progress
-	counts         counts
+	counts         counts        // for metrics
 	furthest       moveProgress  // how far Move has come
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
 	retrySave      chan struct{} // capacity 1; tells the sweeper that saving the configuration failed
@@ -286,10 +294,11 @@ func (k *Server) adopt(c message.Registers, done func(error)) {
 	})
 }
 
-// Handle serves a register request. It may call reply after it returns, from another goroutine. With the fault Silent, it replies
-// only to REGLIARS and to requests that fail the first checks.
+// Handle serves a register request. It may call reply after it returns, from another goroutine. It does not reply at all if the
+// injected fault Silent applies.
 func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
-	// A register request has its space in the field Company. A space is one byte, so the conversion would hide a larger number.
+	// A register is identified by a space and a number, and a request has the space in its field Company. A Space is one byte, so
+	// the conversion alone would hide a larger number.
 	if !message.Space(m.Company).Valid() || m.Company > 255 {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
 		return

@@ -12,10 +12,12 @@ import (
 	"dmalloc/message"
 )
 
-// When the membership changes, some shards get new replicas, which do not have their registers yet. Move supplies them:
+// When the membership changes, some shards get new replicas, which do not have their registers yet. The directory begins the
+// change (REGCHANGE) with a configuration that has both the old and the new members, and ends it (REGDONE) after Move has run:
 //
-//  1. It sends the new configuration to all members. Those that store it are "fenced": they reject requests of older epochs.
-//  2. It checks that every moving shard has enough fenced replicas, both old and new.
+//  1. Move sends that configuration to all members. Those that store it are "fenced": they reject requests of older epochs.
+//  2. It checks that every moving shard has enough fenced replicas. The old ones must intersect every quorum, so that together
+//     they have every completed write, and the new ones must be a quorum.
 //  3. It merges the register lists of the fenced members, and copies the newest value of each register to the new replicas.
 //
 // For a moving shard, Placement.Groups returns two groups: the old replicas at index 0, and the new ones at index 1.
@@ -70,7 +72,7 @@ func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced, lo
 
 		old := place.Groups(s)[0]
 		next := place.Groups(s)[1]
-		// canCopy means that the fenced old replicas have every completed write.
+		// The fenced old replicas must have every completed write (canCopy), unless all the others are given up as lost.
 		if !k.canCopy(old, fenced) && countIn(old, accounted) < len(old) {
 			return message.Errorf(message.Unavailable,
 				"cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); "+
@@ -134,8 +136,9 @@ func (k *Server) fence(ctx context.Context, config message.Registers) ([]message
 	return fenced, nil
 }
 
-// copyMoving iterates in order over the moving registers that the fenced members list, and copies each one that a new replica
-// lacks. Signed registers are always copied, because their lists cannot be trusted.
+// copyMoving is step 3. It iterates in order over the moving registers that the fenced members list, and copies them
+// concurrently. It skips a register whose newest value all fenced new replicas already have. It skips none in a shard whose old
+// replicas have lost their quorum, and no signed register, because a liar's list cannot be trusted.
 func (k *Server) copyMoving(
 	ctx context.Context,
 	config message.Registers,
@@ -174,8 +177,10 @@ func (k *Server) copyMoving(
 		if len(groups) < 2 {
 			continue // the shard is not moving
 		}
-		holder, stale := staleReplicas(groups, tags, fenced) // a member with the newest value, and the new replicas without it
-		recovering := !k.canCopy(groups[0], fenced)          // checkQuorums has allowed this only if the other old replicas are lost
+		// holder is a member with the newest value, and stale lists the fenced new replicas without it.
+		holder, stale := staleReplicas(groups, tags, fenced)
+		// recovering means that the shard's old replicas have lost their quorum, which checkQuorums allows only in a recovery.
+		recovering := !k.canCopy(groups[0], fenced)
 		if len(stale) == 0 && k.signing == nil && !recovering {
 			continue // every fenced new replica already has the newest value
 		}
@@ -188,23 +193,23 @@ func (k *Server) copyMoving(
 		wg.Go(func() {
 			defer func() { <-slots }()
 
-			// Choose how to copy: the best that has survived, a verified copy, a top-up of stragglers, or the full protocol.
-			next := groups[1]
+			// There are four ways to copy, and the first that applies is used.
+			next := groups[1] // the new replicas
 			var err error
 			switch {
-			case recovering:
+			case recovering: // take the newest value that has survived
 				reachable := slices.DeleteFunc(slices.Clone(next), func(m message.Member) bool {
 					return !slices.Contains(fenced, m)
 				})
 				err = k.copySurviving(ctx, id, config.Epoch, tags, reachable)
-			case k.signing != nil:
+			case k.signing != nil: // the node's client copies the value, and verifies its certificate
 				err = k.copySigned(ctx, id, config.Epoch, tags)
 			case quorumIsCurrent(next, stale, fenced):
-				// Copying the value to the rest is best effort. If that fails, catch-up repairs them.
+				// A new quorum has the value, so copying it to the rest is best effort. If that fails, catch-up repairs them.
 				if err := k.backfill(ctx, id, config.Epoch, holder, stale); err != nil {
 					k.cfg.Log.Debug("copy a register to a new replica", "register", id, "error", err)
 				}
-			default:
+			default: // read from the old replicas, and write to a quorum of the new ones
 				err = k.copyOne(ctx, id, config.Epoch, groups, fenced)
 			}
 			if err != nil {

@@ -12,8 +12,14 @@ import (
 
 // This file is for compatibility with old clients, which are those from before data format 8. That format introduced layouts,
 // which spread a register's replicas over zones and hosts. An old client ignores the layout, so the nodes that it asks may not
-// be the true replicas, and a majority of them would not be a quorum (QUORUM9). detour.go handles the case that too many of them
-// are down.
+// be the true replicas, and a majority of them would not be a quorum (QUORUM9). A node therefore computes which replicas the
+// client has chosen, and treats its read or write as follows:
+//
+//	the client has chosen                         the node
+//	the true replicas                             serves the request as usual
+//	other nodes                                   coordinates: it runs the whole operation on the true replicas itself
+//	other nodes, of which too many are down       sends it a detour configuration, which lists only live members (detour.go)
+//	nodes from a detour configuration             coordinates
 
 const (
 	maxCoordinated    = 256 // requests of older clients at once; more fail with Busy
@@ -105,8 +111,8 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 	place := k.place
 	k.mu.RUnlock()
 
-	// Refuse the request here rather than in the usual handlers. The replica could adopt the request's epoch before those run,
-	// and they would then serve the request without the check below.
+	// A request for another epoch or member must be refused here, and not left to the usual handlers. The replica could adopt the
+	// request's epoch before those run, and they would then serve the request without the check of the client's choice below.
 	if replica.Decide(q) == registers.Refuse {
 		reply(k.encodeReply(m, replica.Refused(q)))
 		return true
@@ -126,7 +132,9 @@ func (k *Server) handleOldAccess(m *message.Message, reply func(*message.Message
 	switch {
 	case stranded && outage.allowsDetours():
 		reply(redirect(m, outage.DetourConfig()))
-	case stranded && q.Kind != registers.Put: // the error says that nothing was changed, but a put may have taken effect elsewhere
+	// Without detours, tell the user to upgrade. That error says that nothing was changed, so it is wrong for a put, which may
+	// have taken effect through another node.
+	case stranded && q.Kind != registers.Put:
 		const consequence = "the register is available, but the nodes that this client chose for it are down; nothing was changed"
 		reply(m.Fail(UpgradeClient(consequence)))
 	default:

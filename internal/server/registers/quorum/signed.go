@@ -17,6 +17,11 @@ import (
 // This file is the replica side of signed registers, which tolerate lying replicas. A writer first collects permits for its tag
 // and value from a quorum (REGPERMIT), and then stores the value with these permits as its certificate (REGSTORE). A reader gets
 // both (REGSHOW). For each permit, a replica durably records a promise, which keeps it from issuing a conflicting permit later.
+//
+// Package signed has the rules, and this file adds the storage. A register's promises are one value in a second store. While
+// that value is being written, the next request must already see it, so signingState.pending holds it in memory until then. Each
+// change gives the value a higher version. The version serves as its tag in the store, which keeps the value with the highest
+// tag.
 
 // Coordinator runs operations on signed registers for the Server. The node's own client implements it.
 type Coordinator interface {
@@ -38,19 +43,19 @@ type Signing struct {
 type signingState struct {
 	Signing
 	trust    atomic.Pointer[signed.Trust] // the members and their keys, from the newest directory
-	promises *disk.Store                  // each register's promises; Tag.TS holds their version, so that the store keeps the latest
-	toAudit  chan message.RegisterID      // capacity 1; a recently written register
+	promises *disk.Store                  // each register's promises, with their version in Tag.TS
+	toAudit  chan message.RegisterID      // capacity 1; storeSigned offers a register that was just written, and audit takes it
 
-	mu       sync.Mutex // guards the fields below
-	pending  map[message.RegisterID]*pendingPromises
-	evidence []signed.Evidence // proofs that members have lied; see handleLiars
+	mu       sync.Mutex                              // guards the fields below
+	pending  map[message.RegisterID]*pendingPromises // the registers whose promises are being written
+	evidence []signed.Evidence                       // proofs that members have lied; see handleLiars
 }
 
 // pendingPromises holds a register's promises while they are being written to disk.
 type pendingPromises struct {
 	signed.Promises
 	version uint64 // increases with each change, and is stored as the tag
-	waiting int    // number of requests that wait for the write
+	waiting int    // the requests that wait for a write; the last of them removes the entry from signingState.pending
 }
 
 // LearnKeys adopts the keys of a directory, if it is newer. Call it before passing that directory's configuration to Learn.
@@ -78,8 +83,9 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 	if err == nil {
 		err = k.checkEpoch(q.Epoch)
 	}
-	if err != nil && m.Epoch > r.Directory { // both are epochs of the directory, unlike q.Epoch
-		// The caller has a newer directory, which may make the request valid.
+	if err != nil && m.Epoch > r.Directory {
+		// m.Epoch is the epoch of the caller's directory, and r.Directory that of this node's. (q.Epoch is a register epoch.) The
+		// caller's directory is newer, and may make the request valid.
 		k.refreshDirectory(func() {})
 		err = message.Errorf(message.Busy, "node %s is fetching a newer directory; nothing was changed; try again", k.cfg.Self.Node)
 	}
@@ -188,9 +194,9 @@ func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(e
 	})
 }
 
-// updatePromises applies a permit request to a register's promises. It returns the entry of s.pending, whose count of waiting
-// requests the caller must decrease after the write, and a copy of it to write. The entry is nil if the promises are already
-// durable.
+// updatePromises applies a permit request to a register's promises. If they need to be written, it returns two things: their
+// entry in s.pending, and a copy of that entry, which the caller can write without holding s.mu. After the write, the caller must
+// decrease the entry's count of waiting requests. The entry is nil if the promises are already durable.
 func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (*pendingPromises, pendingPromises, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -202,7 +208,7 @@ func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (*pen
 
 	next, err := r.Promise(q, p.Promises) // fails if the permit would conflict with an earlier promise
 	changed := !next.Equal(p.Promises)
-	alreadyDurable := !changed && p.waiting == 0
+	alreadyDurable := !changed && p.waiting == 0 // otherwise even an unchanged request must wait for a write (QUORUM5)
 	if err != nil || alreadyDurable {
 		return nil, pendingPromises{}, err
 	}

@@ -14,6 +14,15 @@ import (
 	"dmalloc/message"
 )
 
+// A node can lack leaves of a company in two ways, and the backfill loop fetches both kinds from other nodes:
+//
+//   - Its replica has started from a snapshot, which has only the right edge of the current tree. The store then records the
+//     missing leaves as a gap.
+//   - The company has trees of earlier generations, of which a snapshot has nothing. No gap is recorded for those. The node finds
+//     them by following the first leaf of each tree to the tree before it (lineage).
+//
+// The store checks the fetched leaves against the gap's Merkle root, and fails with Corrupt if they do not produce it.
+
 const backfillRetry = 2 * time.Second // delay after a failed backfill
 
 // backfillLoop fetches missing leaves from other nodes until the node stops.
@@ -51,7 +60,7 @@ func (l *Ledger) backfill() error {
 		l.fetchMu.Lock()
 		if err != nil {
 			lost := message.CodeOf(err) == message.Missing
-			l.fetches[r.ID] = l.fetches[r.ID].After(err, lost)
+			l.fetches[r.ID] = l.fetches[r.ID].After(err, lost) // counts the failure; lost means that no node has the leaves
 			failed = err
 		} else if len(l.wake) == 0 { // keep the entry if a wake-up is pending, because the company may have a new gap
 			delete(l.fetches, r.ID)
@@ -79,8 +88,8 @@ func (l *Ledger) missing() (all []message.MissingCopies) {
 	return all
 }
 
-// fillCompany fetches the missing leaves of a replica's company. It first fills the recorded gaps, and then completes the trees
-// of earlier generations. No gap is recorded for those, because a state transfer has only the current tree.
+// fillCompany fetches the missing leaves of a replica's company. It first fills the recorded gaps. If that succeeds, it completes
+// the trees of earlier generations.
 func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 	gaps, err := s.Gaps()
 	head, _ := treeHead(r) // the checkpoint of the replica's current tree
@@ -105,7 +114,7 @@ func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 
 	// Complete the trees of the earlier generations.
 	for c := range lineage(s, head) {
-		if err != nil || c.Origin == head.Origin {
+		if err != nil || c.Origin == head.Origin { // do nothing after a failure, and skip the current tree
 			continue
 		}
 		g := chunkstore.Gap{Tree: treeOf(c), To: c.Size, Root: c.Root}

@@ -10,6 +10,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file translates between two vocabularies:
+//
+//   - Dragonboat calls a Raft group a shard, and numbers its members as replicas. An event names the company and the nodes.
+//   - Each generation of a company is a new Raft group. An event's terms and indexes include the generation, so Raft's numbers
+//     pass through Group.term and Group.index.
+//
+// The fields of a trace.Event have a meaning for each kind of event, which package trace documents with the kinds.
+
 // Group describes a Raft group, which is one generation of a company.
 type Group struct {
 	Company             message.CompanyID
@@ -31,14 +39,17 @@ func addBase(base, n uint64) uint64 {
 // Tracer records the Raft events of one node. Its zero value records nothing.
 type Tracer struct {
 	*recorder.Recorder
-	Self      message.NodeID
+	Self message.NodeID // this node
+
+	// Package owner supplies these lookups.
 	Group     func(shard uint64) Group
 	NodeOf    func(id message.CompanyID, replica uint64) (message.NodeID, bool)
-	LastIndex func(shard uint64) uint64        // of the replica's log on disk
-	TermAt    func(shard, index uint64) uint64 // likewise; 0 if it lacks the entry
+	LastIndex func(shard uint64) uint64        // the last index of the local replica's log on disk
+	TermAt    func(shard, index uint64) uint64 // the term of an entry in that log; 0 if it lacks the entry
 
-	// votes maps a shard to the replica that has this node's vote, or to 0. It is current while the recorder is on, because Raft
-	// saves a vote before it sends the reply.
+	// votes maps a shard to the replica that has this node's vote, or to 0. Saving writes it, and Describe reads it to say who
+	// has got the vote that a reply refuses. It is current while the recorder is on, because Raft saves a vote before it sends
+	// the reply.
 	votes sync.Map
 }
 
@@ -202,9 +213,15 @@ func (t *Tracer) Chunk(way trace.Way, from, to message.NodeID, c *pb.Chunk) {
 	})
 }
 
-// Saving traces an update that is about to be saved. before is the Raft state that was saved last, or empty. Events that have
-// already happened are recorded at once. Those that depend on the sync are appended to synced, and the caller must record them
-// when the update is on disk.
+// Saving traces an update, which is what Raft has produced in one step: messages to send, and state and entries that are about to
+// be saved. before is the Raft state that was saved last, or empty. An update yields up to four events:
+//
+//	Timeout    an election has begun           recorded at once
+//	SyncVote   the term or the vote is new     appended to synced
+//	Sync       there are entries to save       appended to synced
+//	Commit     the commit index has advanced   recorded at once, unless the update overwrites entries
+//
+// Saving returns synced, whose events the caller must record when the update is on disk.
 func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []trace.Event {
 	if t == nil || !t.On() {
 		return synced
@@ -219,8 +236,7 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 		}
 	}
 
-	// An update can yield three more events: a saved term or vote, saved entries, and a new commit index.
-	first := pb.IsEmptyState(before) // the first update of a process repeats what is on disk
+	first := pb.IsEmptyState(before) // the first update of a process repeats what is on disk, so its state is no news
 	if !first && (u.Term != before.Term || u.Vote != before.Vote) {
 		synced = append(synced, trace.Event{
 			Kind:    trace.SyncVote,
@@ -230,7 +246,7 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 		})
 	}
 
-	overwrites := false
+	overwrites := false // the new entries replace the end of the log
 	if n := len(u.EntriesToSave); n > 0 {
 		last := &u.EntriesToSave[n-1]
 		e := trace.Event{
@@ -274,7 +290,7 @@ const maxSingleApplies = 8
 func (t *Tracer) Applying(id message.CompanyID, index uint64, i, n int, b *message.Batch) {
 	switch {
 	case t == nil || !t.On():
-	case n <= maxSingleApplies && len(b.Messages) > 0:
+	case n <= maxSingleApplies && len(b.Messages) > 0: // an event for this entry alone
 		t.Record(trace.Event{
 			Kind:    trace.Apply,
 			Company: id,
@@ -283,7 +299,7 @@ func (t *Tracer) Applying(id message.CompanyID, index uint64, i, n int, b *messa
 			Count:   1,
 			Op:      b.Messages[0].Op,
 		})
-	case i == 0:
+	case i == 0: // one event for all n entries, with the index of the last
 		t.Record(trace.Event{Kind: trace.Apply, Company: id, Index: index + uint64(n-1), Count: uint64(n)})
 	}
 }

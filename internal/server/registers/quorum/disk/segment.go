@@ -11,10 +11,19 @@ import (
 	"dmalloc/message"
 )
 
-// A segment starts with a header that has these fields, with their sizes in bytes:
+// A segment starts with a header that has these fields. Integers are little endian.
 //
-//	magic (8), checksum of the rest of the header (4), header size (2), format version (2), segment number (4),
-//	checksum of the previous segment's last group (4), node (4), incarnation (8), random nonce (8), cluster name
+//	offset  size  field
+//	0       8     segmentMagic
+//	8       4     checksum of the header from offset 12 on
+//	12      2     size of the header
+//	14      2     segmentFormat
+//	16      4     segment number
+//	20      4     checksum of the previous segment's last group
+//	24      4     node
+//	28      8     incarnation
+//	36      8     random nonce
+//	44      rest  cluster name
 const (
 	segmentMagic  = "dmallocR"
 	segmentFormat = 1

@@ -12,6 +12,10 @@ import (
 // The writer is the only goroutine that changes the files. It takes the queued puts, appends them to the newest segment as one
 // group, syncs the file once (group commit), adds the records to the index, and calls the callbacks. When the queue is empty, it
 // appends a mark: an empty group header, which shows the next Open that the last group was synced.
+//
+// The queue holds ops. An op is either a put, or an exclusive function that runs alone: a step of a compaction, or a change of
+// the manifest (rotate.go). A segment embeds its seal, so seg.End, seg.Seq and seg.Sum are the end offset, the number and the
+// checksum of its last synced group.
 
 // writeLoop is the writer's goroutine. It runs until the queue is closed and empty.
 func (s *Store) writeLoop() {
@@ -39,8 +43,7 @@ func (s *Store) writeLoop() {
 	}
 }
 
-// batchLen returns the number of leading ops that form the next batch: as many puts as fit in a group, or one exclusive op (a
-// function that must run alone, such as a step of a compaction).
+// batchLen returns the number of leading ops that form the next batch: as many puts as fit in a group, or one exclusive op.
 func batchLen(ops []op) int {
 	if ops[0].exclusive != nil {
 		return 1
@@ -65,7 +68,7 @@ func (s *Store) runBatch(ops []op) {
 	case broken != nil:
 		err = *broken
 	case ops[0].exclusive != nil:
-		err = s.handleWriteError("write the manifest", ops[0].exclusive())
+		err = s.handleWriteError("write the manifest", ops[0].exclusive()) // the label is the same for every exclusive op
 	default:
 		ops = s.rejectStalled(ops)
 		if len(ops) > 0 {
@@ -78,8 +81,10 @@ func (s *Store) runBatch(ops []op) {
 	}
 }
 
-// rejectStalled returns the ops that may still be written. If the process has stalled (was paused) since the oldest PutSince of
-// the batch, it rejects every PutSince in the batch, because their clients may have given up. A plain Put is never rejected.
+// rejectStalled returns the ops that may still be written. A client's put is queued with Store.PutSince, which records in
+// op.since when the request arrived. If the process has stalled (was paused) since the oldest such put of the batch,
+// rejectStalled rejects all such puts in it, because their clients may have given up. A put from Store.Put has noStallCheck
+// there, and is never rejected.
 func (s *Store) rejectStalled(ops []op) []op {
 	oldest := noStallCheck
 	for i := range ops {
@@ -158,8 +163,9 @@ func (s *Store) putAll(ops []op) {
 
 // chooseWinners sets s.winners, which maps each register that must be written to the index in ops of the put to write.
 func (s *Store) chooseWinners(ops []op) {
+	// Reuse the previous batch's map, unless it has grown large: clearing a map takes time proportional to its peak size.
 	if len(s.winners) > 1024 {
-		s.winners = nil // clearing a map takes time proportional to its peak size
+		s.winners = nil
 	}
 	if s.winners == nil {
 		s.winners = make(map[message.RegisterID]int)
