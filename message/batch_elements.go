@@ -11,14 +11,23 @@ import (
 // MaxElements is the maximum number of elements in a BATCH or GATHER. The company's other requests wait while one is applied.
 const MaxElements = 4096
 
-// Element is one operation of a BATCH or GATHER. Section 25 lists the fields that each kind uses.
+// Element is one operation of a BATCH or GATHER. Each kind uses only some fields (section 25):
+//
+//	MALLOC   Size
+//	FREE     Address
+//	WRITE    Address, Data
+//	READ     Address, Size
+//	GET      Route, Key
+//	CHANGE   Route, Key, Data (the value to store), Type, TTL, Conditional, Version
 type Element struct {
 	Address Addr
 	Size    uint64
 	Key     []byte
 	Data    []byte
 
-	Route       uint8  // the company that had the key when its table was created, if that is another one; see Item.Route
+	// Route is the company that had the key's slot when the table was created, or 0 if that is the company that receives the
+	// request. See Item.Route.
+	Route       uint8
 	Type        uint64 // of the value
 	TTL         uint64 // in milliseconds; 0 if the key does not expire
 	Conditional bool   // the key must have Version

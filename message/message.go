@@ -53,8 +53,8 @@ type Message struct {
 	Path    []NodeID // the nodes that a Traced message has passed through
 	Token   uint64   // the lease under which the request is made
 	Length  uint64   // the duration of a lease, in milliseconds
-	Attempt Attempt
-	Caller  Caller
+	Attempt Attempt  // lets a company refuse a retry whose stored reply it has evicted: section 4
+	Caller  Caller   // for whom a node sends or logs the request
 
 	NameChecks []NameCheck // the request fails unless all of them hold
 }

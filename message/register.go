@@ -136,8 +136,11 @@ func (m Member) String() string {
 	return fmt.Sprintf("%s.%d", m.Node, m.Incarnation)
 }
 
-// Registers is the configuration of the registers: the nodes that store them in one epoch. Next is set during a reconfiguration,
-// when each operation needs a quorum of the old replicas and a quorum of the new ones.
+// Registers is the configuration of the registers: the nodes that store them in one epoch. Each register is stored on Replicas
+// of the Members, which are chosen by a hash of its number and by the layout (section 6).
+//
+// A reconfiguration moves the registers to the members in Next. While Next is set, each operation needs a quorum of the old
+// replicas and a quorum of the new ones. A recovery is a reconfiguration that goes on without some lost members.
 type Registers struct {
 	Cluster  string   `json:"cluster,omitempty"` // a configuration from another cluster is never accepted
 	Epoch    uint64   `json:"epoch"`             // starts at 1 and increases with each change
@@ -146,12 +149,13 @@ type Registers struct {
 	Next     []Member `json:"next,omitempty"`    // sorted by node
 	// Lost lists the members that a recovery has excluded. The reconfiguration in progress does not wait for them.
 	Lost []Member `json:"lost,omitempty"`
-	// Discarded maps each node that a recovery excluded to the epoch at which the latest such recovery ended. The node must
-	// delete the values that it stored before that epoch, because its tags may exceed those of later writes.
+	// Discarded maps each node that a recovery excluded to the epoch at which the latest such recovery ended. If the node
+	// returns, it must delete the values that it stored before that epoch. The recovery may not have seen their tags, which can
+	// therefore exceed those of later writes.
 	Discarded map[NodeID]uint64 `json:"discarded,omitempty"`
 
-	// The following fields say how the members' sites affect the choice of replicas. Their values are never modified in place, so
-	// Clone shares them.
+	// A node's site is its zone and its host, and a register's replicas are spread over different sites. A layout is the number
+	// of replicas together with the sites. The values of these fields are never modified in place, so Clone shares them.
 	Sites      []Site           `json:"sites,omitempty"`       // with Replicas, the RegisterLayout of Members
 	NextLayout *RegisterLayout  `json:"next_layout,omitempty"` // the layout of Next, if it differs
 	Former     []RegisterLayout `json:"former,omitempty"`      // earlier layouts, oldest first; signed values may date from them

@@ -10,10 +10,10 @@ import (
 // ReplicaStatus is the status of one replica of a company.
 type ReplicaStatus struct {
 	Company  CompanyID `json:"company"`
-	Replica  uint64    `json:"replica"`
-	Leader   *NodeID   `json:"leader"` // nil while there is none
+	Replica  uint64    `json:"replica"` // Raft's ID for it
+	Leader   *NodeID   `json:"leader"`  // nil while there is none
 	Term     uint64    `json:"term"`
-	Applied  uint64    `json:"applied"`
+	Applied  uint64    `json:"applied"`           // the index of the last entry that it has applied
 	Members  uint64    `json:"members,omitempty"` // the index of the last membership change that it has applied
 	Used     uint64    `json:"used"`              // bytes allocated, reserved, and held for allocations that span companies
 	Capacity uint64    `json:"capacity"`          // bytes
@@ -31,13 +31,15 @@ type ReplicaStatus struct {
 	// Earlier is an index that the replica had applied HealthyLag ago. Another replica that has not reached it is lagging. It is
 	// nil from an older program.
 	Earlier *uint64 `json:"earlier,omitempty"`
-	// Paused is set on a leader whose company a restore has kept from accepting writes for more than a moment.
+	// Paused is set on a leader if a restore has kept its company from accepting writes for more than a moment.
 	Paused bool `json:"paused,omitempty"`
-	// Announcing is set on a leader that has waited for more than a moment until all live nodes know of a restore or a recovery.
+	// Announcing is set on a leader that, after a restore or a recovery, has been waiting for more than a moment for all live
+	// nodes to learn of it. The company serves nothing until they have.
 	Announcing bool `json:"announcing,omitempty"`
 	// Held is set while the company is under the injected fault `raft hold`.
 	Held bool `json:"held,omitempty"`
-	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
+	// Lacking lists the tables of which keys have moved to the company, but have not all reached this replica. It is set only
+	// while there is no leader.
 	Lacking []string `json:"lacking,omitempty"`
 	// Unheard is set on a leader. It lists the owners that have not replied to it for HealthyLag and several election timeouts.
 	Unheard []NodeID `json:"unheard,omitempty"`
@@ -53,7 +55,7 @@ type NodeStatus struct {
 	Address     string          `json:"address"`
 	HTTP        string          `json:"http"`
 	Version     string          `json:"version"`
-	Boot        uint64          `json:"boot"`
+	Boot        uint64          `json:"boot"` // how often the node has started
 	Incarnation uint64          `json:"incarnation"`
 	UptimeMS    int64           `json:"uptime_ms"`
 	Memory      uint64          `json:"memory"`               // resident bytes of the process
@@ -86,7 +88,7 @@ type NodeStatus struct {
 	Backup *BackupStatus `json:"backup,omitempty"`
 	// Paging is nil unless programs on this node have paged out parts of their heaps.
 	Paging *PagingStatus `json:"paging,omitempty"`
-	// Missing is empty if the node stores all that it should, and from an older program.
+	// Missing lists the copies that the node should store but lacks. An older program does not report them.
 	Missing []MissingCopies `json:"missing_copies,omitempty"`
 	// OldClient says that a client from before format 6 uses tables or snapshots through this node, or did a short time ago.
 	OldClient bool `json:"old_client,omitempty"`

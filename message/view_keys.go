@@ -4,7 +4,10 @@ package message
 // in doc_features.go).
 //
 // A view is a struct that names the operands (Size, Value, Token and Length) of one kind of request or reply. Its method Operands
-// encodes it, for message.Set, and the method of Message that has the view's name decodes it.
+// encodes it, for message.Set, and the method of Message that has the view's name decodes it. oneIf encodes a bool as 1 or 0.
+//
+// Several views mention live documents. A leader changes those in its cache, and writes them to the log later (PAGEOUT). An
+// in-doubt transaction is a prepared one whose outcome the company does not know yet.
 
 // TxnState is the state of a transaction at its home, the company that coordinates its two-phase commit.
 type TxnState uint64
@@ -15,8 +18,10 @@ const (
 	TxnEnded // it was aborted, or is no longer prepared anywhere
 )
 
-// GetReply is the reply to GET. Two of its operands each have two meanings. Value is the Type if the key exists, and otherwise
-// Newest. Token is 1 for Live, LeftMS+1 for a key that expires, and otherwise 0.
+// GetReply is the reply to GET. It has more fields than a message has operands, so two operands have several meanings:
+//
+//	Value   Type if the key exists, and otherwise Newest
+//	Token   1 if Live is set, LeftMS+1 for a key that expires, and otherwise 0
 type GetReply struct {
 	Version uint64 // 0 if the key does not exist
 	Type    uint64 // of the value, if the key exists
@@ -104,8 +109,8 @@ func (m *Message) ChangeReply() ChangeReply {
 	}
 }
 
-// IncrementReply is the reply to a successful CHANGE whose last item is an increment. It can also be decoded as a [ChangeReply],
-// which is why its Value, ChangeReply.Applied, is set too.
+// IncrementReply is the reply to a successful CHANGE whose last item is an increment. The same reply can be decoded as a
+// [ChangeReply], so Operands also sets Value, which that view reads as Applied.
 type IncrementReply struct {
 	Version uint64
 	Sum     int64  // the key's new value

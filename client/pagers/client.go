@@ -75,7 +75,7 @@ func (pc PagerClient) ask(ctx context.Context, step uint64, q paging.Request) (*
 
 // Poll is a request for calls.
 type Poll struct {
-	// Cursor is that of the last Batch. Without one, all open calls are returned.
+	// Cursor is that of the last Batch. Without one, all open calls are returned: those that still wait for an answer.
 	Cursor string
 	// Wait is how long to wait if there is no call.
 	Wait time.Duration
@@ -87,14 +87,14 @@ type Poll struct {
 // Batch is the result of a Poll.
 type Batch struct {
 	Calls   []*Call
-	Cursor  string
+	Cursor  string          // for the next Poll
 	Options json.RawMessage // the namespace's options, as a JSON object
 	Reset   bool            // the cluster has lost track of which documents the pager considers watched
 }
 
 // PollPager returns the open calls after a cursor. It removes none, so a poll can be repeated after a lost reply.
 func (pc PagerClient) PollPager(ctx context.Context, namespace string, token uint64, p Poll) (Batch, error) {
-	q := paging.Request{Namespace: namespace, Token: token, Cursor: p.Cursor, Add: p.Watched}
+	q := paging.Request{Namespace: namespace, Token: token, Cursor: p.Cursor, Add: p.Watched} // Add carries the watched documents
 	deadline := time.Now().Add(p.Wait)
 	for {
 		q.Wait = time.Until(deadline)
@@ -114,7 +114,7 @@ func (pc PagerClient) PollPager(ctx context.Context, namespace string, token uin
 		b := Batch{Cursor: r.Cursor, Options: json.RawMessage(cmp.Or(r.Options, "{}")), Reset: r.Reset}
 		for _, c := range r.Calls {
 			call, err := pc.complete(ctx, namespace, token, c)
-			if message.CodeOf(err) == message.TooOld { // it has ended meanwhile
+			if message.CodeOf(err) == message.TooOld { // the call has ended meanwhile
 				continue
 			}
 			if err != nil {
@@ -157,9 +157,11 @@ func (pc PagerClient) complete(
 	return call, err
 }
 
-// AnswerPager answers a call with the results of a [Handler], which are d and refusal. If both are nil, the answer accepts the
-// write or keeps what is cached. It may be repeated, and the first answer counts. TooOld means that
-// the call ended without an answer. After InvalidArgument, the call is still open.
+// AnswerPager answers the call with the given Call.Handle. d and refusal are the results of a [Handler]. If both are nil, the
+// answer accepts the write or keeps what is cached.
+//
+// An answer may be repeated, and the first one counts. The error TooOld means that the call ended without an answer. After
+// InvalidArgument, the call is still open.
 func (pc PagerClient) AnswerPager(
 	ctx context.Context,
 	namespace string,
@@ -207,7 +209,7 @@ func (pc PagerClient) PushDocument(
 	d *document.Document,
 ) (documents.Edited, error) {
 	namespace, id, err := document.SplitName(name)
-	err = cmp.Or(scope.Refuse(ctx), err)
+	err = cmp.Or(scope.Refuse(ctx), err) // Refuse fails inside a transaction or a snapshot
 	var body []byte
 	if err == nil && d != nil {
 		body, err = paging.Supply(d)
@@ -219,8 +221,8 @@ func (pc PagerClient) PushDocument(
 		return documents.Edited{}, err
 	}
 
-	// Under an idempotency key, the directory stores the outcome. A retry then gets it even if the pager has lost its lock
-	// since.
+	// If the request has an idempotency key, the directory stores its outcome: PinResult stores it, and Recall finds that of an
+	// earlier attempt. A retry therefore gets the first outcome even if the pager has lost its lock since.
 	pc.store = idempotency.Subkey(pc.store, "push")
 	if pc.store.Key() != nil {
 		first, found, err := idempotency.Recall[documents.Edited](ctx, pc.store, idempotency.ResultLabel)
@@ -265,7 +267,7 @@ func (pc PagerClient) push(
 			return documents.Edited{}, err
 		}
 
-		var next []byte
+		var next []byte // the document to store, with its ID set; nil removes it
 		if body != nil {
 			next, err = paging.Replace(body, id, old.Data, nil)
 			if err != nil {

@@ -27,6 +27,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file runs one instance of a pager. Serve repeats these steps, and steps 2 to 4 are one term:
+//
+//  1. serveTerm waits as a standby for the namespace's lock.
+//  2. poll fetches calls from the broker, in a loop.
+//  3. start runs each call in a goroutine: claim waits for the document's previous call, handle runs the user's Handler, and
+//     answer sends its results.
+//  4. When the lock is lost or Serve's context ends, end waits for the handlers and releases the lock.
+
 // retryDelay is the pause after a failure of the cluster.
 const retryDelay = 250 * time.Millisecond
 
@@ -72,7 +80,7 @@ type Pager struct {
 	client    PagerClient
 	namespace string
 	cfg       Config
-	token     atomic.Uint64 // 0 while it is not active
+	token     atomic.Uint64 // the lock's fencing token during a term, and otherwise 0
 }
 
 // NewPager returns a pager for a namespace. It does nothing until Serve is called, and ignores an idempotency key.
@@ -117,9 +125,9 @@ func (p *Pager) Serve(ctx context.Context) error {
 type term struct {
 	*Pager
 	lock     *locks.Handle
-	handlers sync.WaitGroup
-	slots    chan struct{} // bounds the handlers, even those that ignore their deadline
-	running  sync.Map      // for each document whose handler runs, a channel that is closed afterwards
+	handlers sync.WaitGroup // the goroutines of the calls
+	slots    chan struct{}  // a semaphore that bounds those goroutines, even if their handlers ignore the deadline
+	running  sync.Map       // for each document whose handler runs, a channel that is closed afterwards: see claim
 
 	// Only the polling goroutine uses these.
 	options    json.RawMessage // those that Config.Active was last started with
@@ -168,7 +176,7 @@ func (p *Pager) serveTerm(ctx context.Context) error {
 	stopWatchingLock := context.AfterFunc(lock.Context(), cancel)
 	defer stopWatchingLock()
 	err = t.poll(ctx)
-	return cmp.Or(context.Cause(lock.Context()), err)
+	return cmp.Or(context.Cause(lock.Context()), err) // the loss of the lock says more than the cancellation that it caused
 }
 
 // end releases the lock only after the handlers have returned, so that they do not overlap with a successor's.
@@ -192,7 +200,9 @@ func (t *term) end(ctx context.Context) {
 // poll starts a handler for each call until ctx ends or the cluster refuses.
 func (t *term) poll(ctx context.Context) error {
 	var next Poll
-	var unreported []string // watched documents that the cluster must be told about after a Reset
+	// After a failover of the broker (Batch.Reset), the cluster must be told again which documents are watched. unreported has
+	// those that are still to be sent, and each poll carries up to MaxIDs of them.
+	var unreported []string
 	for ctx.Err() == nil {
 		next.Watched = unreported[:min(len(unreported), paging.MaxIDs)]
 		b, err := t.client.PollPager(ctx, t.namespace, t.lock.Token(), next)

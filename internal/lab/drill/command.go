@@ -91,9 +91,9 @@ type Command struct {
 	Verb    string        // one of the verbs in syntaxes
 	Nodes   []NodeRef     // the nodes it names, in order
 	Groups  [][]NodeRef   // the sides of a partition; for reg spread, one group with the new register replicas
-	Rest    bool          // all other nodes form the last group; only in plans
-	Inward  bool          // with Rest and OneWay: all other nodes form the first group instead
-	OneWay  bool          // only traffic from the first group to the second is cut
+	Rest    bool          // a further group, written @rest, has all nodes that Groups does not name; only in plans
+	Inward  bool          // that group is the first, as in @rest>0; otherwise it is the last, as in 0|@rest
+	OneWay  bool          // only traffic from the first group to the second is cut, as in 0>1
 	Amount  time.Duration // for slow, disk slow and clock; negative only for clock
 	Lose    int           // loss rate in percent, for drop and drop replies
 	Lie     string        // the lie mode
@@ -233,7 +233,7 @@ func ParseCommand(line string) (Command, error) {
 	if len(rest) > 0 {
 		twoWords := verb + " " + rest[0]
 		_, known := syntaxOf(twoWords)
-		needsSecondWord := verb == "disk" || verb == "reg" || verb == "node"
+		needsSecondWord := verb == "disk" || verb == "reg" || verb == "node" // so that the error below quotes both words
 		if known || needsSecondWord {
 			verb = twoWords
 			rest = rest[1:]

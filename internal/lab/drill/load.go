@@ -33,7 +33,13 @@ const (
 	settleEvery = 5 * time.Second
 )
 
-// load runs package workload on the cluster of a drill, together with the probes, the filler and the slot moves (DRILL91).
+// load is everything that runs besides the main clients (DRILL91):
+//   - the workloads of package workload, each of which exercises one feature and checks its own history;
+//   - the probes, which check that every company keeps accepting writes;
+//   - the filler, which keeps the heap nearly full;
+//   - moves of table slots between companies.
+//
+// startLoad creates it, run runs during the faults, finish checks the histories after the heal, and remove cleans up.
 type load struct {
 	cfg    Config
 	heap   *client.Heap
@@ -44,7 +50,7 @@ type load struct {
 
 	// Without access to HTTP, these are nil, and noHTTP says why.
 	probes  *probes
-	traffic *traffic
+	traffic *traffic // the workloads' HTTP transport, which counts their requests
 	noHTTP  error
 
 	// What run and finish have seen.
@@ -62,7 +68,7 @@ func (r *run) startLoad(ctx context.Context) error {
 		return err
 	}
 
-	blocks := blockSet{heap: heap, timeout: r.cfg.Timeout} // empty; each user below gets its own copy
+	blocks := blockSet{heap: heap, timeout: r.cfg.Timeout} // an empty set of allocations; the filler and the probes get copies
 	l := &load{
 		cfg:    r.cfg,
 		heap:   heap,
@@ -177,9 +183,11 @@ func (l *load) run(ctx context.Context, stop <-chan struct{}) {
 		wg.Go(func() { l.moveSlots(ctx, stop) })
 	}
 
+	// While the faults last, check and discard the workloads' history in rounds (Settle), so that it does not fill the memory.
+	//
 	// MayLoseLeader opens a window: a period in which the workloads excuse the losses that a deposed leader or an ended lease
-	// can cause. A busy machine can cause those at any time, so one window is always open. But Settle can check and discard only
-	// the history before the open window, so each round replaces the window with a new one.
+	// can cause. A busy machine can cause those at any time, so one window is always open. But Settle handles only the history
+	// before the open window. Each round therefore opens a new window, and then closes the previous one.
 	endWindow := l.set.MayLoseLeader()
 	for sleepUnlessStopped(ctx, stop, settleEvery) {
 		endNextWindow := l.set.MayLoseLeader()

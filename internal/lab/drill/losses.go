@@ -83,6 +83,7 @@ func (r *run) pollLosses(ctx context.Context, stop <-chan struct{}, n message.No
 			return false // dead, paused or cut off; it may report its losses later
 		}
 
+		// If the last two samples equal this one, this one replaces the last.
 		if k := len(all); k > 1 && all[k-1].LossReport == report && all[k-2].LossReport == report {
 			all = all[:k-1]
 		}
@@ -103,23 +104,26 @@ func (r *run) pollLosses(ctx context.Context, stop <-chan struct{}, n message.No
 	return all
 }
 
-// lossWindows returns the windows between two samples in which a node restarted or reported more lost bytes. The times before the
-// first sample and after the last were not observed, so the node may have died in them.
+// lossWindows turns the samples of node n into windows. end is the time at which the polling ended. There is a window:
+//   - between two samples whose sessions differ, because the node has restarted (Died and Sure);
+//   - between two samples in which the lost bytes have grown;
+//   - before the first sample and after the last, because the node may have died unobserved (Died).
+//
+// The checker excuses a loss in a window with Died only if a command stopped the node.
 func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.Window) {
 	if len(all) == 0 {
 		return []history.Window{{Node: n, To: end, Died: true}}
 	}
 
 	for i, s := range all {
-		before := lossSample{LossReport: LossReport{Session: s.Session - 1}} // it may have restarted before the first sample
+		// The first sample is compared with a made-up one of another session, which gives the window before it.
+		before := lossSample{LossReport: LossReport{Session: s.Session - 1}}
 		if i > 0 {
 			before = all[i-1]
 		}
 
 		died := s.Session != before.Session
 		if died {
-			// The checker excuses a loss in this window only if a command stopped the node. Sure says that the restart is
-			// certain, which it is only if before is a real sample.
 			out = append(out, history.Window{Node: n, From: before.asked, To: s.answered, Died: true, Sure: i > 0})
 			before.Lost = 0 // a new process counts from 0
 		}

@@ -2,8 +2,11 @@ package drill
 
 import "time"
 
-// This file times the faults of a plan. While the plan is generated, pace scales the gaps between faults and their durations to
-// match Plan.Pace. While the plan is played, timetable decides when each step runs if the machine is slower than planned.
+// This file times the faults of a plan, in two separate places:
+//
+//   - While the plan is generated, pace scales it to Plan.Pace, the mean time from one fault to the next that the user wants.
+//     The planner draws gaps and durations from fixed default ranges, and multiplies them by the factors of a pace.
+//   - While the plan is played, timetable decides when each step runs if the machine is slower than planned.
 
 const (
 	meanGap           = 852500 * time.Microsecond // the mean of planner.gap
@@ -16,8 +19,8 @@ const (
 
 // pace holds the factors that scale the default gaps between faults and their durations.
 type pace struct {
-	gap      float64
-	duration float64
+	gap      float64       // the factor for the time from one fault's start to the next
+	duration float64       // the factor for how long a fault lasts
 	margin   time.Duration // between the end of a fault and a step that depends on it
 	revive   time.Duration // time allowed for a revive before the next fault may rely on the node
 }
@@ -30,6 +33,7 @@ func (p Plan) pace(rows []kindSpec) pace {
 		return pace{gap: 1, duration: 1, margin: faultMargin}
 	}
 
+	// rows has each kind as often as its weight, so these counts, divided by len(rows), are shares of all faults.
 	outages := 0 // kinds that take nodes out
 	revives := 0 // kinds that end with a revive
 	for _, r := range rows {
@@ -46,7 +50,7 @@ func (p Plan) pace(rows []kindSpec) pace {
 		margin: min(faultMargin, scaleDuration(p.Pace, 1.0/8)),
 		revive: min(typicalReviveTime, scaleDuration(p.Pace, 1.0/3)),
 	}
-	c.duration = min(c.gap, maxDurationFactor)
+	c.duration = min(c.gap, maxDurationFactor) // faults grow and shrink with the gaps
 	if outages > 0 {
 		// Limit the durations so that outages do not have to wait for each other. One outage starts every
 		// Pace*len(rows)/outages on average, and Minority of them may overlap, which gives the time available for each. That
@@ -69,8 +73,11 @@ func (c pace) scaleFaultTime(d time.Duration) time.Duration { return scaleDurati
 // scaleGap scales a default gap to this pace.
 func (c pace) scaleGap(d time.Duration) time.Duration { return scaleDuration(d, c.gap) }
 
-// next advances g.at, the planner's current time, to the start of the next fault. With an explicit Pace, a fault that had to
-// wait does not delay the later ones: g.due keeps the undelayed schedule, and g.at catches up with it in short gaps.
+// next advances g.at, the planner's current time, to the start of the next fault.
+//
+// The planner also advances g.at when a fault must wait for an earlier one to end. With an explicit Pace, that must not delay
+// all later faults. So g.due keeps the schedule as it would be without waiting, and while g.at is past it, the gaps are very
+// short.
 func (g *planner) next() {
 	gap := g.pace.scaleGap(g.gap())
 	if g.Pace == 0 {
@@ -81,17 +88,21 @@ func (g *planner) next() {
 	g.at = max(g.at+g.pace.scaleGap(20*time.Millisecond), g.due)
 }
 
-// stepTime is a step's planned and actual time.
-type stepTime struct{ planned, done time.Duration }
+// stepTime is when a fault began or ended, in the plan and in reality.
+type stepTime struct{ planned, done time.Duration } // planned is relative to timetable.begin, and done is on the run's clock
 
-// timetable schedules the steps of a plan on a machine that may be slower than the plan assumes. A late step does not delay the
-// later ones, with two exceptions: every fault lasts as long as planned, and no fault starts before those that were planned to end
-// earlier have ended (DRILL2, DRILL3).
+// timetable schedules the steps of a plan on a machine that may be slower than the plan assumes. For each step, the player calls
+// due, waits until that time, runs the step, and calls done.
+//
+// A late step does not delay the later ones, with two exceptions (DRILL5):
+//   - Every fault lasts as long as planned. If a kill runs 2 s late, so does its revive. The field began serves this rule.
+//   - No fault starts before those that were planned to end earlier have really ended. Otherwise too many nodes could be out at
+//     once (DRILL2, DRILL3). The field ends serves this rule.
 type timetable struct {
 	begin  time.Duration    // when the plan began, on the run's clock; the player adds the time spent on membership changes
 	at     time.Duration    // the current step's planned time, relative to begin
 	margin time.Duration    // between the end of a fault and a step that depends on it
-	began  map[int]stepTime // when each victim's fault began
+	began  map[int]stepTime // when each victim's fault began, by the victim's number
 	ends   []stepTime       // when the most recent faults ended, or will end
 }
 
@@ -103,7 +114,7 @@ func (t *timetable) due(s Step) time.Duration {
 
 	// A step that ends a fault is as late as the step that began it.
 	if start, ok := t.began[c.victim()]; ok && c.ends() {
-		return max(due, start.done+t.at-start.planned)
+		return max(due, start.done+t.at-start.planned) // the actual start, plus the planned duration
 	}
 	if c.Kind() == "" { // the step starts no fault, so it need not wait for others
 		return due
@@ -127,7 +138,9 @@ func (t *timetable) done(c Command, now time.Duration) {
 	} else if c.For > 0 {
 		t.note(stepTime{t.at + c.For, now + c.For})
 	}
-	if v := c.victim(); v != 0 && !c.ends() { // includes disk full, whose node is revived once it has space again
+	// Record when a victim's fault began. A `disk full` has both records: it expires by --for, and a later step revives its
+	// node.
+	if v := c.victim(); v != 0 && !c.ends() {
 		t.began[v] = stepTime{t.at, now}
 	}
 }

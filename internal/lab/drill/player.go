@@ -37,15 +37,19 @@ type player struct {
 	victims map[int]message.NodeID // the node that was chosen for each victim number
 	// failed has the nodes whose last fault could not be injected, so that do skips the commands that would end it. A node is
 	// added by do or refuse. It is removed when it becomes a new victim, and by the final heal.
-	failed          map[message.NodeID]bool
-	done            []Done                 // the outcome of each command, for the checker and the report
-	steps           []Step                 // the commands that were actually run
-	restartFailures []history.Finding      // nodes that did not start after a power failure
-	last            time.Duration          // when the previous command returned
-	times           *timetable             // nil when playing a given script rather than a plan
-	ownersChange    bool                   // owners may change during the run, so faults that take nodes out wait in awaitOwners
-	onMembership    func([]message.NodeID) // receives the new members after a node was added or removed; may be nil
-	locks           *lockdrill.Workload    // nil if no program uses locks
+	failed map[message.NodeID]bool
+
+	// The record of the run.
+	done            []Done            // the outcome of each command, for the checker and the report
+	steps           []Step            // the commands as they were sent, with their real pauses: the script for a replay
+	restartFailures []history.Finding // nodes that did not start after a power failure
+	last            time.Duration     // when the previous command returned, from which the next pause counts
+
+	// Optional parts.
+	times        *timetable             // nil when playing a given script rather than a plan
+	ownersChange bool                   // owners may change during the run, so faults that take nodes out wait in awaitOwners
+	onMembership func([]message.NodeID) // receives the new members after a node was added or removed; may be nil
+	locks        *lockdrill.Workload    // nil if no program uses locks
 }
 
 const (
@@ -77,10 +81,12 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 			continue
 		}
 
-		// Run the command, unless the companies lack so many owners that it could lose data. A plan's command is resolved
-		// already, and resolving it again changes nothing. The calls below are for a given script, which may have victims too.
+		// Run the command. If it takes nodes out, awaitOwners first waits while companies lack owners. If that fails, the
+		// command could lose data, and refuse records it as not injected.
+		//
+		// The calls of resolve are for a given script, which may have victims too. For a plan they change nothing.
 		at := p.now()
-		var waited time.Duration // for owners, and for a change of membership; it stays 0 for a refused command
+		var waited time.Duration // the time spent on membership: in awaitOwners, and in a command that adds or removes a node
 		if err := p.awaitOwners(ctx, c, steps[i+1:]); err != nil {
 			p.refuse(p.resolve(ctx, c), err)
 		} else {
@@ -105,9 +111,9 @@ func (p *player) do(ctx context.Context, c Command) {
 		return // the fault was never injected
 	}
 
-	// Programs lose their locks if the fault hits the node's mapd too (Machine), or lasts so long that other nodes take the locks
-	// over. Before such a fault, Trap makes a program on the affected nodes keep a lock for the time machineOutage, so that the
-	// fault hits a holder.
+	// This block serves the workload of package lockdrill. Its programs lose their locks if the fault hits the node's mapd too
+	// (Machine), or lasts so long that other nodes take the locks over. Such a fault should hit a holder, so Trap first makes a
+	// program on the affected nodes keep a lock, for the time machineOutage.
 	out := p.state.outOf(c) // the nodes that c takes out
 	mayLoseLocks := c.Machine || c.For > lockTakeover
 	if p.locks != nil && out != nil && mayLoseLocks {
@@ -120,8 +126,8 @@ func (p *player) do(ctx context.Context, c Command) {
 	switch {
 	case err == nil:
 	case c.Verb == "revive" && message.CodeOf(err) == message.AlreadyAlive:
-		// Either a full disk did not stop the node, or this is the second of the two revives that the case below recorded in a
-		// script that is now being replayed.
+		// The node already runs, which is no failure. Either a full disk did not stop it, or this is a replay. The next case
+		// records two revives, without and with --wipe, and in a replay the first of them may succeed.
 		err = nil
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
 		// The node rejects its files. That is a bug if it has only lost power. Either way it must run again.
@@ -143,6 +149,7 @@ func (p *player) do(ctx context.Context, c Command) {
 	}
 	p.done = append(p.done, Done{At: at, Until: until, Command: c, Err: err})
 
+	// Update the state.
 	switch {
 	case c.Verb == "kill all":
 		p.afterBlackout(ctx, err)
@@ -251,7 +258,7 @@ func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.Nod
 			}
 
 			// Choose a follower, also for a leader that is unknown or not free.
-			for i := range c.Owners {
+			for i := range c.Owners { // the victim's number says where to start, so that victims differ
 				n := c.Owners[(i+w.Victim)%len(c.Owners)]
 				if free(n) && (c.Leader == nil || n != *c.Leader) {
 					return n

@@ -40,7 +40,7 @@ func (s *snapshotWorkload) check(ctx context.Context, mayRestore bool) {
 			continue
 		}
 		mine = append(mine, x.ID)
-		if s.mayBeGone(x.TakenMS) {
+		if s.mayBeGone(x.TakenMS) { // so many disks were lost that the snapshot is allowed to be missing
 			if _, _, err := s.read(ctx, x.ID); message.CodeOf(err) == message.Missing {
 				s.result.Gone++
 				continue
@@ -168,10 +168,16 @@ func (s *snapshotWorkload) text(words []uint64) string {
 	return fmt.Sprintf("%d at %s", words, s.words)
 }
 
-// restore restores a snapshot, compares the heap with it, and undoes the restore. It returns the snapshots that this created, and
-// whether the heap is back in its previous state.
+// restore tests a restore, and then returns the heap to its state from before (DRILL42). Every restore first saves the heap in
+// an undo snapshot, so the steps are:
+//
+//  1. Restore the snapshot id, and compare the heap with it.
+//  2. Compare the undo snapshot with what the heap contained before step 1.
+//  3. Restore the undo snapshot, and compare the heap with it.
+//
+// It returns the two undo snapshots that this created, and whether the heap is back in its previous state.
 func (s *snapshotWorkload) restore(ctx context.Context, id string) (made []string, ok bool) {
-	before, table, err := s.readHeap(ctx)
+	before, table, err := s.readHeap(ctx) // the counters, and the allocation table
 	if err != nil {
 		s.report(history.Stuck, "cannot read the heap before restoring a snapshot: %v", err)
 		return nil, false
@@ -229,8 +235,8 @@ func (s *snapshotWorkload) readHeap(ctx context.Context) (words []uint64, table 
 // compareTables compares a snapshot's allocation table with the heap's. An allocation that was reserved or being freed may differ,
 // because that operation may have finished since.
 func compareTables(past SnapshotReader, table []message.Allocation) error {
-	then := map[history.Extent]bool{}
-	now := extents(table)
+	then := map[history.Extent]bool{} // the addresses and sizes in the snapshot
+	now := extents(table)             // those in the heap
 	for a, err := range past.Table(0) {
 		if err != nil {
 			return err

@@ -72,7 +72,7 @@ func (r *Result) OK() bool { return r.Verdict == Pass }
 // Script returns the commands that were run, for replay with drill --replay or in the shell.
 func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 
-// result assembles the Result of a finished run.
+// result assembles the Result of a finished run. e is what the checker has derived from the recorded calls.
 func (r *run) result(e *history.Evidence) *Result {
 	out := &Result{
 		Verdict:    Pass,
@@ -93,6 +93,7 @@ func (r *run) result(e *history.Evidence) *Result {
 		Steps:      r.player.steps,
 	}
 
+	// Count the injected faults. A kill that lasted longer than ReplaceAfter counts as the kind Replace.
 	for _, d := range out.Done {
 		if k := d.kind(r.cfg.ReplaceAfter); k != "" && d.Err == nil {
 			out.Faults[string(k)]++
@@ -227,7 +228,7 @@ func (r *Result) faultList() string { return cmp.Or(history.FormatCounts(r.Fault
 
 // missing lists the planned faults that were never attempted.
 func (r *Result) missing() string {
-	left := maps.Clone(r.Planned)
+	left := maps.Clone(r.Planned) // by kind; each attempt is subtracted below
 	// Count Replace as Kill, because whether a kill lasts long enough to become a replace depends on the machine's speed.
 	if n := left[string(Replace)]; n > 0 {
 		left[string(Kill)] += n

@@ -6,10 +6,15 @@ import (
 	"dmalloc/internal/core/faults"
 )
 
-// This file adds each kind of fault to a plan. g.at is the plan's current time, and g.event schedules a command. g.victim
-// returns a new placeholder for a node, and g.link returns two. g.markOngoing records how long the fault lasts, how many nodes
-// it takes out, and whether it is exclusive, so that later faults can respect it. Most methods get a random duration from
-// Plan.Steps.
+// This file adds each kind of fault to a plan. Most of its methods get a random duration from Plan.Steps. They use these parts
+// of the planner g:
+//
+//	g.at                                      the plan's current time, at which the fault starts
+//	g.event(time, command)                    schedules a command
+//	g.victim(), g.link()                      return a new placeholder for a node, or two for the ends of a link
+//	sameVictim(v)                             refers to the same node again, in a later command
+//	g.markOngoing(duration, out, exclusive)   records the fault, so that later ones respect it. out is the number of nodes that
+//	                                          it takes out, and exclusive forbids any other node to be out meanwhile
 
 // timed adds a fault that expires after c.For, and takes out the given number of nodes until then.
 func (g *planner) timed(c Command, out int) {
@@ -77,7 +82,8 @@ func (g *planner) drop(duration time.Duration) {
 // diskFull ends with a revive, because a node may stop when its disk is full. The revive comes a little after the disk has space
 // again.
 func (g *planner) diskFull(duration time.Duration) {
-	spare := g.pace.margin
+	spare := g.pace.margin // from the end of the fault to the revive
+	// The disk is full for the rest of the duration, but for at least half of the shortest fault.
 	full := max(duration-spare, g.pace.scaleFaultTime(minFaultTime)/2).Truncate(time.Millisecond)
 	g.outage(g.victim(), Command{Verb: "disk full", For: full}, Command{Verb: "revive"}, full+spare, false)
 }
@@ -102,7 +108,8 @@ func (g *planner) lie(duration time.Duration) {
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + duration, out: 1, lies: true})
 }
 
-// majority kills only one node more than a minority, so that the first revived node has a peer to catch up from.
+// majority kills the smallest majority, which is one node more than a minority. It spares the others, so that the first revived
+// node has a peer to catch up from.
 func (g *planner) majority(duration time.Duration) {
 	for range g.Minority() + 1 {
 		v := g.victim()

@@ -84,7 +84,9 @@ const (
 
 // snapshotWorkload takes snapshots during the faults, and checks that each shows the heap at a single instant. For that purpose
 // it increments counters in several companies in a fixed order, each only after the previous increment was acknowledged. In a
-// consistent snapshot, no counter is therefore ahead of the one before it (DRILL41). The checks are in restore.go.
+// consistent snapshot, no counter is therefore ahead of the one before it (DRILL41): 8,8,7 is possible, but 7,8,7 is not.
+//
+// During the faults, count increments the counters and take takes the snapshots, concurrently. The checks are in restore.go.
 type snapshotWorkload struct {
 	findings // the violations so far; it provides report
 	store    SnapshotStore
@@ -97,16 +99,16 @@ type snapshotWorkload struct {
 	// requested counts the rounds of increments that have begun, and acked those that are complete. So they are an upper and a
 	// lower bound on the first counter. count sets them, and snap reads them.
 	requested, acked atomic.Uint64
-	taken            []ackedSnapshot
-	diskLosses       []time.Time // when nodes lost their files
+	taken            []ackedSnapshot // snap appends to it
+	diskLosses       []time.Time     // when nodes lost their files; set after the faults, because it may excuse a missing snapshot
 	result           Snapshots
 }
 
 // ackedSnapshot is an acknowledged snapshot, with the bounds on its first counter.
 type ackedSnapshot struct {
 	id        string
-	low, high uint64
-	began     time.Time
+	low, high uint64          // acked before the request for the snapshot, and requested after its reply
+	began     time.Time       // of that request
 	saved     *workload.Saved // identifies the snapshot in the workloads' histories; nil without workloads
 }
 

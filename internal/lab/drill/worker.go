@@ -11,6 +11,13 @@ import (
 	"dmalloc/message"
 )
 
+// A worker operates on two sets of targets:
+//
+//   - Hot targets are shared by all workers, so that their calls conflict. A keyPool has a fixed number of slots, each for one
+//     target of a certain shape: a word, a counter, a span of bytes or a register. The pool retires a target after some use. A
+//     worker then creates a new one for the slot, and the retired one is later read and freed.
+//   - Private targets are allocations that one worker creates, writes and frees. They test mallocs and frees, and cached writes.
+
 // worker is one of the run's main clients. It makes one call at a time until it is stopped.
 type worker struct {
 	caller  // makes and records the calls
@@ -72,6 +79,7 @@ func (w *worker) run(ctx context.Context, stop <-chan struct{}, interval time.Du
 func (w *worker) step(ctx context.Context) {
 	caches := w.cachesWrites && w.leases == AnyLease // its writes can be cached, which needs write-back and an exclusive lease
 	retired := w.work.keys.oldest()                  // nil unless there are too many retired targets
+	// The first case that matches wins. A constant such as leaseOneIn gives a case the chance of one in that many.
 	switch {
 	case retired != nil:
 		w.readAndFree(ctx, retired)
@@ -96,7 +104,8 @@ type targetMaker func(context.Context, shape) *target
 
 // useSlot makes one random call to the hot key in a slot, or creates that key. It returns false if another client is creating it.
 func (w *worker) useSlot(ctx context.Context, keys *keyPool, i int, newTarget targetMaker) bool {
-	// pick begins a use of the target, which done ends. readOnly means that too many of its writes are unfinished.
+	// pick begins a use of the target, which done ends. readOnly means that too many of its writes are unfinished. If the slot
+	// is empty, t is nil, and create says whether this client must fill it.
 	t, readOnly, create := keys.pick(i)
 	if t == nil {
 		if create {

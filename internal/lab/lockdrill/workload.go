@@ -54,44 +54,45 @@ type Heap interface {
 
 // program is a process that competes for a lock.
 type program struct {
-	id        int
-	lock      string
+	id        int            // its index in Workload.programs, with which its lines begin
+	lock      string         // mutex, flock or setup
 	node      message.NodeID // whose mapd it uses
 	in        io.WriteCloser // its standard input; nil unless it started
 	kill      func()
 	killed    bool     // by the workload
-	successor *program // the last program that entered while this one had not left
+	successor *program // set by the checker: the last program that entered while this one had not left
 }
 
 func (p *program) String() string { return fmt.Sprintf("program %d on node %s", p.id, p.node) }
 
 // schedule says what happens to the next holders of a lock.
 type schedule struct {
-	nextKill  time.Time
+	nextKill  time.Time        // the first holder after this time is killed, or else previous is
 	previous  *program         // the last holder, which is now waiting again
 	trap      []message.NodeID // programs on these nodes keep the lock until trapUntil (see Trap)
 	trapUntil time.Time
 }
 
-// Workload is a running workload.
+// Workload is a running workload. Each runner goroutine keeps one program running, and replaces it when it ends (keepRunning).
+// The reader goroutine reads all programs' lines from the pipe, checks them, and decides what each holder does next (handle).
 type Workload struct {
 	heap            Heap
-	cluster         string
-	library         string // the path of the preloaded C library
-	name            string // of the shared memory object
-	address         message.Addr
+	cluster         string                         // its ID
+	library         string                         // the path of the preloaded C library
+	name            string                         // of the shared memory object
+	address         message.Addr                   // of that object in the heap
 	nodes           []message.NodeID               // those that run on this machine
 	command         func(args ...string) *exec.Cmd // runs this executable
-	events          *os.File                       // the programs' standard output
-	cancel          context.CancelFunc
+	events          *os.File                       // the writing end of the pipe, which is the programs' standard output
+	cancel          context.CancelFunc             // kills the programs, and stops the runners
 	runners, reader sync.WaitGroup
 
 	mu        sync.Mutex // guards what follows
 	checker              // its methods event, failed and report check the programs, and collect the findings
 	rng       *rand.Rand
-	programs  []*program // by ID, including those that have ended
-	schedules map[string]*schedule
-	finishing bool
+	programs  []*program           // by ID, including those that have ended
+	schedules map[string]*schedule // by lock
+	finishing bool                 // Finish has been called, so each program takes one last turn
 }
 
 // Start creates the shared memory, and starts n programs for each lock on those of the nodes that run on this machine.

@@ -118,9 +118,9 @@ func create(t testing.TB, cfg Config) *Cluster {
 		Replicas:         replicas,
 		Memory:           64 << 20,
 		Acks:             "majority",
-		Tick:             20,
-		Election:         10,
-		Heartbeat:        2,
+		Tick:             20, // milliseconds
+		Election:         10, // ticks
+		Heartbeat:        2,  // ticks
 		RegisterReplicas: replicas,
 		LogShards:        1,
 		Executors:        1,
@@ -209,7 +209,7 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	}
 	cfg.DiskSpace = func() (free, total uint64) {
 		if _, low := c.LowDisks.Load(id); low {
-			return 200 << 20, 100 << 30
+			return 200 << 20, 100 << 30 // less free space than the margin of package resources
 		}
 		return resources.DiskSpace(cfg.Dir)
 	}

@@ -30,8 +30,8 @@ func appendEntry(b []byte, e *Entry) []byte {
 
 // parser decodes binary fields. After an error it sets failed and returns zero values.
 type parser struct {
-	b      []byte
-	at     int
+	b      []byte // the input
+	at     int    // the offset of the next byte in b
 	text   string // b as a string, from which decoded strings are sliced; if empty, each one is copied
 	failed bool
 }
@@ -90,7 +90,7 @@ func (p *parser) string(n int) string {
 	return string(b)
 }
 
-// id decodes a text of at most MaxID bytes.
+// id decodes a text of at most MaxID bytes: an ID, a sig or a link.
 func (p *parser) id() string {
 	n := int(p.byte())
 	if n > MaxID {
@@ -111,6 +111,7 @@ func (p *parser) spans(n int) (ends []uint32) {
 			return nil
 		}
 
+		// Decode the lengths as entry does. Only a long body needs the varint decoder.
 		idLen := int(b[at])
 		sigLen := int(b[at+1])
 		bodyLen := int(b[at+2])
@@ -163,7 +164,7 @@ func sigOf(entry []byte) []byte {
 
 // entryHeaderLen returns the size of an encoded entry's length fields.
 func entryHeaderLen(entry []byte) int {
-	n := 3
+	n := 3                   // two length bytes, and the first byte of the varint
 	for entry[n-1] >= 0x80 { // the varint of the body's length continues
 		n++
 	}

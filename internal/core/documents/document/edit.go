@@ -14,7 +14,9 @@ type Edit struct {
 	Of      string // the document's ID, in case it has to be created
 	Rev     uint64 // the base version; 0 if the writer saw none, in which case a missing document is created
 	Changes []Change
-	Fresh   bool // the ID was generated for this request, so it cannot duplicate an edit that has left the history
+	// Fresh says that the ID was generated for this request. The edit is then certainly not a retry of one that is too old to be
+	// in the document's history, so Merge need not treat it as a possible duplicate (DOCUMENT4).
+	Fresh bool
 }
 
 const (
@@ -22,9 +24,10 @@ const (
 	freshFlag   = 0x80 // in the version byte
 )
 
-const ( // flags in a change's kind byte
-	hasWas   = 0x40
-	hasAfter = 0x80
+// Flags in a change's kind byte, which say that it has these annotations.
+const (
+	hasWas   = 0x40 // Change.Was: the sig or the link that the writer saw
+	hasAfter = 0x80 // Change.After: the ID of the entry that the inserted or moved one is to follow
 )
 
 // AppendEdit encodes an edit. Texts and entries are encoded as in bytes.go.

@@ -8,18 +8,31 @@ import (
 	"dmalloc/message"
 )
 
+// This file merges an edit into a stored document that others may have changed since the edit's writer read it. An edit whose ID
+// is in the document's history is a duplicate, and changes nothing. Otherwise each change has one of these outcomes:
+//
+//	the change finds                                 outcome                        in the report
+//	what its writer saw                              applied                        nothing
+//	its own result                                   none, it is already applied    nothing
+//	content that its writer had not seen             applied: the later one wins    a conflict, with that content
+//	the same, in an edit that may be a duplicate     refused                        a conflict, marked as refused
+//	no such entry, or an insertion's ID in use       dropped                        a dropped change
+//
+// An edit may be a duplicate if its base version is older than the history, which remembers only the last edits. merger.conflict
+// has the exceptions for changes that do not say what their writer saw.
+
 // Met is a conflict: a change found content that its writer had not seen. Entry or Link is that content.
 type Met struct {
 	Change  Change
-	Entry   Entry
+	Entry   Entry  // the stored entry that the change found
 	Link    string // for HEAD_M and NEXT_M
 	Refused bool   // the change was skipped, because the edit is older than the history and may be a duplicate
 }
 
 // Report is the outcome of an edit.
 type Report struct {
-	Hash     string // of the resulting document
-	Met      []Met
+	Hash     string   // of the resulting document
+	Met      []Met    // the conflicts
 	Dropped  []Change // skipped: the entry was missing, its ID was taken, or Met already has a refused change of it
 	Repeated bool     // the edit is a duplicate; Met and Dropped are the original ones, if the history still has them
 }
@@ -44,7 +57,7 @@ func appendReport(sum uint32, repeated byte, rows []byte) []byte {
 // ReportHash returns the hash that a report states.
 func ReportHash(report []byte) uint32 { return binary.LittleEndian.Uint32(report) }
 
-// ShortReport returns a copy of a report without its conflicts and dropped changes.
+// ShortReport returns a copy of a report without its conflicts and dropped changes. Byte 4 is the flag for a duplicate.
 func ShortReport(report []byte) []byte { return appendReport(ReportHash(report), report[4], nil) }
 
 // RepeatedReport returns the report for a repetition of an edit that first reported hash. It has the rows that the stored
@@ -66,7 +79,7 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	r := &Report{Repeated: p.byte() == 1}
 	for !p.failed && p.at < len(b) {
 		kind := p.byte()
-		n := p.num()
+		n := p.num() // the index of the change; e lacks it if the report belongs to another edit with the same ID
 		if n >= uint64(len(e.Changes)) {
 			return nil, invalid("edit id %s was already used for different changes; generate a new id for each edit", message.Quote(e.ID))
 		}
@@ -93,26 +106,30 @@ func ParseReport(b []byte, e *Edit) (*Report, error) {
 	return r, nil
 }
 
-// merger applies an edit to a stored document, without decoding the entries. It only rearranges their numbers, in
-// entryOrder.order. The stored entries have the numbers 0 to len(ends)-1, and the entry of change i has the number len(ends)+i.
+// merger applies an edit to a stored document, without decoding the entries. It refers to each entry by a number: the stored
+// entries are 0 to len(ends)-1, and the entry that change i inserts or modifies is len(ends)+i. The changes only rearrange a
+// list of those numbers, and finish then copies the entries in that order. For example, if change 0 modifies the second of three
+// entries, the list goes from [0 1 2] to [0 3 2].
 type merger struct {
-	// frame is the stored document. Its ends has the offset at which each entry ends, and forgotten is the version up to which
-	// edits may be missing from its history.
+	// frame is the stored document. It provides the links Head and Next, the encoded history and entries, and:
+	//   - ends, the offset at which each stored entry ends, so len(ends) is their number;
+	//   - forgotten, the version up to which edits may be missing from the history.
 	*frame
+	// entryOrder provides order, the list of numbers. Its method find locates an ID in the list, and do applies a change to it.
 	*entryOrder[[]byte]
 	edit           *Edit
 	summary        historySummary // what addEdit needs in order to extend the history
 	skipHash       bool           // the report needs no hash
 	maybeDuplicate bool           // the edit may duplicate one that has left the history
-	rows           []byte         // of the report
+	rows           []byte         // the encoded rows of the report so far
 
 	quoted map[subject]bool // the entries and links whose content the report has included since it became large: see quote
 }
 
-// subject is an entry or a link of the stored document.
+// subject is what a change concerns: an entry or a link.
 type subject struct {
-	link  Kind
-	entry string
+	link  Kind   // SetHead or SetNext; 0 for an entry
+	entry string // the entry's ID
 }
 
 // Merge applies an edit to a stored document with the given version, or to nil if the document does not exist. It is
@@ -155,6 +172,7 @@ func MergeTo(to, stored []byte, version uint64, edit []byte, quiet bool) (next, 
 	}
 
 	m.summary = summary
+
 	// An edit whose base version predates the history may have been applied already, without a trace. It must not overwrite
 	// anything that has changed since (DOCUMENT4).
 	m.maybeDuplicate = !e.Fresh && e.Rev < m.forgotten
@@ -187,7 +205,8 @@ func (m *merger) conflict(i int, kind byte, was []byte) (apply bool) {
 	if !apply {
 		kind |= rowRefused
 	}
-	// An entry's change without an annotation claims nothing about what its writer saw, so it is reported only if it is refused.
+	// Report the conflict, unless the change is applied to an entry and has no annotation. Such a change does not say what its
+	// writer saw, so the writer may well have known the entry.
 	if !apply || c.Was != "" || kind == rowLink {
 		m.quote(kind, i, was)
 	}
@@ -234,8 +253,10 @@ func (m *merger) change(i int) {
 		return
 	}
 
-	at := m.find(c.Entry.ID)                                         // the entry's position, or -1
-	if c.Kind != Move && at >= 0 && int(m.order[at]) < len(m.ends) { // it was there before this edit
+	at := m.find(c.Entry.ID) // the entry's position in m.order, or -1
+	// Look for a conflict only if the entry is a stored one, which no earlier change of this edit has inserted or modified. A
+	// Move overwrites no content, so it has no conflicts.
+	if c.Kind != Move && at >= 0 && int(m.order[at]) < len(m.ends) {
 		current := m.entry(m.order[at])
 		sig := string(sigOf(current))
 		if c.Kind != Remove && sig == c.Entry.Sig {
@@ -257,7 +278,7 @@ func (m *merger) link(current *string, i int) {
 	if *current == c.Link {
 		return // already applied
 	}
-	unseen := *current != "" && *current != c.Was
+	unseen := *current != "" && *current != c.Was // an empty link has no content to overwrite
 	if unseen && !m.conflict(i, rowLink, appendText(nil, *current)) {
 		return
 	}
@@ -269,7 +290,7 @@ func (m *merger) sum() uint32 {
 	if m.skipHash {
 		return 0
 	}
-	h := hasher{keyed: m.Keyed}
+	h := hasher{keyed: m.Keyed} // the hash covers the links Head and Next, the document's ID, and the entries' sigs
 	add(&h, m.Head)
 	add(&h, m.Next)
 	add(&h, m.ID)
@@ -285,19 +306,19 @@ func (m *merger) sum() uint32 {
 
 // finish encodes the new document and the report.
 func (m *merger) finish(to []byte, version uint64) (next, report []byte, err error) {
-	// Add the edit to the history, which is returned in two parts.
+	// Add the edit to the history. The new history is history followed by latest.
 	record := editRecord{id: []byte(m.edit.ID), before: version, report: m.rows}
 	history, latest, forgotten := addEdit(m.history, m.summary, m.forgotten, record)
 
 	const headSize = 600 // an upper bound, apart from the history: four texts and a few varints
 	next = slices.Grow(to[:0], headSize+len(history)+len(latest)+len(m.entries)+len(m.rows))
 	next = appendHead(next, &m.Document, forgotten, history, latest, len(m.order))
-	head := len(next)
+	head := len(next) // the offset at which the entries begin
 
 	// Append the entries in their new order.
 	for i := 0; i < len(m.order); {
 		n := int(m.order[i])
-		if n >= len(m.ends) {
+		if n >= len(m.ends) { // the entry comes from a change
 			next = appendEntry(next, &m.edit.Changes[n-len(m.ends)].Entry)
 			i++
 			continue

@@ -34,7 +34,7 @@ func SignChanges(changes []Change, was *Document, draw func() string) []Change {
 	old := byID(was)
 	for i := range signed {
 		c := &signed[i]
-		if c.Kind == Insert || (c.Kind == Modify && c.Entry.ID != "") {
+		if c.Kind == Insert || (c.Kind == Modify && c.Entry.ID != "") { // a Modify without an ID stays invalid, for Check to refuse
 			sign(&c.Entry, old, draw)
 		}
 	}
@@ -60,7 +60,7 @@ func sign(e *Entry, old map[string]*Entry, draw func() string) {
 	switch {
 	case e.Sig == "":
 		e.Sig = newSig(e, draw())
-	case e.hasGeneratedSig() && !e.verified(), changedUnderSig(e, old[e.ID]):
+	case e.hasGeneratedSig() && !e.verified(), changedUnderSig(e, old[e.ID]): // the two signs of a change that Sign describes
 		e.Sig = newSig(e, e.Sig) // the old sig is the seed, so the new one needs no randomness
 	}
 }

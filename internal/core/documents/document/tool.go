@@ -12,11 +12,14 @@ import (
 // Tool exposes a function of this package with JSON input and output, for use from files and programs.
 type Tool struct {
 	Name  string
-	Takes []string // its inputs in order: documents, changes and an ID; an ID marked with ? is generated if it is missing
-	Gives string   // hash, index, changes or document
-	Does  string   // a description for the help
-	run   func(*toolRun) []byte
+	Takes []string              // its inputs in order: documents, changes and an ID; an ID marked with ? is generated if it is missing
+	Gives string                // hash, index, changes or document
+	Does  string                // a description for the help
+	run   func(*toolRun) []byte // reads the inputs by their names in Takes, and returns the JSON output
 }
+
+// The tools commit, rebase and synced serve a local copy that is edited offline. Such a document carries its pending changes,
+// those that the cluster has not acknowledged yet, under an ID. See [Commit], [Rebase] and [MarkSynced].
 
 // Tools returns all tools.
 func Tools() []Tool {
@@ -126,13 +129,15 @@ func (t *Tool) RunUntil(in map[string]Input, draw func() string, stop func() err
 	return b, nil
 }
 
-// toolRun holds the inputs of a running tool, and the first error.
+// toolRun holds the inputs of a running tool, and the first error. Its methods document, two, changes and id each read inputs.
+// After an error they return empty values, so a tool's run function needs no checks, and RunUntil returns the error.
 type toolRun struct {
 	in    map[string]Input
 	draw  func() string
 	guard // limits the work; its err is the run's first error
 }
 
+// fail records err, if it is the first error. name is the label of the input at fault.
 func (f *toolRun) fail(name string, err error) {
 	if f.err == nil && err != nil {
 		f.err = &message.Error{Code: message.InvalidArgument, Text: name, Err: err}
@@ -156,7 +161,8 @@ func (f *toolRun) read(name string, parse func(*walker), wrappers ...string) boo
 	return err == nil
 }
 
-// memberOffset returns where the value of the first of names begins in the valid JSON b, or 0 if b has none of them.
+// memberOffset looks for members with the given names in the object b, which must be valid JSON. It returns the offset of the
+// value of the one that comes first in names, or 0 if b has none of them, or is not an object.
 func memberOffset(b []byte, names []string) (offset int) {
 	w := walker{b: b}
 	if w.peek() != '{' {
@@ -165,9 +171,9 @@ func memberOffset(b []byte, names []string) (offset int) {
 
 	w.at++ // the opening brace
 	for len(names) > 0 && w.peek() != '}' {
-		name := w.skip()
-		w.peek()
-		w.at++ // the colon
+		name := w.skip() // with its quotes
+		w.peek()         // skips white space
+		w.at++           // the colon
 
 		matches := func(s string) bool { return bytes.EqualFold(name[1:len(name)-1], []byte(s)) }
 		if i := slices.IndexFunc(names, matches); i >= 0 {
@@ -185,6 +191,7 @@ func memberOffset(b []byte, names []string) (offset int) {
 
 // document reads an input that is a document, or a command's output that contains one.
 func (f *toolRun) document(name string) (d *Document) {
+	// false tells the walker that the document is not nested in another one, as its __base.
 	if !f.read(name, func(w *walker) { d = w.document(false) }, "document") {
 		return &Document{}
 	}
@@ -203,6 +210,7 @@ func (f *toolRun) two(a, b string) (x, y *Document) {
 
 // changes reads an input that is a list of changes, or a command's output, an edit or a document that contains one.
 func (f *toolRun) changes() (all []Change) {
+	// listCount limits the number of changes, and nil means that the size of their entries is not added up.
 	if !f.read("changes", func(w *walker) { all = w.changes(listCount, nil) }, "changes", "__changes") {
 		return nil
 	}
@@ -228,5 +236,5 @@ func (f *toolRun) done(d *Document) []byte {
 	if f.err != nil {
 		return nil
 	}
-	return d.AppendJSON(nil, true)
+	return d.AppendJSON(nil, true) // true: with the positions of the entries (__index)
 }

@@ -12,6 +12,10 @@ import (
 // This file writes the text of each event. Which fields of an event apply depends on its Kind, and event.go lists them. Most
 // often, Index is the last of Count log entries, and Other is a third node, such as the leader or the node that has a vote.
 // e.Way says whether the recording node has sent or received the message, or whether the event is local.
+//
+// Some texts need more than their event says, such as how many owners have confirmed a commit, or why a vote was refused. So the
+// narrator gets every event in order through observe, which notes such facts for each replica, and then through describe if the
+// trace shows it. A message is normally described once, at its sender's event.
 
 // narrator describes events in causal order. What it says about an event comes from that event and from earlier ones (TRACE3).
 type narrator struct {
@@ -26,16 +30,19 @@ type replicaKey struct {
 	company message.CompanyID
 }
 
-// replica is what the events so far have shown of one replica.
+// replica is what the events so far have shown of one replica. observe writes all fields but shownAck.
 type replica struct {
-	acks         map[message.NodeID]uint64 // the highest index that each follower has acknowledged to it, in ackTerm
-	ackTerm      uint64
-	followedTerm uint64                    // of the last AppendEntries that it received
-	asked        map[message.NodeID]uint64 // the term in each candidate's last request for a pre-vote
+	// As a leader. commit counts the acknowledgments.
+	acks    map[message.NodeID]uint64 // the highest index that each follower has acknowledged to it
+	ackTerm uint64                    // the term of those acknowledgments
+
+	// As a follower or a voter.
+	followedTerm uint64                    // the term of the last append that it received
+	asked        map[message.NodeID]uint64 // for refusal: the term in each candidate's last request for a pre-vote
 	stored       bool                      // it has received entries or a snapshot during the trace
-	shownAck     uint64                    // the index in its last acknowledgment that the trace shows
-	previous     map[uint64]uint64         // for each append that it received, the term of the entry before the new ones, by index
-	unanswered   bool                      // it has received entries, and not replied yet
+	shownAck     uint64                    // the index in its last acknowledgment that the trace shows; message sets it
+	previous     map[uint64]uint64         // for rejection: index -> term of the entry that each received append had to follow
+	unanswered   bool                      // it has received entries or a snapshot, and not replied yet
 }
 
 // replica returns the record of a replica, and creates it if necessary.
@@ -57,7 +64,7 @@ func (n *narrator) observe(e *linked) {
 	r := n.replica(e.Node, e.Company)
 	if e.Way == Received && e.Kind == Append {
 		r.followedTerm = e.Term
-		r.previous[e.Index-e.Count] = e.LogTerm
+		r.previous[e.Index-e.Count] = e.LogTerm // Index-Count is the entry before the appended ones
 	}
 
 	switch {
@@ -159,6 +166,7 @@ func (n *narrator) commit(e *linked) string {
 		return learnsCommit + e.entries()
 	}
 
+	// Count the voting owners, and those that have the entry. The count is shown only if it is a plausible majority.
 	have := 1 // the leader itself
 	voters := 0
 	if c := n.directory.Company(e.Company); c != nil && r.ackTerm == e.Term && !n.resized[e.Company] {
@@ -200,7 +208,8 @@ func (n *narrator) message(e *linked) string {
 			return n.rejection(e)
 		}
 		// Show only an acknowledgment of new entries. A follower also acknowledges each announcement of the commit index, which
-		// says nothing new. If e is the leader's receipt, the follower's events are missing, so r.stored cannot be relied on.
+		// says nothing new. r.stored tells the two apart, but it comes from the follower's events. If e is the leader's receipt,
+		// those are missing (see describe), so the higher index alone decides.
 		if r := n.replica(e.From, e.Company); e.Index > r.shownAck && (r.stored || e.Way == Received) {
 			r.shownAck = e.Index
 			return "acknowledge " + message.IndexText(e.Index)
@@ -254,6 +263,8 @@ func (n *narrator) rejection(e *linked) string {
 // reached the requested term, and a vote if the voter has voted for another node. The only other reason, for both, is that the
 // candidate's log is behind. The result is "" if the events do not show the reason.
 func (n *narrator) refusal(e *linked) string {
+	// The events that show the reason are the voter's, so e must be its sending of the reply. e.To is then the candidate, asked
+	// is the term that the candidate wants, e.Term is the voter's term, and e.Other is the node that has its vote.
 	asked, known := n.replica(e.Node, e.Company).asked[e.To]
 	switch {
 	case e.Way != Sent, e.Kind == PreVoteReply && !known:
@@ -303,7 +314,9 @@ func opName(op message.Op) string {
 	return op.String()
 }
 
-// request describes a request, with its phase if it is part of a register operation or of two-phase commit.
+// request describes a request, with its phase if it is part of a register operation or of two-phase commit. A transaction
+// commits by PREPARE, a deciding CHANGE and COMMITPREPARED, and an allocation over several companies by RESERVE, COMMIT and
+// CONFIRM.
 func request(e *Event) string {
 	text := opName(e.Op)
 	// For a register operation, Company holds the register's space.

@@ -10,12 +10,18 @@ import (
 // Kind says what an event is. The names appear in JSON.
 type Kind string
 
-// The kinds of messages.
+// The kinds of messages. The comments say which fields of the Event apply. Request and Reply belong to dmalloc's own protocol,
+// and the others to Raft.
 const (
-	Request      Kind = "request"       // Op, and for memory Address and Size
-	Reply        Kind = "reply"         // Status, and Index if the request was logged
-	Append       Kind = "append"        // AppendEntries: Count entries up to Index, after one of LogTerm; without entries it announces Commit
-	Ack          Kind = "ack"           // the log matches up to Index; if Rejected, it ends at Last, and its entry Index has LogTerm or is missing
+	Request Kind = "request" // Op, and for memory Address and Size
+	Reply   Kind = "reply"   // Status, and Index if the request was logged
+	// Append is AppendEntries. It has the Count entries that end at Index, and LogTerm is the term of the entry before them. If
+	// Count is 0, it only announces the commit index, Commit.
+	Append Kind = "append"
+	// Ack is the reply to an Append: the follower's log matches up to Index. If Rejected is set, Index is the entry that does
+	// not match, LogTerm is its term in the follower's log, if it is there, and Last is the end of that log.
+	Ack Kind = "ack"
+
 	Heartbeat    Kind = "heartbeat"     // recorded only on request
 	HeartbeatAck Kind = "heartbeat_ack" // likewise
 	Confirm      Kind = "confirm"       // a heartbeat by which a leader confirms its leadership for a read (ReadIndex)
@@ -78,31 +84,33 @@ const Shell = message.NoNode
 // Event is one thing that happened on one node. The comments on the kinds say which fields apply. Terms and indexes include the
 // company's generation.
 type Event struct {
-	US   int64          `json:"us"` // Unix microseconds, by the clock of Node
-	Node message.NodeID `json:"node"`
+	US   int64          `json:"us"`   // Unix microseconds, by the clock of Node
+	Node message.NodeID `json:"node"` // the node that recorded the event
 	Kind Kind           `json:"kind"`
 	Way  Way            `json:"way,omitempty"`
-	From message.NodeID `json:"from,omitempty"`
-	To   message.NodeID `json:"to,omitempty"`
+	From message.NodeID `json:"from,omitempty"` // the sender of a message
+	To   message.NodeID `json:"to,omitempty"`   // its receiver
 
+	// The fields of Raft's events.
 	Company  message.CompanyID `json:"company,omitempty"`
 	Term     uint64            `json:"term,omitempty"`
-	Index    uint64            `json:"index,omitempty"`
-	Count    uint64            `json:"count,omitempty"`
-	Commit   uint64            `json:"commit,omitempty"`
-	Last     uint64            `json:"last,omitempty"`
-	LogTerm  uint64            `json:"log_term,omitempty"`
-	Rejected bool              `json:"rejected,omitempty"`
+	Index    uint64            `json:"index,omitempty"`    // usually the last entry that the event concerns
+	Count    uint64            `json:"count,omitempty"`    // the number of entries, which end at Index
+	Commit   uint64            `json:"commit,omitempty"`   // the leader's commit index
+	Last     uint64            `json:"last,omitempty"`     // another index: see Ack, Sync and the field Change
+	LogTerm  uint64            `json:"log_term,omitempty"` // the term of one entry: see Append, Ack and PreVote
+	Rejected bool              `json:"rejected,omitempty"` // an Ack or the reply to a vote request says no
 	// FirstTerm and LastTerm are those of the entries in an Append or a Sync. An older node reports neither.
 	FirstTerm uint64 `json:"first_term,omitempty"`
 	LastTerm  uint64 `json:"last_term,omitempty"`
 	// Other is a third node, or nil. For a received vote request, it is the leader that the voter knew. For a refused vote, it is
 	// the node that has the vote.
 	Other  *message.NodeID `json:"other,omitempty"`
-	Detail string          `json:"detail,omitempty"`
+	Detail string          `json:"detail,omitempty"` // one of the values above, or the text of a Note
 	// Change is set for an Append with an uncommitted change of membership. It says what becomes of node Other in entry Last.
 	Change string `json:"change,omitempty"`
 
+	// The fields of requests and replies.
 	ID      uint32           `json:"id,omitempty"` // pairs a request or a Confirm with its reply; 0 if the request is anonymous
 	Op      message.Op       `json:"op,omitempty"`
 	Status  message.Code     `json:"status,omitempty"`

@@ -7,6 +7,11 @@ import (
 	"dmalloc/message"
 )
 
+// Each node records its events by its own clock, so sorting by time alone could show a message arriving before it was sent. This
+// file estimates the differences between the clocks (Clock), and then merges the lanes by cause and by time (order).
+//
+// A message has up to two events: its sending, and its outcome, which is its receipt or its loss to an injected fault.
+
 // Clock bounds the difference between the shell's clock and a node's, from the times of requests and replies (Cristian's
 // algorithm).
 type Clock struct {
@@ -17,7 +22,7 @@ type Clock struct {
 // Observe narrows the bounds with one request. sent and answered are times on the shell's clock, and node is the time on the
 // node's clock at which it served the request.
 func (c *Clock) Observe(sent, node, answered int64) {
-	low, high := sent-node, answered-node
+	low, high := sent-node, answered-node          // the node served the request between sent and answered
 	if c.known && low <= c.high && high >= c.low { // otherwise the clocks have drifted, and the newest bounds win
 		low, high = max(low, c.low), min(high, c.high)
 	}
@@ -46,8 +51,8 @@ type Lane struct {
 // linked is an event with its place in the causal order.
 type linked struct {
 	Event
-	send    *linked // of a message that was received or dropped; nil if the sender's event is missing
-	outcome *linked // of a message that was sent: its receipt or its loss; nil if neither was recorded
+	send    *linked // in an outcome: the sending, or nil if that event is missing. link sets this and the next field
+	outcome *linked // in a sending: the outcome, or nil if none was recorded
 	placed  bool    // order has added it to the sequence
 	ignored bool    // a vote request that got no reply
 }
@@ -106,7 +111,8 @@ func nextLane(queues [][]*linked, shift []int64, last int) int {
 
 		e := queues[i][0]
 		waits := e.send != nil && !e.send.placed
-		switch { // prefer an event that does not wait for its sending, and then the earlier one
+		// Prefer an event that does not wait for its sending. Between two that are alike in that, prefer the earlier one.
+		switch {
 		case next < 0, nextWaits && !waits, nextWaits == waits && firstUS(i) < firstUS(next):
 			next, nextWaits = i, waits
 		}
@@ -117,7 +123,7 @@ func nextLane(queues [][]*linked, shift []int64, last int) int {
 // link pairs each receipt or loss of a message with its sending. A retransmitted message has several sendings, or copies, and
 // link takes the latest that had been sent by then. slack is how far the times of two nodes can be off.
 func link(all []*linked, slack int64) {
-	sends := map[MessageKey][]*linked{}
+	sends := map[MessageKey][]*linked{} // the copies of each message that have no outcome yet, oldest first
 	var outcomes []*linked
 	for _, e := range all {
 		switch e.Way {
@@ -133,7 +139,8 @@ func link(all []*linked, slack int64) {
 		key := e.Message()
 		copies := sends[key]
 
-		// Find the latest copy that was sent by then, or the first of several with the same time.
+		// Find the latest copy that was sent by then, or the first of several with the same time. The search returns the
+		// position of the first copy that was sent later.
 		i, _ := slices.BinarySearchFunc(copies, e.US+1, func(s *linked, us int64) int { return cmp.Compare(s.US, us) })
 		i = max(i-1, 0)
 		for i > 0 && copies[i-1].US == copies[i].US {
@@ -177,7 +184,7 @@ func (e *Event) won() bool { return e.Kind == Leader && e.Other != nil && *e.Oth
 // causes reports whether the Commit or Leader event e must have preceded another event of its replica.
 func (e *Event) causes(other *Event) bool {
 	sendsAppend := other.Kind == Append && other.Way == Sent
-	if e.Kind == Leader {
+	if e.Kind == Leader { // a node sends and syncs the entries of its own term only after it has won that term
 		return other.Term == e.Term && (sendsAppend || other.Kind == Sync)
 	}
 	appliesIt := other.Kind == Apply && other.Index >= e.first()

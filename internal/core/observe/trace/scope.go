@@ -7,16 +7,19 @@ import (
 )
 
 // scope distinguishes the events that a command has caused from the other activity of the cluster. Events do not name their cause,
-// so it decides by companies and log indexes.
+// so it decides by companies and log indexes. For example, if the command's one WRITE got entry 57 of company 2, the trace shows
+// the appends, syncs and commits of company 2 that include entry 57, and nothing of other companies.
+//
+// scopeOf fills in a scope from all events, and includes then judges each one.
 type scope struct {
 	// targeted is set if the command sent requests to companies or registers, and did not change the cluster itself. The trace
 	// is then limited to those requests. Otherwise, as for `kill`, any event may be an effect of the command.
 	targeted  bool
-	companies map[message.CompanyID]*involvement
-	foreign   map[*linked]bool // the requests of other clients, with their reads and replies
+	companies map[message.CompanyID]*involvement // those to which the command's requests went
+	foreign   map[*linked]bool                   // the requests of other clients, with their reads and replies
 }
 
-// involvement is what a command did in one company.
+// involvement is what a command did in one company. A request is logged if it goes through the Raft log, as every change does.
 type involvement struct {
 	entries    []uint64        // the indexes in the replies to its logged requests
 	unanswered map[uint32]bool // the IDs of its logged requests that have no such reply yet
@@ -26,7 +29,7 @@ type involvement struct {
 
 // requestKey identifies a request at the node that serves it.
 type requestKey struct {
-	node, from message.NodeID
+	node, from message.NodeID // the node that serves it, and its sender
 	id         uint32
 	op         message.Op
 }
@@ -37,8 +40,8 @@ func scopeOf(all []*linked) scope {
 	own := map[requestKey]bool{}        // the requests that came from this shell, and not from another client
 	serving := map[message.NodeID]int{} // the shell's requests that a node has not answered yet
 
-	// Follow the shell's requests: which companies they reach, and which log entries they get. Mark those of other clients as
-	// foreign. Events call every client Shell.
+	// Follow the shell's requests: which companies they reach, and which log entries they get. A node's events name every client
+	// as Shell, so this loop must also tell this shell's requests from those of other clients, which it marks as foreign.
 	for _, e := range all {
 		key := requestKey{e.Node, Shell, e.ID, e.Op}
 		switch {
@@ -52,9 +55,9 @@ func scopeOf(all []*linked) scope {
 			if fromThisShell {
 				serving[e.Node]++
 			}
-		case e.Kind == Read:
+		case e.Kind == Read: // a node has read its state for a request of e.From
 			s.foreign[e] = e.From == e.Node || (e.From == Shell && !own[key]) // the node's own read, or another client's
-		case e.Kind == Reply && e.Way == Sent && e.To == Shell:
+		case e.Kind == Reply && e.Way == Sent && e.To == Shell: // a node has answered some client
 			s.foreign[e] = !own[key]
 			if own[key] {
 				serving[e.Node]--
@@ -72,7 +75,7 @@ func scopeOf(all []*linked) scope {
 	// Widen the scope: to everything after a restart or an administrative request, and to all of a company's entries after an
 	// election or a lease recall.
 	for _, e := range all {
-		spec := e.Op.Spec()
+		spec := e.Op.Spec() // where requests with this operation go, and which role they need
 		changesCluster := e.Node == Shell && spec.Target == message.ToDirectory && spec.Access == message.Admin
 		if e.Kind == Start || changesCluster {
 			s.targeted = false
@@ -127,7 +130,7 @@ func (e *Event) hasCompany() bool {
 
 // includes reports whether a trace shows e.
 func (s *scope) includes(e *linked) bool {
-	switch {
+	switch { // the first case that matches decides
 	case s.foreign[e] || e.Kind == Heartbeat || e.Kind == HeartbeatAck:
 		return false
 	case e.Node == Shell, e.Kind == Reply && e.To == Shell: // the shell's own events, and the replies to it
@@ -142,7 +145,7 @@ func (s *scope) includes(e *linked) bool {
 	}
 	switch e.Kind {
 	case Confirm, ConfirmAck:
-		return c.read
+		return c.read // a leader confirms its leadership only for reads
 	case Append, Ack, Sync, Commit, Apply:
 		if c.disturbed || len(c.unanswered) > 0 { // any entry may matter, or the command's entries are not all known
 			return true

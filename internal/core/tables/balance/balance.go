@@ -22,8 +22,10 @@ type Load struct {
 	Company          message.CompanyID
 	Stored, Capacity uint64
 	LargestFree      uint64 // the largest allocation that fits
-	Refuses          bool   // it takes no keys although Stored is below Capacity, because its free space is fragmented
-	Blocked          bool   // changes are waiting for space in it
+	// Refuses means that the company has recently refused a move although Stored is below Capacity, as it does when its free
+	// space is fragmented. It then gets no keys.
+	Refuses bool
+	Blocked bool // it has refused changes for lack of space, and they are waiting for a move
 }
 
 // Free returns how many bytes a move may bring to the company.
@@ -103,13 +105,14 @@ func Relievable(from Load, others []Load) bool {
 	return from.Full() && slices.ContainsFunc(others, func(to Load) bool { return to.canRelieve(from) })
 }
 
-// Uneven reports whether the share rule could move slots of a table out of a company, however much of its data is the table's.
+// Uneven reports whether the share rule could move slots of a table out of a company. It lets the caller avoid measuring the
+// table, so it does not know the table's size, only that it is at most from.Stored.
 func (p Policy) Uneven(t *message.Table, from Load) bool {
 	if !p.worthSharing(t, from, from.Stored) {
 		return false
 	}
-	// A table is shared by the p.InUse companies that are in use or, if it is large enough, by all; sharers decides by its size.
-	// The table may be smaller than from.Stored, so try both numbers.
+	// How many companies share a table depends on its size: the p.InUse companies that are in use if it is small, and all if it
+	// is large. Try the number for the smallest possible size, and that for the largest.
 	for _, companies := range slices.Compact([]int{p.InUse, p.sharers(t, from, from.Stored)}) {
 		for to := 1; to <= companies; to++ {
 			if surplus(t, from.Company, message.CompanyID(to), companies) > 0 {
@@ -127,12 +130,12 @@ func (p Policy) worthSharing(t *message.Table, from Load, size uint64) bool {
 }
 
 // surplus returns how many slots the share rule would move from one company to another, if the companies 1 to companies share the
-// table. The result may be negative. A target that has three quarters of its share gets nothing more, so that small differences
-// cause no moves.
+// table. That is what the source has above a fair share, or what the target lacks of one, whichever is less. The result may be
+// negative. A target that has three quarters of its share gets nothing more, so that small differences cause no moves.
 func surplus(t *message.Table, from, to message.CompanyID, companies int) int {
 	fair := t.SlotCount() / companies
 	has := len(t.SlotsOf(to))
-	if int(max(from, to)) > companies || 4*has >= 3*fair {
+	if int(max(from, to)) > companies || 4*has >= 3*fair { // one of the two is not among the sharers, or the target has enough
 		return 0
 	}
 	return min(len(t.SlotsOf(from))-fair, fair-has)
@@ -147,7 +150,8 @@ func level(from, to Load) uint64 {
 	return min(to.Free(), uint64(max(0, n)))
 }
 
-// relieve is the relief rule.
+// relieve is the relief rule: it moves slots from a full company to the emptiest one, until either reaches the cluster's
+// average.
 func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 	if !Relievable(from, others) {
 		return Move{}, false
@@ -163,7 +167,7 @@ func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 	// Going only as far as the average leaves the rest of the target to the other full companies, so no key moves twice.
 	aboveAverage := (from.fill() - cluster.fill()) * float64(from.Capacity)
 	belowAverage := (cluster.fill() - to.fill()) * float64(to.Capacity)
-	wanted := uint64(max(0, min(aboveAverage, belowAverage)))
+	wanted := uint64(max(0, min(aboveAverage, belowAverage))) // in bytes
 
 	m := Move{Table: part.Table, To: to.Company}
 	var moved uint64
@@ -184,7 +188,7 @@ func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 	return m, moved > 0 && moved >= from.Capacity/negligibleDivisor
 }
 
-// share is the share rule.
+// share is the share rule: it moves slots to the first of others that has much less than a fair share of the table.
 func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
 	if !p.worthSharing(part.Table, from, part.total()) {
 		return Move{}, false
@@ -192,8 +196,8 @@ func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
 
 	companies := p.sharers(part.Table, from, part.total()) // how many companies should share the table
 	for _, to := range others {
-		wanted := surplus(part.Table, from.Company, to.Company, companies)
-		space := level(from, to)
+		wanted := surplus(part.Table, from.Company, to.Company, companies) // in slots
+		space := level(from, to)                                           // the most bytes that may move
 		// After an overload, the aim is to divide the requests, not the bytes. The target may then end up fuller than the source,
 		// up to ampleSpaceShare of its capacity (BALANCE1).
 		if p.Overloaded && to.HasAmpleSpace() {

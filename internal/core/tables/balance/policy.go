@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// A packed table spreads over all companies once it takes one packedDivisor-th of a company. Spreading later would move more
-	// keys, and leave more gaps that allocations cannot use.
+	// A packed table is one that is kept in few companies. It spreads over all companies once it takes a quarter of one
+	// (1/packedDivisor). Spreading later would move more keys, and leave more gaps that allocations cannot use.
 	packedDivisor = 4
-	// ampleSpaceShare is the fill up to which a company can take a packed table of any size without needing relief, which begins
-	// at the fill fullShare.
+	// ampleSpaceShare is one half. A company that is at most this full can take a packed table of any size, which is up to a
+	// quarter of it, and still not exceed three quarters (fullShare), where it would need relief.
 	ampleSpaceShare = fullShare - 1.0/packedDivisor
 	// placementMargin exceeds the space that a move itself needs in its target, for the record of which company has which slots.
 	placementMargin = 64 << 10
@@ -53,9 +53,9 @@ func (p Policy) sharers(t *message.Table, from Load, size uint64) int {
 	return p.InUse
 }
 
-// maxSlots returns how many slots of a part one move may take. Writers keep adding keys to the moving slots in the source, so a
-// move of all slots might never catch up with a fast writer. In a packed cluster, half of the slots therefore stay. Half of the new
-// keys then need not move.
+// maxSlots returns how many slots of a part one move may take. That is all of them, but only half in a packed cluster, unless
+// the part is empty. During a move, writers keep adding keys to the moving slots in the source, and those keys must move too. A
+// move of all slots might therefore never catch up with a fast writer. If half of the slots stay, so do half of the new keys.
 func (p Policy) maxSlots(from Load, part Part) int {
 	n := len(part.Table.SlotsOf(from.Company))
 	if !p.Packed || part.total() == 0 {
@@ -83,8 +83,10 @@ func Start(first Load, others []Load) (message.CompanyID, bool) {
 }
 
 // unblock is the rule for a company that has refused a change for lack of space. It tries the targets in others, which has the
-// emptiest first. part.Waiting is not nil if a refused change belongs to this table. level(from, to) is the number of bytes that
-// can move before the target is full, or fuller than the source.
+// emptiest first, and moves two kinds of slots:
+//   - Slots with data, which frees space. They may total level(from, to) bytes: the most that leaves the target neither full nor
+//     fuller than the source.
+//   - Empty slots, if a refused change belongs to this table (part.Waiting is not nil) and the target has more free space.
 func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 	for _, to := range others {
 		roomier := to.LargestFree > from.LargestFree+placementMargin
@@ -111,7 +113,7 @@ func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
 			}
 		}
 
-		worthwhile := part.Waiting != nil || moved >= from.Capacity/negligibleDivisor
+		worthwhile := part.Waiting != nil || moved >= from.Capacity/negligibleDivisor // another table must free enough to matter
 		if len(m.Slots) > 0 && worthwhile {
 			return m, true
 		}
@@ -135,7 +137,7 @@ func (p Policy) divert(from Load, others []Load, part Part) (Move, bool) {
 		var moved uint64
 		limit := p.maxSlots(from, part)
 		for _, slot := range part.Table.SlotsOf(from.Company) {
-			after := moved + part.Bytes[slot] + part.Waiting[slot]
+			after := moved + part.Bytes[slot] + part.Waiting[slot] // what the target would get in all, with this slot
 			fits := after+placementMargin <= min(to.LargestFree, to.Free())
 			if part.Waiting[slot] == 0 || !fits || len(m.Slots) >= limit {
 				continue

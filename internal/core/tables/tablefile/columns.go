@@ -13,6 +13,15 @@ import (
 	"dmalloc/message"
 )
 
+// This file matches the header of a CSV file with a table. A column always belongs to the table, and a cell to the file.
+// columnsOf lists the table's columns, and matchHeader finds the cell of each. For example:
+//
+//	the table's columns   key   age   city   expires
+//	the file's header     name,City,Age
+//	layout.at             0     2     1      -1
+//
+// Age and City match by name. The one cell that remains, name, becomes the key. The file has no deadlines, which are optional.
+
 // The names of the columns, and of the members in JSON Lines, that are not fields.
 const (
 	keyName      = "key"
@@ -34,7 +43,7 @@ const (
 type column struct {
 	name     string
 	role     role
-	optional bool
+	optional bool         // the file need not have a cell for it
 	keyType  string       // of a keyPart: text, int, bytes or content
 	typ      *tables.Type // of a field or the wholeValue
 }
@@ -89,7 +98,8 @@ func uniqueNames(names []string) []string {
 		given[unique[i]] = true
 	}
 
-	// taken has the names that were assigned, each with the last suffix that was tried for it, or 1.
+	// taken has the names that were assigned. Each maps to the last suffix that was tried for it, or to 1, so that the search
+	// for a free suffix continues where it stopped.
 	taken := map[string]int{}
 	for i, base := range unique {
 		hasName := base != "" && base != "*" // a field called * would make the type a map
@@ -116,9 +126,10 @@ func uniqueNames(names []string) []string {
 	return unique
 }
 
-// namesFor returns the names of a header, prepared for matching with a table's columns. When Infer creates a table, it renames
-// unnamed and repeated columns (uniqueNames). namesFor repeats that renaming where the new name is among columns or in the
-// option key, so that the same file can be imported again. The first occurrence of a column's own name is never changed.
+// namesFor returns the names of a header, prepared for matching with a table's columns, so that the file from which a table was
+// created can be imported again. Infer has renamed that file's unnamed and repeated cells with uniqueNames: the header "a,,a"
+// gave the columns a, column2 and a_2. namesFor repeats each such renaming if the new name is among columns or in key, the
+// option Key. It never changes the first occurrence of a column's own name.
 func namesFor(names []string, columns []column, key []string) []string {
 	known := map[string]bool{}
 	for _, c := range columns {
@@ -168,17 +179,18 @@ func findName(header []string, name string) int {
 	return -1
 }
 
-// layout assigns the cells of a file's rows to a table's columns. Here a column always belongs to the table, and a cell to the file.
-// The columns are in the order of columnsOf, so the first belongs to the key and the last is the deadline.
+// layout assigns the cells of a file's rows to a table's columns. The columns are in the order of columnsOf, so the first
+// belongs to the key and the last is the deadline.
 type layout struct {
 	columns []column
 	at      []int    // for each column, the index of its cell, or -1
 	used    []bool   // for each cell of the header, whether a column has it
-	matches int      // columns that were found by name
+	matches int      // the number of columns that were found by name; findHeader prefers the line with the most
 	notes   []string // for the Report
 }
 
-// matchHeader finds a table's columns in a header. The layout counts the matches even if there is an error.
+// matchHeader finds a table's columns in a header, which is on the given line. The layout counts the matches even if there is an
+// error, because the caller tries several lines as the header.
 func matchHeader(header []string, line int, s Schema, o Options) (*layout, error) {
 	key := o.Key
 	l := &layout{columns: columnsOf(s), used: make([]bool, len(header))}
@@ -197,12 +209,13 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 		}
 	}
 
-	// If the option Header points to a line of up to two cells, that line counts as a match, whatever its names.
+	// No name matches, but the user has said that this line of one or two cells is the header. Count its cells as matches, so
+	// that they are assigned by position: matchRest does nothing without a match.
 	if l.matches == 0 && isTrustedShortHeader(header, o) {
 		l.matches = len(header)
 		// The first of two cells is the key. matchRest then gives the second to the value.
 		if len(header) == 2 && l.columns[last-1].role == wholeValue && l.mayBeKey(0, s, key) {
-			l.assign(0, 0)
+			l.assign(0, 0) // the key's column gets the first cell
 		}
 	}
 	l.matchRest(header, s, key) // gives a single remaining cell to the key or the value
@@ -256,7 +269,7 @@ func (l *layout) matchOptions(header []string, o Options) (named []bool) {
 }
 
 // isTrustedShortHeader reports whether the option Header names a line of up to two cells, and that line was certainly split at
-// the right delimiter.
+// the right delimiter: the user has stated the delimiter, or the cells contain no other one.
 func isTrustedShortHeader(header []string, o Options) bool {
 	if len(header) > 2 || o.csv().HeaderLine() <= 0 {
 		return false
@@ -314,7 +327,7 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 	if firstMayBeKey && len(unknown) > 1 {
 		unknown = unknown[1:]
 		advice = fmt.Sprintf(", and the first column, %s, will be the key", message.Quote(header[0]))
-	} else if l.at[0] >= 0 {
+	} else if l.at[0] >= 0 { // the key has its cell already
 		advice = ""
 	}
 
@@ -344,7 +357,7 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 // their own in the table, so the remaining cell becomes the key if mayBeKey allows that, and otherwise the value.
 // It may modify header.
 func (l *layout) matchRest(header []string, s Schema, key []string) {
-	// pandas and R write their index as a first column without a name.
+	// pandas and R write their index as a first cell without a name. It becomes the key, if every other cell has its column.
 	if l.matches > 0 && header[0] == "" && l.mayBeKey(0, s, key) && l.unknown(header) == nil {
 		header[0] = "column1"
 		l.assign(0, 0)
@@ -355,13 +368,13 @@ func (l *layout) matchRest(header []string, s Schema, key []string) {
 		return
 	}
 	at := unknown[0]
+	// c is the column that the remaining cell could fill: the key if that is allowed, or else the whole value, or -1.
 	c := slices.IndexFunc(l.columns, func(c column) bool { return c.role == wholeValue })
 	subject := "value"
 	if l.mayBeKey(at, s, key) {
 		c = 0
 		subject = "key"
 	}
-	// c is now the column that the cell could fill.
 	if c >= 0 && l.at[c] < 0 {
 		l.assign(c, at)
 		l.notes = append(l.notes, fmt.Sprintf("used the column %s as the %s", message.Quote(header[at]), subject))

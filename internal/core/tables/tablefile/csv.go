@@ -17,8 +17,9 @@ import (
 // This file writes rows as CSV, and then converts the rows of a CSV file to rows of a table. A column belongs to the table, and
 // a cell to the file. A variable called at is the index of a cell in the current row.
 //
-// Package csvtext writes single cells. TextCell quotes or escapes a text only as far as necessary, and LiteralCell always marks
-// it as text. CellText reverses both.
+// Package csvtext writes single cells. TextCell quotes or escapes a text only as far as necessary. Its second argument says
+// whether a blank cell will be read as blank text; otherwise that means a missing value, and blank text must be marked.
+// LiteralCell always marks a text as such. CellText reverses both.
 
 // appendHeader appends the line that names the columns.
 func appendHeader(b []byte, columns []column) []byte {
@@ -129,7 +130,8 @@ var booleans = map[string]bool{
 
 // csvReader converts the rows of a CSV file to rows of a table.
 type csvReader struct {
-	// records provides the current row: Cells has its texts, Spans says how each cell was written, and Start is its line.
+	// records provides the current row: Cells has its texts, Spans says how each cell was written, and Start is its line. It
+	// also has the header, the options, and converted, which counts cells for the Report.
 	*records
 	// layout provides the table's columns and, in at, the index of each column's cell.
 	*layout
@@ -195,7 +197,7 @@ func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
 		notes = append(notes, fmt.Sprintf("line %d (%s) was imported like any other row; if it is a sum, remove its key",
 			row.Line, message.Quote(label)))
 	}
-	// end fails with a Question if some number was ambiguous, so that the file is read again with a known decimal mark.
+	// If some number was ambiguous, numbers.end returns a Question, so that the file is read again with a known decimal mark.
 	return r.report(r.reading(), "cell", notes), r.numbers.end()
 }
 
@@ -261,6 +263,9 @@ func (r *csvReader) row() (row Row, err error) {
 			return row, invalid("%s: the row ends before this column; add the missing cells", r.where(at))
 		}
 
+		// Convert the cell. The order of the cases matters. null is never set for a column of the key. A missing value (null)
+		// is an error in a required column, unless its type can hold JSON's null. It becomes that null in a whole value or a
+		// required field, and an optional column is left out.
 		var v any // what the cell has become
 		null := r.meansNull(c, at)
 		switch {
@@ -321,8 +326,8 @@ func (r *csvReader) row() (row Row, err error) {
 	if err != nil {
 		return row, r.blame(err)
 	}
-	// If a column has an open question about its decimal mark, a number was replaced by a placeholder. The value's hash then
-	// cannot be compared with the key.
+	// A content key is the hash of the value. If an ambiguous number was replaced by a placeholder (number.go), the hash would
+	// not match the file's key. So skip that check by dropping the key; the file will be read again anyway.
 	if r.schema.Key.Content && slices.ContainsFunc(r.numbers, func(n numbers) bool { return n.open != nil }) {
 		row.Key = nil
 	}
@@ -347,15 +352,16 @@ func (r *csvReader) meansNull(c column, at int) bool {
 	return !quotedText
 }
 
-// count records a cell for the Report if its value v differs from what the file has (TABLEFILE5). null says that the cell is a
-// marker for a missing value.
+// count records a cell for the Report if its value v differs from what the file has (TABLEFILE5), as when 1,000 is stored as
+// 1000. null says that the cell is a marker for a missing value. converted.add takes the reason, and a function that describes
+// the cell.
 func (r *csvReader) count(c column, at int, v any, null bool) {
 	cell := r.cell(at)
 	// Work out how the value would be written, and why that may differ from the cell.
 	reason := "notation of a number"
 	stored := cell // v as text
 	switch v := v.(type) {
-	case nil:
+	case nil: // no value was stored
 		stored = ""
 		switch {
 		case at >= len(r.Cells):
@@ -393,7 +399,7 @@ func (r *csvReader) count(c column, at int, v any, null bool) {
 		}
 	}
 
-	// Even if the value equals the cell, the scanner may have changed the cell.
+	// Even if the value equals the cell, the scanner may have changed the cell. Each cell counts once, for the first reason.
 	switch s := r.Spans[at]; {
 	case stored != cell:
 		r.converted.add(reason, func() string {
@@ -413,7 +419,7 @@ func (r *csvReader) blame(err error) error {
 	for i, c := range r.columns {
 		at := r.at[i]
 		hasCell := at >= 0 && at < len(r.Cells)
-		if c.typ == nil || !hasCell {
+		if c.typ == nil || !hasCell { // only the columns of the value have a type
 			continue
 		}
 		if csvtext.IsBlank(r.Cells[at]) || r.meansNull(c, at) {
@@ -458,7 +464,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 	text := csvtext.CellText(cell)
 	trimmed := strings.TrimSpace(text)
 
-	switch {
+	switch { // the order matters: from the fourth case on, a blank cell is an error
 	case kind == "text":
 		return text, nil
 	case kind == "bytes":
@@ -481,7 +487,7 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 		return trimmed, nil
 	case kind == "any" && !isJSONCell(text):
 		return text, nil
-	case trimmed == "TRUE" || trimmed == "FALSE":
+	case trimmed == "TRUE" || trimmed == "FALSE": // JSON's true and false, as a spreadsheet saves them
 		return trimmed == "TRUE", nil
 	}
 

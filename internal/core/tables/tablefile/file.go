@@ -121,8 +121,9 @@ func NewWriter(w io.Writer, format string, s Schema, deadlines bool) (*Writer, e
 	return x, err
 }
 
-// lastFieldLooksLikeDeadline reports whether Infer would take the last field for the deadlines, because it is called expires. An
-// empty column of deadlines must then follow it. columns ends with that column.
+// lastFieldLooksLikeDeadline reports whether an import that infers the table (Infer) would mistake the last field for the
+// deadlines, because it is called expires. The Writer prevents that by keeping the real column of deadlines after it, although
+// that is empty. columns still ends with that column.
 func lastFieldLooksLikeDeadline(columns []column) bool {
 	last := columns[len(columns)-2]
 	if last.role != field || !exportedDeadline.MatchString(last.name) {

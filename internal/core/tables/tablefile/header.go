@@ -22,9 +22,11 @@ func (in *input) start() csvtext.Start { return csvtext.Start{Text: in.sample, W
 
 var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t| ] *'[^'\n]*')* *\r?\n`)
 
-// locate finds the header with find, and settles the quoting. named says that the header names the columns of an existing table.
-// If quotes or backslashes are ambiguous in such a file, it is read as ordinary CSV and the report gets a note. For any other file,
-// the user is asked.
+// locate finds the header, and settles how the file quotes its cells. find searches the sample with the given options: it
+// guesses the header, or looks for a table's columns.
+//
+// named says that the header names the columns of an existing table. It matters only if the file's quotes or backslashes are
+// ambiguous. With named, the file is then read as ordinary CSV, and the report gets a note. Without it, the user is asked.
 func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (csvtext.Header, error) {
 	o := f.options
 	if o.Quote == "" && singleQuotedLine.Match(f.start.sample) {
@@ -41,7 +43,7 @@ func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (c
 	// Check the encoding of all lines that may be the header. Up to MaxTitleRows lines of titles may precede it.
 	lines := bytes.SplitN(f.start.sample, []byte("\n"), csvtext.MaxTitleRows+1)
 	if !f.start.whole || len(lines) > csvtext.MaxTitleRows {
-		lines = lines[:len(lines)-1] // it may end inside a character
+		lines = lines[:len(lines)-1] // the last part is the rest of the sample, which may end inside a character
 	}
 	for i, line := range lines {
 		if err := f.start.checkText(string(line), i+1, 0); err != nil {
@@ -50,8 +52,8 @@ func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (c
 	}
 
 	h, err := find(o)
-	// The sample settles the quoting if the user has stated it, if the header has quotes, or if the delimiter is not a tab or a
-	// pipe.
+	// Files with tabs or pipes often have no quoting at all, so that a quote is an ordinary character. The quoting is in doubt
+	// only for those, and only if the user has not stated it and the header has no quotes.
 	quotingKnown := o.Quote != "" || h.Quoted || !csvtext.MayLackQuoting(h.Delimiter)
 	if err != nil || quotingKnown {
 		return h, err
@@ -81,13 +83,16 @@ func (in *input) findHeader(s Schema, o Options) (csvtext.Header, error) {
 		return in.positionalHeader(s, o)
 	}
 
+	// The best candidate so far is h, the first with the most matching names. found says that it matches the table completely.
+	// err is why it does not or, if it does, a Question about the lines above it.
 	var h csvtext.Header
 	var err error
 	found := false
 	firstLine := 0 // of the first row that may be the header
 	mostMatches := 0
 	columns := columnsOf(s)
-	// Try each candidate, until one matches the table. doubt is set if a line above the candidate looks like a row.
+	// Headers offers each candidate from the top, until the callback returns false. doubt is set if a line above the candidate
+	// looks like a row.
 	in.start().Headers(o.csv(), func(row csvtext.Header, doubt error) bool {
 		firstLine = cmp.Or(firstLine, row.Line)
 		row.Names = namesFor(row.Names, columns, o.Key) // renames unnamed and repeated columns as Infer would
@@ -153,8 +158,9 @@ func missingHeaderError(columns []column, o Options) error {
 		line, message.Quote(strings.TrimSpace(string(suggestion))))
 }
 
-// positionalHeader names the columns of a file without a header: by their numbers if such a file has created the table, and
-// otherwise in the order of an export.
+// positionalHeader makes up the names for a file without a header. If the table was created from such a file, its columns are
+// called column1, column2 and so on, and each cell gets the name with its number. Otherwise the cells get the table's columns in
+// the order of an export.
 func (in *input) positionalHeader(s Schema, o Options) (csvtext.Header, error) {
 	h, err := in.guessHeader(o)
 	if err != nil {
@@ -166,7 +172,7 @@ func (in *input) positionalHeader(s Schema, o Options) (csvtext.Header, error) {
 	h.Names = namesFor(h.Names, columns, nil)
 	tableHasNumberedColumns := len(csvtext.TrimBlankEnd(h.Names)) > 0
 	if tableHasNumberedColumns {
-		h.Names = namesFor(h.Names, columns, o.Key)
+		h.Names = namesFor(h.Names, columns, o.Key) // also names the cells that the option Key refers to
 		return h, nil
 	}
 
@@ -174,7 +180,7 @@ func (in *input) positionalHeader(s Schema, o Options) (csvtext.Header, error) {
 	h.Names = namesFor(h.Names, nil, o.Key)
 	columns = columns[:len(columns)-1]
 	if o.Key != nil {
-		columns = columns[len(o.Key):]
+		columns = columns[len(o.Key):] // the key's columns come first, and the option has provided for them
 	}
 	for i := range h.Names {
 		if h.Names[i] == "" && len(columns) > 0 {

@@ -31,7 +31,7 @@ type input struct {
 	sample   []byte // a copy of the beginning, with LF for each line end that is a CR
 	whole    bool   // the sample is the whole file
 	empty    bool   // the file has only white space
-	format   string
+	format   string // CSV or JSONLines
 	crEnds   bool   // lines end with a lone CR, which Reader translates
 	encoding string // the legacy encoding that is being decoded, or ""
 }
@@ -95,7 +95,7 @@ func open(source Source, doing string, o Options) (*input, error) {
 
 	// Decode the text to UTF-8. A byte-order mark takes precedence over the option Encoding.
 	in := &input{source: source, format: CSV}
-	r = text.NewReader(raw)
+	r = text.NewReader(raw) // the default: Unicode, in the form that the file shows
 	if legacy != nil && !hasByteOrderMark(string(head)) {
 		r = legacy.NewDecoder().Reader(raw)
 		in.encoding = o.Encoding

@@ -26,6 +26,9 @@ import (
 //	wrapped   {"key":"alice","value":{"balance":100}}   as a Writer writes it, optionally with "expires"
 //	flat      {"name":"alice","balance":100}            the object is the value, and some of its members hold the key
 //
+// The first line decides the form (isWrapped). Rows from a listing of the HTTP API can be imported too. They are wrapped, and
+// have the further members "version", "type" and "size", which are dropped.
+//
 // A line of a namespace is a document.
 
 // appendJSONLine appends a row, or a document, as a line of JSON Lines.
@@ -160,19 +163,22 @@ func (r *jsonReader) isWrapped(object map[string]any) bool {
 		return ok
 	}
 	typeHasFields := r.schema.Type.Kind() == "object"
-	switch {
+	switch { // the first case that matches decides
 	case r.keyNamed: // the option Key names members of flat objects
 		return false
 	case !has(keyName) && r.key != nil && has(r.key[0]): // the key is under the table's name for it
 		return false
 	case !has(valueName):
-		// An HTTP listing without values has rows with only a key and metadata. Treat such a row as wrapped, so that it is
-		// refused for its missing value. As a flat object, its metadata would replace the key's value.
+		// An object without "value" is flat, with one exception. An HTTP listing without values has rows with only a key and
+		// metadata, which may include "ms_left". Such a row counts as wrapped, so that it is refused for its missing value. As a
+		// flat object, its metadata would be stored as the key's value. A type with fields refuses that metadata by itself.
 		if typeHasFields || !isListed(object) {
 			return false
 		}
 		return has("ms_left") || unknownMembers(object) == nil
-	case typeHasFields && r.schema.Type.Field(valueName) != nil: // the member may be a field of a flat object
+	case typeHasFields && r.schema.Type.Field(valueName) != nil:
+		// The table has a field called "value", so the member may be that field of a flat object. In a wrapped row, it would be
+		// the object with all fields.
 		_, nested := object[valueName].(map[string]any)
 		return nested && unknownMembers(object) == nil
 	}
@@ -207,8 +213,9 @@ func unknownMembers(object map[string]any) (names []string) {
 // isTimeToLive reports whether a member is probably meant to make its key expire.
 func isTimeToLive(name string) bool { return roughly(name) == "ttl" || roughly(name) == "msleft" }
 
-// shortenFloats applies csvtext.ShortFloat to every number in a parsed value, and reports each change. It also turns 1.0 into 1,
-// because pandas writes integers that way if their column has missing values.
+// shortenFloats drops needless digits from every number in a parsed value (csvtext.ShortFloat), so that 0.10000000000000001
+// becomes 0.1. It also turns 1.0 into 1, because pandas writes integers that way if their column has missing values. It calls
+// changed for each number that it changes, and modifies lists and objects in place.
 func shortenFloats(v any, changed func()) any {
 	switch x := v.(type) {
 	case json.Number:
@@ -248,8 +255,8 @@ type jsonReader struct {
 	deadlines bool     // some row has one
 	first     int      // the line of the first object
 	wrapped   bool     // the form of that object, which all others must share
-	key       []string // the members that hold the key of a flat object
-	keyNamed  bool     // the user has named them
+	key       []string // the members that hold the key of a flat object; nil if the key is the hash of the value
+	keyNamed  bool     // they come from the option Key, and not from the table
 	line      []byte   // the current line
 	number    int      // its number
 }
@@ -397,7 +404,7 @@ func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err err
 	}
 
 	if isListed(object) {
-		for range listedMembers {
+		for range listedMembers { // the Report counts each dropped member
 			r.converted.add("version, type and size of a listing, dropped", func() string { return Position(r.number, 0) })
 		}
 	}

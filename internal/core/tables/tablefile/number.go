@@ -13,9 +13,15 @@ import (
 // This file decides whether the decimal mark of each CSV column is a point or a comma. Some numbers prove it, because they are
 // valid with only one mark: 3.4 or 1.234,5. Others are ambiguous: 1,234 or 1.234.
 //
-// A pass collects that evidence in numbers.read, and uses a placeholder for an ambiguous number. fileNumbers.end then fails the
-// pass with a Question. If the evidence settles it, the question carries its own answer (Evident), and the caller reads the file
-// again without asking the user.
+// The mark may be proved only by a later row, so reading a file can take two passes:
+//
+//  1. numbers.read converts each cell, and notes what its number proves. For an ambiguous number it returns a placeholder.
+//  2. After the pass, fileNumbers.end returns a Question if there was a placeholder. The pass's rows are then invalid.
+//  3. If the evidence settles the mark (markFor), the question carries its own answer (Evident). Otherwise the user answers it.
+//  4. The caller reads the file again, now with a known mark.
+//
+// There is one shortcut. A comma-separated file conventionally has decimal points, so the first pass reads its 1.234 that way.
+// That assumption is questioned only if the file turns out to have decimal commas too.
 
 // The decimal marks.
 const (
@@ -44,18 +50,21 @@ func separatorsOf(number string) (set separators) {
 // numbers reads the numbers of one column. A number such as 1,234 is ambiguous: it depends on the decimal mark, which the user
 // states or other numbers prove. See fileNumbers.markFor.
 type numbers struct {
-	mark         string // the option, or what an earlier pass has proved
-	commaFile    bool   // commas separate the cells
-	point, comma bool   // a number was valid only with that mark
-	maybeComma   bool   // the column stays text, but would have numbers with a decimal comma
-	integers     bool   // the table requires integers in this column
+	// What is known before the pass.
+	mark      string // Point or Comma, from the option or from an earlier pass; if it is set, read collects no evidence
+	commaFile bool   // commas separate the cells
 
-	proven         separators // those in the numbers that were valid with only one mark
-	ambiguous      separators // those in the numbers that were valid with both
-	firstAmbiguous string     // describes the first of those
+	// What the pass has shown.
+	point, comma   bool       // some number was valid only with that mark
+	maybeComma     bool       // set by Infer: the column stays text, but would have numbers with a decimal comma
+	integers       bool       // the column has ambiguous numbers, and the table requires them to be integers
+	proven         separators // the separators in the unambiguous numbers, in either role: both for 1.234,5
+	ambiguous      separators // the separators in the ambiguous numbers
+	firstAmbiguous string     // the position and the text of the first ambiguous number, for the Report
 
+	// The questions that fileNumbers.end may ask.
 	open    *Question // about the first ambiguous number that was replaced by a placeholder
-	assumed *Question // the first number that was read with a point because that is the convention of comma-separated files
+	assumed *Question // about the first that was read with a point, by the convention of comma-separated files
 }
 
 // provesMark reports whether the column has a number that is valid with only one mark.
@@ -63,8 +72,8 @@ func (n numbers) provesMark() bool { return n.point || n.comma }
 
 // provenMarks is the decimal marks that an earlier pass has proved. Unlike Options.Decimal, they do not say that 1.10 is a number.
 type provenMarks struct {
-	byColumn map[int]string
-	note     string // for the Report, if some column took its mark from the others
+	byColumn map[int]string // by the index of the cell: Point, Comma or ""
+	note     string         // for the Report, if some column took its mark from the others
 }
 
 const borrowedMarkNote = `used the decimal %s of other columns for %s; if that is wrong, import again and set the option "decimal"`
@@ -173,7 +182,7 @@ func (all fileNumbers) end() (evident error) {
 		}
 
 		mark := all.markFor(n)
-		if mark == "" {
+		if mark == "" { // only the user can decide
 			return q
 		}
 		marks.byColumn[i] = mark
@@ -193,9 +202,15 @@ func (all fileNumbers) mayHaveDecimalComma() bool {
 
 // markFor returns the decimal mark of a column that has ambiguous numbers, or "" if the user must choose it.
 //
-// The column's own numbers come first. Other columns show only what the separators that they contain mean: 3.4 explains 1.859, but
-// 3,4 does not make 1.250 a thousand times larger, because it may be a list or come from another program. That restriction does not
-// apply to a column of integers, which has no use for three decimals.
+// If the column has unambiguous numbers too, they decide, unless they contradict each other. Otherwise the column may borrow the
+// one mark that the other columns show, but only if their numbers contain the separator in question (explains):
+//
+//	other column   this column   result
+//	3.4            1.859         Point: the point is known to be a decimal mark
+//	3,4            1.250         the user is asked: 3,4 may be a list, or come from another program, which is too little
+//	                             evidence for making 1.250 a thousand times larger
+//
+// A column of integers may borrow the mark in any case, because it has no use for three decimals.
 func (all fileNumbers) markFor(n numbers) string {
 	mark := ""
 	switch {

@@ -29,8 +29,8 @@ type Options struct {
 	Comment   string   // the text with which comment lines begin, or None
 	Null      []string // the cells that mean a missing value
 
-	provenMarks provenMarks // set by Question.Answer
-	sampleSize  int         // set by Open
+	provenMarks provenMarks // the decimal marks that an earlier pass has proved (number.go); set by Question.Answer
+	sampleSize  int         // how many bytes of the file's beginning are examined; set by Open
 }
 
 // Check refuses unknown option values.
@@ -70,7 +70,7 @@ type Choice struct {
 	Meaning string // what the text in question then means
 }
 
-// asked turns a doubt into a Question, and returns any other error as it is.
+// asked turns a csvtext.Doubt, that package's form of a question, into a Question. It returns any other error as it is.
 func asked(err error) error {
 	d, ok := err.(*csvtext.Doubt)
 	if !ok {
@@ -100,7 +100,7 @@ func (q *Question) Answer(o Options, value string) Options {
 	case "comment":
 		o.Comment = value
 	case "decimal":
-		if value != "" && value == q.Evident {
+		if value != "" && value == q.Evident { // the file has proved a mark for each column, and they need not all be the same
 			o.provenMarks = q.provenMarks
 		} else {
 			o.Decimal = value

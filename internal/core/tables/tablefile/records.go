@@ -22,7 +22,7 @@ type records struct {
 	input   *input
 	header  csvtext.Header
 	options Options
-	hashRow string // the place of the first row that looks like a comment
+	hashRow string // for a note in the Report: the place of the first line that looks like a comment, but was taken as a row
 	begin   []byte // the first bytes of the current row, as they are written, for the advice in an error
 }
 
@@ -101,7 +101,8 @@ func (r *records) each(f func() error) error {
 	}
 }
 
-// isComment reports whether to skip a line. Without the option Comment, it skips only a line that cannot be a row.
+// isComment reports whether to skip a line. Without the option Comment, it skips only a line that begins with # and cannot be a
+// row. If such a line may be either, it returns a Question.
 func (r *records) isComment(line []byte) (bool, error) {
 	if prefix := r.options.Comment; prefix != "" {
 		return prefix != None && bytes.HasPrefix(line, []byte(prefix)), nil
@@ -112,7 +113,7 @@ func (r *records) isComment(line []byte) (bool, error) {
 
 	cells := 1 + bytes.Count(line, []byte{r.Delimiter})
 	width := len(r.header.Names)
-	switch {
+	switch { // the first case that matches decides
 	case cells == 1 && width > 1: // too few cells for a row, so it is a comment
 		return true, nil
 	case !csvtext.SpacedHash.Match(line): // no space follows the #, so it is a cell such as #ff0000
@@ -186,7 +187,7 @@ func (r *records) cell(i int) string {
 	return r.Cells[i]
 }
 
-// isNull reports whether a cell is \N among escapes, or one of the user's null markers.
+// isNull reports whether a cell is one of the user's null markers, or is \N in a file that has backslash escapes.
 func (r *records) isNull(i int) bool {
 	if i < 0 || i >= len(r.Cells) {
 		return false
@@ -208,6 +209,6 @@ func (r *records) isText(i int) bool {
 	span := &r.Spans[i]
 	// If the file quotes every cell, "" is also how it writes a missing value.
 	quotedText := span.Quoted && (r.Cells[i] != "" || !r.header.AllQuoted)
-	escapedText := r.Quoting == csvtext.Escapes && !span.Null
+	escapedText := r.Quoting == csvtext.Escapes && !span.Null // such a file writes a missing value as \N
 	return quotedText || escapedText
 }

@@ -270,11 +270,12 @@ func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 		}
 		took[i] = at.Sub(c.begun)
 	}
-	return ResultOf(bench.Sum(o.Work, took, r.Errors, 0, o.Length), r.Error), nil
+	return ResultOf(bench.Sum(o.Work, took, r.Errors, 0, o.Length), r.Error), nil // 0: no bytes are counted
 }
 
-// NextEvent calls kill, and measures the time until a watcher is notified of a change that started afterwards. conns must lead to surviving
-// members: the first writes, and the second watches.
+// NextEvent measures how long a failover interrupts a watch. It calls kill, which kills the leader, and returns the time until a
+// watcher is notified of a change that started afterwards. conns must lead to surviving members: the first writes, and the
+// second watches.
 func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Duration, error) {
 	s, release, err := newWatchTarget(ctx, Event, conns)
 	if err != nil {

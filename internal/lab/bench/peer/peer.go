@@ -56,18 +56,18 @@ const (
 
 // Order describes one measurement to a client process.
 type Order struct {
-	Peer        string        `json:"peer"`
-	Work        string        `json:"work"`
-	Addresses   []string      `json:"addresses,omitempty"`
+	Peer        string        `json:"peer"`                // one of the names above
+	Work        string        `json:"work"`                // the workload: one of bench.Kinds, or another that run knows
+	Addresses   []string      `json:"addresses,omitempty"` // of the peer's members
 	Replicas    int           `json:"replicas"`
-	Size        uint64        `json:"size"`
+	Size        uint64        `json:"size"` // bytes in each operation
 	Connections int           `json:"connections"`
-	InFlight    int           `json:"in_flight"`
+	InFlight    int           `json:"in_flight"`       // concurrent operations, over all connections
 	Batch       int           `json:"batch,omitempty"` // elements in each operation of BatchWrite and BatchPut
-	Warmup      time.Duration `json:"warmup"`
-	Length      time.Duration `json:"length"`
-	Dir         string        `json:"dir,omitempty"`  // for files of the measurement
-	File        string        `json:"file,omitempty"` // the source for Disk, or the destination for TCP ("" discards the data)
+	Warmup      time.Duration `json:"warmup"`          // how long the workload runs before it is measured
+	Length      time.Duration `json:"length"`          // how long it is measured
+	Dir         string        `json:"dir,omitempty"`   // for files of the measurement
+	File        string        `json:"file,omitempty"`  // the source for Disk, or the destination for TCP ("" discards the data)
 	Raft        Raft          `json:"raft"`
 	Pause       time.Duration `json:"pause,omitempty"`  // see bench.Config
 	Certs       string        `json:"certs,omitempty"`  // directory of certificates; "" means no TLS
@@ -152,8 +152,8 @@ func Do(ctx context.Context, o Order) (Result, error) {
 // run runs an order's workload. Most workloads use the load generator of package bench: an adapter replaces each connection's
 // write with the workload's operation, and measure then measures "write".
 func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
-	var adapt func(*adapter)
-	release := func() {}
+	var adapt func(*adapter) // replaces the operations of one connection
+	release := func() {}     // removes what was created for the workload
 	switch o.Work {
 	// These workloads have measurements of their own.
 	case Event, KeyEvent:
@@ -188,6 +188,7 @@ func run(ctx context.Context, o *Order, conns []Conn) (_ Result, err error) {
 	case WriteAll:
 		adapt = onBlocks(client.MallocOptions{Acks: message.AcksAll}, write)
 	default:
+		// features has the operations of the workloads that need nothing but written blocks, which onBlocks provides.
 		if features[o.Work] == nil { // one of bench.Kinds, which needs no adapter
 			return measure(ctx, o, o.Work, conns, nil)
 		}

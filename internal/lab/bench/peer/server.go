@@ -162,7 +162,7 @@ type Server struct {
 	dir       string
 	processes []*process
 	certs     string   // directory; "" without TLS
-	listeners []string // of HeapNodes, whose Addresses are proxies
+	listeners []string // for HeapNodes: the nodes' own addresses, because Addresses has those of the proxies that add the delays
 
 	oldest, newest int // numbers of the backups of restic or borg; newest is 0 if there are none
 }

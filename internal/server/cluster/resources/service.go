@@ -15,6 +15,17 @@ import (
 	"dmalloc/message"
 )
 
+// At each tick, a node compares its record in the directory with its real resources, and corrects the record with a RESOURCES
+// request (report). Two parts of that need more explanation.
+//
+// The disk. It is nearly full when its free space is below a reserve (diskReserve). The record then has DiskFull set, which this
+// file calls the alarm. Leaders stop the companies with such an owner from growing (Capacity).
+//
+// The memory. A node's --memory is divided among its companies, normally in equal shares, which determine their capacities. If
+// an equal share is too small for a company's data, as after --memory was reduced, a NEEDS request records the companies' usage,
+// and the directory divides the memory unequally (mayShrink). When that data is freed, the leader sends NEEDS again
+// (updateNeeds).
+
 const (
 	// diskMargin is the free space that a disk needs besides that for the next Raft snapshot. It covers the writes that arrive
 	// before the leaders learn of the alarm, and the log entries of deletions afterward.
@@ -45,7 +56,7 @@ type Service struct {
 	host service.Host
 	cfg  Config
 
-	reporting  wait.SingleTask           // runs report or updateNeeds
+	reporting  wait.SingleTask           // runs report or updateNeeds in the background, one at a time
 	probeBegan atomic.Pointer[time.Time] // nil between probes
 	lastProbe  atomic.Int64              // the time.Duration that the last complete probe took
 
@@ -85,7 +96,7 @@ func (s *Service) tick() {
 
 	d := s.host.Directory()
 	recorded := d.Node(s.host.ID())
-	want := message.Node{
+	want := message.Node{ // the record as it should be
 		ID:          recorded.ID,
 		Incarnation: recorded.Incarnation,
 		Boot:        recorded.Boot,
@@ -93,7 +104,9 @@ func (s *Service) tick() {
 	}
 	unsupported := directory.CanChangeResources(d) // an error if the cluster's data format cannot record a change
 	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
-	if d.Format() >= message.ZonesFormat { // the start of the node (BOOT) did not record the zone if it preceded `upgrade`
+	// Normally the request that records a node's start (BOOT) has the zone. But it could not record one if the node started
+	// before the `upgrade` to a format with zones.
+	if d.Format() >= message.ZonesFormat {
 		want.Zone = cmp.Or(s.cfg.Zone, recorded.Zone)
 	}
 
@@ -111,8 +124,9 @@ func (s *Service) tick() {
 	}
 }
 
-// needsLess reports whether this node leads a company that has freed most of the data for which it got its share of the memory.
-// c.Need is the usage that the directory last recorded for the company. It counts only if it is at least half of the capacity.
+// needsLess reports whether this node leads a company that no longer needs its share of the memory. c.Need is the usage that the
+// last NEEDS recorded for it. The company qualifies if that was at least half of its capacity, and it now uses less than half of
+// that.
 func (s *Service) needsLess(c message.Company) bool {
 	r := s.host.Replica(c.ID)
 	if c.Need < c.Capacity/2 || c.Need == 0 || r == nil || !r.Leads() {
@@ -135,7 +149,7 @@ func (s *Service) updateNeeds() {
 }
 
 // DiskLow reports whether the disk has an alarm, or is close to one.
-func (s *Service) DiskLow() bool { return s.diskFull(true) }
+func (s *Service) DiskLow() bool { return s.diskFull(true) } // true selects the larger reserve, which ends an alarm
 
 // diskFull reports whether the disk is nearly full. alarm says that it is recorded as such already. An alarm needs more space to
 // end than to begin, so that it does not flap.
@@ -178,7 +192,7 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 }
 
 // mayShrink reports whether the data of this node's companies is known to fit into a smaller --memory. It stops the node if the
-// data does not fit (RESOURCES1).
+// data does not fit (RESOURCES1). If it cannot tell now, it returns false, and a later tick tries again.
 func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory uint64) bool {
 	id := s.host.ID()
 	// Measure the companies whose capacity would shrink. next is the directory as it would be with the smaller memory.
@@ -201,7 +215,8 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 		return true
 	}
 
-	all, ok := s.usage(ctx) // new shares also affect the companies of other nodes
+	// Ask again with the usage of all companies, because new shares also affect the companies of other nodes.
+	all, ok := s.usage(ctx)
 	if !ok {
 		return false
 	}
@@ -218,6 +233,7 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 }
 
 // fullOwner returns a live owner of a company whose disk is nearly full. A dead one does not count, because it cannot end its alarm.
+// The directory (company 0) never has such an owner.
 func (s *Service) fullOwner(id message.CompanyID) (message.NodeID, bool) {
 	d := s.host.Directory()
 	if c := d.Company(id); c != nil && id != 0 {

@@ -21,6 +21,16 @@ import (
 //	replyToBatch ─▶ add ─▶ send ──APPLIED──▶ owner: applyWaiters ─▶ handleReply ─▶ acknowledge ─▶ the client
 //	                 └─ after ackWaitTimeout ─▶ Retry, naming the lagging nodes; the retried request resumes waiting
 //
+// A client does not wait without news. After ackWaitTimeout it gets Retry, and sends the same request again. So a change that is
+// in ackTracker.waiting is in one of three states:
+//
+//	state       has callers   in retryable   at its deadline
+//	new         yes           no             the callers get Retry, and it becomes timed out (takeOverdue)
+//	timed out   no            yes            it is dropped, unless the client's retry has rejoined it (rejoin)
+//	rejoined    yes           yes            the callers get Retry, and it is timed out again
+//
+// In any state, it is acknowledged and removed as soon as all owners have applied it (takeReplicated).
+//
 //	ACKS1  A change that is reported as successful has been applied by every voting owner that this leader knows of.
 //	ACKS2  The leader does not wait for an owner that has left, or for one that does not vote yet.
 //	ACKS3  A client whose wait times out learns that the change is committed and which nodes lack it, and may keep waiting.
@@ -38,7 +48,7 @@ const (
 type pendingAck struct {
 	index    uint64                   // the global index of its entry
 	answer   *message.Message         // the successful reply that is being delayed
-	replies  []func(*message.Message) // the callbacks of the request and its duplicates; empty until a timed-out client retries
+	replies  []func(*message.Message) // its callers: the reply functions of the request and its duplicates
 	deadline time.Time                // when the callers get Retry or, if there are none, when the change is dropped
 }
 
@@ -76,9 +86,11 @@ type ackTracker struct {
 	closed         bool
 }
 
-// needsAllAcks reports whether every owner must apply the request m before its result x is acknowledged. That is so only if the
-// request has changed a heap company, and `--acks all` applies to it. The result says so in x.Acks, or leaves it to the cluster's
-// setting. A WRITE or an OUTCOME (the decision of a transaction) can also opt out with AcksMajority.
+// needsAllAcks reports whether every owner must apply the request m before its result x is acknowledged. That requires two
+// things:
+//   - `--acks all` applies. x.Acks is the setting of the data that was changed, and may defer to the cluster's setting. A WRITE
+//     or an OUTCOME (the decision of a transaction) can opt out with AcksMajority.
+//   - The request has changed a company other than the directory. The switch lists the operations that do.
 func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 	isDirectory := r.ID == 0
 	if x.Code != message.Done || isDirectory || !x.Acks.All(r.host.cfg.Settings.Acks) {
@@ -101,8 +113,8 @@ func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 	return false
 }
 
-// add delays replies until every owner has applied their changes. The requests come from one entry, but a retried request has the
-// index of the entry that first executed it.
+// add delays replies until every owner has applied their changes. The requests come from one entry, but their indexes can
+// differ: a retried request has the index of the entry that first executed it.
 func (a *ackTracker) add(all []*pendingAck) {
 	if len(all) == 0 {
 		return
@@ -110,7 +122,7 @@ func (a *ackTracker) add(all []*pendingAck) {
 
 	now := time.Now()
 	a.mu.Lock()
-	a.refreshPeers(false)
+	a.refreshPeers(false) // only if the membership is known to have changed
 	applied := a.minApplied()
 	var done []*pendingAck
 	var full []overdueAck // changes that cannot wait, and get Retry at once
@@ -355,7 +367,7 @@ func (a *ackTracker) check() {
 		return
 	}
 
-	a.refreshPeers(true)
+	a.refreshPeers(true) // in any case, to notice an owner that has just left
 	done := a.takeReplicated()
 	overdue := a.takeOverdue(now)
 	queries := a.dueQueries(now)
@@ -370,7 +382,8 @@ func (a *ackTracker) check() {
 // takeOverdue returns the changes whose callers have waited until their deadline. It keeps each for its client's retry if it can,
 // and drops the changes whose clients have not retried in time. a.mu is held.
 func (a *ackTracker) takeOverdue(now time.Time) (overdue []overdueAck) {
-	// The callback returns true to remove a change. One without callers has timed out before, and its client has not retried.
+	// The callback returns true to remove a change. Past its deadline, a change stays only if it has callers and can be marked
+	// for their retry.
 	a.waiting = slices.DeleteFunc(a.waiting, func(ack *pendingAck) bool {
 		if now.Before(ack.deadline) {
 			return false
@@ -391,9 +404,9 @@ func (a *ackTracker) takeOverdue(now time.Time) (overdue []overdueAck) {
 	return overdue
 }
 
-// markRetryable registers a change so that the client's retry can find it, and reports whether it is registered. A request
-// without a client ID cannot be recognized, and is executed again. If two duplicates went through the log, only one is
-// registered. a.mu is held.
+// markRetryable registers a change so that the client's retry can find it, and reports whether it is registered. It fails in two
+// cases. A request without a client ID cannot be recognized, so its retry is executed again. And if two copies of one request
+// both went through the log, each is a pendingAck, of which only the first is registered. a.mu is held.
 func (a *ackTracker) markRetryable(ack *pendingAck) bool {
 	id := ack.id()
 	if id.client == (message.ClientID{}) {

@@ -26,14 +26,17 @@ import (
 	"dmalloc/message"
 )
 
+// This file has two subjects. The first is what happens when the disk fails (diskGuard, halt, explain, run). The second is what
+// a starting node does to the files of its previous process before Dragonboat opens them (prepare, truncateLogs, open).
+
 // diskGuard sits between Dragonboat and the disk (OWNER5). When a write fails, Dragonboat panics in a goroutine where no caller
 // can recover. The guard instead reports the first failure and blocks the failed call forever. Unwritten data is thus never
 // acknowledged, and the process can exit in an orderly way with a one-line error. The blocked goroutines end with the process.
 type diskGuard struct {
 	node   message.NodeID
-	dir    string
-	report func(error)   // if nil, failures are returned to Dragonboat
-	armed  atomic.Bool   // failed calls block; false during Open, which handles the errors itself
+	dir    string        // the node's directory; Dragonboat's files are in its subdirectory raftDir
+	report func(error)   // Config.Failed; if nil, failures are returned to Dragonboat
+	armed  atomic.Bool   // failed calls block. It is set once Dragonboat has started; until then, Open returns the errors
 	failed chan struct{} // closed at the first failure
 
 	inner   vfs.FS           // the underlying file system, whose failures are not reported
@@ -41,8 +44,9 @@ type diskGuard struct {
 	disk    faultfs.Disk     // injects faults; may be nil
 	journal *logfile.Journal // may be nil
 
+	// These fields have nothing to do with failures. They let a slow start show that it advances: see countSyncs.
 	meter    *catchup.Meter            // reports the progress of long work
-	counting atomic.Pointer[time.Time] // the time from which syncs count as progress, or nil: see countSyncs
+	counting atomic.Pointer[time.Time] // the time from which syncs count as progress, or nil
 	syncs    atomic.Uint64             // the number of syncs that have counted
 
 	mu  sync.Mutex
@@ -259,7 +263,7 @@ func (s *diskGuard) hasReplica(dir string) (bool, error) {
 }
 
 // belongsToReplica reports whether an entry of dir is a bootstrap record, in which Dragonboat stores a replica's initial
-// members, or a directory of logs or snapshots. All of these are stored below HOST/DEPLOYMENT.
+// members, or a directory of logs (tandb/node-…) or of snapshots. These names are Dragonboat's.
 func belongsToReplica(dir, name string) bool {
 	switch {
 	case strings.HasPrefix(name, "BOOTSTRAP-"):
@@ -433,7 +437,7 @@ func (h *Host) resignOnFailure() {
 	case <-h.ctx.Done():
 	case <-h.disk.failed:
 		for _, r := range h.Replicas() {
-			r.setLeader(message.NoNode, 0, false)
+			r.setLeader(message.NoNode, 0, false) // no leader, in no term
 		}
 	}
 }

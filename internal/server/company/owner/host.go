@@ -41,10 +41,11 @@ type Config struct {
 	Node        message.NodeID
 	Incarnation uint64
 	Settings    message.Settings
-	Dir         string // the directory for the Host's persistent files
-	Carrier     Sender
-	Inbox       *Inbox
-	Observer    Observer
+	Dir         string   // the directory for the Host's persistent files
+	Carrier     Sender   // sends Raft's messages to other nodes
+	Inbox       *Inbox   // receives theirs
+	Observer    Observer // is notified of the changes that the replicas apply
+
 	// OnLeader is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
 	// event goroutine, or from SetReplicaNodes if the leader's node was unknown before.
 	OnLeader func(id message.CompanyID, term uint64, node message.NodeID)
@@ -52,20 +53,23 @@ type Config struct {
 	OnBallot func(election.Ballot)
 	// OnVote, if not nil, is called for each vote that is sent or received while TraceVotes is on. It must not block.
 	OnVote   func(message.Vote)
-	Recorder *recorder.Recorder // may be nil
+	Recorder *recorder.Recorder // records events for `trace`; may be nil
+
 	// ObserveEntry receives how long a request was queued, and how long its entry took. ObserveReadIndex receives how long a
 	// ReadIndex took.
 	ObserveEntry     func(wait, commit time.Duration)
 	ObserveReadIndex func(took time.Duration)
 	// ObserveStages receives the same times for each request just before its reply, even if the request has failed. It may be nil.
 	ObserveStages func(m *message.Message, wait, raft time.Duration)
-	Files         vfs.FS           // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
-	Disk          faultfs.Disk     // injects disk faults; may be nil
-	AwaitDisk     func()           // a test hook that simulates a slow disk, as in node.Config; may be nil
-	DiskLow       func() bool      // reports that the disk has no space to keep logs for followers; may be nil
-	Latency       *latency.Monitor // adapts the timing to the network and the disks; may be nil
-	// Journal is ignored unless Files is nil.
+
+	Files     vfs.FS           // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
+	Disk      faultfs.Disk     // injects disk faults; may be nil
+	AwaitDisk func()           // a test hook that simulates a slow disk, as in node.Config; may be nil
+	DiskLow   func() bool      // reports that the disk has no space to keep logs for followers; may be nil
+	Latency   *latency.Monitor // adapts the timing to the network and the disks; may be nil
+	// Journal selects whether the logs share their syncs through a journal. It is ignored unless Files is nil.
 	Journal Journal
+
 	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
 	// timers do.
 	AlignTimers  bool
@@ -74,6 +78,7 @@ type Config struct {
 	Now func() time.Time
 	// Uptime is the clock for leader leases. The default is the machine's uptime.
 	Uptime boottime.Source
+
 	// Format returns the cluster format that the node currently knows. Each proposed entry records it. The default is
 	// Settings.Version.
 	Format       func() int
@@ -95,6 +100,7 @@ type Config struct {
 	// Progress, if not nil, receives a description of long work, such as loading a snapshot, about once a second while that work
 	// advances. It must not block.
 	Progress func(text string)
+
 	// Leaving lists the replicas whose Drop has begun. It may have been interrupted at any step, so their files may be
 	// incomplete.
 	Leaving []Assignment
@@ -104,15 +110,19 @@ type Config struct {
 	IncarnationOf func(message.NodeID) uint64
 }
 
-// Host runs all replicas of this node on one Dragonboat NodeHost.
+// Host runs all replicas of this node on one Dragonboat NodeHost. Open checks the node's files and starts Dragonboat, without
+// any replica. The node then calls Start for each replica that is assigned to it, and Drop for one that its company has removed.
+//
+// Dragonboat identifies a company's members by replica IDs, and the rest of dmalloc by node IDs. The Host translates between the
+// two, above all when Dragonboat reports a new leader (leaderListener).
 type Host struct {
 	cfg    Config
 	nh     *dragonboat.NodeHost
-	log    *rotatingLog
-	disk   *diskGuard
-	origin uint64 // a random number that marks the batches of this process; never 0
+	log    *rotatingLog // the bottom layer of the Raft logs; logFactory.Create sets it while Dragonboat starts
+	disk   *diskGuard   // the file system, and the first failure of the disk
+	origin uint64       // a random number in each batch that this process proposes, by which it recognizes its own; never 0
 
-	clock     boottime.Clock
+	clock     boottime.Clock // times the leases
 	lease     time.Duration  // the configured duration of a leader lease, counted from when its ReadIndex was requested
 	guard     *leaseGuard    // withholds the votes that would make leases unsafe
 	traffic   *traffic       // counts the bytes sent
@@ -125,12 +135,12 @@ type Host struct {
 	replicas [message.MaxCompany + 1]atomic.Pointer[Replica]
 
 	mu    sync.RWMutex                 // guards the fields below
-	nodes map[[2]uint64]message.NodeID // company, replica -> node
+	nodes map[[2]uint64]message.NodeID // company, replica -> node; SetReplicaNodes fills it
 	// Leader reports that name a replica whose node is not known yet, because it joined while this node was down.
 	unresolvedLeaders map[message.CompanyID]raftio.LeaderInfo
 
-	closeMu sync.RWMutex // held for reading during info
-	closed  bool
+	closeMu sync.RWMutex // guards closed; info holds it for reading, so that Close waits for it
+	closed  bool         // Dragonboat is closing
 
 	contradicted atomic.Bool // a leader's log differs from a local one, so the node is exiting: see diverged
 
@@ -139,7 +149,7 @@ type Host struct {
 
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 
-	snapshotGap time.Duration // equals the constant snapshotGap, unless a test overrides it
+	snapshotGap time.Duration // the constant snapshotGap, unless the setting Thresholds.RaftIdleMS overrides it
 
 	snapshotRequests chan message.CompanyID // companies that need a snapshot; a request that finds it full is dropped
 	ctx              context.Context
@@ -358,8 +368,8 @@ func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
 // Assignment describes a replica that this node is to run.
 type Assignment struct {
 	Company         message.CompanyID
-	Generation      uint64 // of the company
-	Replica         uint64
+	Generation      uint64            // of the company
+	Replica         uint64            // Raft's ID for it
 	Founders        []message.Founder // the company's initial members; nil if the log already exists, or when joining
 	Join            bool              // the replica is being added to an existing company, and has no log yet
 	Voting          bool              // false while it catches up
@@ -411,7 +421,7 @@ func (h *Host) Start(assignment Assignment, state Machine) (*Replica, error) {
 	h.mu.Lock()
 	h.replicas[assignment.Company].Store(r)
 	h.mu.Unlock()
-	h.holdMu.Lock()
+	h.holdMu.Lock() // if its company is under `raft hold`, the replica starts held
 	r.setHeld(h.holds(r.shard()))
 	h.holdMu.Unlock()
 	r.start()
@@ -546,7 +556,7 @@ func (h *Host) SetReplicaNodes(id message.CompanyID, owners []message.Owner) {
 	}
 	// If LeaderUpdated has kept a report because the leader's node was unknown, that node may be known now.
 	info, resolved := h.unresolvedLeaders[id]
-	if resolved {
+	if resolved { // there is such a report; it is resolved only if its leader now has a node
 		_, resolved = h.nodes[[2]uint64{uint64(id), info.LeaderID}]
 	}
 	if resolved {
@@ -644,7 +654,7 @@ func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
 	id, generation := splitShard(info.ShardID)
 	term := globalTerm(generation, info.Term)
 	node := message.NoNode
-	if info.LeaderID != 0 {
+	if info.LeaderID != 0 { // 0 means that there is no leader
 		if n, ok := h.nodeOf(id, info.LeaderID); ok {
 			node = n
 		}

@@ -89,10 +89,11 @@ type replicaKey struct{ shard, replica uint64 }
 
 // stateLog fills in a replica's Raft state in every update that lacks it, to avoid needless syncs.
 //
-// Raft must sync entries, the term and the vote, but not the commit index, which it can learn again. Accordingly, tan does not
-// sync an update that changes only the commit index. However, Dragonboat omits the state from an update that does not change it,
-// and tan treats an omitted state as term 0. Each switch between an omitted and a present state then looks like a new term. When
-// entries are replicated one at a time, that costs two extra syncs for each.
+// Raft must sync entries, the term and the vote, but not the commit index, which it can learn again. Accordingly, tan syncs an
+// update without entries only if its term or vote differs from that of the previous update. However, Dragonboat omits the state
+// (term, vote and commit index) from an update that does not change it, and tan treats an omitted state as term 0. Each switch
+// between an omitted and a present state then looks like a new term. When entries are replicated one at a time, that costs two
+// extra syncs for each.
 //
 // The state that is filled in is exactly the last one saved, because all updates of a replica pass through here, one at a time.
 type stateLog struct {
@@ -100,7 +101,7 @@ type stateLog struct {
 	tracer *rafttrace.Tracer // may be nil
 
 	mu     sync.Mutex
-	states map[replicaKey]raftpb.State
+	states map[replicaKey]raftpb.State // the last state that each replica has saved
 }
 
 func (l *stateLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
@@ -147,11 +148,11 @@ func (l *stateLog) forget(shard, replica uint64) {
 	delete(l.states, replicaKey{shard, replica})
 }
 
-// journaledLog completes the syncs that a call has requested before the call returns. tan requests one sync for each replica's
-// log, and the journal combines them into one.
+// journaledLog makes a call durable before it returns. With a journal, tan's sync of a replica's log is only noted as a request.
+// This layer then calls commit, which completes the requests of several logs with one sync of the journal.
 type journaledLog struct {
 	raftio.ILogDB
-	commit  func(dirs ...string) error // diskGuard.commit
+	commit  func(dirs ...string) error // diskGuard.commit: completes the syncs of the logs in dirs, or without dirs of all logs
 	await   func()                     // the test hook Config.AwaitDisk; may be nil
 	latency *latency.Monitor
 }
@@ -191,8 +192,9 @@ func (c journaledLog) save(updates []raftpb.Update, worker uint64) error {
 // syncMembership makes tan sync a commit index that covers a membership change. A replica that forgot that index in a power
 // failure would return to the old membership, whose majority may be gone for good.
 //
-// tan syncs updates with entries anyway. For any other such update, syncMembership appends an empty one, which tan takes for a
-// change of the term and therefore syncs; see stateLog.
+// tan syncs updates with entries anyway. For any other update that commits a membership change, syncMembership appends an update
+// without a state. tan takes that for a change to term 0, and syncs. This is the very behavior that stateLog avoids, and it
+// works here because this layer is below stateLog.
 func syncMembership(updates []raftpb.Update) []raftpb.Update {
 	for i := range updates {
 		u := &updates[i]

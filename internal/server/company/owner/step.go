@@ -16,9 +16,17 @@ import (
 	"dmalloc/message"
 )
 
-// This file executes the steps with which a user drives a replica under the fault `raft hold`. Package stepping defines the
-// requests, and hold.go has the queue of messages. Each step performs its action, waits until Raft has finished reacting
-// (settle), and reports the new state.
+// This file executes the steps with which a user drives a replica under the fault `raft hold`. A held replica gets no ticks, and
+// its outgoing messages wait in a queue (hold.go). The client turns each action of the user into STEP requests:
+//
+//	deliver a message     Expect to its receiver, Send to its sender, and Await to its receiver
+//	drop a message        Drop to its sender
+//	let a timer expire    Age to all replicas, if an election will follow, and then Timeout to one
+//
+// Each request performs its action, waits until Raft has finished reacting (settle), and reports the new state (report).
+//
+// Heartbeats and their replies are dropped during a hold, unless a step is about them. allowBeats lets them through from
+// Timeout's ticks to the end of that request, and from the Expect of a heartbeat to the end of its Await.
 
 const (
 	stepWait    = 4 * time.Second // for a message to arrive, or for a replica to finish its work
@@ -40,23 +48,23 @@ func (r *Replica) Step(
 	}
 
 	var (
-		lost  string
-		found raftlog.Entry
+		lost  string        // after Send: why the message cannot arrive
+		found raftlog.Entry // after Find
 	)
 	switch q.Do {
 	case stepping.Look: // only report the state
 	case stepping.Age: // act as if an election timeout had passed, so that Raft answers vote requests
-		r.expect(ctx, trace.Vote)
+		r.expect(ctx, trace.Vote) // waits until the replica may vote
 		r.aged.Store(true)
 	case stepping.Timeout: // let the replica's timer expire
-		defer r.allowBeats(false)
+		defer r.allowBeats(false) // endTimer allows them
 		r.endTimer(ctx)
 	case stepping.Expect: // prepare to receive the message q.About
 		r.expect(ctx, trace.Kind(q.About.Kind))
 	case stepping.Send, stepping.Drop: // deliver or drop that message
 		lost, err = r.dispose(ctx, q)
 	case stepping.Await: // wait for a further message from the sender of q.About
-		defer r.allowBeats(false)
+		defer r.allowBeats(false) // the preceding Expect may have allowed them
 		pollStep(ctx, func() (arrived bool) {
 			arrivedBefore := q.Count
 			r.withHold(func(x *hold) { arrived = x.arrived[q.About.From] > arrivedBefore })
@@ -118,7 +126,7 @@ func (r *Replica) endTimer(ctx context.Context) {
 // expect waits until its promise to the last leader has expired (OWNER11). The lease guard would withhold the vote otherwise.
 func (r *Replica) expect(ctx context.Context, kind trace.Kind) {
 	r.allowBeats(kind == trace.Heartbeat)
-	mayVote := kind == trace.Vote || kind == trace.PreVoteReply
+	mayVote := kind == trace.Vote || kind == trace.PreVoteReply // with enough pre-votes, a candidate votes for itself
 	if !mayVote {
 		return
 	}
@@ -145,9 +153,10 @@ func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string,
 		return "", nil
 	}
 
+	// Send the message. x.cut counts the messages that injected network faults have dropped, so it shows whether this one was.
 	var cutBefore uint64
-	r.withHold(func(x *hold) { cutBefore = x.cut }) // Inbox.Dropped counts the losses to injected faults
-	sent := pollStep(ctx, func() bool {             // the link to a node that has just restarted may still be down
+	r.withHold(func(x *hold) { cutBefore = x.cut })
+	sent := pollStep(ctx, func() bool { // the link to a node that has just restarted may still be down
 		// After a failure, pause and try again. Stop if ctx has ended.
 		return r.transmit(p) == nil || !wait.Sleep(ctx, redialPause)
 	})
@@ -162,7 +171,10 @@ func (r *Replica) dispose(ctx context.Context, q stepping.Request) (lost string,
 	return lost, nil
 }
 
-// settle waits until the replica has no work left, and returns its state. After stepWait it returns the state in any case.
+// settle waits until the replica has no work left, and returns Raft's state. After stepWait it returns the state in any case.
+//
+// No work is left when Raft is not busy, and r.lead, this package's record of the leader, agrees with Raft's role. A leader must
+// also have passed to Raft all that it will propose by itself: the TERM entry that begins its term, and the queued writes.
 func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 	var woken time.Time
 	pollStep(ctx, func() (running bool) {
@@ -171,7 +183,6 @@ func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 			woken = time.Now()
 		}
 
-		// The replica has work left while Raft is busy, or while r.lead has not caught up with Raft's role.
 		l := r.lead.Load()
 		proposed := r.hasProposedAll()
 		s, running = raftpeek.Read(r.host.nh, r.shard())
@@ -182,7 +193,7 @@ func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 		if !leads {
 			return true
 		}
-		// The proposal workers must be done both before and after Raft's state was read.
+		// hasProposedAll is checked both before and after Raft's state was read, so that no proposal falls in between.
 		return raftTerm(l.term) == s.Term && r.hasTermEntry(l) && proposed && r.hasProposedAll()
 	})
 	return s
@@ -190,8 +201,9 @@ func (r *Replica) settle(ctx context.Context) (s raftpeek.State) {
 
 // hasProposedAll reports whether every write that can be proposed has been passed to Raft, and awaits its outcome.
 func (r *Replica) hasProposedAll() bool {
-	// Each proposal worker with an entry registers in machine.waiting first, and counts itself in r.proposed once Raft has the
-	// entry.
+	// A proposal worker with an entry first registers in machine.waiting, and counts itself in r.proposed once Raft has the
+	// entry. So the two counts are equal if no worker is between those steps. isSettledWith checks that the queue has handed out
+	// just as many batches, and that no worker is about to take another.
 	r.machine.waitMu.Lock()
 	waiting := len(r.machine.waiting)
 	r.machine.waitMu.Unlock()
@@ -206,7 +218,7 @@ func (r *Replica) hasTermEntry(l *leadership) (has bool) {
 		term, _ := log.Term(last - 1)
 		has = term == raftTerm(l.term)
 	})
-	return has || l.begun.Load()
+	return has || l.begun.Load() // begun: it has already applied the first entry of its term
 }
 
 // find returns the last entry in the log's tail that has the request with the given trace.RequestID, or the zero Entry.
@@ -236,7 +248,8 @@ func (r *Replica) globalEntry(index, term uint64) raftlog.Entry {
 	return raftlog.Entry{Index: globalIndex(r.Generation, index), Term: globalTerm(r.Generation, term)}
 }
 
-// report returns the reply to a request, and numbers the new messages if the request asks for that.
+// report returns the reply to a request: Raft's state s, the end of the log, and the queued messages. It also numbers those
+// messages if the request asks for that.
 func (r *Replica) report(s raftpeek.State, q stepping.Request) stepping.Replica {
 	x := stepping.Replica{Replica: r.describeState(s), Grants: s.Grants}
 	x.Commit = globalIndex(r.Generation, s.Commit)
@@ -259,8 +272,9 @@ func (r *Replica) report(s raftpeek.State, q stepping.Request) stepping.Replica 
 		}
 	})
 
-	// Users refer to messages by number. A message whose ID is 0 has none yet, and one in q.Again shares its number with a
-	// message of another replica. q.Next is the lowest number that no replica has used.
+	// Users refer to messages by numbers, which must be unique in the company. The client coordinates that: q.Next is the lowest
+	// number that no replica has used, and q.Again lists those that two replicas have used, which must be replaced. A message
+	// whose ID is 0 has no number yet.
 	r.withHold(func(h *hold) {
 		h.nextID = max(h.nextID, q.Next, 1)
 		for _, p := range h.pending {
@@ -309,7 +323,7 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 			answers <- known
 			continue
 		}
-		query := stepping.Request{Do: stepping.Term, Count: replica}.Message(r.ID)
+		query := stepping.Request{Do: stepping.Term, Count: replica}.Message(r.ID) // for Term, Count names the replica
 		forget := r.host.cfg.Ask(node, query, func(a *message.Message, err error) {
 			answered := err == nil && a.Status == message.Done
 			// a.Term is the last term that the voter has saved. It must be of this generation, and not newer than the leader's.
@@ -318,7 +332,7 @@ func (r *Replica) confirmHeld(ctx context.Context, l *leadership) bool {
 		defer forget()
 	}
 
-	// Wait for a majority.
+	// Wait for a majority. left is the number of answers that are still to come.
 	for yes, left := 0, voters; 2*yes <= voters; left-- {
 		if left == 0 {
 			return false

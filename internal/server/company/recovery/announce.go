@@ -17,6 +17,8 @@ import (
 // leases, so their holders would keep reading stale copies. Holders therefore drop their leases in a company when they learn of
 // its new generation, and a founder serves nothing until every node has learned of it. The founder does not wait for nodes whose
 // process has exited or that the failure detector considers dead. It waits for at most maxAnnounceWait, which no lease outlasts.
+//
+// BeginGeneration starts the wait, Announce asks the nodes and ends it, and RejectUnannounced refuses requests in between.
 
 // maxAnnounceWait is the longest lease duration, plus a margin for clock drift.
 const maxAnnounceWait = message.MaxLease * time.Millisecond * 102 / 100

@@ -99,12 +99,17 @@ func (s *Service) InCurrentGeneration(r *owner.Replica) bool {
 	return s.host.StartRecorded() && c != nil && c.Generation <= r.Generation
 }
 
-// RejectReusedGeneration keeps a restore from issuing versions a second time. A restore begins by freezing each company's writes.
-// If m is that freeze, and r has already issued versions from the generation that the restore would start, RejectReusedGeneration
-// refuses m and returns true. An older client or format leaves a company in that state when it restores another cluster's
-// snapshot. The node first makes the directory skip that generation, so the client's next attempt succeeds.
+// RejectReusedGeneration keeps a restore from issuing versions a second time. It returns true if it has refused m.
+//
+// Versions contain the generation that issued them. Normally a restore starts a generation above all that the company's versions
+// contain. But if an older client or format has restored another cluster's snapshot, the company can have versions of a
+// generation that this cluster has yet to start.
+//
+// A restore begins by freezing each company's writes. If m is that freeze, and r has versions of the generation that the restore
+// would start or a later one, this node makes the directory skip those generations, and refuses m. The client's next attempt
+// then succeeds.
 func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, reply service.Reply) bool {
-	// Length is the freeze's time limit, and only a restore has none.
+	// SnapHold is the freeze, which taking a snapshot uses too. Length is its time limit, and only a restore has none.
 	if m.Op != message.SNAP || m.Value != message.SnapHold || m.Length != 0 {
 		return false
 	}
@@ -115,8 +120,10 @@ func (s *Service) RejectReusedGeneration(r *owner.Replica, m *message.Message, r
 		return false
 	}
 
+	// Slow runs the function in the background, and replies with its error.
 	s.host.Slow(m, reply, service.QueryTimeout, func(ctx context.Context) (*message.Message, error) {
-		// A canceled restore carries, in Length, the lowest generation that the next restore may start.
+		// Ask the directory (company 0) to skip. The request for that is the one that cancels a restore, whose Length is the
+		// lowest generation that the next restore may start.
 		skip := message.New(message.RESTORE)
 		skip.Value = message.RestoreCancel
 		skip.Length = used + 1

@@ -59,6 +59,8 @@ type task struct {
 //
 // m.Token is a number that the client has chosen for the task. The first request with that token starts the task, and later ones
 // poll it. A request whose Length is not 0 cancels it. A request without a token runs as an ordinary query, with a timeout.
+//
+// A reply with the progress has the status Done too. The client tells it from the result because it has no Data.
 func (s *Set) Serve(h service.Host, m *message.Message, reply service.Reply, w Work) {
 	id := taskID{m.Op, m.Token}
 	a := m.Answer(message.Done, "")

@@ -31,15 +31,24 @@ var (
 	errIncomplete = errors.New("some companies cannot take keys now")
 )
 
-// review continues the unfinished moves out of a company, or else plans and runs one. x is what this leader remembers between
-// reviews. blocked has the changes that wait for space, and is nil if there are none. again means that the review must be
-// repeated even if nothing changes.
+// review continues an unfinished move out of r's company, or else plans and runs a new one. Its steps are:
+//
+//  1. Repair the tables after a recovery or a restore.
+//  2. If a move out of the company is recorded, finish it. That ends the review, unless the move is stuck.
+//  3. Decide from the company's own load whether a move may be needed.
+//  4. Measure the other companies, and the slots of the tables that could move.
+//  5. Ask package balance for a plan.
+//  6. Record the move in the directory, and run it.
+//
+// x is what this leader remembers between reviews. blocked has the changes that wait for space, and is nil if there are none.
+// again means that the review must be repeated even if nothing changes. If it is false and there is no error, no move can help,
+// and visit gives the waiting changes their final answer.
 func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (again bool, err error) {
-	// The queue uses paused to explain why it refuses a change.
+	// If an old client prevents the move, Service.decide says so when it refuses a change.
 	defer func() { s.queues[r.ID].paused.Store(errors.Is(err, errPaused)) }()
 
 	d := s.host.Directory()
-	if blocked != nil { // a stale directory must not cause a refusal
+	if blocked != nil { // the review may end in refusing those changes, which a stale directory must not cause
 		ctx, cancel := wait.Within(s.host.Context(), planTimeout)
 		defer cancel()
 		d, err = s.host.Heap().Decided(ctx) // a linearizable read
@@ -56,8 +65,8 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	movesOut := func(t message.Table) bool { return t.Move != nil && t.Move.From == r.ID }
 	if i := slices.IndexFunc(d.Tables, movesOut); i >= 0 {
 		t := &d.Tables[i]
-		// An earlier attempt has cancelled the move because its target was full, but timed out before it could record the
-		// refusal.
+		// A move is cancelled if its target has no space. The planner must then avoid that target (REBALANCE4), which finish
+		// normally records in x.refused. An attempt that timed out after the cancellation has not done so.
 		if t.Move.Cancelled && t.Move.To == x.target.Company {
 			x.refused.add(time.Now(), x.target)
 		}
@@ -66,7 +75,7 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 			return again, err
 		}
 		s.host.Log().Warn("a move of keys is stuck", "table", t.Name, "error", err)
-		again = true
+		again = true // from here on, again means that a stuck move remains
 	}
 
 	// Decide whether a move is needed: the company is full or blocked, or has too large a share of some table (uneven).
@@ -83,11 +92,11 @@ func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (agai
 	}
 
 	// Measure the other companies, and the tables that could move.
-	others, complete, err := s.loads(s.host.Context(), d, r.ID, from.Blocked)
+	others, complete, err := s.loads(s.host.Context(), d, r.ID, from.Blocked) // complete: no company was left out
 	if err != nil {
 		return true, err
 	}
-	if !complete && !urgent { // the shares of a table are computed from all companies
+	if !complete && !urgent { // only the share rule is left, which needs all companies, and can wait for them
 		return true, nil
 	}
 	x.refused.mark(time.Now(), others)                // flags the companies that have recently refused a move
@@ -174,14 +183,14 @@ func (s *Service) checkClients(ctx context.Context) error {
 // when it ends. again is always true, because another move may be needed.
 func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message.CompanyID) (again bool, err error) {
 	q := &s.queues[r.ID]
-	q.moving.Store(true) // makes AwaitSpace slow bulk writes down to the speed of the move
-	defer s.release(q, func(*waiter) bool { return true }, s.propose)
+	q.moving.Store(true)                                              // makes AwaitSpace slow bulk writes down to the speed of the move
+	defer s.release(q, func(*waiter) bool { return true }, s.propose) // proposes all remaining waiters
 	defer q.moving.Store(false)
 
 	ctx, cancel := wait.Within(s.host.Context(), moveTimeout)
 	defer cancel()
 	err = s.host.Heap().FinishMove(ctx, table)
-	if message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
+	if message.CodeOf(err) == message.OutOfMemory && to == x.target.Company { // the target has refused it (REBALANCE4)
 		x.refused.add(time.Now(), x.target)
 	} else if err == nil && s.host.Directory().Settings.Packed {
 		x.moved = time.Now() // for a short time, visit then checks often whether the next move is needed
@@ -189,13 +198,13 @@ func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message
 	return true, err
 }
 
-// loads returns how full the heap's companies are, other than except. It leaves out those that have no leader. Unless changing is
-// set, it also leaves out those whose owners are changing. complete reports that it has left out none.
+// loads returns how full the heap's companies are, other than except. It leaves out those that have no leader. It also leaves
+// out those whose owners are changing, unless includeChanging is set. complete reports that it has left out none.
 func (s *Service) loads(
 	ctx context.Context,
 	d *message.Directory,
 	except message.CompanyID,
-	changing bool,
+	includeChanging bool,
 ) (others []balance.Load, complete bool, err error) {
 	ctx, cancel := wait.Within(ctx, planTimeout)
 	defer cancel()
@@ -204,7 +213,7 @@ func (s *Service) loads(
 		if c.ID == 0 || c.ID == except || d.Company(c.ID) == nil {
 			continue
 		}
-		if c.Leader != nil && (changing || len(c.Moves) == 0) { // c.Moves are moves of replicas, and not of slots
+		if c.Leader != nil && (includeChanging || len(c.Moves) == 0) { // c.Moves are moves of replicas, and not of slots
 			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity, LargestFree: c.Room})
 		}
 	}
@@ -215,9 +224,9 @@ func (s *Service) loads(
 // measurement holds the sizes of a company's slots. In a full cluster every refused change causes a review, which must not scan
 // all keys each time.
 type measurement struct {
-	at     time.Time
-	layout layout
-	stored uint64
+	at     time.Time           // when the measurement began
+	layout layout              // of the directory at that time
+	stored uint64              // the company's stored bytes at that time
 	bytes  map[string][]uint64 // by table ID and slot
 }
 

@@ -17,6 +17,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file decides when a company is reviewed; review.go has the review itself. Each tick of the node wakes the goroutine run,
+// and so does a change that must wait for space. run calls visit for each company that this node leads. visit starts a review if
+// changes are waiting, or if the company's schedule says that one is due.
+
 const (
 	// settleTime is the wait after a change that others may follow: nodes are often added in groups, and a move that somebody
 	// else has begun usually ends without help.
@@ -37,8 +41,8 @@ var reviewBackoff = backoff.Exponential{First: settleTime / 2, Max: time.Minute}
 // Service runs the moves out of the companies that this node leads.
 type Service struct {
 	host   service.Host
-	stalls *stall.Watch // tells whether the process was paused while a change waited
-	wake   chan struct{}
+	stalls *stall.Watch                  // tells whether the process was paused while a change waited
+	wake   chan struct{}                 // wakes run
 	led    schedules                     // of the companies that this node leads; used only by run
 	paused atomic.Uint64                 // moves that were not begun because of an old client
 	queues [message.MaxCompany + 1]queue // by company, the changes that wait for space
@@ -79,7 +83,7 @@ func (s *Service) counters() []message.Counter {
 func (s *Service) run() {
 	soon := false // a company needs another visit before the next tick
 	for {
-		if soon && wait.Sleep(s.host.Context(), blockedInterval) {
+		if soon && wait.Sleep(s.host.Context(), blockedInterval) { // after a short pause, run wakes itself
 			wait.Signal(s.wake)
 		}
 		select {
@@ -117,7 +121,7 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 	waiters := q.current() // the changes that wait for space, or nil
 	load, index := usage(d, r)
 	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
-		return time.Since(x.moved) < settleTime
+		return time.Since(x.moved) < settleTime // a table that has just moved may still be growing
 	}
 
 	again, err := s.review(r, x, waiters)
@@ -152,9 +156,9 @@ func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64
 	return l, index
 }
 
-// layout summarizes the parts of the directory that decide about moves.
+// layout summarizes the parts of the directory that decide about moves. It serves mainly to notice that they have changed.
 type layout struct {
-	companies, moving, widened   int    // the number of companies and of moves in progress, and Directory.Widened
+	companies, moving, widened   int    // counts of companies, of moves in progress, and of overloads that added a company to those in use
 	capacity, generations, moves uint64 // sums over all companies and tables; moves counts those ever begun
 }
 
@@ -172,24 +176,30 @@ func layoutOf(d *message.Directory) layout {
 	return l
 }
 
-// schedule decides when a company is reviewed (REBALANCE1).
+// schedule is what the leader of a company remembers between reviews. Above all, it decides when the next one is due
+// (REBALANCE1). Only the goroutine run uses it.
 type schedule struct {
-	layout        layout
-	changed       time.Time // when the layout last changed
-	stored, index uint64    // the company's stored bytes and last log index, at the last review
-	reviewed      time.Time
-	next          time.Time // of the next review; zero if none is needed
-	backoff       time.Duration
-	repaired      bool         // Service.repair has succeeded in this leadership
-	refused       refusals     // the companies that have refused a move from this one
-	target        balance.Load // the load of the target of the last move that this leader planned
-	moved         time.Time    // when this leader last finished a move in a packed cluster
-	measured      measurement  // the cached sizes of the slots
-	// failingSince and failed are the first and the last of the failed reviews for waiting changes.
+	// When to review. due and done write these.
+	layout        layout        // as due last saw it
+	changed       time.Time     // when the layout last changed; a move counts as stuck if that is stuckAfter ago
+	stored, index uint64        // the company's stored bytes and last log index, when a review was last due
+	reviewed      time.Time     // when the last review ended
+	next          time.Time     // of the next review; zero if none is needed
+	backoff       time.Duration // the last pause between reviews that have left work
+
+	// What earlier reviews have found (review.go).
+	repaired bool         // Service.repair has succeeded in this leadership
+	refused  refusals     // the targets that have refused a move from this company (REBALANCE4)
+	target   balance.Load // the target of the last move that this leader planned, with its load at that time
+	moved    time.Time    // when this leader last finished a move in a packed cluster
+	measured measurement  // the cached sizes of the slots
+
+	// For exhausted: the times of the first and the last in a series of failed reviews for waiting changes.
 	failingSince, failed time.Time
 }
 
-// exhausted records the result of a review for waiting changes, and reports whether they must be refused (REBALANCE6).
+// exhausted records the result of a review for waiting changes, and reports whether they must be refused (REBALANCE6). again and
+// err are the results of Service.review.
 func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
 	// The review has an answer. Refuse the changes if an old client prevents moves, or if there is nothing left to move.
 	if err == nil || errors.Is(err, errPaused) {
@@ -208,10 +218,10 @@ func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
 // due records the current state, and reports whether a review must start now.
 func (x *schedule) due(now time.Time, l layout, load balance.Load, index uint64) bool {
 	grown := max(load.Stored, x.stored)-min(load.Stored, x.stored) > load.Capacity/usageSteps // or shrunk
-	switch {
+	switch {                                                                                  // the first case that matches decides
 	case l != x.layout:
 		x.next = now
-		if l.companies != x.layout.companies || l.moving > 0 {
+		if l.companies != x.layout.companies || l.moving > 0 { // more changes may follow: see settleTime
 			x.next = now.Add(settleTime)
 		}
 		x.layout = l

@@ -24,11 +24,22 @@ import (
 //   - It is paced: it is a bulk write that would outrun the move out of its company.
 //
 // A move transfers keys in batches. Each committed batch grants a credit of bytes, which lets the oldest waiters proceed.
+//
+//	AwaitSpace ─▶ admit ─▶ propose ─▶ the company ─▶ the reply, if the change fits
+//	                │                     │
+//	          pace: queue it        enqueue: queue it, because it does not fit
+//
+// A waiter leaves the queue through release, in one of these ways:
+//
+//	a batch of the move commits (advance)      it is proposed again, while the credit lasts
+//	the move ends (finish)                     it is proposed again
+//	a review finds no move to make (giveUp)    if it is deferred, it is proposed for the last time (decide)
+//	it has waited for maxWait                  it gets Busy if it is deferred, and is proposed if it is paced
 
 const (
 	// maxWait is how long a change waits for space. It then gets Busy, and its client sends it again.
 	maxWait = time.Second
-	// These bound the queue of one company. Further changes get Busy.
+	// These bound the queue of one company. Beyond them, a deferred change gets Busy, and a bulk write is not paced.
 	maxWaiters      = 4096
 	maxWaitingBytes = 32 << 20
 	// A bulk writer is faster than a move, which would have to move most of what it writes. So during a move, a request of at
@@ -44,7 +55,7 @@ type waiter struct {
 	next     service.Handler // the next stage, which proposes it
 	received stall.Moment    // when it reached the node, on the clock that detects pauses of the process
 	arrived  time.Time       // when it began to wait
-	deferred bool            // the company lacked the space for it (REBALANCE6)
+	deferred bool            // the company lacked the space for it (REBALANCE6); otherwise it waits only because it is paced
 }
 
 // queue holds the waiters of one company.
@@ -53,10 +64,10 @@ type queue struct {
 	paused atomic.Bool // the last review found a move, but an old client prevented it
 	expire func()      // releases the waiters that have expired
 
-	mu      sync.Mutex // guards what follows
-	waiters []*waiter  // oldest first
-	bytes   int
-	credit  int         // how many bytes of waiters and bulk writes may proceed
+	mu      sync.Mutex  // guards what follows
+	waiters []*waiter   // oldest first
+	bytes   int         // the size of their data
+	credit  int         // how many bytes of waiters and bulk writes may proceed; advance grants it, and it can be negative
 	timer   *time.Timer // expires the oldest waiter
 	// exhausted is set by giveUp. Until that time, a change that does not fit is refused without another review.
 	exhausted time.Time
@@ -72,6 +83,7 @@ func (s *Service) AwaitSpace(next service.Handler) service.Handler {
 			return
 		}
 
+		// COMMITPREPARED never waits. It passes here only because a batch of a move ends with one.
 		q := &s.queues[m.Company]
 		switch {
 		case m.Op != message.COMMITPREPARED:
@@ -101,7 +113,8 @@ func (s *Service) admit(q *queue, w *waiter) {
 	s.propose(w)
 }
 
-// isMoveStep reports whether m belongs to a move, and so must not wait for one. Only such a change touches a placement record.
+// isMoveStep reports whether m belongs to a move, and so must not wait for one. Only such a change touches a placement record,
+// the internal key that says where a table's slots are.
 func isMoveStep(m *message.Message) bool {
 	if m.Op == message.BATCH {
 		return false
@@ -159,7 +172,8 @@ func (w *waiter) busy() {
 func (s *Service) enqueue(w *waiter) {
 	q := &s.queues[w.m.Company]
 	now := time.Now()
-	if !w.deferred && isMoveStep(w.m) { // the test is needed only the first time that the change is deferred
+	// A step of a move must not wait for a move, so it gets its final answer. One test is enough, at the first deferral.
+	if !w.deferred && isMoveStep(w.m) {
 		s.decide(w)
 		return
 	}
@@ -183,7 +197,8 @@ func (s *Service) enqueue(w *waiter) {
 	}
 }
 
-// pace queues a bulk write that is ahead of the move out of its company, and reports whether it did.
+// pace queues a bulk write that is ahead of the move out of its company, and reports whether it did. While there is credit, the
+// write uses that up instead.
 func (q *queue) pace(w *waiter) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -291,7 +306,7 @@ func (all waiterSet) demand(d *message.Directory) map[string][]uint64 {
 	for w := range all {
 		items, _ := message.ParseItems(w.m.Data)
 		for _, x := range items {
-			if !x.Changes() || x.Kind == message.DropKey || !slots.Placed(x.Key) {
+			if !x.Changes() || x.Kind == message.DropKey || !slots.Placed(x.Key) { // it stores nothing in a slot
 				continue
 			}
 			id := hex.EncodeToString(x.Key[:message.TableID])

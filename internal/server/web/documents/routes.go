@@ -72,6 +72,8 @@ var documentCodes = []message.Code{
 	message.OutOfMemory,
 }
 
+// documentRoutes lists the routes of namespaces and documents. A namespace's pager is the setting that says how it stores its
+// documents. See [web.Route] for the meaning of the fields.
 func documentRoutes() []web.Route {
 	return []web.Route{
 		{
@@ -349,9 +351,10 @@ func changeDocument(ctx context.Context, c *web.Call, apply func(ifVersion uint6
 	})
 }
 
-// withConditions adds the conditional headers to the arguments that identify a keyed request. For compatibility, it leaves them
-// out in a cluster that was created by an earlier release. Those releases omit them, and a retry must be recognized across an
-// upgrade.
+// withConditions returns the arguments that identify a keyed request, with its conditional headers (such as If-Match) added.
+//
+// For compatibility, it does not add them in a cluster that was created by an earlier release. Those releases omit them, and a
+// retry must have the same arguments before and after an upgrade.
 func withConditions(d *web.Decoder, arguments ...any) []any {
 	if d.FirstFormat() < message.DocumentConditionsFormat {
 		return arguments
@@ -473,8 +476,9 @@ func dropDocument(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.Non
 // version.
 func documentETag(rev uint64, hash string) string { return fmt.Sprintf(`"%s-%d"`, hash, rev) }
 
-// documentResource returns what preconditions see of a document. Its bare hash counts as a tag only if it covers the whole content.
-// Otherwise the hash goes into Ambiguous, so that an error can explain why it did not match.
+// documentResource returns what preconditions see of a document: its version, and the tags that If-Match may name. Besides the
+// ETag, the hash alone is accepted as a tag, but only if it covers the document's whole content (document.HashCovers). Otherwise
+// the hash goes into Ambiguous, so that an error can explain why it did not match.
 func documentResource(d *client.Document, rev uint64) web.Resource {
 	hash := client.DocumentHash(d)
 	r := web.Resource{Kind: "document", Version: rev, Tags: []string{documentETag(rev, hash)}}

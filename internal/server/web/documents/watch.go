@@ -359,8 +359,8 @@ func firstEvent(ctx context.Context, c *web.Call, w DocumentWatch) (client.Docum
 	}
 }
 
-// sendEvent writes the event of a document. If the stream watches only that one, the event has an id, with which an EventSource
-// resumes.
+// sendEvent writes the event of a document, without flushing it. open reports whether the stream continues. If the stream
+// watches only that document (alone), the event has an id, with which a browser's EventSource resumes.
 func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) (open bool, err error) {
 	text, err := e.MarshalJSON()
 	if err != nil {

@@ -268,6 +268,7 @@ type filter struct {
 }
 
 func decodeFilter(d *web.Decoder) (f filter) {
+	// The arguments of QueryNumber are the name, the default, the minimum and the maximum.
 	f.company = message.CompanyID(d.QueryNumber("company", 0, 1, message.MaxCompany))
 	f.node = message.NodeID(d.QueryNumber("node", 0, 0, message.MaxNodes-1))
 	f.by.company = d.Query.Get("company") != ""
@@ -309,8 +310,9 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
 	out, err := scanAllocations(ctx, h, &f)
 
-	// A full page ends at the last allocation that was scanned. Unreachable companies after that belong to the next page, which
-	// must not skip them.
+	// A full page ends at the last allocation that was scanned, but the scan has read ahead, and may have skipped unreachable
+	// companies after that. They are not missing from this page, so EndAt removes them from the listing. The next page must
+	// start at the first of them, or it would omit them silently.
 	if out.Next != nil || len(out.Allocations) == f.limit {
 		lastScanned := f.from - 1                // scanAllocations has advanced f.from past it
 		firstUnreachable := l.EndAt(lastScanned) // the start of the first such company, or 0

@@ -235,6 +235,9 @@ func readPiece(c *web.Call, p []byte, a message.Addr) error {
 
 // write serves PUT /v1/memory/{addr}. The body must have a declared length, or fit into one piece. Otherwise an oversized body
 // would be detected only after its first pieces were written (WEB1).
+//
+// In the functions of a write, base is the address in the path, and x is its allocation. at is where the bytes go: base, plus
+// any offset from Content-Range.
 func write(c *web.Call) error {
 	length := c.R.ContentLength // negative if the request does not declare it
 	if length == 0 {
@@ -245,26 +248,27 @@ func write(c *web.Call) error {
 		c.Multistep() // fail if the heap is restored between two pieces
 	}
 
-	// a is the address in the path, and x its allocation. The write goes to at, which adds any offset from Content-Range.
-	a, x, err := writeTarget(c)
+	base, x, err := writeTarget(c)
 	if err != nil {
 		return err
 	}
-	at, want, err := writeRange(c, x, a, length)
+	at, want, err := writeRange(c, x, base, length) // want is the length that the body must have, or -1
 	if err != nil {
 		return err
 	}
 
 	if length < 0 {
-		return writeChunked(c, x, a, at, want)
+		return writeChunked(c, x, base, at, want)
 	}
-	return writeSized(c, a, at, uint64(length))
+	return writeSized(c, base, at, uint64(length))
 }
 
 // writeTarget returns the address in the path, and the allocation that the write must fit into.
 //
 // A retry of a keyed request must get the stored result of its first attempt, even if the allocation has been freed since. A new
-// lookup would then fail before the retry reaches the company. So a keyed request either skips the lookup or pins its result.
+// lookup would then fail before the retry reaches the company. So a keyed request does one of two things:
+//   - If it has a numeric address and writes a single piece, it skips the lookup.
+//   - Otherwise it pins the lookups: the cluster stores their results under the key, and a retry gets those.
 func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) {
 	key, err := c.IdempotencyKey()
 	if err != nil {
@@ -279,9 +283,9 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 			return a, message.Allocation{Address: a, Size: message.MaxData}, nil
 		}
 
-		// Bind the key now, so that a retry gets the first attempt's results from the lookups below. The whole body has not
-		// arrived yet, so a hash of its first bytes stands for it. The word "lookups" keeps this id apart from those of the
-		// pieces.
+		// Bind the key now, which pins the lookups below. The arguments of Bind identify the request. The whole body has not
+		// arrived yet, so a hash of its first bytes stands for it. writePiece binds the same key for each piece, and the word
+		// "lookups" keeps this use apart from those.
 		prefix, err := c.BodyPrefix()
 		if err == nil {
 			_, err = web.Bind[Heap](c, "lookups", ranges, prefix)
@@ -300,9 +304,8 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	return a, x, err
 }
 
-// writeChunked writes a body without a Content-Length at a. It must fit into one piece, and have want bytes unless want is -1.
-// begin is the address in the path.
-func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want int64) error {
+// writeChunked writes a body without a Content-Length. It must fit into one piece, and have want bytes unless want is -1.
+func writeChunked(c *web.Call, x message.Allocation, base, at message.Addr, want int64) error {
 	limit := min(c.Config().Limits.Body, message.MaxData)
 	b, err := c.ReceiveAll(c.Upload(), limit)
 	n := len(b)
@@ -310,7 +313,7 @@ func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want
 	case err != nil:
 		return err
 	case n == 0:
-		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", a)
+		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", at)
 	case int64(n) > limit:
 		return &web.StatusError{
 			Status: http.StatusLengthRequired,
@@ -322,21 +325,21 @@ func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want
 		return lengthMismatch(c.R.Header.Get("Content-Range"), uint64(want), uint64(n))
 	}
 
-	if err := client.Fits(x, "write", a, uint64(n)); err != nil {
+	if err := client.Fits(x, "write", at, uint64(n)); err != nil {
 		return err
 	}
-	w, err := writePiece(c, b, begin, a)
+	w, err := writePiece(c, b, base, at)
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, writeResult{a, uint64(n), w.Index, w.WriteBack})
+	return c.WriteJSON(http.StatusOK, writeResult{at, uint64(n), w.Index, w.WriteBack})
 }
 
-// writeSized writes a body of the given length at a, piece by piece. begin is the address in the path.
-func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
+// writeSized writes a body of the given length, piece by piece.
+func writeSized(c *web.Call, base, at message.Addr, length uint64) error {
 	body := c.Upload()
 	var done uint64
-	all := writeResult{Address: a, Size: length}
+	all := writeResult{Address: at, Size: length}
 	var p []byte
 	for done < length {
 		n := int(min(message.MaxData, length-done))
@@ -348,14 +351,14 @@ func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
 		case err != nil: // handled below
 		case len(p) < n:
 			err = web.BodyError(io.ErrUnexpectedEOF)
-		case done+uint64(n) == length: // the checksums must match before the last piece is written
+		case done+uint64(n) == length: // any checksums that the client has sent must match before the last piece is written
 			err = body.Verify()
 		}
 		if err != nil {
 			return partialWriteError(c, err, done, length)
 		}
 
-		written, err := writePiece(c, p, begin, a+message.Addr(done))
+		written, err := writePiece(c, p, base, at+message.Addr(done))
 		if err != nil {
 			return partialWriteError(c, err, done, length)
 		}
@@ -380,20 +383,20 @@ func partialWriteError(c *web.Call, err error, done, length uint64) error {
 	}
 }
 
-// writePiece writes one piece at a. With an Idempotency-Key, each piece is a separate request to the cluster. It is identified by
-// its content, and by its offset from begin, the address in the path.
-func writePiece(c *web.Call, p []byte, begin, a message.Addr) (client.Written, error) {
+// writePiece writes one piece. With an Idempotency-Key, each piece is a separate request to the cluster. It is identified by its
+// content, and by its offset from base.
+func writePiece(c *web.Call, p []byte, base, at message.Addr) (client.Written, error) {
 	var sum [sha256.Size]byte
 	if key, _ := c.IdempotencyKey(); key != "" { // Bind reports an invalid key
 		sum = sha256.Sum256(p)
 	}
-	heap, err := web.Bind[Heap](c, uint64(a-begin), len(p), sum)
+	heap, err := web.Bind[Heap](c, uint64(at-base), len(p), sum)
 	if err != nil {
 		return client.Written{}, err
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	return heap.Write(ctx, p, a)
+	return heap.Write(ctx, p, at)
 }
 
 // atomicRequest is an operation on 8 bytes. The operands are in the order of the route's fields.

@@ -301,8 +301,8 @@ func setSchedule(ctx context.Context, _ *web.Call, h Heap, s message.Schedule) (
 	return s, h.Schedule(ctx, s)
 }
 
-// openAt opens the snapshot in the path for reading, and returns it with the address in the path. That address may be a name that
-// an allocation had when the snapshot was taken.
+// openAt opens the snapshot in the path for reading, and returns its reader, a client.Past, with the address in the path. That
+// address may be a name that an allocation had when the snapshot was taken.
 func openAt(ctx context.Context, c *web.Call) (p *client.Past, a message.Addr, err error) {
 	id, err := snapshotID(ctx, c)
 	if err != nil {
