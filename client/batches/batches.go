@@ -52,11 +52,13 @@ type Range struct {
 	Data    []byte
 }
 
-// plan describes one batch. Each method below fills in a plan's functions, and package batch then calls them:
+// plan describes one batch. Each method below fills in a plan's functions, and package batch then calls them. It sends changes
+// in BATCH requests, and reads in GATHER requests. A company may skip an element of such a request: it neither applies nor
+// refuses it, and leaves it to the client to send the element in another way.
 //
 //   - Element encodes element i and returns its company. The zero Target means that the element cannot be batched.
 //   - Do, if it is set, sends a request instead of Backend.Do.
-//   - Applied and Gathered receive the results of changes and of reads.
+//   - Applied receives a run of consecutive changes that were applied, and Gathered receives the result of one read.
 //   - Single performs an element as a single operation, if it could not be batched or its company has skipped it.
 type plan = batch.Plan[Backend]
 
@@ -71,7 +73,9 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 	}
 
 	addresses := make([]message.Addr, len(sizes))
-	var company message.CompanyID // where the pending elements are sent next
+	// Unlike an address, a size does not determine a company. The loop at the end chooses one before each Send, and Element reads
+	// that choice from this variable.
+	var company message.CompanyID
 	p := plan{
 		Kind:   message.MALLOC,
 		Errors: make([]error, len(sizes)),
@@ -99,7 +103,7 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 	}
 
 	return addresses, p.RunWith(ctx, b, func(ctx context.Context) {
-		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) {
+		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) { // pending holds indexes into sizes
 			// Offer the elements to one company after another, until all are allocated or no company is left.
 			tried := map[message.CompanyID]bool{}
 			for len(pending) > 0 {
@@ -125,8 +129,9 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 	})
 }
 
-// nextCompany returns the company in which to allocate size bytes, or 0 if all have been tried. Every attempt of a keyed batch tries
-// the same companies in the same order, even if the cluster has grown meanwhile.
+// nextCompany returns the company in which to allocate size bytes, or 0 if all have been tried. A batch is keyed if it has an
+// idempotency key. Every attempt of a keyed batch must try the same companies in the same order, even if the cluster has grown
+// meanwhile, because only the company that has applied a request recognizes its retry.
 func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.CompanyID]bool) (message.CompanyID, error) {
 	if b.Key() == nil {
 		company, ok := b.Roomiest(size, tried)
@@ -136,7 +141,8 @@ func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.
 		return company, nil
 	}
 
-	// A keyed batch tries the companies in ascending order. The directory pins their number for its retries.
+	// A keyed batch tries the companies in ascending order, from 1 on. Pin stores their number in the directory at the first
+	// attempt, and returns that same number to every retry.
 	if len(tried) == 0 {
 		return 1, nil
 	}

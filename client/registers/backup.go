@@ -59,9 +59,10 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory, 
 		err       error
 	}
 	config := d.Registers
-	need := registers.IntersectionSize // of n replicas, how many must answer so that one of them has seen each write
+	// need(n) is how many of a shard's n replicas must answer, so that each completed write is known to at least one of them.
+	need := registers.IntersectionSize
 	if d.Settings.Signed {
-		need = signed.Quorum // includes an honest replica of every write
+		need = signed.Quorum // enough that an honest one knows each write
 	}
 
 	lists := make(chan list, len(config.Members))
@@ -173,8 +174,8 @@ func (rc RegisterClient) readQuorum(ctx context.Context, id message.RegisterID) 
 
 	run := rc.newCoordinator(id)
 	defer run.close()
-	run.writeAll = false // a majority suffices for writing the value back
-	c := run.call()
+	run.writeAll = false              // a majority suffices for writing the value back
+	c := run.call()                   // the operation's parameters
 	c.Values = run.order.nearest(nil) // only the nearest replica returns a value that is larger than inlineBytes
 	c.Inline = inlineBytes
 	if err := run.run(ctx, registers.NewRead(c)); err != nil {

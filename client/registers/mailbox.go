@@ -9,20 +9,30 @@ import (
 	"dmalloc/message"
 )
 
+// A coordinator (coordinator.go) runs one operation on the caller's goroutine, but the replies arrive on the transport's
+// goroutines. This file carries them from the one to the other:
+//
+//	coordinator  allocRequest ─▶ transmit                          nextReply ─▶ reply
+//	transport                       └─▶ request.Done ─▶ delivery ─▶ mailbox
+//
+// The mailbox is embedded in the coordinator, so r.mu, r.queue, r.read, r.want and r.wake are its fields. To avoid allocations,
+// requests and coordinators are reused. Neither may be reused while a reply to it can still arrive.
+
 // request is one request to a replica, from when it is sent until its reply is processed. The coordinator then reuses it. An
-// abandoned request is not reused, because its reply may be arriving.
+// abandoned request is not reused, because its reply may be arriving. A request can also stand for the pause after a Busy
+// reply. Its backoff is then set, and nothing is in flight.
 type request struct {
 	r           *coordinator
 	q           registers.Request // what the operation has asked to send
-	begin       time.Time
-	sendsConfig bool        // it is a REGCONF, after which q is sent again
-	inUse       bool        // from allocRequest until nextReply has taken its reply
-	abandoned   bool        // its reply is no longer awaited
-	id          uint64      // for Transport.Forget
-	backoff     *time.Timer // the timer after which q is sent again; nil if there is none
+	begin       time.Time         // when it was sent
+	sendsConfig bool              // it is a REGCONF, for a replica that lacks the configuration; q is then sent again
+	inUse       bool              // from allocRequest until nextReply has taken its reply
+	abandoned   bool              // its reply is no longer awaited
+	id          uint64            // for Transport.Forget
+	backoff     *time.Timer       // the timer after which q is sent again; nil if there is none
 }
 
-// reply is the outcome of one request.
+// reply is the outcome of one request, as nextReply returns it. Unlike a delivery, it does not refer to the reusable request.
 type reply struct {
 	q   registers.Request
 	a   *message.Message
@@ -35,9 +45,9 @@ type mailbox struct {
 	wake chan struct{} // capacity 1
 
 	mu    sync.Mutex // guards what follows
-	queue []delivery
-	read  int // number of processed entries of queue
-	want  int // number of further replies that wakes the coordinator
+	queue []delivery // Done appends to it, and nextReply empties it once all entries are processed
+	read  int        // number of processed entries of queue
+	want  int        // number of further replies that wakes the coordinator; set by nextReply, and lowered by Done
 }
 
 // delivery is a reply that has not been processed yet.

@@ -39,7 +39,7 @@ func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers
 // changed.
 func (rc RegisterClient) SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
 	// Under an idempotency key, Decide calls the second function instead of the first if an earlier attempt has already committed
-	// the change. Both must send through the Backend b that Decide passes.
+	// the change. Both must send through the Backend b that Decide passes, and Derive returns a client that does so.
 	_, err := idempotency.Decide(ctx, rc.backend, message.REGCHANGE,
 		func(b Backend) (struct{}, error) {
 			return struct{}{}, Derive(rc, b).reconfigure(ctx, nodes, progress)
@@ -63,8 +63,9 @@ func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
 	})
 }
 
-// awaitMove polls until done reports true. A move may take any time, so the timeout for one step of ctx (see wait.Step) does not
-// end the wait. Each time that it expires, awaitMove only checks that the move can still advance.
+// awaitMove polls until done reports true. Besides its deadline, ctx may carry a timeout for one step of a long operation, which
+// wait.Step applies. A move may take any time, so that timeout does not end the wait. Each time that it expires, awaitMove only
+// checks that the move can still advance.
 func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Context) bool) error {
 	for {
 		step, cancel := wait.Step(ctx)
@@ -77,8 +78,9 @@ func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Contex
 			return nil
 		}
 
-		// The move needs a quorum of the directory, of the current members, and of the next ones. checkNewMembers works for any
-		// set of nodes. Decided has updated the cached directory, which unlike d is available after an error too.
+		// The move needs a quorum of the directory, of the current members, and of the next ones. Decided checks the first.
+		// checkNewMembers, despite its name, works for both sets of members. They are taken from the cached directory, which Decided
+		// has updated, because d cannot be used after an error.
 		d, err := rc.backend.Decided(ctx)
 		current := rc.backend.Directory().Registers.Members
 		next := rc.backend.Directory().Registers.Next

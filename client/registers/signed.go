@@ -18,8 +18,10 @@ import (
 )
 
 // This file reads and writes signed registers. A replica permits each writer only one open write per register (SIGNED6). If a
-// caller gives up on a write that has already chosen its tag, the write is abandoned but still open. The client remembers it, and
-// must finish it before its next write to that register.
+// caller gives up on a write that has already chosen its tag, the write is abandoned but still open. The client remembers it in
+// signer.unfinished, and must finish it before its next write to that register. withWriteLock does so.
+//
+// runAndAccuse runs an operation against the replicas, and reports the liars that the operation has exposed.
 
 // maxUnfinished is how many abandoned writes may wait for the next write to their register. Beyond it, every write first
 // finishes one of them.
@@ -27,10 +29,10 @@ const maxUnfinished = 64
 
 // signer is a client's state for signed registers.
 type signer struct {
-	key      func() signed.Key // generated on first use, and never stored
-	listing  chan struct{}     // semaphore: its holder asks the directory to list the key
-	listed   atomic.Bool       // the directory has been asked to list the key
-	trust    atomic.Pointer[signed.Trust]
+	key      func() signed.Key                  // the key that signs this client's writes; generated on first use, and never stored
+	listing  chan struct{}                      // semaphore: its holder asks the directory to add the key to its writers (ListKey)
+	listed   atomic.Bool                        // the directory has been asked to do so
+	trust    atomic.Pointer[signed.Trust]       // caches the result of RegisterClient.trust
 	lastUsed atomic.Pointer[message.RegisterID] // the register last read or written, which Status audits
 
 	mu         sync.Mutex // guards what follows
@@ -113,12 +115,13 @@ func (rc RegisterClient) writeSigned(ctx context.Context, id message.RegisterID,
 		})
 	}
 
+	// The outcome depends on how far the write has come. Each case assumes that those before it do not apply.
 	switch {
 	case err == nil && writeErr == nil:
 		return r.Tag, nil
 	case op != nil && op.Chosen(): // the write has chosen its tag, so a replica may have its value
 		return message.Tag{}, withOutcome(writeErr, "the outcome is unknown: the write may still take effect")
-	case op != nil:
+	case op != nil: // the write has failed before it chose a tag
 		err = writeErr
 	}
 	return message.Tag{}, withOutcome(err, "nothing was changed")

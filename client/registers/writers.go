@@ -16,6 +16,9 @@ import (
 	"dmalloc/message"
 )
 
+// Only a client whose public key is in the directory's list of writers may write signed registers. A client lists its key before
+// its first write, and removes it at Close. An operator can ban a key, and admit it again.
+
 // unlistTimeout is how long Close waits for the directory. If it expires, the key stays listed until the list is full.
 const unlistTimeout = 300 * time.Millisecond
 
@@ -49,7 +52,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 	}
 
 	w := message.Writer{Key: rc.Writer(), Name: fmt.Sprintf("%.12s (%d)", filepath.Base(os.Args[0]), os.Getpid())}
-	if rc.shared.cfg.InNode {
+	if rc.shared.cfg.InNode { // the client runs inside a node, and Home is that node
 		w.Node = &rc.shared.cfg.Home
 	}
 	s.listed.Store(true) // for Close; set it first, because the change may commit even if it returns an error
@@ -126,7 +129,8 @@ func (rc RegisterClient) AdmitWriter(ctx context.Context, key message.PublicKey)
 	return rc.changeWriter(ctx, message.KeyUnban, message.Writer{Key: key})
 }
 
-// fence sends a configuration to its members, and returns those that have stored it or a newer one on disk.
+// fence sends a configuration to its members, and returns those that have stored it or a newer one on disk. Its name refers to
+// the effect: those members no longer serve the earlier epochs.
 func (rc RegisterClient) fence(ctx context.Context, config message.Registers) map[message.Member]bool {
 	has := make([]bool, len(config.Members))
 	_ = wait.Each(config.Members, func(to message.Member) error { // has records the failures

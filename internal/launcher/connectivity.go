@@ -16,9 +16,14 @@ import (
 	"dmalloc/message"
 )
 
-// A host's name may not resolve to the same address everywhere: on Debian, a machine resolves its own name to 127.0.1.1. A node
-// therefore listens on the address from which its machine reaches the other hosts. Before the nodes receive their peer lists,
-// each host checks that it can connect to the others (CLUSTER13).
+// A host's name may not resolve to the same address everywhere: on Debian, a machine resolves its own name to 127.0.1.1. A
+// cluster on several hosts therefore starts in two steps (CLUSTER13):
+//
+//  1. resolveAddresses finds the address on which each host's nodes listen. It is the one from which that machine reaches the
+//     other hosts.
+//  2. Once the nodes listen, and before they receive their peer lists, checkConnectivity has each host connect to the others.
+//
+// The launcher directs both steps. The methods of hostAgent in this file do the work on each host.
 
 const (
 	resolveTimeout = 3 * time.Second // for DNS lookups on a host
@@ -70,7 +75,7 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	name := l.cfg.bind(host, l.allLocal) // the configured name or address of the host
 	_, err := netip.ParseAddr(name)
 	isAddress := err == nil
-	if isAddress || l.allLocal || l.cfg.Bind != nil {
+	if isAddress || l.allLocal || l.cfg.Bind != nil { // there is nothing to determine
 		return nil
 	}
 
@@ -88,7 +93,8 @@ func (l *Launcher) resolveAddress(ctx context.Context, host string) error {
 	defer l.mu.Unlock()
 	l.hostAddresses[host] = advertised // how the other hosts reach it
 	for _, m := range l.nodes {
-		if m.host == host && m.state == Dead { // a node that has not been started yet; only the host part of its address changes
+		// A Dead node has not been started yet. Replace the host part of its listen address, and keep the port.
+		if m.host == host && m.state == Dead {
 			m.listen = withPort(net.JoinHostPort(listen, "0"), m.listen)
 		}
 	}
@@ -107,7 +113,7 @@ func (l *Launcher) routableAddress(ctx context.Context, host, name string) (stri
 		return known, nil
 	}
 	if a == nil {
-		return "", l.errIfClosing(true) // the host agent is gone
+		return "", l.errIfClosing(true) // the host agent is gone; true yields the error "the cluster is shutting down"
 	}
 
 	targets := append(l.routeTargets(ctx, host), name)
@@ -122,9 +128,9 @@ func (l *Launcher) routableAddress(ctx context.Context, host, name string) (stri
 	return r.Address, nil
 }
 
-// routeTargets returns the destinations for which the host from looks up a route, in order of preference: the addresses of the
-// other hosts, then their names, and then its own addresses. Those last ones only keep this step from failing if the others are
-// unreachable, because checkConnectivity then gives a better error.
+// routeTargets returns the destinations to which the host named by from should look up a route, in order of preference: the
+// addresses of the other hosts, then their names, and then its own addresses. Its own addresses only keep this step from failing
+// if the others are unreachable, because checkConnectivity then gives a better error.
 func (l *Launcher) routeTargets(ctx context.Context, from string) (all []string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

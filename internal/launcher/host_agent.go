@@ -107,9 +107,9 @@ func (h *hostAgent) serve(ctx context.Context, requests <-chan agentRequest) {
 // hostAgent manages the node processes of one host. Other goroutines use only its channels; the remaining fields belong to the
 // goroutine that handles requests.
 type hostAgent struct {
-	root      string                    // the parent of the node directories
+	root      string                    // the parent of the node directories; set by openRoot, like the next three fields
 	temp      bool                      // root is removed on exit
-	stateCopy string                    // the copy of cluster.json for the nodes' directories; empty: none
+	stateCopy string                    // the copy of cluster.json to write into each node's directory; "" for none
 	lock      *flock.Flock              // on root
 	nodes     map[message.NodeID]*child // the latest run of each node, which may have exited
 	sockets   controlSockets            // by node, the socket of its mapd
@@ -122,11 +122,11 @@ type hostAgent struct {
 // child is one run of a node's process.
 type child struct {
 	node     message.NodeID
-	run      uint64
+	run      uint64 // the launcher's number for this run; send and signal refuse a request that names another
 	cmd      *exec.Cmd
-	input    *stdinWriter
-	output   *lineSplitter
-	stderr   *tail
+	input    *stdinWriter  // queues the lines for its standard input
+	output   *lineSplitter // receives its standard output
+	stderr   *tail         // the end of its error output
 	reaped   chan struct{} // closed when the process has exited and been reaped
 	reported chan struct{} // closed when the exit has also been reported
 }
@@ -254,8 +254,8 @@ func (h *hostAgent) openRoot(req agentRequest) (agentReport, error) {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", root, err)
 	}
 
-	err = checkSameCluster(root, req.Cluster, req.Host, req.Fresh)
-	if err == nil && req.Fresh { // a restore is starting, and an earlier one may have left files
+	err = checkSameCluster(root, req.Cluster, req.Host, req.Fresh) // refuses a root with the files of another cluster
+	if err == nil && req.Fresh {                                   // a restore is starting, and an earlier one may have left files
 		err = moveUnfinished(root)
 	}
 	if err != nil {

@@ -46,34 +46,41 @@ type State struct {
 
 // member is the launcher's record of a node. Launcher.mu guards it, except for id, host and httpListen, which never change, and
 // listen, which does not change once the node has been started.
+//
+// The record outlives the node's processes. A run passes through these functions:
+//
+//	beginRun        the state becomes Starting
+//	launch          the host agent starts the process
+//	handleNodeLine  the node reports that it is listening, and later that it is ready, which makes it Alive
+//	markDead        the process has exited (handleExit), its host agent has (handleAgentExit), or it could not be started
 type member struct {
 	id                 message.NodeID
 	host               string
-	listen, httpListen string // as configured
+	listen, httpListen string // the addresses on which it is configured to listen
 	dir                string // the node's directory on its host
 
 	state         string // Starting, Alive, Paused or Dead
 	run           uint64 // incremented at each start, so that reports about earlier processes can be ignored
 	pid           int
-	address, http string // the actual addresses; for a dead node, the last ones
-	since         time.Time
-	reason        string // why it is dead
-	failure       error  // the error that it reported before it exited
+	address, http string    // those addresses, in a form that others can dial; for a dead node, the last ones
+	since         time.Time // when it entered that state
+	reason        string    // why it is dead
+	failure       error     // the error that it reported before it exited, or that kept it from starting
 
 	listening    bool      // this run has reported its addresses
-	faultVersion uint64    // the latest version that this run has acknowledged
-	restoreAt    time.Time // when to revive or resume it; zero: never
-	killing      bool      // a kill is in progress
+	faultVersion uint64    // the latest Launcher.faultVersion that this run has acknowledged
+	restoreAt    time.Time // when a kill or pause for a limited time ends, and the node is revived or resumed; zero: never
+	killing      bool      // a kill is in progress, so its exit is expected; markDead clears it
 	powerFailed  bool      // this run was told to simulate a power failure
 	// selfStopping is set while a kill or pause of this node waits, because the node itself must first forward the reply to it.
 	selfStopping bool
 	returnDelay  time.Duration // the delay from that kill or pause to restoreAt; 0: none
 
 	work     string    // its long-running task, such as loading a snapshot, from its last Advanced event
-	advanced time.Time // when that arrived
+	advanced time.Time // when that event arrived
 	noticed  bool      // the user has been told that it did not start with the cluster
 	restarts restarts  // the state of automatic restarts after crashes (Config.Restart)
-	waiters  int       // callers that wait for this node and will report its failure themselves
+	waiters  int       // callers that wait for this node and report its failure themselves, so that handleExit gives no notice
 }
 
 // beginRun resets the record for a new process.
@@ -94,9 +101,8 @@ func (m *member) beginRun() {
 
 // markDead records that the node's process has ended.
 func (m *member) markDead(reason string) {
-	// A node that a command has killed is not restarted.
+	m.restarts.killed = m.killing // a node that a command has killed is not restarted
 	// Reset the restart backoff, unless the node has crashed soon after its start.
-	m.restarts.killed = m.killing
 	if m.killing || m.isStable() {
 		m.restarts.delay = 0
 	}
@@ -169,7 +175,7 @@ func (l *Launcher) await(ctx context.Context, cond func() (bool, error)) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-l.stopping.Done():
-			return l.errIfClosing(true)
+			return l.errIfClosing(true) // true always yields the error "the cluster is shutting down"
 		}
 	}
 }
@@ -210,8 +216,10 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 		return err // the run has already ended
 	}
 	m.pid = r.Pid
-	if a != nil && (err != nil || m.killing) { // a kill that arrived during the call may have found no process yet
-		l.killLater(a, m) // also after an error, because the process may have started although ctx ended
+	// Make sure that no unwanted process remains. A kill that arrived during the call may have found no process yet. And after an
+	// error, such as the end of ctx, the process may have started all the same.
+	if a != nil && (err != nil || m.killing) {
+		l.killLater(a, m)
 	}
 	if err != nil {
 		m.failure = err

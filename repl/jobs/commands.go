@@ -26,8 +26,8 @@ func jobVerb() repl.Verb {
 	return repl.Verb{
 		Name: "job",
 		Run:  runJobCommand,
-		// One for each form. They tell `receipt` that adding and removing a module are changes without a receipt. What a job
-		// itself writes does not count as a change by the command.
+		// Effects, like Each, has one element for each of Forms. It tells `receipt` that adding and removing a module are changes
+		// without a receipt. What a job itself writes does not count as a change by the command.
 		Effects: []repl.Effect{repl.NoChange, repl.Unprovable, repl.Unprovable, repl.NoChange},
 		Long:    true,
 		Forms:   []string{"JOB INPUT... [--args JSON]", "add MODULE FILE", "rm MODULE", "ls"},

@@ -11,8 +11,18 @@ import (
 )
 
 // A feed lags behind its company. To combine a read with the feed's changes, a watch must know that the feed has caught up with
-// that read. A barrier establishes this: for each company of the table, it reads the leader's current log index, and waits until
-// the feed has reached it. Barriers also run repeatedly while a table's keys are moving between companies.
+// that read. A barrier establishes this. For each company of the table, it takes three steps (drainFeed):
+//
+//  1. It has the company apply the transactions that have already committed elsewhere (applyCommitted).
+//  2. It reads the leader's current log index.
+//  3. It fetches changes until the feed's cursor has reached that index (catchUp).
+//
+// A table runs one barrier at a time. A caller cannot join the running one, which may have read its indexes before the call, so
+// it waits for the next one (table.nextBarrier).
+//
+// Barriers also run without a caller while a table's keys are moving. The changes of a moved key arrive through two feeds, so
+// they may be out of order. The Board therefore remembers the newest version that it has heard of each key, until a barrier shows
+// that no older one can follow. Board.Moving reports that it is waiting for such a barrier.
 
 const (
 	// moveBarrierInterval is the pause before a barrier that only a move needs.
@@ -91,7 +101,8 @@ func (h *Hub) drainFeeds(t *table) error {
 	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
 	defer cancel()
 
-	// Find the pollers of the table's companies, by the current directory. An error of h.schema is handled at the end.
+	// Find the pollers of the table's companies, by the current directory. If the table has been dropped, err is set and pollers
+	// stays empty, so nothing happens until the check of isFatal at the end.
 	s, err := h.schema(rpc.CurrentDirectory(ctx, h.store), t)
 	h.mu.Lock()
 	h.reconcile() // starts the pollers of new companies
@@ -147,8 +158,9 @@ func (h *Hub) drainFeed(ctx context.Context, t *table, s *kv.Schema, p *poller) 
 	return p.catchUp(ctx, a.Index)
 }
 
-// applyCommitted returns when a company has applied its parts of all transactions that committed before the call. A commit is
-// acknowledged as soon as its home has decided it, so other companies may have only prepared theirs.
+// applyCommitted returns when the company c has applied its parts of all transactions that committed before the call. A commit is
+// acknowledged as soon as the transaction's home (the company that coordinates it) has decided it. At that time c may have only
+// prepared its part, and its feed does not have those changes yet.
 func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 	a, err := rpc.Ask(ctx, h.store, c, message.New(message.LOOK)) // a LOOK without data lists the prepared transactions
 	if err != nil {
@@ -160,15 +172,15 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 	}
 
 	return wait.Each(prepared, func(d message.Doubt) error {
-		look := message.New(message.LOOK)
+		look := message.New(message.LOOK) // with a Txn, it asks for the state of that transaction
 		look.Txn = d.Txn
 		outcome, err := rpc.Ask(ctx, h.store, d.Home, look)
 		if err != nil || outcome.LookReply().State != message.TxnCommitted {
 			return err
 		}
 
-		// The transaction has committed at its home, so commit it in c too. A read-only client may not do that, and waits
-		// instead.
+		// The transaction has committed at its home, so commit it in c too. That fails for a read-only client, which then waits
+		// until someone else has done so.
 		commit := message.New(message.COMMITPREPARED)
 		commit.Txn = d.Txn
 		_, err = rpc.Ask(ctx, h.store, c, commit)
@@ -191,13 +203,13 @@ func (p *poller) catchUp(ctx context.Context, index uint64) error {
 		if q.Cursor >= index {
 			return nil
 		}
-		if q.Cursor == last && !wait.Sleep(ctx, catchUpPause) {
+		if q.Cursor == last && !wait.Sleep(ctx, catchUpPause) { // the previous request has brought nothing new, so pause first
 			return ctx.Err()
 		}
 		last = q.Cursor
 
 		a, err := h.source.Fetch(ctx, owner, q.Request)
-		if err == nil && !a.FeedReply().Gap { // the poller handles a lost cursor
+		if err == nil && !a.FeedReply().Gap { // a gap is left to run, which restarts the feed when its own poll meets it
 			err = p.take(q, owner, a) // distributes the changes, and advances the cursor
 		}
 		if err != nil {

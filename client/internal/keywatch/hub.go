@@ -25,33 +25,38 @@ const (
 	requestTimeout = 30 * time.Second
 )
 
-// Hub holds the watches of one client. It is safe for concurrent use.
+// Hub holds the watches and notifiers of one client. It is safe for concurrent use.
+//
+// Opening a subscriber retains its table, and closing it releases the table. While the Hub has any table, it runs one poller for
+// each company. The pollers pass the changes to the Board, which queues them for the watches.
 type Hub struct {
 	store  *kv.Store
 	source feed.Source
 
-	mu            sync.Mutex    // guards the fields below, and the mutable fields of pollers, tables, watches and notifiers
-	reads         chan struct{} // a semaphore for maxReads
-	board         fanout.Board
-	tables        map[string]*table // by binary ID
+	mu            sync.Mutex        // guards the fields below, and the mutable fields of pollers, tables, watches and notifiers
+	reads         chan struct{}     // a semaphore for maxReads
+	board         fanout.Board      // has the cursor of each feed, and the queue of each watch
+	tables        map[string]*table // by table.id
 	filter        []byte            // the IDs in tables, concatenated; each poll asks only for these tables
 	filterVersion int               // grows when a table is added: replies to earlier polls lack its changes
 	pollers       map[message.CompanyID]*poller
 	checked       *message.Directory // the last directory that reconcile has seen
-	watches       int                // the number of open watches
+	watches       int                // the number of open watches, of all tables
 }
 
 // table is a table that has subscribers, or had some until a moment ago.
 type table struct {
-	id, name  string
+	id, name  string          // id is kv.Schema.Prefix, the bytes with which the table's stored keys begin
 	ctx       context.Context // ends when the table leaves the Hub
 	cancel    context.CancelFunc
 	watches   map[*Watch]bool
 	notifiers map[string]map[*Notifier]bool // by stored key
-	companies []message.CompanyID
-	idle      *time.Timer // runs while there are no subscribers
+	companies []message.CompanyID           // those that may have its keys; set by reconcile
+	idle      *time.Timer                   // runs while there are no subscribers, and then removes the table
 
-	unreachableSince time.Time // of the company that has been silent for longest; zero if all reply
+	// unreachableSince is the time of the last reply from the unreachable company that has been silent for longest. It is zero if
+	// all of the table's companies reply. checkReach sets it.
+	unreachableSince time.Time
 
 	nextBarrier *barrier // the one that callers wait for, if it has not begun
 	inBarrier   bool     // runBarriers is running
@@ -116,7 +121,9 @@ func (h *Hub) release(t *table) {
 func (h *Hub) tablesChanged() {
 	ids := slices.Sorted(maps.Keys(h.tables))
 	h.filter = []byte(strings.Join(ids, ""))
-	if len(h.tables) > message.MaxTables { // some have been dropped; a poll cannot name them all, so it asks for everything
+	// A poll can name at most MaxTables tables, which is also the limit of a cluster. The Hub has more only if it still lists
+	// dropped ones. Without a filter, a poll asks for all tables.
+	if len(h.tables) > message.MaxTables {
 		h.filter = nil
 	}
 	h.checked = nil // makes reconcile run even if the directory is unchanged

@@ -13,6 +13,15 @@ import (
 	"dmalloc/message"
 )
 
+// A poller asks one company again and again for the changes after a cursor. The Board stores that cursor, which is 0 until the
+// first reply. A reply has one of two effects:
+//
+//	take     it has the changes: they go to the subscribers, and the cursor advances past them
+//	restart  it is the first reply, or reports a gap: the cursor jumps, and the subscribers read their keys again
+//
+// A barrier fetches changes too (catchUp), concurrently with the long poll. So the cursor may have moved by the time that a reply
+// arrives, and both functions first check whether the reply still applies.
+
 // poller follows the feed of one company.
 type poller struct {
 	hub       *Hub
@@ -23,8 +32,9 @@ type poller struct {
 	begun     chan struct{} // closed when the feed has its first cursor
 	silence   *time.Timer   // fires when no owner has replied for feed.UnreachableTimeout
 
+	// Hub.mu guards these.
 	owner       message.NodeID // the last one that replied
-	restarts    int            // how often the cursor was set without the changes that lead to it
+	restarts    int            // counts the calls of restart that have moved the cursor
 	lastReply   time.Time
 	unreachable bool // set by the timer silence, and cleared by the next reply
 }
@@ -46,6 +56,7 @@ func (h *Hub) startPoller(c message.CompanyID) {
 		lastReply: time.Now(),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	// Slack is an allowance for a distant or slow cluster.
 	p.silence = time.AfterFunc(feed.UnreachableTimeout+rpc.Slack(p.hub.store), func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -68,13 +79,14 @@ func (h *Hub) stopPoller(p *poller) {
 func (p *poller) run() {
 	h := p.hub
 	var q poll // the poll in progress
+	// Follow loops: it sends the request from Next, and passes the reply to Handle.
 	h.source.Follow(p.ctx, feed.Stream{
 		Interrupt: p.interrupt,
 		Next: func() feed.Request {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			select {
-			case <-p.interrupt: // this poll has the new tables
+			case <-p.interrupt: // discard a pending interrupt, because this poll will already ask for the added tables
 			default:
 			}
 			q = p.nextPoll()
@@ -90,9 +102,11 @@ func (p *poller) run() {
 		Polled: func() {
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			h.reconcile()
+			h.reconcile() // the cached directory may have changed
 		},
-		Standby: func() bool { // only watches need standbys, because a gap costs the user of a Notifier just one read
+		// Standby reports whether the other owners should buffer the changes too, so that a failover leaves no gap. Only watches
+		// need that, because a gap costs the user of a Notifier just one read.
+		Standby: func() bool {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			return h.watches > 0
@@ -125,7 +139,8 @@ func (p *poller) restart(q poll, from message.NodeID, cursor uint64) {
 	d := p.directoryAfterGap() // if not nil, it shows which tables the gap cannot concern
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p.ctx.Err() != nil || h.board.Cursor(p.company) != q.Cursor { // a barrier has fetched the changes meanwhile
+	// If the cursor has moved, a barrier has fetched the changes meanwhile.
+	if p.ctx.Err() != nil || h.board.Cursor(p.company) != q.Cursor {
 		return
 	}
 
@@ -167,7 +182,7 @@ func (p *poller) directoryAfterGap() *message.Directory {
 	}
 	ctx, cancel := rpc.WithTimeout(p.ctx, h.store, feed.PollWait)
 	defer cancel()
-	d, err := h.store.Decided(ctx)
+	d, err := h.store.Decided(ctx) // a linearizable read of the directory
 	if err != nil {
 		return nil
 	}
@@ -200,7 +215,8 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 			continue
 		}
 
-		// A stored key consists of the table's ID, a byte for the key space, and the user's key.
+		// A stored key consists of the table's ID, a byte for the key space, and the user's key. The last two cases depend on the
+		// order: a key that is in neither of the two spaces before them is one of the table's internal keys.
 		t := h.tables[string(r.Key[:message.TableID])]
 		switch space := r.Key[message.TableID]; {
 		case t == nil:
@@ -224,7 +240,8 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 	return nil
 }
 
-// changeOf converts a row of the reply a, which arrived at the time now. It returns nil if the key has only moved.
+// changeOf converts a row of the reply a, which arrived at the time now. It returns nil if the key has only moved to another
+// company. The change is Partial if the row lacks some or all of the value.
 func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Change {
 	if r.Cause == message.CauseMoved {
 		return nil
@@ -236,8 +253,10 @@ func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Cha
 		return c
 	}
 
-	v, ok := message.ParseFeedValue(r.Edit) // in a feed of keys, Edit has the value
-	if !ok || a.FeedReply().NowMS == 0 {    // the owner had not been asked for values yet, or is of a release that has none
+	// In a feed of keys, Edit has the value, and NowMS is the clock by which its deadline counts. They are missing if the owner had
+	// not been asked for values yet, or runs an older release that sends none.
+	v, ok := message.ParseFeedValue(r.Edit)
+	if !ok || a.FeedReply().NowMS == 0 {
 		c.Partial = true // a watch reads the value itself
 		return c
 	}
@@ -249,7 +268,7 @@ func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Cha
 	return c
 }
 
-// expires converts the time that a key has left into a Change's Expires.
+// expires converts the time that a key has left into a Change's Expires: Unix milliseconds, or 0 if the key does not expire.
 func expires(now time.Time, ttl time.Duration) int64 {
 	if ttl == 0 {
 		return 0

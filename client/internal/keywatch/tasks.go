@@ -14,9 +14,16 @@ import (
 	"dmalloc/message"
 )
 
-// The Board does no I/O. It hands out tasks instead, and this file runs them and reports their results to it. A Sync task waits
-// for a barrier, a Page task reads keys, a Load task reads one value that the feed has omitted, and a replay fetches the changes
-// since the position of an earlier watch.
+// The Board does no I/O. It hands out tasks instead, one at a time for each watch. This file runs them, and reports each result
+// to a method of the Board:
+//
+//	task    when                                what it does                                      reported to
+//	Sync    the watch begins                    waits for a barrier                               Synced
+//	Page    the watch needs the range's state   reads the next keys, then waits for a barrier     Paged
+//	Replay  the watch resumes from a position   fetches the changes since then                    Replayed, Resumed
+//	Load    the next change lacks its value     reads that key                                    Loaded
+//
+// A position is the cursors of all feeds at some event of an earlier watch.
 
 const (
 	firstPageRows = 64        // later pages adapt to the size of the rows
@@ -98,7 +105,8 @@ func (w *Watch) sync(ctx context.Context, t *fanout.Task) error {
 	return err
 }
 
-// readPage runs a Page task. It reads the next keys of the range, and passes them to the Board after a barrier.
+// readPage runs a Page task. It reads the next keys of the range, and passes them to the Board after a barrier. The barrier
+// brings the feeds past the instant of the read, so that no change that is older than the page can arrive after it.
 func (w *Watch) readPage(ctx context.Context, t *fanout.Task) (err error) {
 	var rows []*fanout.Change
 	end := t.Range.Before // the key before which the page ends
@@ -126,7 +134,7 @@ func (w *Watch) readPage(ctx context.Context, t *fanout.Task) (err error) {
 }
 
 // listRange reads the first page of r. end is the key before which the page ends. The page is sized so that the pages of all
-// watches together take a quarter of the Board's memory.
+// watches together take about a quarter of the Board's memory limit.
 func (w *Watch) listRange(ctx context.Context, r fanout.Range) (rows []*fanout.Change, end string, err error) {
 	h := w.hub
 	var page kv.Page
@@ -235,7 +243,8 @@ func (w *Watch) load(ctx context.Context, t *fanout.Task) error {
 	}
 }
 
-// replay fetches the changes that an earlier watch has missed from the buffers of the owners.
+// replay runs a Replay task. Owners buffer their recent changes, and replay fetches from those buffers what has happened since
+// the position at which w resumes.
 func (w *Watch) replay(ctx context.Context, t *fanout.Task) error {
 	h := w.hub
 	var companies []message.CompanyID
@@ -254,7 +263,8 @@ var errForgotten = message.Errorf(message.Stale, "no owner has the changes since
 // replayCompany tries each owner in turn, because only those that have been polled lately buffer changes.
 func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.CompanyID) error {
 	h := w.hub
-	// t.From and t.To have, for each company, the cursors between which the changes are needed.
+	// For each company, t.From has the cursor of the position, and t.To the feed's cursor when the task began. The feed itself
+	// delivers the changes after t.To.
 	q := feed.Request{Company: c, Kind: message.KeyFeed, Cursor: t.From[c], Tables: []byte(w.table.id)}
 	if q.Cursor == 0 || q.Cursor > t.To[c] { // the position lacks this company, or is ahead of its feed
 		return errForgotten

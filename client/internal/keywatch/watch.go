@@ -39,12 +39,13 @@ type Shared struct {
 	Decode  sync.Once
 	Decoded any
 
-	loading chan struct{} // closed when the running read of a value that the feed has omitted ends; nil if there is none
-	loaded  bool
-	state   *fanout.Change // the result of that read
+	// Watch.load uses these to read a value that the feed has omitted. Hub.mu guards them.
+	loading chan struct{}  // closed when the running read ends; nil if there is none
+	loaded  bool           // a read has succeeded
+	state   *fanout.Change // the result of that read; nil if the key no longer exists
 }
 
-// sharedOf returns the Shared of a change. h.mu must be held.
+// sharedOf returns the Shared of a change. It is stored in the change's field Memo, and created on first use. h.mu must be held.
 func sharedOf(c *fanout.Change) *Shared {
 	if c.Memo == nil {
 		c.Memo = &Shared{}
@@ -56,16 +57,17 @@ func sharedOf(c *fanout.Change) *Shared {
 type Watch struct {
 	hub    *Hub
 	table  *table
-	wake   chan struct{}
+	wake   chan struct{}   // the channel that News returns
 	ctx    context.Context // ends at Close, or when the watch fails
 	cancel context.CancelFunc
-	tasks  sync.WaitGroup
+	tasks  sync.WaitGroup // the goroutines that run its tasks (tasks.go)
 
-	rowsPerPage int // only the running task uses it
+	rowsPerPage int // how many rows the next Page task asks for; only the running task uses it
 
+	// Hub.mu guards these.
 	watcher     fanout.Watcher // this watch as the Board knows it
 	err         error          // why the watch has ended
-	unreachable bool           // as last reported
+	unreachable bool           // the last Reach event has reported a silent company
 }
 
 // Open starts to watch the range that keys selects in a table. If position is not empty, the watch tries to continue after the

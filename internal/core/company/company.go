@@ -75,15 +75,15 @@ type Company struct {
 	linksByTxn ordered.Tree[*txnLink] // the same links, by transaction
 	pages      *pagestore.Store       // the bytes of allocations and values
 	leases     *leases.Table
-	maps       ordered.Tree[*message.Mapping] // by address; the values are immutable
+	maps       ordered.Tree[*message.Mapping] // the mappings, by address; the values are immutable
 	runs       ordered.Tree[*run]             // by node and number
 	settled    ordered.Tree[settledSession]   // for each node, the latest session that may have no more runs
 	lastRun    uint64                         // the highest run number issued
 	clients    clients                        // stored replies, for deduplication
-	ended      endedTxns                      // tombstones of transactions
+	ended      endedTxns                      // the transactions that have ended, so that a late step is refused (COMPANY5)
 	leader     leaderInfo
 	freeze     writeFreeze                // the write freeze for a heap snapshot
-	tags       tags                       // the names of allocations
+	tags       tags                       // the names of allocations (tag.go)
 	tables     tables                     // keys, and the space for their values
 	live       liveLog                    // versions of live documents that may have been lost
 	prepared   ordered.Tree[*preparedTxn] // prepared here and not yet committed or aborted
@@ -153,7 +153,8 @@ func (c *Company) Status() Status { return c.StatusIn(message.KeyCostsFormat) }
 // StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
 	return Status{
-		// c.used includes whole arenas. Their free pages take no memory, so only the part of the keys' cost beyond them is added.
+		// c.used counts whole arenas, although their entirely free pages (Space.Whole) take no memory. The cost of the keys is
+		// offset against those pages, and only the excess is added. remaining(a, b) is a-b, or 0 if b is larger.
 		Used:        c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()),
 		Capacity:    c.cfg.Capacity,
 		LargestFree: c.largestAllocation(format),
@@ -224,11 +225,16 @@ func (c *Company) Extents(from message.Addr, n int) []Extent {
 	return all
 }
 
-// Pending is a transaction that is unfinished here: an unconfirmed reservation, an allocation whose parts are being freed, a prepared
-// transaction, or one that committed here and waits for FINISH.
+// Pending is a transaction that is unfinished here. There are four kinds, and the leader must drive each to its end:
+//
+//	kind                                         State      Address
+//	a reservation that is not confirmed yet      Reserved   its extent
+//	an allocation whose parts are being freed    Freeing    its extent
+//	a prepared transaction                       Reserved   0
+//	one that committed here and awaits FINISH    Allocated  0
 type Pending struct {
 	Txn         message.Txn
-	State       message.State // Reserved (also if prepared), Freeing, or Allocated (if committed)
+	State       message.State // see the table above
 	Address     message.Addr  // the extent in this company
 	HomeCompany message.CompanyID
 	Home        message.Addr    // 0 for a reservation, which does not know it yet
@@ -248,7 +254,7 @@ func (p Pending) Key() PendingKey { return PendingKey{p.Txn, p.State} }
 // Pending lists the unfinished transactions, each kind in order of ID. The leader drives them to completion.
 func (c *Company) Pending() []Pending {
 	var all []Pending
-	// The three kinds are the reserved or freeing extents, the prepared transactions, and the commit decisions.
+	// The first two kinds are extents with a link. The prepared transactions and the commit decisions follow.
 	ordered.Ascend(c.linksByTxn, func(t *txnLink) bool {
 		if r, _ := c.recordAt(t.at); r.state == message.Reserved || r.state == message.Freeing {
 			all = append(all, Pending{

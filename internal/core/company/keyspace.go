@@ -12,17 +12,26 @@ import (
 	"dmalloc/message"
 )
 
-// From format 6 on, keys count against the capacity, and a full company still accepts the changes that do not grow its data.
-// Such a change may need new space for a while, so the pages may exceed the capacity by a margin, the reserve (reserveSize).
-// docs/design/memory.md explains the rules.
+// This file decides whether a change of keys fits into the company. A key takes memory in two places: its value is in the pages
+// of an arena, and the key itself is in the index, where it costs keyCost. From format 6 on, both count against the capacity.
+//
+// A full company must still accept the changes that do not grow its data, or users could not free any space. Such a change may
+// need new space for a while, so the pages may exceed the capacity by a margin, the reserve. These are the quantities, in bytes:
+//
+//	pageBytes    the pages that allocations and arenas overlap
+//	inUse        pageBytes, without the entirely free pages inside arenas, plus the cost of the keys
+//	pageBudget   the capacity, rounded up to pages: the limit for a change that grows the data
+//	reserveSize  how far beyond pageBudget other changes may go
+//
+// place applies the following rules, which docs/design/memory.md explains.
 //
 //	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterward.
 //	KEYS2  Deleting a key, or replacing a value by one that is no larger, is never refused for lack of space.
 //	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve. From format 8 on, the
-//	    change that crosses it still completes.
-//	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see moveExempt.
-//	KEYS5  From format 8 on, so is a change that only sets a lock or a pager's progress note. The number and size of such keys
-//	    bound the excess: see onlyCoordinates.
+//	    change that crosses the end of the reserve still completes.
+//	KEYS4  A step of a slot move that brings no keys, or brings them back, is accepted even beyond the reserve: see moveExempt.
+//	KEYS5  From format 8 on, a change that only sets a lock or a pager's progress note is accepted beyond the reserve too. The
+//	    number and size of such keys bound the excess: see onlyCoordinates.
 //
 // All figures derive from the keys, the arenas and the prepared transactions, so a replica that loads a snapshot has the same.
 
@@ -37,7 +46,7 @@ const (
 	maxLockSize = 528
 )
 
-// inPlace replaces the address of a new value that overwrites the key's current one.
+// inPlace is what place returns instead of an address for a value that overwrites the key's current one.
 const inPlace message.Addr = 0
 
 // keyCost is what a key counts against the capacity. A table's marker is free, because dropping the table sets it, and that must
@@ -107,8 +116,8 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 // exempt, which may be nil, reports whether the change is to be accepted although it grows the data. It is called only if the change
 // does not fit.
 func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]message.Addr, *Result) {
-	// First, try to place the values within the capacity (pageBudget). Before format 6, there is no other way. failed is the item
-	// whose value did not fit, or nil.
+	// First, try to place the values within the capacity. Before format 6, there is no other way. placeValues takes the space at
+	// once, so inUse below includes the new values. If a value does not fit, it takes none, and failed is that value's item.
 	places, failed := c.placeValues(items, c.fitsPages, nil)
 	if e.format < message.KeyCostsFormat {
 		if failed != nil {
@@ -119,7 +128,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	}
 
 	// The keys must fit too: KEYS1.
-	var keys uint64 // as if all were new, which saves looking them up while there is plenty of space
+	var keys uint64 // their cost if all were new, which saves looking them up while there is plenty of space
 	for i := range items {
 		if items[i].Kind == message.SetKey {
 			keys += keyCost(items[i].Key)
@@ -133,21 +142,25 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 		return places, nil
 	}
 
-	// The company is full. Start again, and decide how far the change may exceed the capacity.
+	// The company is full. Give the space back, and decide how far the change may exceed the capacity.
 	c.unplace(items, places)
+
 	// The reserve bounds only the pages, so the keys need a bound of their own. Without one, a client could add keys forever. It
 	// would grow the edit history of a document, which a full company allows, and then delete the document and add keys of the
 	// same size in one change, whose net growth is zero.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
 	grows := g.total() > 0 || tooManyKeys
+
+	// fits decides whether a new arena may be opened. By default the reserve is the limit (KEYS3). The order of the cases matters:
+	// the first two are accepted even if they grow the data, and the last applies only to a change that was not refused for that.
 	unlimited := func(uint64) bool { return true }
-	fits := c.fitsReserve // decides whether a new arena may be opened: KEYS3
+	fits := c.fitsReserve
 	switch {
 	case moveExempt(items): // KEYS4: a step of moving a table's slots between companies
 		fits = unlimited
 	case e.format >= message.LockReserveFormat && c.onlyCoordinates(items): // KEYS5
 		fits = unlimited
-	case grows && (exempt == nil || !exempt()):
+	case grows && (exempt == nil || !exempt()): // KEYS1
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
 	case e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize):
 		// The reserve still has space for one arena, so this is the change that may cross it (KEYS3). With their padding, the
@@ -155,7 +168,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 		fits = unlimited
 	}
 
-	// A value overwrites the present one if it is no larger, and no other item changes the same key.
+	// Place the values again. Now a value overwrites the present one if it is no larger, and no other item changes the same key.
 	overwrite := func(i int) bool { // KEYS2
 		return changes[string(items[i].Key)] == 1 && c.fitsInPlace(&items[i])
 	}
@@ -166,9 +179,11 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	return places, nil
 }
 
-// onlyCoordinates reports whether the only change of items sets a lock (as in the glossary; it is a key of message.LockTable), or the
-// one note in which a pager records the progress of its namespace. A lock qualifies while there are fewer than message.ReservedLocks.
-// They are counted in the index each time, so a lock that is released or expires always makes space for another.
+// onlyCoordinates reports whether items consist of checks and one final SetKey, which sets one of two kinds of keys:
+//
+//   - A user's lock, which is a key of message.LockTable. It qualifies while there are fewer than message.ReservedLocks. They are
+//     counted in the index each time, so a lock that is released or expires always makes space for another.
+//   - The one note in which a pager records the progress of its namespace.
 func (c *Company) onlyCoordinates(items []message.Item) bool {
 	earlier, x := items[:len(items)-1], &items[len(items)-1]
 	setsSmallKey := x.Kind == message.SetKey && len(x.Key)+len(x.Data) <= maxLockSize

@@ -11,10 +11,16 @@ import (
 // This file selects and encodes the keys that one step of a slot move takes out of a company. It only reads the company's
 // index. slots.Mover drives the protocol.
 //
-// Here a record is a table's placement record (slots.Record), which says which company owns each slot. A step is a transaction that
-// sets a new record, and then has MoveKeys items. Each removes the keys of its range that the new record assigns to another company.
-// A range is [Key, Last), and the keys that one step moves are a batch. The read OUTBOUND plans a batch, and later returns its
-// keys.
+// A table's placement record (slots.Record, here just "record") says which company owns each slot. The keys of a moving slot
+// leave in batches, and one transaction, a step, moves each batch. In the source company, a step ends with these items:
+//
+//	SetKey    the new record
+//	MoveKeys  one or more, each with a range of keys [Key, Last)
+//
+// A MoveKeys removes those keys of its range that the new record assigns to another company. The other keys stay.
+//
+// The mover prepares a step with the read OUTBOUND, whose data has the same items. It first asks where the batch should end
+// (planMove), and later for the batch's keys and values (moveBatch), which it stores in the target company.
 
 const (
 	// planScan is the number of keys, moving or not, after which a batch ends. All of them are locked while it moves.
@@ -73,7 +79,7 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 	items, _ := message.ParseItems(m.Data) // the company has checked them
 	r, ranges := splitMove(items)
 
-	// List the first keys of each range, and merge them in the order in which they move.
+	// List the first keys of each range, and merge them in the order in which they move. That is by suffix first (slots.Position).
 	type keyEntry struct {
 		key string
 		keytree.Entry
@@ -102,6 +108,8 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, 
 			cost = uint64(len(key)) + k.Size() + movedItemOverhead
 		}
 
+		// The batch is full if enough keys were examined, or if this key would take it over the request's limits. Those limits
+		// apply neither to a key that stays nor to the first key that leaves.
 		overLimit := keys >= q.MaxKeys || size+cost > q.MaxBytes
 		full := i >= maxScan || (cost > 0 && keys > 0 && overLimit)
 		if full {

@@ -17,10 +17,10 @@ type replyList struct {
 	head int
 }
 
-// storedReply is the compact form of a Result. There may be a million, and nearly all are for writes, puts and small allocations,
-// which need no replyExtra.
+// storedReply is the compact form of a Result, and its fields are those of the Result with the same names. There may be a
+// million, and nearly all are for writes, puts and small allocations, which need no replyExtra.
 type storedReply struct {
-	seq         uint64
+	seq         uint64 // the sequence number of the request
 	code        message.Code
 	singleBlock bool // Blocks is one block in this company, given by address and size
 	acks        message.Acks

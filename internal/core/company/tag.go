@@ -11,12 +11,22 @@ import (
 
 // This file implements the company's part of section 23 of package message: the names of its allocations.
 //
-// The directory maps names to addresses, and the company keeps a tag for each name of one of its allocations. Naming takes three steps:
-// the company issues a pending tag, its leader asks the directory for the name, and a TAG entry confirms or rejects the tag. Until
-// then, the request gets a provisional reply, Retry. tagtable.go has the states of a tag.
+// The directory maps names to addresses, and the company keeps a tag for each name of one of its allocations. An entry of the
+// directory counts only while its tag is live. So a free ends a name at once, without a change of the directory. A tag has four
+// states:
 //
-// A tag's Wait says why it is pending, and is waitNone once the tag is live. Its At is the position of its allocation. An ended
-// tag is remembered until the directory has purged its name.
+//	pending    A request has asked for the name (beginTag), and has got the provisional reply Retry. The leader now asks the
+//	           directory for the name.
+//	live       The directory has granted the name, and a TAG entry has confirmed the tag (decideNamed).
+//	ended      The directory has refused the name, a user has removed it (endTag), or the allocation was freed.
+//	forgotten  The directory has purged the entry, and the company has dropped the tag (TagForget).
+//
+// A tag is a nameTag (tagtable.go). Its ID is the number by which the directory's entry refers to it, and At is the position of
+// its allocation. Wait is waitNone for a live tag, and otherwise says why the tag is pending:
+//
+//	waitAllocating  a MALLOC or COMMIT has asked for the name, and its allocation is marked as unconfirmed meanwhile
+//	waitNaming      the name is for an existing allocation
+//	waitAdopting    the directory already has the name from format 5, which had no tags
 //
 //	TAG1  A tag identifies one use of a name. It is never reused, and it ends in the log entry that frees the allocation.
 //	TAG2  An allocation that was requested with a name is invisible until TAG confirms it. Snapshots of the heap omit it.
@@ -38,7 +48,7 @@ func (c *Company) nameOf(x nameTag) message.Name {
 
 // tagAt returns the pending or live tag of the allocation that starts at a.
 func (c *Company) tagAt(a message.Addr) (nameTag, bool) {
-	if !c.cfg.contains(a) || c.addr(c.at(a)) != a {
+	if !c.cfg.contains(a) || c.addr(c.at(a)) != a { // outside the window, or not aligned as an allocation is
 		return nameTag{}, false
 	}
 	return c.tags.At(c.at(a))
@@ -113,7 +123,8 @@ func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *txnLin
 	return c.beginTag(e, m, r.at, waitAllocating)
 }
 
-// beginTag issues a pending tag for the name in m. Log indexes keep growing across a restore, and so do tags.
+// beginTag issues a pending tag for the name in m. A tag is at least the index of its log entry. Log indexes keep growing across
+// a restore, so tags do too.
 func (c *Company) beginTag(e *entry, m *message.Message, at uint32, why tagWait) Result {
 	c.tags.last = max(c.tags.last+1, e.index)
 	c.tags.Begin(pendingTag{
@@ -144,6 +155,7 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 		return *refused
 	}
 
+	// The order matters: the third case guards all steps after it.
 	switch {
 	case m.Value == message.TagIssue:
 		return c.issueTag(e, m, waitNaming)
@@ -178,6 +190,7 @@ func (c *Company) issueTag(e *entry, m *message.Message, why tagWait) Result {
 	start := c.addr(r.at)
 	x, tagged := c.tags.At(r.at)
 	allocated := ok && r.state == message.Allocated && r.live()
+	// Each case assumes that those before it do not apply.
 	switch {
 	case !allocated || uint64(m.Address-start) >= r.size:
 		return c.nothingAt(m.Op, m.Address)
@@ -239,7 +252,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 	// Store the final reply to the original request, where its retry finds it, unless the client has stopped waiting for it.
 	answer = WithView(answer, message.AllocReply{Size: answer.Size, Tag: p.ID})
 	answer.Index = e.index
-	w := c.clients.touch(p.Request.Client, c.clock)
+	w := c.clients.touch(p.Request.Client, c.clock) // the client's window of stored replies
 	if w.covers(p.Request.Seq) {
 		c.clients.store(w, newStoredReply(c.cfg.ID, p.Request.Seq, &answer))
 	}
@@ -258,7 +271,7 @@ func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 		Data:   []byte(p.Name),
 	}
 	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
-	if r.isHome {
+	if r.isHome { // the allocation spans companies, so a COMMIT has made it
 		request.Op = message.COMMIT
 		request.Value = c.backed(r)
 		answer = c.commitResult(r)
@@ -286,6 +299,7 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 		}
 	}
 
+	// A query for the state of one tag is a client's lookup of a name. Its reply also describes the allocation.
 	isLookup := m.Value == message.TagsState && len(asked) == 1
 	if isLookup && message.TagState(a.Data[0]) == message.TagLive {
 		c.describeNamed(a, asked[0].Address)
@@ -297,7 +311,8 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 // pending, or if a prepared transaction may have freed its allocation.
 func (c *Company) TagState(n message.Name) message.TagState {
 	x, ok := c.tagAt(n.Address)
-	otherName := n.Name != "" && n.Name != x.Name // a cluster that has been rolled back issues tags again
+	// A cluster that has been rolled back issues the same IDs again, so the name must match too, if n has one.
+	otherName := n.Name != "" && n.Name != x.Name
 	switch {
 	case !ok || x.ID != n.Tag || otherName:
 		return message.TagEnded
@@ -307,7 +322,8 @@ func (c *Company) TagState(n message.Name) message.TagState {
 		return message.TagUndecided
 	}
 
-	// A prepared transaction that frees the allocation may have committed in its home company already.
+	// The tag is live here. But a prepared transaction that frees the allocation may have committed in its home company already.
+	// Such a transaction has locked the allocation's first page, and l.owner.data has its items.
 	state := message.TagLive
 	page := c.off(n.Address) / message.PageSize
 	c.visitPageLocks(page, 1, func(l pageLock) bool {
@@ -323,6 +339,7 @@ func (c *Company) TagState(n message.Name) message.TagState {
 // repeated request, which changes nothing. The leader needs this to remove the names that the directory still has from format 5,
 // because they have no tag that would end with the allocation.
 func (c *Company) Frees(format int, m *message.Message) (addresses []message.Addr, possible bool) {
+	// A request is a repetition if its reply is stored, or if its client has already acknowledged that reply.
 	if e, ok := c.clients.byID[m.Client]; ok {
 		w := e.Value.(*client).w
 		if _, answered := w.replies.find(m.Seq); answered || m.Seq < w.low {
@@ -365,6 +382,8 @@ func (s *Snapshot) omitPendingNames() {
 	}
 }
 
+// write encodes the tags for a Raft snapshot, in three lists: the pending and live tags by position, what else the pending ones
+// have, and the ended tags.
 func (t *tags) write(w *writer) {
 	writeTag := func(x nameTag) bool {
 		w.num(uint64(x.At), x.ID)
@@ -390,7 +409,8 @@ func (t *tags) write(w *writer) {
 	}
 }
 
-// loadTags reads what tags.write wrote: the pending and live tags, which of them are pending, and the ended tags.
+// loadTags reads what tags.write wrote: the pending and live tags, which of them are pending, and the ended tags. r.num(limit,
+// what) reads a number, and fails if it exceeds limit.
 func (c *Company) loadTags(r *reader) {
 	t := &c.tags
 	readTag := func() nameTag {

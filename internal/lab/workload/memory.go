@@ -17,6 +17,11 @@ import (
 )
 
 // This file has the setups and requests for words of memory, leases, named allocations and registers.
+//
+// A setup takes a context and a run, and creates the run's cells. A builder takes a run, a cell and a random source, and returns
+// a request without sending it, or nil if none may start now. In a request, op is what the history records, and viaGo and viaHTTP
+// are the two ways to send it. Both turn the answer into a reply with the number that the cell held. For a name, that number is
+// the address of its allocation.
 
 const (
 	blocks    = 3         // the words of a workload are spread over this many blocks
@@ -259,8 +264,8 @@ func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
 		name:     "malloc",
 		cells:    []*cell{c},
 		op:       history.Op{Do: history.Swap, Blind: true},
-		chosen:   true,
-		refusals: map[message.Code]meaning{message.Taken: mismatch},
+		chosen:   true,                                              // the reply has the value that was written
+		refusals: map[message.Code]meaning{message.Taken: mismatch}, // the cell did not hold 0
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			a, err := h.MallocNamed(ctx, 64, c.name)
 			return valueReply(uint64(a.Address)), err
@@ -356,6 +361,7 @@ func readRegister(r *run, c *cell, _ *rand.Rand) *request {
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.ReadRegister(ctx, c.register)
 			regressed := err == nil && x.Tag.Compare(tag) < 0
+			// An announced rollback or loss of registers since that write would explain a lower tag.
 			if regressed && !r.rolledBack(since) && !r.announced(registerLoss, since) {
 				r.addFinding(history.Stale, "%s has the tag %s, although %s was acknowledged", c.name, x.Tag, tag)
 			}

@@ -18,9 +18,17 @@ import (
 	"dmalloc/message"
 )
 
-// This file sends requests. perform chooses a caller, send makes the attempts through deliver and records the result, and
-// repeatLater sends an answered request again. To test deduplication, deliver sometimes abandons the first attempt early,
-// ignores its reply, or races it with an identical one, called a twin. judgeFailure decides whether an error is a finding.
+// This file sends requests. Each function calls the one below it:
+//
+//	perform        chooses a caller, or runs a script, whose steps enter at do
+//	sendAndRepeat  may make the caller hasty, and after an answer starts repeatLater, which sends the request again
+//	send           records the result in the history; judgeFailure decides whether an error is a finding
+//	deliver        makes attempts until one is answered
+//	attempt        sends the request once
+//
+// To test deduplication, deliver sometimes abandons the first attempt early, ignores its reply, or races it with an identical
+// one, called a twin. The cluster must give all of them the outcome that it has stored for the idempotency key. A rollback or an
+// announced loss may erase that outcome, and forgotten reports whether one has occurred since a given stamp.
 
 // request is one call, in the forms that both kinds of clients need. It can be sent any number of times.
 type request struct {
@@ -39,9 +47,9 @@ type request struct {
 
 	shows  uint64 // if not 0, a success proves that its cell holds this value
 	chosen bool   // the cluster chooses the value that it writes, and the reply has that value
-	noCell bool   // it neither reads nor changes its cell; it is sent once, and may fail
-	noKey  bool   // it takes no idempotency key
-	step   bool   // it is a step of a script, which needs its outcome
+	noCell bool   // it neither reads nor changes its cell, and is not recorded; it is sent once, and may fail
+	noKey  bool   // it takes no idempotency key, so it is retried only if it is a read
+	step   bool   // it is a step of a script, which needs its outcome; set by run.do
 	exempt bool   // maxOpen does not apply, because it uses so many cells that one is always busy
 	waits  bool   // it waits for a lock
 	upload bool   // it stores chunks, and fails with Conflict if a restore or a recovery may have removed some
@@ -50,7 +58,7 @@ type request struct {
 	lookedUp bool   // the directory remembers its idempotency key, so not even a rollback lets a repeat take effect
 
 	slow bool // it often goes through the slow client, which abandons some changes halfway
-	once bool // it has no idempotency key, and is not retried
+	once bool // it takes no idempotency key, and is not retried even if it is a read
 
 	// script runs instead of the request, and sends its steps with run.do. It may be nil.
 	script func(*rand.Rand)
@@ -86,7 +94,8 @@ func acknowledged[T any](_ T, err error) (reply, error) { return reply{}, err }
 
 func (q *request) changes() bool { return q.op.Do != history.Read && !q.noCell }
 
-// abandonable reports whether a client may abandon q. It excludes requests whose unknown outcome would explain almost any history.
+// abandonable reports whether a client may abandon q. It excludes requests whose unknown outcome would explain almost any
+// history: those on very many cells, those that write a value that only the reply would reveal, and those on names.
 func (q *request) abandonable() bool {
 	return !q.exempt && !q.chosen && q.cells[0].kind != nameCell
 }
@@ -109,7 +118,7 @@ func (q *request) retriedBy(by caller) bool {
 func (q *request) needsNoSpace() bool {
 	h := q.viaHTTP // the HTTP form is the easiest to classify, whichever client sends the request
 	deletes := strings.HasPrefix(h.route, "DELETE ") && h.then == nil
-	overwrites := strings.HasPrefix(h.route, "PUT /v1/tables/") && h.header[0] == "If-Match"
+	overwrites := strings.HasPrefix(h.route, "PUT /v1/tables/") && h.header[0] == "If-Match" // the key must already exist
 	return deletes || overwrites
 }
 
@@ -158,7 +167,8 @@ func (c caller) String() string {
 	return text
 }
 
-// newCaller returns an HTTP client or a random Go client for a request.
+// newCaller returns an HTTP client or a random Go client for a request. overHTTP is only a preference, because the request may
+// lack one of its two forms.
 func (r *run) newCaller(q *request, overHTTP bool, rng *rand.Rand) (by caller) {
 	canUseHTTP := r.cfg.URLs != nil && q.viaHTTP.route != ""
 	if q.viaGo != nil && (!overHTTP || !canUseHTTP) {
@@ -205,13 +215,13 @@ func (r *run) perform(q *request, rng *rand.Rand) {
 		return
 	}
 
-	// Most requests use a random client. Some that write a value use the producer, whose caches may be stale. Some changes use
-	// the slow client, which pauses for up to longestPause at a message, and cancel it halfway.
+	// Most requests use a random client. A quarter of those that write a value use the producer instead, whose caches may be stale.
+	// Some other changes use the slow client, which pauses for up to longestPause at a message, and are canceled halfway.
 	by := r.newCaller(q, rng.IntN(2) == 0, rng)
 	if q.viaGo != nil && q.op.Arg != 0 && rng.IntN(4) == 0 {
 		by = caller{heap: r.producer}
 	} else if q.cancelable() && rng.IntN(10) == 0 {
-		longest := longestPause / 4 << rng.IntN(5)
+		longest := longestPause / 4 << rng.IntN(5) // from a quarter of longestPause to four times that
 		by = caller{heap: r.slow, haste: haste{limit: 1 + rand.N(longest), cancels: true}}
 	}
 	_, _ = r.sendAndRepeat(q, by, rng) // send has reported an unexplained error as a finding
@@ -266,7 +276,7 @@ func (r *run) repeatLater(q *request, by caller, began int64, first reply, rng *
 		if rng.IntN(4) == 0 {
 			longest = r.cfg.Later // Finish cuts it short, by ending the context r.delaying
 		}
-		// The logarithm of the delay is uniform, from 10 ms on.
+		// The delay is between 10 ms and longest, and its logarithm is uniform. factor is the delay in units of 10 ms.
 		factor := math.Pow(longest.Seconds()*100, rng.Float64())
 		wait.Sleep(r.delaying, time.Duration(factor*float64(10*time.Millisecond)))
 		r.repeat(q, by, began, first, rng)
@@ -386,7 +396,8 @@ func (r *run) planFirstAttempt(
 }
 
 // judgeFailure reports the error of a request as a finding, unless a fault or the caller's impatience explains it. The cases
-// without a body are the errors that are accepted.
+// without a body are the errors that are accepted. The order matters, because the first case that applies decides. For example,
+// OutOfMemory is accepted only after three cases have found no reason why the request had to succeed.
 func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 	err, code := x.err, message.CodeOf(x.err)
 	what := fmt.Sprintf("%s of %s (%s)", q.name, q.cells[0].name, by)
@@ -396,7 +407,7 @@ func (r *run) judgeFailure(q *request, by caller, op history.Op, x delivery) {
 	case q.unrecorded && r.rolledBack(op.Call) && code != message.Internal: // a rollback has ended its script
 	case q.noCell && code != message.Internal: // it may fail
 	case errors.As(err, new(givenUpError)): // its caller was impatient
-	case transient(err):
+	case transient(err): // deliver retries such an error until the end of the run, if the request may be retried
 		if retries {
 			previous := x.attempts[max(0, len(x.attempts)-2)]
 			r.addFinding(history.Stuck, "%s was not answered although the faults are over: %v; before that: %v",
@@ -537,8 +548,8 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, rng *rand.
 	ctx, cancel := r.lifetime(q)
 	defer cancel()
 
-	// A repeat is safe only while the cluster still has the stored outcome. For a request that the directory remembers, earlier
-	// rollbacks do not matter.
+	// A repeat is safe only while the cluster still has the stored outcome, so skip it after a rollback or a loss. For a request
+	// that the directory remembers, only those from now on count.
 	since := began
 	if q.lookedUp {
 		since = r.clock.Stamp()

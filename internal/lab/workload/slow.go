@@ -10,6 +10,10 @@ import (
 	"dmalloc/message"
 )
 
+// This file widens races between operations that consist of several messages. slowed does so at random. interrupt does so on
+// purpose: it holds one operation at a chosen message while other requests run. maySnapshot and moveBack use it on a snapshot and
+// on a move of slots.
+
 // longestPause is how long a slow client may take over one message.
 const longestPause = 40 * time.Millisecond
 
@@ -34,11 +38,11 @@ func (s *scenario) interrupt(op message.Op, steps, request func()) (stopped bool
 	first := make(chan bool, 1)
 	first <- true
 
-	// run runs steps, on its first call only. within says whether the request is paused at that moment.
-	run := func(within bool) {
+	// runSteps runs steps, on its first call only. within says whether the request is paused at that moment.
+	runSteps := func(within bool) {
 		if <-first {
 			defer close(first)
-			time.Sleep(time.Millisecond) // so that the parallel messages stop too
+			time.Sleep(time.Millisecond) // so that the request's parallel messages also reach the trace function, and block above
 			s.producer.SetTrace(nil)
 			stopped = within
 			steps()
@@ -47,11 +51,11 @@ func (s *scenario) interrupt(op message.Op, steps, request func()) (stopped bool
 
 	s.producer.SetTrace(func(e client.Event) {
 		if e.Message != nil && e.Message.Op == op {
-			run(true)
+			runSteps(true)
 		}
 	})
 	request()
-	run(false)
+	runSteps(false) // does nothing if the trace function has already run them
 	return stopped
 }
 
@@ -78,7 +82,7 @@ func (s *scenario) maySnapshot(steps func(), check func(*client.Past)) {
 	if p, err := s.producer.Past(ctx, id); err == nil && stopped {
 		check(p)
 	}
-	s.discard("/v1/snapshots/%s", id)
+	s.discard("/v1/snapshots/%s", id) // removes the snapshot
 }
 
 // claimSnapshot reports whether the scenario may take a snapshot now. A workload leaves three times Config.Timeout between two.

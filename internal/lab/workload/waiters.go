@@ -24,6 +24,14 @@ const (
 // contest checks that waiters that give up leave nothing behind (WORKLOAD11). It has a lock of its own, whose TTL is too long
 // for expiry to hide a bug. One client holds the lock briefly, while several hasty waiters and a patient one queue for it.
 // Whoever gets the lock releases it at once, so it must soon be free, and nobody may be left waiting.
+//
+// A quitter may be granted the lock at the moment at which it gives up. Each contender therefore records its standing, which
+// judgeHolder looks up whenever awaitEnd finds the lock held:
+//
+//	waiting    leave the lock, because the contender will release it
+//	mayHold    release the lock, because the contender may not know that it has it
+//	withdrawn  leave the lock, to check that the client releases it, unless a fault may have prevented that
+//	refused    report a false claim, and release the lock
 type contest struct {
 	*run
 	lock  string // its name
@@ -94,7 +102,7 @@ func (c *contest) drawQuitter(
 	untilRelease time.Duration,
 	rng *rand.Rand,
 ) (by caller, patience time.Duration) {
-	by = c.newCaller(c.acquisition("", 0), rng.IntN(3) == 0, rng) // a third use HTTP; the request is only a sample
+	by = c.newCaller(c.acquisition("", 0), rng.IntN(3) == 0, rng) // a third use HTTP; newCaller needs only the kind of request
 	if by.heap != nil {
 		by.heap = oneOf(rng, shared, shared, by.heap)
 	}
@@ -105,11 +113,11 @@ func (c *contest) drawQuitter(
 		limit = upTo(rng, untilRelease)
 	}
 	switch way := rng.IntN(4); {
-	case way < 2:
+	case way < 2: // it is canceled
 		by.haste = haste{limit: limit, cancels: true}
-	case way == 2 && by.heap != nil: // only with a Go client, because an HTTP timeout begins after the wait
+	case way == 2 && by.heap != nil: // it has a deadline; only with a Go client, because an HTTP timeout begins after the wait
 		by.haste = haste{limit: limit}
-	default:
+	default: // its patience ends
 		return by, max(limit, time.Millisecond).Round(time.Millisecond)
 	}
 	return by, contestTTL

@@ -20,7 +20,14 @@ import (
 )
 
 // A backup is a scheduled snapshot that is saved as a file. If the schedule names a directory (Schedule.To), every node writes
-// each such snapshot into that directory on its own host, and keeps the newest Schedule.Keep files. The progress is in s.plan.
+// each such snapshot into that directory on its own host, and keeps the newest Schedule.Keep files.
+//
+// The progress is in these fields of s.plan:
+//
+//	schedule, newest  the schedule and its newest snapshot, which together are the current backupTarget
+//	written           the last target that was written
+//	backup            whether an attempt is running, and the error and pause after a failed one
+//	file              the newest complete file, for the status
 
 const (
 	spaceCheckBytes = 4 << 20 // written between two checks of the free space

@@ -13,9 +13,20 @@ import (
 	"dmalloc/message"
 )
 
-// The life of a cut: applying a SNAP entry captures a company's state, and enqueueCuts queues it. The service's goroutine (run)
-// writes it with writeCut, and passes the outcome to finishCut. A KEPT request waits for that outcome in awaitCut, and may arrive
-// before the cut does. The client finally sends the manifest, whose label replaces the temporary labels of the cuts.
+// The life of a cut:
+//
+//  1. Applying a SNAP entry captures a company's state, and enqueueCuts queues it.
+//  2. The service's goroutine (run) writes it under a temporary label with writeCut, and passes the outcome to finishCut.
+//  3. The client's KEPT request gets that outcome from awaitCut. The request may arrive even before step 1.
+//  4. The client sends the manifest, whose label replaces the temporary labels of the cuts.
+//
+// The client may die at any point, so what a cut leaves behind expires after cutTTL, unless the client shows that it is still
+// waiting (keepAlive). These maps of the Service hold that state, under s.mu:
+//
+//	results  by cut: its outcome, and the requests that wait for it
+//	recent   by label: its protection from garbage collection
+//	awaited  by token: when the client last said that it is waiting
+//	stored   by token: the snapshot whose manifest has arrived, for the cuts that are written after step 4
 
 const (
 	maxQueuedCuts = 2 * message.MaxCompany // each queued cut keeps its company's pages in memory
@@ -40,14 +51,15 @@ type pendingCut struct {
 	company.Moment // the captured state; its method End releases it
 }
 
-// cutResult is the outcome of writing a cut, and the KEPT requests that wait for it.
+// cutResult is the outcome of writing a cut, and the KEPT requests that wait for it. Whichever of the cut and a request arrives
+// first creates it.
 type cutResult struct {
-	since   time.Time // cutTTL counts from here
-	queued  bool      // the node has received the cut
-	done    bool
-	kept    message.Kept // the reply to KEPT, which describes the written image
-	err     error
-	waiters []func(message.Kept, error)
+	since   time.Time                   // cutTTL counts from here
+	queued  bool                        // enqueueCuts has received the cut; it stays set afterward
+	done    bool                        // finishCut has set kept and err
+	kept    message.Kept                // the reply to KEPT, which describes the written image
+	err     error                       // why the cut was not written
+	waiters []func(message.Kept, error) // called and cleared by finishCut
 }
 
 // enqueueCuts queues the cuts that an entry has made. It runs on the apply goroutine, so it refuses a cut when the
@@ -117,8 +129,8 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 			Added:       d.Added(),
 			Tree:        c.ReceiptTree(),
 		}
-		s.protectLabel(c.label(), never)                          // no directory lists a cut, so only cutTTL ends its protection
-		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // STORE syncs it
+		s.protectLabel(c.label(), never)                          // never: the directory will not list a cut, so only cutTTL ends its protection
+		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // the commit of the manifest makes it durable
 	}
 	if err != nil {
 		return kept, errors.Join(err, d.Abort())
@@ -128,8 +140,8 @@ func (s *Service) writeCutTo(st *chunkstore.Store, c pendingCut) (kept message.K
 
 // readBack verifies a new image by reading those of its chunks that are suspect.
 //
-// A restore blocks writes while it takes a cut, but these reads do not prolong that much. The restore takes an earlier cut before
-// it blocks writes, and that cut has already read most of the chunks.
+// A restore takes a cut while it blocks writes, but these reads add little to that pause. The restore has taken another cut just
+// before it blocked writes, which has already read most of the chunks.
 func (s *Service) readBack(st *chunkstore.Store, root image.Name) error {
 	intact, err := st.Intact(s.host.Context(), root)
 	if err == nil && !intact {
@@ -140,9 +152,9 @@ func (s *Service) readBack(st *chunkstore.Store, root image.Name) error {
 
 // storedManifest records which snapshot the cuts with a token belong to.
 type storedManifest struct {
-	id    string
-	parts []message.CompanyID
-	since time.Time
+	id    string              // of the snapshot
+	parts []message.CompanyID // the companies that have a part in it
+	since time.Time           // when the manifest was stored
 }
 
 // noteManifest remembers a stored manifest for removeLateCuts.

@@ -14,9 +14,14 @@ import (
 )
 
 // A restored company starts a new Raft log from an initial state, which is the company's image in the snapshot. Each founder
-// (one of the company's first replicas) needs that image in its local store before it can start. The label "seat COMPANY
-// REPLICA" keeps the image until a Raft snapshot contains all of it. The label has one root, which is the image. Its value is the
-// company's receipt tree (the state of the Merkle tree that proves its receipts), which the replica needs too.
+// (one of the company's first replicas) needs that image in its local store before it can start:
+//
+//  1. RetainInitialState puts the image under the label "seat COMPANY REPLICA". If the node lacks it, reconcile fetches it first.
+//  2. AttachInitialState lets the starting replica read it.
+//  3. ReleaseInitialState removes the label, once a Raft snapshot contains all of the image.
+//
+// The label has one root, which is the image. Its value is the company's receipt tree (the state of the Merkle tree that proves
+// its receipts), which the replica needs too.
 
 const initialStatePrefix = "seat "
 

@@ -16,7 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// errNoSource names no chunk, so that all snapshots with this problem share one report.
+// errNoSource reports that a missing part could not be fetched from any node. Its text names no chunk, so that all snapshots with
+// this problem share one report.
 var errNoSource = errors.New("no reachable node has an intact copy; bring back any node that is down; otherwise " + health.LostSnapshotAdvice)
 
 // replicate fetches what this node lacks of the snapshots, the newest first. It reports whether it has everything.
@@ -79,8 +80,8 @@ func (s *Service) fetchOwned(
 		return err
 	}
 
-	// The label's value is the manifest, and its roots are the parts that are stored here. l has its name even if it is not
-	// found.
+	// The snapshot's label has the manifest as its value, and the parts that are stored here as its roots. If the label does not
+	// exist yet, l is empty except for its Name.
 	ctx := s.host.Context()
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil {
@@ -93,7 +94,7 @@ func (s *Service) fetchOwned(
 		}
 		l.Value = p[0].Body
 	}
-	parts, names, err := manifestParts(l.Value)
+	parts, names, err := manifestParts(l.Value) // names[i] is the root chunk of the part of the company parts[i]
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,8 @@ func (s *State) Current() *message.Directory { return s.d }
 // Apply applies one Raft entry.
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
-	// Adopt the format's rules for recording evicted replies, and advance the clock by which stored replies expire.
+	// Prepare the deduplication (dedup.go). The data format selects how it records the replies that it has evicted, and the entry
+	// advances the clock by which stored replies expire. Older formats have no deduplication.
 	if s.d.Format() >= message.DedupFormat {
 		s.dedup.extended = s.d.Format() >= message.AttemptFormat
 		s.dedup.byClient = s.d.Format() >= message.ClientTombstonesFormat
@@ -45,7 +46,7 @@ func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	}
 
 	for i, m := range b.Messages {
-		out.Results[i] = s.applyOnce(index, m, func() company.Result {
+		out.Results[i] = s.applyOnce(index, m, func() company.Result { // a retry gets its stored reply, without this call
 			result := s.execute(m)
 			result.Index = index
 			if result.Code == message.Done || m.Op == message.TERM {
@@ -79,8 +80,8 @@ func (s *State) execute(m *message.Message) company.Result {
 	}
 
 	s.d = d
-	s.reindex(before, m) // an upgrade, a restore or a recovery also changes the name index
-	s.programs = s.programs.after(m)
+	s.reindex(before, m)             // an upgrade, a restore or a recovery also changes the name index
+	s.programs = s.programs.after(m) // not replicated, so it cannot affect the directory value
 	return result
 }
 
@@ -157,9 +158,12 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return removeSnapshot(d, string(m.Data))
 	case message.RESTORE:
 		if m.Value == message.RestoreCancel {
-			// Canceling a restore needs no change of its own: success raises the epoch, which invalidates every restore that was
-			// planned earlier. A restore that was applied remains in d.Restoring until its registers are written. If the request
-			// names its undo snapshot, which was taken just before it, the request reports that this restore has ended.
+			// Despite its name, RestoreCancel has two uses:
+			//
+			//   - Before a restore is applied, it cancels that restore. This needs no code: any success raises the epoch, which
+			//     invalidates every restore that was planned earlier.
+			//   - After a restore was applied, it reports that the restore's registers have been written, which ends d.Restoring
+			//     (snapshots.go). The request identifies the restore by its undo snapshot, which was taken just before it.
 			minGeneration, undoID := m.Length, string(m.Data)
 			raiseMinGeneration(d, minGeneration)
 			if d.Restoring != nil && d.Restoring.Undo.ID == undoID {
@@ -212,7 +216,7 @@ func changeNode(d *message.Directory, m *message.Message) company.Result {
 			setZone(d, n, req.Zone)
 		}
 		if r.Code == message.Done && d.Settings.Signed {
-			return recordKey(d, n)
+			return recordKey(d, n) // DIRECTORY17
 		}
 		return r
 	}

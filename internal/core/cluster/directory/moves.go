@@ -9,13 +9,20 @@ import (
 )
 
 // A table's keys are divided into slots, and its slot map says which company has each slot. This file applies TABLEMOVE, which
-// records a move of some slots from one company to another. The directory only tracks the move; the nodes copy the keys. One
-// step begins the move, and another ends it and updates the slot map. A move can also be canceled in between, in which case its
-// end leaves the map unchanged.
+// records a move of some slots from one company to another. The directory only tracks the move; the nodes copy the keys. A move
+// has up to three steps:
 //
-// In a message.Table, Slots is the slot map, Move is the move in progress, and Moves counts the moves that have begun. Companies
-// is the number of companies that the table began with, and Span the number that it may use by now, or 0 if it has never moved.
-// Both numbers include the directory.
+//	begin   records the move as the table's Move
+//	cancel  is optional, and marks the move as Cancelled; it stays in progress until its end
+//	end     clears Move and, unless the move was canceled, gives its slots to the target in the slot map
+//
+// These fields of a message.Table are its placement:
+//
+//	Slots      the slot map, with one byte for each slot; nil until a move has changed it
+//	Move       the move in progress, or nil
+//	Moves      how many moves have begun, which is also the ID of the latest
+//	Companies  the number of companies that the table began with, including the directory
+//	Span       the number that it may use by now, counted in the same way; 0 if it has never moved
 
 // CanMoveSlots returns an error if the cluster's data format does not support TABLEMOVE.
 func CanMoveSlots(d *message.Directory) error {
@@ -164,8 +171,8 @@ func clearPlacement(t *message.Table) {
 	t.Legacy = false
 }
 
-// markLegacy marks the existing tables as Legacy if an upgrade to the format to makes moves possible. Those tables may be used
-// by older clients, which cannot follow a move.
+// markLegacy marks the existing tables as Legacy if an upgrade makes moves possible. The parameter to is the new format. Those
+// tables may be used by older clients, which cannot follow a move.
 func markLegacy(d *message.Directory, to int) {
 	if first := message.TABLEMOVE.Spec().Format; d.Format() < first && to >= first {
 		for i := range d.Tables {

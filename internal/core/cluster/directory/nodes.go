@@ -9,6 +9,10 @@ import (
 	"dmalloc/message"
 )
 
+// A node joins with ADMIT (admit), and reports its memory with RESOURCES (setResources). It leaves in two steps: DISMISS
+// (beginRemoval) marks it as Leaving, and after the planner has moved its replicas away, GONE (finishRemoval) marks it as Gone.
+// It stays in Directory.Nodes even then, because a node's ID is its index there.
+
 // admit adds a node and returns its ID. The node has chosen a random Key, so that a retry is recognized and returns the same ID.
 func admit(d *message.Directory, data []byte) company.Result {
 	var req message.Node

@@ -9,13 +9,25 @@ import (
 	"dmalloc/message"
 )
 
-// The nodes that store registers are called members. Changing them takes two log entries. The first sets Registers.Next, and
-// from then on every operation needs a quorum of both the old and the new members. When the values have been copied, REGDONE
-// makes Next the members. Each step raises the register epoch. This file also has the list of job modules.
+// The nodes that store registers are called members. Changing them takes two log entries, and each raises the register epoch:
 //
-// A user may give up members that will never return, so that a change no longer needs them. Registers.Lost lists them until that
-// change ends. Node.Lost marks their nodes, to which the planner then gives no replicas. A layout is the number of replicas for
-// each register and the way they are spread; NextLayout is set while that changes (replicas.go).
+//	                    Members  Next   an operation needs a quorum of
+//	before              old      empty  old
+//	after REGCHANGE     old      new    old and new; the values are copied meanwhile
+//	after REGDONE       new      empty  new
+//
+// The target members are those that the registers will have in the end: Next if it is set, and otherwise Members. A change may
+// also alter the layout, which is the number of replicas for each register and the way they are spread. NextLayout is then set
+// (replicas.go), and Next may equal Members.
+//
+// If members will never return, a user can give them up with REGRECOVER, so that the change does not wait for them. Three fields
+// record that:
+//
+//	Registers.Lost       the members that were given up, until the change ends
+//	Registers.Discarded  from then on, tells each node outside the members to delete the values that it has stored
+//	Node.Lost            the nodes of those members, to which the planner gives no replicas
+//
+// The end of this file has the list of job modules.
 
 // anyRegisterEpoch is the expectedEpoch that turns off the check in beginRegisterChange.
 const anyRegisterEpoch = 0
@@ -23,8 +35,8 @@ const anyRegisterEpoch = 0
 // beginRegisterChange starts moving the registers to the nodes in data, a JSON array. It may supersede a change in progress,
 // because until REGDONE every value is also on a quorum of the old members.
 //
-// planned is true for a request from the planner, and false for one from a user. A user's choice is permanent (Directory.Chosen)
-// unless it names all nodes: the planner then adds no other nodes. A user may pass the register epoch that they saw as
+// planned is true for a request from the planner, and false for one from a user. If a user leaves out some node, the choice is
+// permanent: Directory.Chosen is set, and the planner adds no other nodes. A user may pass the register epoch that they saw as
 // expectedEpoch, so that a late or duplicate request cannot undo a newer change.
 func beginRegisterChange(d *message.Directory, data []byte, planned bool, expectedEpoch uint64) company.Result {
 	var nodes []message.NodeID
@@ -105,15 +117,15 @@ func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) c
 		return refuse(message.Stale, "the register epoch changed from %d to %d after this recovery was planned; plan it again", expectedEpoch, r.Epoch) // DIRECTORY6
 	}
 
-	all := slices.Concat(r.Members, r.Next, r.Lost)
-	const planned = true // a recovery does not count as a user's permanent choice of members
+	all := slices.Concat(r.Members, r.Next, r.Lost) // every earlier member, collected before the call below changes the lists
+	const planned = true                            // a recovery does not count as a user's permanent choice of members
 	// If Next is empty afterward, the nodes are the present members, and there is nothing to recover.
 	if why := beginRegisterChange(d, data, planned, anyRegisterEpoch); why.Code != message.Done || len(r.Next) == 0 {
 		return why
 	}
 
 	// Every earlier member that is not among the new ones is given up.
-	r.Epoch = expectedEpoch + 1 // also if Next already had these nodes, so that beginRegisterChange did not raise it
+	r.Epoch = expectedEpoch + 1 // beginRegisterChange has not raised it if Next already had these nodes
 	r.Lost = nil
 	for _, m := range all {
 		if !slices.Contains(r.Next, m) && !slices.Contains(r.Lost, m) {
@@ -171,7 +183,9 @@ func discardOutsideMembers(d *message.Directory) {
 	}
 }
 
-// moveRegisters starts replacing a node's lost incarnation among the register members.
+// moveRegisters is called when the node n has lost its disk and has got a new incarnation. If n is a target member, it starts a
+// change that replaces the old incarnation with the new one. If n is only among the members that a change copies from, it
+// restarts that change.
 func moveRegisters(d *message.Directory, n *message.Node) {
 	r := &d.Registers
 	next := slices.Clone(targetMembers(r))

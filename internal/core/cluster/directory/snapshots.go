@@ -14,8 +14,16 @@ import (
 
 // This file has the list of heap snapshots, their schedule, and restores. It also has the choice of a master.
 //
-// A restore takes two steps. One log entry restarts all companies from the snapshot. The registers are not in any company, so the
-// client then writes them separately, and Directory.Restoring is set meanwhile.
+// A restore takes two steps:
+//
+//  1. One log entry (restore) starts a new generation of every company from the snapshot, and replaces the names and the tables.
+//     It also lists the undo snapshot, which the client has taken of the heap just before.
+//  2. The registers are not in any company, so the client then writes them separately. Directory.Restoring is set meanwhile.
+//
+// Clients may still have versions of keys from before the restore, so no version may be issued again. The high bits of a version,
+// above message.IndexBits, are the generation that has issued it. Two fields of the directory keep the versions growing:
+// MinGeneration is the lowest generation that a restore or a recovery may start, and companies issue only versions above
+// VersionFloor.
 
 const (
 	idBytes = 32 // length of a snapshot ID
@@ -178,7 +186,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)
 	}
 
-	raiseMinGeneration(d, r.MinGeneration)
+	raiseMinGeneration(d, r.MinGeneration) // above the generations in the snapshot, which may be from another cluster
 	// A restored key may be in another company than the key that it replaces. Its version must still be higher, so every company
 	// starts a generation above those of all companies.
 	for _, c := range d.Companies {
@@ -198,9 +206,9 @@ func restore(d *message.Directory, data []byte) company.Result {
 		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
 			return why
 		}
-		// The registers are written after this entry, with the timestamp RegisterTS, and d.Restoring is set until someone reports
-		// that they have been. For signed registers only the client can do so. An older client, which sends no MinGeneration,
-		// never would.
+		// The registers are written after this entry, with the timestamp RegisterTS, which is 0 if the snapshot has none.
+		// d.Restoring stays set until someone reports that they have been written, so set it only if such a report will come. For
+		// signed registers only the client can send it, and an older client does not. It is recognized by its lack of MinGeneration.
 		endIsReported := !d.Settings.Signed || r.MinGeneration != 0
 		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && endIsReported {
 			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}
@@ -237,6 +245,7 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 		return refuse(message.InvalidArgument, "the tree of company %s has %d bytes, and %d at most are possible", id, len(x.Tree), company.MaxTree)
 	}
 
+	// c starts as a new company, or as a copy of the existing one. Next is the ID that its next replica gets.
 	c := message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Next: 1}
 	if old := d.Company(id); old != nil {
 		if generation > maxGeneration {
@@ -245,7 +254,7 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 		c = *old
 	}
 	if d.Company(id) != nil || d.Format() >= message.MinGenerationFormat { // in older formats, a new company has generation 0
-		c.Generation, c.Restored = generation, generation
+		c.Generation, c.Restored = generation, generation // Restored is the latest generation that a restore has started
 	}
 	if d.Format() >= message.NeedsFormat {
 		c.Need = x.Need // the memory that its restored data takes

@@ -68,20 +68,21 @@ func New(a Arena) *Store {
 // tracker decides when the pages of one store and its snapshots can be returned to the arena. It needs a lock, because snapshots
 // end concurrently with writes to the store, and a cleanup function reports when the store becomes unreachable.
 //
-// A page that the store retired in generation g may be in snapshots of generation g or earlier. It is returned once all live
-// snapshots are newer than g.
+// When the store replaces or drops a page that a snapshot may share, the page is retired: it waits in the tracker. A snapshot's
+// generation is the one that it has started. So a page that was retired in generation g may be in the snapshots of generation g
+// or earlier, and it is returned once all live snapshots are newer than g.
 type tracker struct {
 	arena Arena
 
 	mu        sync.Mutex    // guards what follows
 	snapshots []uint64      // generations of the live snapshots, ascending
-	retired   []retiredPage // pages that only snapshots may still reference, by generation
-	top       []*chunk      // the store's current top
+	retired   []retiredPage // pages that only snapshots may still reference, in ascending order of generation
+	top       []*chunk      // the store's current top; kept here because the cleanup function must not refer to the store
 	storeGone bool          // the store is unreachable
 }
 
 type retiredPage struct {
-	gen  uint64
+	gen  uint64 // the store's generation when it retired the page
 	page *data
 }
 

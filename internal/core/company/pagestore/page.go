@@ -9,6 +9,19 @@ import (
 	"dmalloc/message"
 )
 
+// A snapshot shares everything with the store, and a later write copies only the path to its page. Each level has its own test
+// for whether it is still shared:
+//
+//	level  is shared if                   is copied by
+//	top    Store.shared is set            extend
+//	chunk  its gen is not the store's     Store.chunk
+//	page   its bit in chunk.own is clear  mutable
+//
+// The generations also tell what has changed between two snapshots (Since), which lets a caller skip the unchanged ranges.
+//
+// A store or a snapshot that becomes unreachable returns its pages to the arena. The calls of runtime.KeepAlive prevent that
+// while a method is still using the pages.
+
 const (
 	size       = message.PageSize
 	chunkPages = 512
@@ -40,13 +53,14 @@ func (c *chunk) owns(i uint64) bool { return c.own[i/64]&(1<<(i%64)) != 0 }
 // A Store must not be copied.
 type Store struct {
 	tracker *tracker // nil without an arena
-	id      *byte    // unique to this store; nil until the first snapshot
+	id      *byte    // a pointer that identifies this store in a Moment; nil until the first snapshot
 	gen     uint64   // the current generation; each snapshot starts a new one
 	shared  bool     // top is shared with a snapshot
-	top     []*chunk
-	count   uint64 // pages that exist
-	retired uint64 // total pages copied or dropped while a snapshot might share them
-	changeTracker
+	top     []*chunk // top[k] has the pages from k*chunkPages on; nil if none of them exists
+	count   uint64   // pages that exist
+	retired uint64   // total pages copied or dropped while a snapshot might share them
+
+	changeTracker // for Changed (changes.go), which is independent of snapshots and of Since
 }
 
 // Snapshot is an immutable view of a store at one point in time.
@@ -115,18 +129,20 @@ type Moment struct {
 // Moment returns the point at which the snapshot was taken.
 func (s *Snapshot) Moment() Moment { return s.at }
 
-// Since counts the existing pages among the n pages starting at page i, and reports in same that none of them has a change
-// recorded after the moment then. Both i and n must be multiples of groupPages. The range is unchanged only if, in addition, the
-// count equals the count at that moment: a chunk that has lost all of its pages is removed, and leaves no record of that change.
+// Since compares the n pages starting at page i with an earlier snapshot, whose Moment is then. Both i and n must be multiples of
+// groupPages. count is how many of the pages exist, and same reports that none has a change recorded since then.
+//
+// same alone does not prove that the range is unchanged, because a chunk that has lost all of its pages is removed together with
+// its record of changes. The caller must also check that count is what it was in the earlier snapshot.
 func (s *Snapshot) Since(then Moment, i, n uint64) (count uint64, same bool) {
 	same = s.at.store == then.store && then.gen <= s.at.gen
 	for end := min(i+n, uint64(len(s.top))*chunkPages); i < end; {
-		c, in := s.top[i/chunkPages], i%chunkPages // page i has the position in within the chunk c
+		c, in := s.top[i/chunkPages], i%chunkPages // the chunk of page i, and the page's index within it
 		step := min(end-i, chunkPages-in)          // the pages of the range that are in this chunk
 		i += step
 
 		switch {
-		case c == nil:
+		case c == nil: // no pages, and no record of changes
 		case step == chunkPages: // the whole chunk, whose generation is that of its last change
 			count += uint64(c.count)
 			same = same && c.gen < then.gen
@@ -298,7 +314,8 @@ func isZero(p []byte) bool {
 	return p[0] == 0 && bytes.Equal(p, zeros[:len(p)])
 }
 
-// chunk returns the chunk of page i for modification. It creates the chunk, or copies it if it is from an older generation.
+// chunk returns the chunk of page i for modification. It creates the chunk, or copies it if it is from an older generation. It
+// also records that the page's group has changed.
 func (s *Store) chunk(i uint64) *chunk {
 	k := i / chunkPages
 	if s.shared || uint64(len(s.top)) <= k {
@@ -336,8 +353,10 @@ func (s *Store) extend(k uint64) {
 }
 
 // mutable returns page i for writing, and creates or copies it if necessary (PAGESTORE2). whole means that the caller will overwrite
-// the whole page. The result is a slice because slicing an array pointer reads from it as a nil check, and reading new memory before
-// writing it costs two page faults instead of one.
+// the whole page.
+//
+// The result is a slice and not a *data, to save a page fault. Slicing an array pointer reads from it as a nil check, and reading
+// new memory before writing it costs two page faults instead of one.
 func (s *Store) mutable(i uint64, whole bool) []byte {
 	s.markChanged(i) // for Changed (changes.go)
 	c, in := s.chunk(i), i%chunkPages
@@ -355,7 +374,7 @@ func (s *Store) mutable(i uint64, whole bool) []byte {
 		c.count++
 		s.count++
 	} else {
-		s.retire(old, false)
+		s.retire(old, false) // false: a snapshot may share the old page
 	}
 	c.pages[in] = (*data)(page)
 	c.own[in/64] |= 1 << (in % 64)

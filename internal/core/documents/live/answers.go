@@ -10,6 +10,9 @@ import (
 // A client that gets no reply sends its request again, and must then get the outcome of the first attempt (LIVE4). This file
 // keeps those outcomes until the log has them. An answer (company.LiveAnswer) is the stored form of a reply. Client and Seq
 // identify its request, and Low says that the client had received the replies to all of its requests with a Seq below Low.
+//
+// An answer normally waits with its document (unlogged), and reaches the log in the same row. One that cannot is kept only in
+// memory, for a while (recent).
 
 const (
 	// maxUnlogged limits the bytes of replies that wait for the write-back of one document, because they must fit in one message
@@ -25,7 +28,7 @@ const (
 type unlogged struct {
 	all   []company.LiveAnswer
 	sent  int // the first this many are in the write-back in flight; NextWriteBack sets it
-	bytes int // bounds the encoded size of all
+	bytes int // an upper bound on the encoded size of the answers in all
 }
 
 // add appends an answer. It drops the same client's answers whose sequence numbers are below a.Low, because the client has

@@ -35,7 +35,11 @@ func Change(items []message.Item) (at int, ok bool) {
 	return at, at >= 0
 }
 
-// Step is the planned effect of a request.
+// Step is the planned effect of a request. It has one of three forms:
+//
+//   - MustWait is set. There is nothing to accept, and the caller plans the request again later.
+//   - Answer is set, but changes is not. The request was refused or has no effect, and Accept only remembers the reply.
+//   - Answer and changes are set. Accept also gives the document its new value and version.
 type Step struct {
 	Answer   *message.Message // the reply; nil if MustWait is set
 	MustWait bool             // the request must wait for the next write-back, which reserves versions and flushes replies
@@ -43,11 +47,11 @@ type Step struct {
 
 	doc     *doc             // nil if there is nothing to accept
 	m       *message.Message // the request
-	changes bool             // the document changes; otherwise only the reply is remembered
-	kind    message.ItemKind
-	value   []byte // the new stored encoding
-	edit    []byte // for the change feed
-	version uint64 // 0 if it removes the document
+	changes bool             // the document changes, as the remaining fields describe
+	kind    message.ItemKind // SetKey, DropKey or EditKey
+	value   []byte           // the new stored encoding
+	edit    []byte           // of an EditKey, for the change feed
+	version uint64           // the new version; 0 if the step removes the document
 }
 
 // Plan plans a CHANGE whose modifying item is items[at]. The document must be loaded, and the request must not be a duplicate.
@@ -55,7 +59,8 @@ type Step struct {
 func (s *Set) Plan(m *message.Message, items []message.Item, at int, version func(key []byte) uint64) Step {
 	x := &items[at]
 	d := s.docs[string(x.Key)]
-	if d.answers.bytes >= maxUnlogged && !d.full { // if the company is full, waiting for a write-back would not help
+	// Too many replies await the document's write-back. But if the company is full, waiting for one would not help.
+	if d.answers.bytes >= maxUnlogged && !d.full {
 		return Step{MustWait: true}
 	}
 

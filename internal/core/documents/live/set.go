@@ -10,21 +10,34 @@ import (
 	"dmalloc/message"
 )
 
+// A cached document may be ahead of the log. An example shows the three versions that a doc keeps:
+//
+//	               version  sent  logged
+//	Load           5        -     5       clean
+//	update         6        -     5       dirty: it joins the queue
+//	NextWriteBack  6        6     5       in flight, as the row "replace version 5 with 6"
+//	update         7        6     5       it changes again meanwhile
+//	WriteBackDone  7        6     6       still dirty, so it moves to the end of the queue
+//
+// One write-back is in flight at a time, and it covers a prefix of the queue. If its outcome is unknown (Failed), the log has
+// either 5 or 6, so 6 is added to the document's uncertain versions. The next row still expects 5. If the log refuses that row,
+// it is sent again with 6 as the expected version. Only when no uncertain version is left has someone else changed the document.
+
 // Set caches a company's documents. The zero value is empty, and has no versions to issue.
 type Set struct {
 	docs       map[string]*doc
 	lru        list.List // of docs, least recently used first
 	clock      uint64    // at least the last version issued
-	maxVersion uint64    // the last version that may be issued
+	maxVersion uint64    // the last version that may be issued; set by Open
 	bytes      int       // the memory that the documents use
 
 	queue    []*doc // the dirty documents, in the order in which they became dirty
 	queued   uint64 // total number of additions to the queue
-	settled  uint64 // total number of removals from it
+	settled  uint64 // total number of removals, which are in the same order; a Mark compares the two
 	inFlight int    // length of the queue's prefix that is being written back
 
-	waiting uint64 // the space that the values in the queue will need in the company; see footprint
-	sending uint64 // the same for the values in flight, which may be older than those in the queue
+	waiting uint64 // for the current values of all documents in the queue
+	sending uint64 // for the values in flight, which may be older than the current ones
 
 	recent recent // the replies that cannot go to the log
 	// LogAnswers is set if the cluster's format lets rows carry replies. Otherwise, replies are lost with the Set.
@@ -247,9 +260,13 @@ type Mark struct {
 // Mark returns the mark of this moment.
 func (s *Set) Mark() Mark { return Mark{s.queued, s.inFlight > 0} }
 
-// Extend makes m cover the documents that WriteBackDone has queued again, if they may still have changes from before m. That is
-// so if their rows were sent before m was taken, or must be resent; again is WriteBackDone's result. Any row that is sent after
-// m has all of those changes. So continuous edits cannot keep m from passing.
+// Extend moves m to the end of the queue if the write-back that has just ended may not have covered m's changes. WriteBackDone
+// has then queued their documents again, after m. There are two such cases:
+//
+//   - The rows were sent before m was taken, so they may lack changes that m includes.
+//   - The rows must be resent, which WriteBackDone has reported in again.
+//
+// In any other case the rows had all of m's changes, and m stays. So continuous edits cannot keep m from passing.
 func (s *Set) Extend(m *Mark, again bool) {
 	if again || m.inFlight {
 		*m = Mark{queued: s.queued}

@@ -17,10 +17,19 @@ const (
 // with the original. That is why they clone or clip a slice before they append to it, and replace Sent instead of changing it.
 
 // Copy is a local copy of a document with its pending edits. It is immutable: Do returns a new one.
+//
+// The user sees three layers: Document, then Sent, then Next. An edit begins in Next, and moves to Sent as part of a batch. Two
+// things must then happen, in either order, before normalize clears Sent:
+//
+//   - The cluster acknowledges the batch (answered), which sets Sent.At.
+//   - Document comes to include the batch. Either an event says so (applyRemote), which sets Sent.In, or Rev reaches Sent.At.
+//
+// A removal by the user takes a similar path: drop sets Drop, and startSend turns that into a batch with Removal set. It takes
+// place only if nobody else has changed the document meanwhile. A removal by others is a different matter, and sets Gone.
 type Copy struct {
 	Document *document.Document // the cluster's state of the document; empty if it has none
 	Rev      uint64             // the version of that state; 0 if the document is not known to exist
-	Asked    bool               // the cluster has reported its state
+	Asked    bool               // the cluster has reported its state at least once, even if only that there is no document
 	Stale    bool               // a change was missed, so the whole document must be fetched
 	Gone     bool               // others removed the document while edits were unsent; Document is its last state
 	Sent     *Sent              // the batch in flight, or nil
@@ -29,25 +38,29 @@ type Copy struct {
 	Refused  *message.Error     // why the cluster rejected Sent
 	Lost     []Loss             // conflicts not yet reported to the user
 	Drop     bool               // the user removed the document after Sent, and Next starts a new one
-	// Seen is the version that the user removed. The removal is sent only if Rev still equals it. It advances with Rev when a
-	// new version has only this copy's own edits.
+	// Seen matters only while Drop is set. It is the version that the user removed, and the removal is sent only if Rev still
+	// equals it. It advances with Rev when a new version has only this copy's own edits.
 	Seen  uint64
-	Floor uint64 // versions up to this one are known to be removed
+	Floor uint64 // versions up to this one are known to be removed, so late events about them are ignored
 
-	shown *document.Document // see Shown
+	shown *document.Document // see Shown; normalize computes it
 	hash  string             // the hash of the document while it has not been decoded, and Document is nil: see outline.go
 }
 
 // Sent is a batch of changes in flight.
 type Sent struct {
+	// startSend sets these.
 	ID      string
 	Rev     uint64 // the version on which the changes are based
 	Since   int64  // when the first of them was made
 	Changes []document.Change
-	At      uint64 // the version that includes them; 0 until the cluster has acknowledged them
-	Hash    string // the hash of that version
-	In      bool   // Copy.Document already includes them
-	Removal bool   // the batch removes the document if it is still at Rev
+
+	// These record the batch's progress.
+	At   uint64 // the version that includes the changes; 0 until the cluster has acknowledged them
+	Hash string // the hash of that version
+	In   bool   // an event has shown that Copy.Document includes them, so they must not be applied to it again
+
+	Removal bool // the batch has no changes, but removes the document if it is still at Rev
 }
 
 // Loss describes conflicts, with the previous content of the affected entries.
@@ -174,7 +187,8 @@ func (c *Copy) edit(changes []document.Change, timeMS int64) {
 
 // add appends changes to Next, and reports whether it coalesced any. Repeated changes of an entry become one, which keeps the
 // annotation of the first, and so the content that the writer originally saw. An unsent insertion and its removal cancel out,
-// unless another change refers to that entry for its position.
+// unless another change refers to that entry for its position. Besides its entries, a document has two links, which SetHead and
+// SetNext change. Of two changes of the same link, only the second matters.
 func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 	if len(c.Next) == 0 {
 		c.Since = timeMS
@@ -243,6 +257,7 @@ func sameTarget(a, b *document.Change) bool {
 
 // startSend moves the next batch from Next to Sent, and gives it the ID id.
 func (c *Copy) startSend(id string) {
+	// The order matters: a pending removal is settled before the changes in Next, which belong to the new document.
 	switch {
 	case c.Sent != nil || c.Gone:
 		return
@@ -407,8 +422,9 @@ func (c *Copy) removedRemotely(rev uint64) {
 	answered := c.Sent != nil && c.Sent.At != 0
 	outdated := rev != 0 && (rev < c.Rev || (answered && rev < c.Sent.At))
 	notKnownToExist := c.Rev == 0 && !answered
+	// The first case that applies decides. Only if none does is the removal news for the user.
 	switch {
-	case outdated:
+	case outdated: // the copy knows of a later version
 		return
 	case c.Gone || notKnownToExist: // nothing new
 		c.Asked = true

@@ -143,7 +143,8 @@ func ParseStep(b []byte) (*Step, error) {
 	return s, nil
 }
 
-// The flags of an encoded copy. Each stands for the field of Copy or Sent with the same name.
+// The flags of an encoded copy. A flag isX stands for the field X of Copy or Sent. hasSent and isRefused say that the pointers
+// Sent and Refused are not nil.
 const (
 	isAsked = 1 << iota
 	isStale

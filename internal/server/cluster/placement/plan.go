@@ -17,8 +17,9 @@ const planTimeout = 5 * time.Second
 // neededPause is the pause after a leaving node was found to be still needed. It is one round of the reconcile loop.
 const neededPause = 500 * time.Millisecond
 
-// How old the planner's measurement of the companies' usage may be. A move that does not fit is planned again and again, so an old
-// one is good enough to keep waiting. A change needs a recent one, because clients may be adding data quickly.
+// These limit the age of the planner's measurement of how much memory the companies use. The planner runs again and again while a
+// move does not fit, and an old measurement is good enough to conclude that nothing can be done yet. To make a change, it needs a
+// recent one, because clients may be adding data quickly.
 const (
 	usageAgeToWait = 5 * time.Second
 	usageAgeToAct  = 200 * time.Millisecond
@@ -65,7 +66,7 @@ func (s *Service) planChanges(r *owner.Replica) {
 func (s *Service) nextChange(d *message.Directory) ring.Change {
 	lost := s.host.LostNodes()
 	// The planner replaces the replicas of Dead nodes, avoids Down nodes for new replicas, and founds no company on one that is
-	// Away.
+	// Away. It stops waiting for a company's change once that is Stuck.
 	beliefs := ring.Liveness{
 		Dead:  func(id message.NodeID) bool { return lost[id] },
 		Down:  func(id message.NodeID) bool { return s.host.DeadOrUnknown(id) || d.Nodes[id].DiskFull },
@@ -90,7 +91,8 @@ func (s *Service) commitPlanned(c ring.Change) error {
 	return s.host.Heap().CommitPlanned(ctx, c)
 }
 
-// stillNeeded reports whether a leaving node may have data that the others lack. If so, it pauses, because it has asked every node.
+// stillNeeded reports whether a leaving node may have data that the others lack. Finding that out queries every node, so it
+// pauses before it returns true, which keeps the planner from asking again at once.
 func (s *Service) stillNeeded(ctx context.Context, id message.NodeID) bool {
 	// The other nodes count their copy of a snapshot until they find it damaged. So once they seem to have everything, make them
 	// verify their snapshots, and ask again. If that outlasts ctx, they continue, and a later round has the result.

@@ -8,6 +8,18 @@ import (
 	"dmalloc/message"
 )
 
+// Each exported function below sends one sequence of steps. A step is a TAG message to the allocation's company, or a NAME
+// message to the directory, which is company 0. The constants that select a step begin with Tag and Name accordingly.
+//
+//	Set       TagIssue                           asks for a name for an existing allocation; the company's leader runs Complete
+//	Complete  NameClaim or NameAdopt, TagDecide  makes a pending tag live, or rejects it
+//	Remove    NameSelect, TagEnd, NamePurge      removes a name
+//	Purge     NamePurge                          removes the given entries, if their tags have ended
+//	Sync      NameSync, TagForget                removes the entries of the ended tags that a company has reported
+//	Discard   TagDecide                          rejects a tag that a recovery has left pending
+//	Load      NameLoad, TagEnd                   adds a company's names again after a restore or a recovery
+//	Adopt     TagAdopt, NameAdopt or NamePurge   gives a tag to an entry from format 5
+
 // Cluster is what the steps need from a client. client.Heap implements it.
 type Cluster interface {
 	// Forward sends m to the leader of a company. It keeps the client ID and sequence number, if m has them.
@@ -45,8 +57,8 @@ func Complete(
 	return decision.Value, send(ctx, c, homeOf(n), m)
 }
 
-// Discard rejects a tag that was pending when its company was recovered. The lost entries may have decided it either way, and may
-// have freed its allocation since, so it is lost with them.
+// Discard rejects a tag that was pending when its company was recovered. The recovery may have lost log entries that decided the
+// tag either way, or that freed its allocation. So the request that asked for the name is treated as lost too.
 func Discard(ctx context.Context, c Cluster, n message.Name, generation uint64) error {
 	m := message.New(message.TAG)
 	m.Address = n.Address
@@ -80,7 +92,7 @@ func claim(
 			return a, err
 		}
 
-		// Only the holder's company knows whether its tag has ended.
+		// Only the holder's company knows whether its tag has ended, and Purge can ask only the companies that d lists.
 		if home := homeOf(holders[0]); holders[0].Tag != 0 && d.Company(home) == nil {
 			return nil, message.Errorf(message.Stale, "cannot check whether the name %s is in use: company %s is not in this node's copy of the directory yet; try again", n.Name, home)
 		}
@@ -92,7 +104,8 @@ func claim(
 	}
 }
 
-// Set serves a client's request to name an existing allocation. The company deduplicates it under the client's own number.
+// Set serves a client's request to name an existing allocation. The company deduplicates it by the client's ID and sequence
+// number.
 func Set(
 	ctx context.Context,
 	c Cluster,
@@ -100,7 +113,8 @@ func Set(
 	request *message.Message,
 	n message.Name,
 ) (*message.Message, error) {
-	// An older client sees only the names that the directory lists, so it could not see a new one beyond that list.
+	// An older client sees only the names that d.Names lists, so it could not see a new one beyond that list. Refuse it in that
+	// case, unless its name is already listed, which means that the request is a retry.
 	retry := slices.ContainsFunc(d.Names, func(e message.Name) bool {
 		return e.Name == n.Name && e.Address == n.Address
 	})
@@ -113,7 +127,7 @@ func Set(
 }
 
 // Remove serves a client's request to remove a name. The directory selects the entry, and the company then ends its tag. Both store
-// their answers under the client's own number.
+// their answers under the client's ID and sequence number, so a retry cannot remove a later use of the same name.
 func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.Message, error) {
 	m := numberedAs(request, message.NAME, message.NameSelect)
 	m.Data = request.Data
@@ -173,12 +187,13 @@ func Sync(ctx context.Context, c Cluster, report message.NameReport, generation 
 	}
 	m := message.New(message.TAG)
 	message.Set(m, message.NameStep{Step: message.TagForget, Generation: generation})
-	m.Address = report.Names[0].Address
+	m.Address = report.Names[0].Address // the company accepts a TAG only with an address in its window
 	m.Data = message.EncodeNames(report.Names)
 	return send(ctx, c, report.Company, m)
 }
 
-// Load adds names of a restored or recovered company to the directory. It ends the tags of those that another allocation has.
+// Load adds names of a restored or recovered company to the directory. If another allocation has one of those names by now, that
+// allocation keeps it, and Load ends the tag in this company.
 func Load(ctx context.Context, c Cluster, report message.NameReport, generation uint64) error {
 	a, err := c.Forward(ctx, 0, reportMessage(message.NameLoad, report, generation))
 	if err != nil {
@@ -210,8 +225,9 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 		return err
 	}
 
-	// Give the entry the tag. The company may have had the tag before, if an older client took the snapshot that was restored,
-	// and then the entry still lacks it. If the company has refused the tag for good, purge the entry instead.
+	// Tell the directory the outcome. If the company has granted the tag, add it to the entry. Complete has usually done so already,
+	// but not if the company had the tag before, as it does after the restore of a snapshot that an older client took. If the
+	// company has refused the tag for good, purge the entry instead.
 	step := uint64(message.NamePurge)
 	if a.Status == message.Done {
 		step = message.NameAdopt

@@ -17,7 +17,17 @@ import (
 	"dmalloc/message"
 )
 
-// The handlers and stages in this file run the steps around the requests that create or end names.
+// This file runs the steps of naming.go around the requests that create or end names. A stage is a wrapper around a handler: it
+// passes the request to next, which submits it to the company, and may do work before that or before the reply.
+//
+//	creating  next issues a pending tag; complete asks the directory; next is called again, and finds the stored final reply
+//	freeing   next frees the allocation, which ends its tag; purgeFreed removes the directory's entry; the reply follows
+//
+// Handlers must not block, so steps that wait for the directory run in the background (spawn).
+//
+// Freeing is concerned only with the listed names, which are those in Directory.Names, the part of the index that every node and
+// client caches. Much of the code below serves data format 5, whose entries have no tags and so do not end with their
+// allocations. It must know of such an entry before it passes a free on, and so may first have to fetch a newer directory.
 
 const (
 	stepTimeout = 2 * time.Second  // for one step; the client's next attempt or the next sweep continues after a timeout
@@ -55,8 +65,9 @@ func (s *Server) Service() service.Service {
 	}}
 }
 
-// readTags serves TAGS. A reply with the allocation's size invites the client to send name checks, so it has that only if the
-// cluster's format allows them. The client cannot decide this, because nothing tells it of an upgrade.
+// readTags serves TAGS, with which a client looks up a name. If the reply describes the allocation, the client goes on to send
+// requests with name checks, which only newer formats support. In older formats readTags therefore removes that description. The
+// client cannot decide this by itself, because nothing tells it of an upgrade.
 func (s *Server) readTags(m *message.Message, reply service.Reply) {
 	if s.host.Directory().Format() >= message.AccessByNameFormat {
 		s.host.Submit(m, reply)
@@ -154,7 +165,8 @@ func (s *Server) submitWithName(m *message.Message, reply service.Reply, next se
 	}
 
 	complete := func(a *message.Message) {
-		// Retry with a tag means that the tag is pending. If it also has data, the entry only waits for acknowledgements.
+		// Retry with a tag means that the tag is pending. A Retry that also has data has another cause: the log entry is only waiting
+		// for more owners to acknowledge it.
 		pending := a.Status == message.Retry && a.AllocReply().Tag != 0 && len(a.Data) == 0
 		if !pending {
 			reply(a)
@@ -253,7 +265,9 @@ func (s *Server) ReleaseNames(next service.Handler) service.Handler {
 	}
 }
 
-// mayLackNames reports whether the cached directory d may lack the name of an allocation that m frees.
+// mayLackNames reports whether the cached directory d may lack the name of an allocation that m frees. That is so if this node or
+// the client knows of a newer epoch. A transaction does not say which epoch its client knows, so in a format without tags, every
+// transaction that frees something counts.
 func (s *Server) mayLackNames(d *message.Directory, m *message.Message) bool {
 	behind := s.listedAt.Load() > d.Epoch
 	if m.Op == message.FREE { // it carries the epoch that its client knows, but a transaction does not
@@ -263,8 +277,9 @@ func (s *Server) mayLackNames(d *message.Directory, m *message.Message) bool {
 	return mayBeStale && len(message.FreedBy(m.Data)) > 0
 }
 
-// AwaitAdoption is a stage of BATCH. A company skips the frees of named allocations, but cannot recognize names from format 5
-// until Sweep has adopted them. A batch of frees waits for that.
+// AwaitAdoption is a stage of BATCH. A company skips the frees of named allocations in a batch, and the client then sends them as
+// single requests, which pass through ReleaseNames. But the company cannot recognize a name from format 5 until Sweep has adopted
+// it. Until then, this stage refuses a batch of frees with Busy.
 func (s *Server) AwaitAdoption(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
 		if m.Value != uint64(message.FREE) || s.leading(m.Company) == nil { // the Value of a BATCH is the kind of its elements
@@ -337,8 +352,8 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 		return
 	}
 
-	// Purging the listed entries before the reply keeps cached directories, and clients that do not know tags, up to date. Sweep
-	// purges the others, and these after a failure.
+	// The free does not depend on the purge, but purging the listed entries before the reply keeps cached directories up to date,
+	// and with them the clients that do not know tags. Sweep purges the entries that are not listed, and those for which this fails.
 	purge := func(a *message.Message) {
 		if a.Status != message.Done || m.Op == message.PREPARE { // a PREPARE frees nothing yet
 			reply(a)

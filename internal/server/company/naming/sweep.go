@@ -26,8 +26,8 @@ func (s *Server) Sweep(r *owner.Replica) {
 		return
 	}
 
-	var pending, untagged []message.Name
-	var report message.NameReport
+	var pending, untagged []message.Name // the pending tags, and the company's entries from format 5
+	var report message.NameReport        // the first batch of ended tags
 	service.View(r, func(c *company.Company) {
 		pending = c.PendingNames()
 		report = c.EndedNames()
@@ -139,8 +139,9 @@ func (s *Server) load(r *owner.Replica) {
 	})
 }
 
-// inheritedTags lists the pending tags that an earlier generation of a company has issued. A tag is at least the index of the entry
-// that issued it. The list omits the tags that adopt an entry from format 5, because those never add a name.
+// inheritedTags lists the pending tags that an earlier generation of a company has issued. A tag is at least the log index of the
+// entry that issued it, and an index contains its generation, so GenerationOf works for tags too. The list omits the tags that
+// adopt an entry from format 5, because those never add a name.
 func inheritedTags(r *owner.Replica) (inherited []message.Name) {
 	service.View(r, func(c *company.Company) {
 		for _, n := range c.PendingNames() {

@@ -10,6 +10,14 @@ import (
 	"dmalloc/message"
 )
 
+// This file copies the extents of the replicas into SQLite. There may be millions, so the work is divided at three levels:
+//
+//	round  takes the ranges that are dirty when it begins (takeDirty), and keeps them in database.stale until they are loaded
+//	step   is one call of loadExtents and one SQL transaction, after which other queries get a turn
+//	page   is one call of reload, which replaces the rows at the start of a range with the replica's current records
+//
+// Addresses that change during a round become dirty again, and are left to the next one.
+
 const (
 	recordsPerPage = 1000 // the most records that are read at once under the replica's lock
 	firstPage      = 4    // records in a range's first read, because most ranges hold only one; each later read doubles this
@@ -87,14 +95,15 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 	id := int64(r.company)
 	first := sqlInt(uint64(r.first))
 
-	// Choose the last address so that neither the new records nor the stored rows exceed one page.
+	// Choose the last address of this call, so that neither the records to insert nor the rows to delete exceed one page.
 	last := r.last
 	page := s.Extents(r.first, r.page)
 	if len(page) == r.page { // more records may follow
 		last = min(last, max(r.first, page[len(page)-1].Address)) // max makes r advance even if s returns records out of order
 	}
 	if last-r.first >= recordsPerPage { // otherwise the range cannot have more rows than a page
-		if stored, ok := b.number(sqlNthExtent, id, first, recordsPerPage-1); ok { // the address of the stored row that ends a page
+		// stored is the address of the existing row that would fill a page, if there are that many.
+		if stored, ok := b.number(sqlNthExtent, id, first, recordsPerPage-1); ok {
 			last = min(last, message.Addr(stored))
 		}
 	}
@@ -102,8 +111,9 @@ func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
 	b.exec(sqlDropExtents, id, first, sqlInt(uint64(last)))
 	b.exec(sqlDropSpans, id, first, sqlInt(uint64(last)))
 
-	// Insert the records up to last.
-	var plain []byte // a JSON object from address to size, because one statement is much faster than one for each row
+	// Insert the records up to last. The plain ones are collected in a JSON object from address to size, because one statement that
+	// reads it is much faster than one for each row.
+	var plain []byte
 	for ; rows < len(page) && page[rows].Address <= last; rows++ {
 		if e := &page[rows]; e.isPlain(r.company) {
 			plain = append(plain, `,"`...)

@@ -1,5 +1,12 @@
 package sqlview
 
+// schema creates the tables and views. Three of them describe allocations, besides extents, which has a row for each record:
+//
+//   - spans has a row for each block of an allocation that spans companies. home and alloc identify the allocation by its company
+//     and address, and n numbers its blocks. company stores the block, at the address behind in its own window.
+//   - blocks is spans, plus a row for each allocation that has only one block.
+//   - allocations has a row for each allocation, with the total size and the number of its blocks.
+//
 // Most addresses are stored only as numbers. Their text form is a generated column, which compares numerically (see
 // compareAddresses). No column is declared as a boolean or a date, because the driver would convert it to another Go type.
 const schema = `

@@ -43,7 +43,10 @@ type Source interface {
 // idleTime is how long the database outlives the last query.
 const idleTime = 5 * time.Minute
 
-// Table is one node's view. It is safe for concurrent use.
+// Table is one node's view: the whole database, not one SQL table. It is safe for concurrent use.
+//
+// It has two locks, so that recording a change never waits for a query (SQLVIEW1). busy is held for as long as SQLite is in use.
+// mu is held only briefly, and guards the changes that the database does not have yet.
 type Table struct {
 	busy     chan struct{}   // semaphore that guards db
 	db       *database       // nil while unused
@@ -51,13 +54,14 @@ type Table struct {
 	close    context.CancelFunc
 	used     chan struct{} // tells Run that a query has used the database
 	detached chan struct{} // tells Run that a company has left
-	maxDirty int           // equals the constant maxDirty, unless a test overrides it
-	maxLog   int           // likewise
+	maxDirty int           // the limit on a company's dirty ranges: the constant maxDirty, unless a test overrides it
+	maxLog   int           // likewise for its log lines
 
+	// The holder of busy writes these, and others read them without waiting for it.
 	bytes     atomic.Uint64             // size of the database
 	rounds    atomic.Uint64             // rounds of loadExtents that have begun
-	roundRows atomic.Uint64             // rows that the current load has written
-	steps     atomic.Uint64             // grows while tables are loaded
+	roundRows atomic.Uint64             // rows that the current load has written, for Progress
+	steps     atomic.Uint64             // grows while tables are loaded, for Progress
 	running   atomic.Pointer[statement] // the statement that is running, for Progress; or nil
 
 	// Watched lists the documents that are watched through this node, and Documents lists those that it stores. Each is called
@@ -65,8 +69,8 @@ type Table struct {
 	Watched   func() []message.Watched
 	Documents iter.Seq[Document]
 
-	mu        sync.Mutex
-	companies map[message.CompanyID]*pending
+	mu        sync.Mutex                     // guards the fields below
+	companies map[message.CompanyID]*pending // each company's Source, dirty ranges and log lines (pending.go)
 	directory *message.Directory
 	seq       uint64 // the sequence number of the last log line
 }
@@ -110,7 +114,8 @@ func (t *Table) freeDatabase() error {
 	return err
 }
 
-// Bytes estimates the memory of the database and the archives.
+// Bytes estimates the memory of the database and the archives. An archive is the last state of a detached company, which replaces
+// the replica as its Source (archive.go).
 func (t *Table) Bytes() uint64 {
 	size := t.bytes.Load()
 	for _, c := range t.sources() {
@@ -157,7 +162,8 @@ func contextError(ctx context.Context) error {
 	return message.Errorf(message.Canceled, "the query was canceled")
 }
 
-// pendingFor returns a company's pending changes, and creates the entry if needed. It returns nil for an invalid ID.
+// pendingFor returns a company's pending changes, and creates the entry if needed. It returns nil for an invalid ID. t.mu is
+// held.
 func (t *Table) pendingFor(id message.CompanyID) *pending {
 	if id > message.MaxCompany {
 		return nil
@@ -174,9 +180,9 @@ func (t *Table) pendingFor(id message.CompanyID) *pending {
 type companyState struct {
 	id       message.CompanyID
 	source   Source
-	attached bool
-	attaches int
-	dropped  uint64 // log lines
+	attached bool   // this node is an owner now
+	attaches int    // counts the calls of Attach, so that archiveDetached notices a company's return
+	dropped  uint64 // the number of log lines that are no longer retained
 }
 
 // sources returns the companies that this node owns or has owned.
@@ -215,7 +221,8 @@ func (t *Table) Attach(company message.CompanyID, s Source) {
 	}
 }
 
-// Detach records that this node no longer owns the company. Its rows remain, with here = 0. Run reads its Source one last time.
+// Detach records that this node no longer owns the company. Its rows remain, with 0 in the column companies.here. Run then reads
+// its Source one last time, to archive it.
 func (t *Table) Detach(company message.CompanyID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

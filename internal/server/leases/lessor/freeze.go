@@ -10,8 +10,13 @@ import (
 	"dmalloc/message"
 )
 
-// While a snapshot or restore keeps a company frozen, the company refuses changes (HOLD1). The leader
-// keeps those requests until the freeze ends. Reads are not affected.
+// While a snapshot or restore keeps a company frozen, the company refuses changes (HOLD1). The leader keeps those requests in
+// companyLeases.blocked, and submits them again when the freeze ends. Reads are not affected. There are two kinds of freezes:
+//
+//   - A snapshot's freeze has a deadline. It ends by itself, but only when a log entry is applied after that time. So the leader
+//     retries one blocked request now and then, as a probe (takeUnblocked).
+//   - A restore's freeze has none. Once it has lasted for longFreeze, requests are refused at once instead of being kept. If its
+//     client disappears, the leader ends it (EndAbandonedFreeze).
 
 const (
 	freezeWaitTimeout   = 2 * time.Second // how long a request waits for a freeze; then its client retries
@@ -83,9 +88,9 @@ func (s *Lessor) refreshFreeze(id message.CompanyID) {
 // later would discard the writes accepted in between.
 
 const (
-	longFreeze              = time.Second // from then on, the status and refusals report the freeze
-	abandonedAfter          = 3 * time.Second
-	abandonedAfterIrregular = 30 * time.Second // for a client that does not send regular signs of life; see message.SnapIrregular
+	longFreeze              = time.Second      // from then on, the status and refusals report the freeze
+	abandonedAfter          = 3 * time.Second  // without a sign of life from the client, until the restore is aborted
+	abandonedAfterIrregular = 30 * time.Second // the same for a client that sends no regular ones; its token has the bit SnapIrregular
 	abortTimeout            = 5 * time.Second
 )
 
@@ -108,7 +113,7 @@ func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uin
 	}
 
 	// Wait until neither an attempt to abort nor a sign of life is more recent than limit.
-	limit := wait.Extend(s.host.Context(), abandonedAfter)
+	limit := wait.Extend(s.host.Context(), abandonedAfter) // longer in a slow cluster
 	if token&message.SnapIrregular != 0 {
 		limit = abandonedAfterIrregular
 	}
@@ -128,8 +133,8 @@ func (s *Lessor) EndAbandonedFreeze(r *owner.Replica, lastAwaited func(token uin
 
 // restoreFreeze records when this node first saw a freeze without a deadline, and when it last tried to end it.
 type restoreFreeze struct {
-	generation, token uint64
-	since, tried      time.Time
+	generation, token uint64    // the company's generation, and the freeze's token, which is 0 if there is no freeze
+	since, tried      time.Time // tried starts equal to since
 }
 
 // long reports whether the freeze has lasted for longFreeze.

@@ -16,6 +16,18 @@ import (
 	"dmalloc/message"
 )
 
+// A request that a lease blocks takes this path:
+//
+//  1. Do submits it, and the replica refuses it with the status Leased and a list of the leases in the way.
+//  2. waitForLeases makes it a waiter, and sends REVOKE to the holders of those leases.
+//  3. Each lease ends: its holder releases it, or step proposes EXPIRE after the holder has consented or the time has run out.
+//     applied sees that log entry, and wakes the loop.
+//  4. step finds that the waiter may proceed, and retryAfterLeases submits it again. Another Leased leads back to step 2.
+//
+// A waiter is recorded in two places. companyLeases.waiting has it while it sleeps. companyLeases.queue has its ticket, which is
+// its place in line, and keeps that during a retry too, so that no later request for the same pages can overtake it. Every path
+// on which a request stops waiting must therefore return the ticket with queue.Leave.
+
 // Lessor enforces leases for the companies that this node leads. It times them, revokes those that block a request, and
 // expires those that have run out. It is safe for concurrent use.
 type Lessor struct {
@@ -28,19 +40,21 @@ type Lessor struct {
 
 	mu          sync.Mutex // guards companies and revocations
 	companies   map[message.CompanyID]*companyLeases
-	revocations []revocation
+	revocations []revocation // in order of deadline
 }
 
 // companyLeases is the lessor's state for one company.
 type companyLeases struct {
-	watch     *leases.Timers // times each lease, and decides when to revoke or expire it
-	term      uint64         // the term in which this node leads; 0 on a follower
-	queue     leases.Queue   // the order of the waiting requests, by the pages that they need
-	waiting   []*waiter      // requests that wait for leases to end, or for their turn in queue
-	frozen    bool           // a snapshot or restore has frozen the company, so nothing may change
-	restore   restoreFreeze  // zero unless this node, as the leader, has seen a restore freeze the company
-	blocked   []*waiter      // requests that wait for the freeze to end
-	lastProbe time.Duration  // when a blocked request was last retried to see whether the freeze has ended
+	watch   *leases.Timers // times each lease, and decides when to revoke or expire it
+	term    uint64         // the term in which this node leads, as the log has recorded it; 0 on a follower
+	queue   leases.Queue   // the tickets of the waiting requests in order of arrival, each with the pages that it needs
+	waiting []*waiter      // requests that wait for leases to end, or for their turn in queue
+
+	// freeze.go maintains these.
+	frozen    bool          // a snapshot or restore has frozen the company, so nothing may change
+	restore   restoreFreeze // zero unless this node, as the leader, has seen a restore freeze the company
+	blocked   []*waiter     // requests that wait for the freeze to end
+	lastProbe time.Duration // when a blocked request was last retried to see whether the freeze has ended
 }
 
 // waiter is a request that a lease, a mapping or a freeze has blocked.
@@ -50,7 +64,7 @@ type waiter struct {
 	reply    func(*message.Message)
 	refusal  *message.Message // the latest refusal
 	leases   []message.Lease  // the leases that the refusal names
-	deadline time.Duration    // when the client gets the refusal
+	deadline time.Duration    // when the client gets the refusal, on the clock of Lessor.now
 	ticket   uint64           // identifies its place in companyLeases.queue; 0 if it has none
 	arrived  stall.Moment     // to reject it if the process stalls while it waits
 }
@@ -331,6 +345,7 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 	now := s.now()
 	ok := t.watch.Leads()    // the request may wait only on the leader
 	if ok && w.ticket == 0 { // this is the request's first refusal, so it is not in the queue yet
+		// The refusal has the range that the request needs.
 		first, pages, exclusive := requestedPages(w.request, a.Address, max(a.Size, 1))
 		w.ticket, _, ok = t.queue.Enter(first, pages, exclusive)
 		w.deadline = now + leaseWaitTimeout
@@ -474,10 +489,10 @@ func (s *Lessor) step() time.Duration {
 			}
 		}
 
-		unblocked, stillBlocked, nextCheck := t.takeUnblocked(now, leads)
+		unblocked, givenUp, nextCheck := t.takeUnblocked(now, leads) // the requests that wait for a freeze
 		wait = min(wait, nextCheck)
 		afterFreeze = append(afterFreeze, unblocked...)
-		refused = append(refused, stillBlocked...)
+		refused = append(refused, givenUp...)
 
 		// Remove the requests that are done waiting for leases, to be refused or retried.
 		t.waiting = slices.DeleteFunc(t.waiting, func(w *waiter) bool {
@@ -542,8 +557,8 @@ func (s *Lessor) takeTimedOutRevocations(now time.Duration) (cancel []func()) {
 func (s *Lessor) retryAfterLeases(w *waiter) {
 	propose := s.submit
 	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
-		// The process stalled while the request waited. Treat the refusal as the replica's reply, so that the ticket is
-		// returned.
+		// The process stalled while the request waited, so it must not be submitted. Pass the rejection to the function below as if
+		// the replica had sent it, so that the ticket is returned.
 		propose = func(_ *owner.Replica, _ *message.Message, reply func(*message.Message)) { reply(late) }
 	}
 	propose(w.replica, w.request, func(a *message.Message) {

@@ -17,9 +17,17 @@ import (
 	"dmalloc/message"
 )
 
-// mappingManager is the leader's side of mapped allocations. It times the leases of their members, and tells each
-// mapping's home which units waiting requests need (recall.go). Every member keeps a RENEW pending as a long poll, and the
-// response carries the changes.
+// mappingManager is the leader's side of mapped allocations. Each member of a mapping keeps one RENEW pending at the leader, as a
+// long poll. That one exchange serves both directions:
+//
+//	request   renews the member's lease, and lists the programs on its node that use the mapping
+//	response  has the mapping if its epoch has changed, and the recalls: the units that waiting requests need (recall.go)
+//
+// Two numbers tell whether a member is up to date. The epoch is replicated, and covers the members. The version is known only to
+// this leader, and covers the recalls. A poll that names the current value of both is held for longPollTimeout.
+//
+// The handlers only queue their requests and wake the loop. The loop does all the work in stepCompany: it reads the mappings from
+// the replica, expires silent members, frees the heaps of ended programs, advances the waiting requests, and answers the polls.
 //
 //	LENDER1  A member is renewed only after a read has shown that the log knows no later leader, and never after its
 //	         expiry was proposed.
@@ -36,40 +44,40 @@ type mappingManager struct {
 
 // companyMappings is the manager's state for one company.
 type companyMappings struct {
-	term     uint64 // the term in which this node leads; 0 on a follower
-	mappings map[message.Addr]*mappingState
-	polls    []*longPoll     // the pending RENEW requests
-	waiting  []*recallWaiter // the requests that wait for recalls
+	term     uint64                         // the term in which this node leads; 0 on a follower
+	mappings map[message.Addr]*mappingState // rebuilt from the replica by sync
+	polls    []*longPoll                    // the pending RENEW requests
+	waiting  []*recallWaiter                // the requests that wait for recalls
 }
 
 // mappingState is a replicated mapping together with what only its leader knows.
 type mappingState struct {
 	*message.Mapping
-	members map[message.NodeID]*memberState // those that have not left
+	members map[message.NodeID]*memberState // the timers of those in Mapping.Members that have not left
 	lost    []int                           // units with lost pages, as reported by the home of this epoch
-	version uint64                          // changes whenever recalls does; RENEW and its response call it Turn
-	recalls []message.Recall                // what the waiting requests need from the home
-	expired time.Time                       // when this leader last saw that a member had expired
-	used    time.Time                       // when this leader last saw a program use the mapping, or a member expire
+	version uint64                          // grows when recalls changes, or new lists of programs are needed; RENEW calls it Turn
+	recalls []message.Recall                // what the waiting requests need from the home; set by updateRecalls
+	expired time.Time                       // when this leader last saw that a member had expired; for Renewed.Fencing
+	used    time.Time                       // when this leader last saw a program use the mapping, or a member expire; for abandonTime
 
 	freeProposed time.Time // when this leader last proposed to free it
 }
 
 // memberState is what the leader knows about one member of a mapping.
 type memberState struct {
-	joined         uint64 // the epoch in which it joined
-	renewed        time.Time
-	expiryProposed time.Time // zero if never
-	version        uint64    // the mapping's version that the member knew when it listed its programs
+	joined         uint64    // the epoch in which it joined
+	renewed        time.Time // when its last RENEW arrived or, before that, when this leader first saw it
+	expiryProposed time.Time // when this leader last proposed its expiry; zero if never
+	version        uint64    // the mappingState.version that it knew at that time, which shows how recent programs is
 	programs       []string  // the programs on its node that use the mapping
 }
 
 // longPoll is a RENEW that waits for a change.
 type longPoll struct {
 	request  *message.Message
-	renewal  message.Renewal
-	term     uint64 // the term of the latest leader in the log
-	deadline time.Time
+	renewal  message.Renewal // the request's data
+	term     uint64          // the term of the latest leader in the log, as read after the request arrived (LENDER1)
+	deadline time.Time       // when it is answered even without news; zero until renewResponse first sees it
 	reply    func(*message.Message)
 }
 
@@ -109,8 +117,9 @@ func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
 	changesMappings := a.Mapped || newTerm
 	if id == 0 || !changesMappings {
 		return
-		// Unless the leader has changed, update only serves to wake the loop, which then reads the mappings again.
 	}
+
+	// Unless the leader has changed, update only serves to wake the loop, which then reads the mappings again.
 	s.update(id, func(t *companyMappings) {
 		if !newTerm {
 			return
@@ -312,8 +321,9 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 	}
 }
 
-// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. Unlinked says who has unlinked
-// the mapping, and starts with ArenaPrefix for such a heap. Awaited lists the members whose lease has expired.
+// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine. Such a heap is recognized by
+// its field Unlinked, which names the program that has unlinked a mapping, and here starts with ArenaPrefix. Awaited lists the
+// members whose lease has expired.
 func awaitsRanks(m *message.Mapping) bool {
 	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
 }
@@ -329,11 +339,15 @@ func (l *mappingState) isUnused() bool {
 	return slices.Contains(l.recalls, message.Recall{Close: true, Free: true})
 }
 
-// freeAbandoned frees the heaps of parallel programs that have ended. If such a program has lost a machine, it counts as ended
-// when no rank has used the heap for abandonTime. Other unlinked mappings wait for a lost machine without a limit.
+// freeAbandoned frees the heaps of parallel programs that have ended. A program counts as ended in two cases:
 //
-// A scratch mapping is simply closed. A heap that an older version created is not a scratch mapping. If it has absent members,
-// the leader instead accepts the loss of their pages, after which the remaining members leave by themselves.
+//   - finished: no member has expired, and all report that no program uses the heap.
+//   - abandoned: a member has expired, so it cannot report, and no rank has used the heap for abandonTime.
+//
+// Other unlinked mappings wait for a lost machine without a limit.
+//
+// A scratch mapping is simply closed (MapClose). A heap that an older version created is not a scratch mapping. If it has absent
+// members, the leader instead accepts the loss of their pages (MapAccept), after which the remaining members leave by themselves.
 func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
 	for _, l := range t.mappings {
 		for _, x := range l.members {

@@ -14,15 +14,22 @@ import (
 // its responses to the members' RENEW requests. The mapping's home then saves or returns them, and the request is retried.
 //
 //	Do ──Leased──▶ waitForRecall ──RENEW response──▶ home ──MapSave, MapReturn──▶ retry
+//
+// advance moves a waiter through three states. Its units stay recalled in all of them:
+//
+//	waiting   neither flag is set; it is retried once all of its recalls are met
+//	proposed  a retry is in flight; if that is refused for further units, it is waiting again
+//	answered  the client has its reply; after a timeout it stays for recallLinger, so that the client's retry finds the units free
 type recallWaiter struct {
 	*waiter
-	needs    []*message.Message // every refusal so far; the units of all stay recalled, because the request needs them together
-	deadline time.Time          // when it gets its refusal; once answered, when the waiter is removed
-	// version is set by permanentError, if the request needs the mapping closed. A member that knows this version of the mapping
-	// has listed its programs after the request arrived. It is 0 until then.
+	needs []*message.Message // every refusal so far; the units of all stay recalled, because the request needs them together
+	// deadline is when the client gets the refusal or, once answered is set, when the waiter is removed. It hides waiter.deadline.
+	deadline time.Time
+	// version is 0 unless the request needs a mapping closed. permanentError then gives that mapping a new version, and stores it
+	// here. A member that knows this version has listed its programs after the request arrived.
 	version  uint64
-	proposed bool // a retry is in flight
-	answered bool // the client has its reply; the waiter stays until deadline only to keep its units recalled
+	proposed bool // see the states above
+	answered bool
 }
 
 const (
@@ -54,9 +61,9 @@ func (s *mappingManager) waitForRecall(w *waiter) {
 	}
 }
 
-// forEachRecall calls f with what a request needs from each mapping. A refusal has the range that the request needs. Its Value is
-// the strongest loan (the members' right to read or write the units) that the request tolerates, or company.Closing if the whole
-// mapping must be closed.
+// forEachRecall calls f with what a request needs from each mapping. It derives that from the request's refusals. In a refusal,
+// Address and Size are the range that the request needs. Value is the strongest loan (the members' right to read or write the
+// units) that the request tolerates there, or company.Closing if the whole mapping must be closed.
 func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState, r message.Recall)) {
 	for _, a := range w.needs {
 		for _, l := range t.mappings {
@@ -82,7 +89,7 @@ func (s *mappingManager) updateRecalls(t *companyMappings) {
 		})
 	}
 	for _, l := range t.mappings {
-		if l.Unlinked != "" { // no program can open it by name, so members need not wait for one
+		if l.Unlinked != "" { // no program can open it by name any more, so ask the members to close it when their programs end
 			next[l] = append(next[l], message.Recall{Close: true, Free: true})
 		}
 		if !slices.Equal(l.recalls, next[l]) { // a new version ends the members' long polls
@@ -124,8 +131,8 @@ func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool
 	return false
 }
 
-// permanentError returns the reason why a recall cannot succeed: pages are lost, or programs still map the memory. It
-// returns nil if waiting may help.
+// permanentError returns the reason why a recall cannot succeed: pages are lost, or programs still map the memory. It returns nil
+// if waiting may help. For a recall that closes the mapping, its first call also asks the members for new lists of programs.
 func (s *mappingManager) permanentError(
 	w *recallWaiter,
 	l *mappingState,
@@ -155,6 +162,7 @@ func (s *mappingManager) permanentError(
 
 	for _, member := range l.Members {
 		x := l.members[member.Node] // nil if the member has left
+		// A version above l.version is from another leader, and says nothing about the age of the list.
 		listedSinceRequest := x != nil && w.version <= x.version && x.version <= l.version
 		if listedSinceRequest && len(x.programs) > 0 {
 			return message.Errorf(message.InUse,

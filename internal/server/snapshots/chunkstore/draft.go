@@ -7,10 +7,19 @@ import (
 	"dmalloc/message"
 )
 
-// A chunk's entry counts all references to it in entry.count. Some of them are temporary, which means that Open releases them
-// after a crash. Store.tempRefs counts those for the whole store, and Draft.refs counts the ones that belong to one draft. When a
-// parent or a label takes a draft's reference over, the reference becomes permanent, and entry.count does not change. The maps
-// dirtyEntries and dirtyTempRefs hold the changes that the next batch writes to Pebble.
+// A chunk is deleted when nothing refers to it. A tree is written from its leaves up, so a new chunk has no parent yet, and its
+// draft holds a temporary reference to it meanwhile. Temporary means that Open releases the reference after a crash. Three
+// counters record the references to a chunk, and each is a subset of the one before it:
+//
+//	                                              entry.count  Store.tempRefs  Draft.refs
+//	                                              (all)        (temporary)     (this draft's)
+//	addRef: the draft adds or retains the chunk   +1           +1              +1
+//	takeRef: a parent or a label takes over                    -1              -1
+//	addTempRefs: a parent or a label lets go                   +1
+//	takeAllRefs: the draft ends                                                to 0
+//	Store.release, after either of the last two   -1           -1
+//
+// The maps dirtyEntries and dirtyTempRefs hold the changes of the first two counters that the next batch writes to Pebble.
 
 // Draft is a set of chunks that is being added to the store. Until it ends, it holds temporary references that protect them from
 // deletion. It implements image.Sink, and is not safe for concurrent use.
@@ -98,7 +107,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 	if err != nil {
 		return err
 	}
-	s.integrity.forgetBroken(n) // its children are intact, and its own body is about to be
+	s.integrity.forgetBroken(n) // the chunk's children are intact, and this call makes its own body intact
 	if found {
 		if d.refs[n] == 0 {
 			d.addRef(n, e)

@@ -11,8 +11,16 @@ import (
 // integrity is what this process knows about the condition of the files (CHUNKSTORE6). It is not stored: after a start, every
 // pack is suspect. A damaged chunk keeps its entry, because it has references, and because its file may come back.
 //
-// A doubt is an event that invalidates earlier reads, such as a changed file. Doubts are numbered, and a reader notes the number
-// before it begins (see now). Its result then cannot override a doubt that arose during the read.
+// It has knowledge at two levels. A pack is suspect or trusted. A tree is intact, broken or unknown, which verdict decides in
+// this order:
+//
+//  1. A tree in the map broken is broken.
+//  2. If no pack is suspect, every other tree is intact.
+//  3. Otherwise only the trees in the map intact are, and the rest must be walked.
+//
+// A doubt is an event that invalidates earlier reads, such as a changed file. It makes packs suspect, and empties the map intact.
+// Doubts are numbered, and a reader notes the number before it begins (see now). Its result then cannot override a doubt that
+// arose during the read.
 type integrity struct {
 	onDamage func() // see Config.OnDamage
 
@@ -27,7 +35,7 @@ type integrity struct {
 	intact map[image.Name]bool // trees that were complete after the latest doubt; empty while no pack is suspect
 	broken map[image.Name]bool // trees that were incomplete at their last walk
 
-	corruptIndex error // set until the store is cleared
+	corruptIndex error // the first error that has shown the index to be corrupt; set until forgetChunks
 	deletedIndex error // set while files of the index are missing
 }
 

@@ -30,8 +30,8 @@ import (
 //	h hash index  ─▶ a hash from the right edge of a tree that arrived in a state transfer
 //	g first leaf  ─▶ end of the gap (exclusive), and the root of the tree of that size
 type Ledger struct {
-	db         database
-	background background
+	db         database   // dbOf returns the *pebble.DB in it
+	background background // receives the errors of Pebble's background work
 }
 
 // Tree identifies the Merkle tree of one generation of a company.
@@ -140,7 +140,7 @@ func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
 	}
 
 	b := dbOf(l.db).NewBatch()
-	edge.Stored(func(at int64, h translog.Hash) {
+	edge.Stored(func(at int64, h translog.Hash) { // for each hash of the edge, with its storage index (see ReadHashes)
 		err = errors.Join(err, b.Set(t.key(keyEdgeHash, at), h[:], nil))
 	})
 	root := edge.Checkpoint(translog.Origin{}).Root // the root does not depend on the origin
@@ -278,8 +278,8 @@ type Hashes struct {
 func (h Hashes) ReadHashes(at []int64) ([]translog.Hash, error) {
 	all := make([]translog.Hash, len(at))
 	for i, n := range at {
-		// The hash is the root of subtree k of a level. It is stored with the last leaf of that subtree, whose row has one hash
-		// for each level from 0 up.
+		// The nodes at a level, counted from 0 at the leaves, are the roots of subtrees of 2^level leaves. The hash n is node k of its
+		// level. It is stored with the last leaf of its subtree, whose row has one hash for each level from 0 up.
 		level, k := tlog.SplitStoredHashIndex(n)
 		lastLeaf := (k+1)<<level - 1 // the leaf that completed this subtree
 		_, hashes, err := h.l.row(h.t, lastLeaf)

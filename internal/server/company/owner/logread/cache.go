@@ -42,8 +42,10 @@ type cachedReads struct {
 	writes uint64      // counts the writes to the log; a read that overlapped one may be out of date, and is not cached
 	terms  []indexTerm // oldest lookup first
 
+	// Caching of entries is off at first. addSlowRead turns it on when a slow read begins at or before lastSlow, and expiry turns it
+	// off again.
 	lastSlow uint64       // index at which the last slow read began
-	expiry   *time.Timer  // not nil while slow reads are cached
+	expiry   *time.Timer  // not nil while caching is on
 	runs     [][]pb.Entry // the consecutive entries that each cached read returned, oldest read first
 }
 
@@ -60,7 +62,7 @@ func (c *readCache) IterateEntries(
 	size, shard, replica, low, high, maxSize uint64,
 ) ([]pb.Entry, uint64, error) {
 	key := replicaKey{shard, replica}
-	had := len(ents)
+	had := len(ents) // this call's entries are ents[had:]
 	termOnly := maxSize == 0 && high == low+1
 
 	// Try the cache. Note the number of writes, to detect one that overlaps the read below.

@@ -14,8 +14,9 @@ import (
 // replayBytes is the size of one read of a replay. Dragonboat reads up to 128 times ahead of the state machine.
 const replayBytes = 256 << 10
 
-// replayLog serves the replay of a log after a start by reading its files sequentially. For each record, tan opens the file, reads
-// the record, and also reads and decodes the next one, which together cost more than applying the entries.
+// replayLog serves the replay of a log after a start by reading its files sequentially. A record is one write to a log file, with
+// one or more entries. tan is slow at this: for each record it opens the file, reads the record, and also reads and decodes the
+// next one, which together cost more than applying the entries.
 //
 // It serves only entries that were committed before the start, which never change. It leaves all other reads to tan, and also any
 // read that fails, so that tan reports the error.
@@ -81,7 +82,8 @@ func (l *replayLog) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftS
 			return false
 		}
 
-		ours := (&replay{records: r.records}).read(r.last) // on a copy, because read consumes the records
+		// Read the entry r.last both ways. Ours is read on a copy of the replay, because read consumes the records.
+		ours := (&replay{records: r.records}).read(r.last)
 		theirs, _, err := l.ILogDB.IterateEntries(nil, 0, shard, replica, r.last, r.last+1, 0)
 		return err == nil && len(ours) > 0 && len(theirs) > 0 && ours[0].Term == theirs[0].Term
 	})
@@ -151,7 +153,7 @@ func (r *replay) read(low uint64) []pb.Entry {
 		}
 		for _, e := range u.EntriesToSave {
 			isNext := e.Index == low+uint64(len(r.decoded))
-			overwritten := e.Index < at.First || e.Index > at.Last
+			overwritten := e.Index < at.First || e.Index > at.Last // at covers only the record's entries that are still in the log
 			if isNext && !overwritten {
 				r.decoded = append(r.decoded, e)
 			}
